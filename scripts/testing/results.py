@@ -12,6 +12,7 @@ CRITERION_SUM = re.compile(r'Tested: (\d+) \| Passing: (\d+) \| Failing: (\d+) \
 CRITERION_SKIP = re.compile(r'^\[SKIP\] (\S+?::\S+?): (.*)$', re.M)
 COLOUR = re.compile(r'\x1b\[[0-9;]*m')
 REASON_LINES = 15
+FIRST_LINES = 4  # Of a long comparison, they name the first difference.
 
 
 def is_listed(stage: str, test: str, reason: str) -> bool:
@@ -40,7 +41,8 @@ class Result:
             faults, skipped = [*case.iter('failure'), *case.iter('error')], case.find('skipped')
             if faults:
                 lines = [line[:300] for line in (faults[0].text or '').splitlines() if line.startswith('E  ')]
-                self.failures.append('\n'.join([test, *lines[-REASON_LINES:]]))
+                del lines[FIRST_LINES:-REASON_LINES]
+                self.failures.append('\n'.join([test, *lines]))
             elif skipped is not None:
                 self.skip(test, skipped.get('message', ''))
             else:

@@ -472,7 +472,7 @@ def test_reshard_looks_and_works_as_in_redis_cli(cli_cluster, cli_as_redis):
                                             ids[target], '--cluster-slots', '60', '--cluster-yes'])
         assert (status, err) == (0, '')
         cli_wait_agree(ports)
-        plan = out.split('Resharding plan:\n')[1].replace(ids[source], 'SOURCE').replace(str(ports[target]), 'TARGET')
+        plan = out.split('Resharding plan:\n')[1].replace(ids[source], 'SOURCE').replace(':%d' % ports[target], ':TARGET')
         outputs.append([re.sub(r'slot \d+|\.+$', '', line) for line in plan.split('\n')])
     assert outputs[0] == outputs[1]
     answers = '7\n%s\nall\nyes\n' % ids[0]
@@ -606,7 +606,7 @@ def test_nodes_come_and_go(cli_nodes, cli_cluster, cli_as_redis):
         for node_id in (second_id, first_id, 'f' * 40, cli_ask(ports[1], 'cluster', 'myid')):
             status, out, err = cli_run(binary, ['--cluster', 'del-node', entry, node_id])
             outputs.append('%d %s%s' % (status, out, err))
-        text = '\n'.join(outputs).replace(str(first), 'FIRST').replace(str(second), 'SECOND')
+        text = '\n'.join(outputs).replace(':%d' % first, ':FIRST').replace(':%d' % second, ':SECOND')
         text = text.replace(first_id, 'FIRST-ID').replace(second_id, 'SECOND-ID')
         steps.append(cli_steps(text))
         cli_wait_agree(ports)
