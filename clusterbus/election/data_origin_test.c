@@ -4,6 +4,7 @@
 #include <criterion/criterion.h>
 
 #include "clusterbus/core/slot_map.h"
+#include "clusterbus/election/restart_rule.h"
 #include "clusterbus/nodes_conf.h"
 #include "clusterbus/test_fixture.h"
 
@@ -430,6 +431,21 @@ Test(data_origin, only_a_continuation_of_the_served_history_wins_and_only_after_
         cr_assert_eq(bus_awaits_successor(f.bus), rows[i].yields, "row %zu", i);
         fixture_end(&f);
     }
+}
+
+Test(data_origin, a_continuation_waits_for_a_silent_sibling) {
+    struct restart_facts facts = {.may_lack_writes = true,
+                                  .replica_offset = 4,
+                                  .is_replica_silent = true,
+                                  .waited_ms = 100,
+                                  .node_timeout_ms = 15000};
+    cr_assert_eq(restart_decide(&facts), RESTART_WAIT);
+    facts.waited_ms = 500;
+    cr_assert_eq(restart_decide(&facts), RESTART_YIELD);
+    facts.may_lack_confirmed_writes = true;
+    cr_assert_eq(restart_decide(&facts), RESTART_WAIT);
+    facts.is_replica_silent = false;
+    cr_assert_eq(restart_decide(&facts), RESTART_YIELD);
 }
 
 /* How long I wait after b's failure, with priority 5 and offset 100, beside the sibling e. */

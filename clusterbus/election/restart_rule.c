@@ -2,15 +2,18 @@
 
 /* Redis repeats a failed election after four node timeouts. */
 enum { ELECTION_TIMEOUTS = 4, ELECTION_MS = 5000 };
+enum { SIBLING_MS = 500 };
 
 enum restart_outcome restart_decide(const struct restart_facts *facts) {
     if (!facts->may_lack_writes) return RESTART_SERVE;
-    if (facts->replica_offset > facts->loaded_offset) {
-        uint64_t limit_ms = facts->node_timeout_ms * ELECTION_TIMEOUTS + ELECTION_MS;
-        return facts->yielded_ms < limit_ms ? RESTART_YIELD : RESTART_SERVE;
-    }
-    bool may_wait = facts->waited_ms < facts->node_timeout_ms || facts->may_lack_confirmed_writes;
-    return facts->is_replica_silent && may_wait ? RESTART_WAIT : RESTART_SERVE;
+    bool has_continuation = facts->replica_offset > facts->loaded_offset;
+    /* The first replica that answers need not be the best. */
+    uint64_t patience_ms = has_continuation ? SIBLING_MS : facts->node_timeout_ms;
+    if (facts->is_replica_silent &&
+        (facts->waited_ms < patience_ms || facts->may_lack_confirmed_writes))
+        return RESTART_WAIT;
+    uint64_t limit_ms = facts->node_timeout_ms * ELECTION_TIMEOUTS + ELECTION_MS;
+    return has_continuation && facts->yielded_ms < limit_ms ? RESTART_YIELD : RESTART_SERVE;
 }
 
 static uint64_t shared_of_branch(struct bus_history served, uint64_t id, uint64_t offset) {

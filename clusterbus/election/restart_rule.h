@@ -7,7 +7,8 @@ enum restart_outcome { RESTART_SERVE, RESTART_WAIT, RESTART_YIELD };
 
 struct restart_facts {
     bool may_lack_writes; /* It crashed, and its files can be compared with a replica's data. */
-    bool may_lack_confirmed_writes; /* The log ended while it was outside the in-sync set. */
+    /* The log ended while the best of the primary and its replicas was outside the in-sync set. */
+    bool may_lack_confirmed_writes;
     /* How much of the history that it was serving its files have, and the best replica that may be
      * elected: see history_shared. */
     uint64_t loaded_offset, replica_offset;

@@ -74,6 +74,9 @@ static const struct node *survey_replicas(struct bus *bus, struct restart_facts 
         }
     }
     facts->replica_offset = best != NULL ? shown_offset(bus, best) : 0;
+    facts->may_lack_confirmed_writes = best != NULL
+                                           ? (best->data.flags & WIRE_DATA_IS_OUT_OF_SYNC) != 0
+                                           : bus->gossip->data.out_of_sync_ms != 0;
     return best;
 }
 
@@ -107,7 +110,6 @@ void successor_run(struct bus *bus) {
     if (step_ms > STEP_MAX_MS) step_ms = STEP_MAX_MS;
     wait->run_ms = bus->now_ms;
     facts->node_timeout_ms = bus->config.node_timeout_ms;
-    facts->may_lack_confirmed_writes = bus->gossip->data.out_of_sync_ms != 0;
     facts->waited_ms += step_ms;
     if (wait->outcome == RESTART_YIELD && !state_is_doubtful(bus)) facts->yielded_ms += step_ms;
 

@@ -47,6 +47,8 @@ bool data_status_for(const struct bus *bus, const struct node *to, struct wire_d
     if (is_unfed && bus->host.key_count(bus->host.context) == 0) out->flags |= WIRE_DATA_IS_EMPTY;
     if (to == bus->myself->primary && data->had_clean_stop && bus->facts.stream_number == 0)
         out->flags |= WIRE_DATA_IS_AS_STOPPED;
+    if (to == bus->myself->primary && data->out_of_sync_ms != 0)
+        out->flags |= WIRE_DATA_IS_OUT_OF_SYNC;
     /* Pings are no continuation. */
     if (to == bus->myself->primary && out->history.offset > bus->facts.idle_bytes)
         out->history.offset -= bus->facts.idle_bytes;

@@ -109,7 +109,8 @@ enum wire_data_flag {
     WIRE_DATA_OBJECTS = 0x20,     /* The receiver's successor answers, or has changed data. */
     WIRE_DATA_IS_YOURS = 0x40,    /* The unchanged data is from the receiver's hand-over. */
     WIRE_DATA_HAS_STOPPED = 0x80, /* A primary's last packet after a clean stop. */
-    WIRE_DATA_IS_AS_STOPPED = 0x100, /* A replica has stopped before its primary. */
+    WIRE_DATA_IS_AS_STOPPED = 0x100,  /* A replica has stopped before its primary. */
+    WIRE_DATA_IS_OUT_OF_SYNC = 0x200, /* A replica may lack writes that an ended log confirmed. */
 };
 
 /* Sent within a shard, and to other nodes while a flag is set. On the wire: these numbers. */
