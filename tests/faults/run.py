@@ -26,7 +26,7 @@ os.environ.pop('DUNLIN_TLS', None)
 import harness  # noqa: E402
 from faults import FAULTS, LOST_AOF_BYTES, SURVIVABLE  # noqa: E402
 from list_history import ACKNOWLEDGED, ANOMALIES, Read, anomalies  # noqa: E402
-from load import TAGS, Client, Mover, Route, say  # noqa: E402
+from load import MOVING_TAGS, TAGS, Client, Mover, Route, say  # noqa: E402
 from machines import Machines  # noqa: E402
 
 NODE_TIMEOUT_S = 1
@@ -37,7 +37,8 @@ SURVIVAL_S = 20
 WAYS_TO_MOVE = {'both': ('whole', 'keys'), 'whole': ('whole',), 'keys': ('keys',), 'none': ()}
 CLIENT_TIMEOUTS_S = (0.5, 5)  # One client of each list looks for the new primary while the other waits for the old one.
 ASYNCHRONOUS = ('lost', 'stale read', 'dirty read')  # What a failover may cause by Redis's rules.
-RESTING_TAGS = 'jke'  # A slot of each shard that never moves.
+# A slot of each shard that never moves, and those that move only as a whole. For its target, a key of MIGRATE is a new write.
+KEPT_TAGS = 'jkeab'
 OPTIONS = {'cluster-enabled': 'yes', 'cluster-node-timeout': NODE_TIMEOUT_S * 1000, 'cluster-require-full-coverage': 'no',
            'cluster-migration-barrier': 9, 'appendonly': 'yes', 'auto-aof-rewrite-min-size': '1mb', 'save': '""',
            'repl-diskless-sync-delay': 0, 'protected-mode': 'no', 'loglevel': 'verbose'}
@@ -61,6 +62,7 @@ class Trial:
         while len(self.kinds) < options.rounds:
             self.kinds += self.random.sample(options.faults, len(options.faults))
         self.counts = collections.defaultdict(collections.Counter)  # By fault.
+        self.lost_by_tag = collections.Counter()
         self.is_stopping = False
         signal.signal(signal.SIGUSR1, lambda *_: setattr(self, 'is_stopping', True))
 
@@ -113,7 +115,7 @@ class Trial:
     def write_to_all_replicas(self, number):
         """By gossip a primary that restarts goes by its append-only file, so padding keeps each key away from the end of that."""
         route = Route(self.cluster, 5)
-        for key in ('{%s}%d' % (tag, number) for tag in RESTING_TAGS):
+        for key in ('{%s}%d' % (tag, number) for tag in KEPT_TAGS):
             harness.wait_for(lambda each=key: route.call('SET', each, 'kept') and
                              route.call('SET', each + 'padding', bytes(LOST_AOF_BYTES)) and
                              route.call('WAIT', self.options.replicas, 1000) == self.options.replicas,
@@ -165,6 +167,7 @@ class Trial:
             final, = harness.wait_for(lambda each=key: [route.call('LRANGE', each, 0, -1)], 'a list is read', RECOVERY_S)
             pairs = list(anomalies(history, final))
             found = collections.Counter(kind for kind, _ in pairs)
+            self.lost_by_tag[key[1]] += found['lost']
             pairs = [pair for pair in pairs if pair[0] not in self.allowed]
             if pairs:
                 print('round %d, key %s with %d values: %s' % (number, key, len(final), dict(found)))
@@ -187,7 +190,8 @@ class Trial:
         for kind, counts in (*sorted(self.counts.items()), ('all', total)):
             print('%-15s %s' % (kind, '  '.join('%*d' % (len(column), counts[column]) for column in columns)))
         for mover in self.movers:
-            print('%d moves of slots were begun (%s)' % (mover.count, mover.way))
+            print('%d moves of slots were begun (%s); lost in its lists: %s' % (
+                mover.count, mover.way, {tag: self.lost_by_tag[tag] for tag in MOVING_TAGS[mover.way]}))
         if len(self.cluster.generations) > 1:
             print('the metadata log was founded %d times' % len(self.cluster.generations))
         return not any(total[column] for column in bad if column not in self.allowed) and len(self.cluster.generations) <= 1

@@ -188,7 +188,8 @@ void sim_check_winner(struct sim *sim, uint32_t node) {
     const struct machine *machine = &sim->machines[node];
     const struct server *server = &machine->server;
     uint32_t shard = sim_shard_led(sim, node);
-    bool is_empty = server->memory.shard == NO_SHARD || server->is_incomplete;
+    bool is_empty = server->memory.shard == NO_SHARD || server->is_incomplete ||
+                    (server->memory.shard != shard && sim_key_count(&server->memory) == 0);
     bool is_confirming = bus_confirmation_view(machine->bus).is_confirming;
     bool takes_any = sim->config.replica_validity_factor == 0 && !is_confirming;
     bool is_restart = !server->replicates && !is_confirming;

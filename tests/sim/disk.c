@@ -1,4 +1,6 @@
 /* A machine's files, and what a crash leaves of them. */
+#include <inttypes.h>
+
 #include "clusterbus/nodes_conf.h"
 #include "server/base/check.h"
 #include "tests/sim/sim_internal.h"
@@ -109,6 +111,8 @@ struct bus_input sim_load(struct sim *sim, uint32_t node) {
     if (!file->exists) return input;
     *memory = file->data;
     input.position = file->position;
+    sim_trace(sim, node, "loads the term %u, offset %" PRIu64, (uint32_t)file->position.term_id,
+              file->position.offset);
     input.loaded = machine->disk.files == SIM_FILES_AOF ? BUS_LOADED_LOG : BUS_LOADED_SNAPSHOT;
     /* An append-only file does not always tell its place in the replication stream. */
     if (input.loaded == BUS_LOADED_LOG && sim_happens(sim, 300)) {

@@ -58,12 +58,16 @@ static uint64_t slot_key_count(void *context, uint16_t slot) {
            memory->values[HOME_VALUE].write != 0;
 }
 
-static uint64_t key_count(void *context) {
-    const struct machine *machine = context;
+uint64_t sim_key_count(const struct data_set *data) {
     uint64_t count = 0;
     for (uint32_t i = 0; i <= HOME_VALUE; i++)
-        count += machine->server.memory.values[i].write != 0;
+        count += data->values[i].write != 0 && data->values[i].label == SLOT_LABEL_NONE;
     return count;
+}
+
+static uint64_t key_count(void *context) {
+    const struct machine *machine = context;
+    return sim_key_count(&machine->server.memory);
 }
 
 /* ---- Commands ---- */

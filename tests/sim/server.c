@@ -398,6 +398,7 @@ void sim_lead(struct sim *sim, uint32_t node) {
 void sim_set_value(struct sim *sim, uint32_t node, uint32_t key, uint32_t write) {
     struct data_set *memory = &sim->machines[node].server.memory;
     sim_value(sim, node, key)->write = write;
+    if (memory->offset == 0) memory->offset++; /* No real write ends at offset 1. */
     sim_value(sim, node, key)->offset = ++memory->offset;
     feed_replicas(sim, node);
 }
@@ -405,7 +406,6 @@ void sim_set_value(struct sim *sim, uint32_t node, uint32_t key, uint32_t write)
 void sim_fill(struct sim *sim, uint32_t node) {
     uint32_t shard = sim_shard_led(sim, node);
     sim->machines[node].server.memory.shard = shard;
-    sim->machines[node].server.memory.offset++; /* No real write ends at offset 1. */
     sim_set_value(sim, node, sim_home_key(sim, node, shard), sim_new_write(sim, 0));
     sim_save(sim, node);
 }

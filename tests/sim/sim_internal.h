@@ -490,6 +490,7 @@ bool sim_has_result(const struct sim *sim, struct request *request);
 /* These run the simulation until the result has come, so an event must not call them. */
 bool sim_await(struct sim *sim, struct request *request);
 enum bus_result sim_order(struct sim *sim, uint32_t node, struct bus_command what);
+uint64_t sim_key_count(const struct data_set *data); /* Without the copies that a move has made. */
 bool sim_owns(const struct sim *sim, uint32_t node, uint16_t slot);
 /* The shard whose home key is in the node's own slots; NO_SHARD: none. */
 uint32_t sim_shard_led(const struct sim *sim, uint32_t node);
