@@ -22,10 +22,6 @@ enum {
     DELAY_POLL_US = 20000,
     /* Scheduling weight of a nice value of 5: 335, against the usual 1024. */
     NICER = 5,
-    /* Records of one step: about a hundred, which take some ten microseconds, */
-    BUCKETS_A_STEP = 16,
-    BYTES_A_STEP = 1 << 14, /* but at most this many bytes. */
-    SMALL_BYTES = 1 << 10,  /* A larger value is postponed, like a huge one. */
     /* While a pass hurries, writers encode values up to this size: they could outrun it. */
     HURRIED_BYTES = 1 << 20,
 };
@@ -121,26 +117,16 @@ static const struct pass_part *pass_part_of(const struct snapshot_pass *pass,
                                                                                : NULL;
 }
 
-/* The slot is locked. If the pass is working in it, its place does not move. If not, only the order
- * of the two slots matters, and that can't change while we hold the lock.
- */
 static bool is_behind(struct keyspace_pass *base, const struct keyspace *keyspace, uint16_t slot,
                       uint64_t order) {
     struct snapshot_pass *pass = (struct snapshot_pass *)base;
     const struct pass_part *part = pass_part_of(pass, keyspace);
     if (part == NULL || (part->groups >> slot / SLOT_GROUP & 1) == 0) return true;
-    uint64_t mine = (uint64_t)(part - pass->parts) << 16 | slot;
-    uint64_t place = atomic_load(&pass->slot_place);
-    return mine != place ? mine < place : order < atomic_load(&pass->order_place);
+    return pass_scan_is_behind(pass, (uint64_t)(part - pass->parts) << 16 | slot, order);
 }
 
 void snapshot_note_longest(_Atomic uint64_t *longest, uint64_t us) {
     if (us > atomic_load_explicit(longest, memory_order_relaxed)) atomic_store(longest, us);
-}
-
-static size_t effort_of(const struct snapshot_pass *pass, const struct record *record) {
-    return data_type_save_effort(databases_type(pass->snapshotter->options.databases, record),
-                                 record);
 }
 
 static void save_preimage(struct keyspace_pass *base, struct keyspace *keyspace,
@@ -150,7 +136,7 @@ static void save_preimage(struct keyspace_pass *base, struct keyspace *keyspace,
     uint64_t began_us = clock_monotonic_us();
     const struct pass_part *part = pass_part_of(pass, keyspace);
     DEBUG_ASSERT(pass_check_is_unchanged(pass, part->number, record));
-    if (effort_of(pass, record) >
+    if (pass_effort_of(pass, record) >
         (atomic_load(&pass->is_hurried) ? HURRIED_BYTES : KEYSPACE_HUGE_BYTES)) {
         pass_values_add(pass, part, key->slot, record);
     } else {
@@ -175,53 +161,6 @@ static void put_aside(struct keyspace_pass *base, struct keyspace *keyspace) {
 
 /* -- the walk -- */
 
-/* A value that would make the step too long is postponed: it is written right after the step, in
- * steps of its own. */
-static bool is_put_off(const struct snapshot_pass *pass, const struct record *record) {
-    bool has_written = rdb_writer_offset(&pass->main.writer) - pass->step_begin > BYTES_A_STEP;
-    return effort_of(pass, record) > (has_written ? SMALL_BYTES : KEYSPACE_HUGE_BYTES);
-}
-
-static void visit(void *arg, struct record *record) {
-    struct snapshot_pass *pass = arg;
-    unsigned marks = record_marks(record);
-    // Already written before a change, or created after the pass began.
-    if ((marks & pass->base.mark) != 0) {
-        record_set_marks(record, marks & ~pass->base.mark);
-        return;
-    }
-    if (atomic_load_explicit(&pass->is_aborted, memory_order_relaxed)) return;
-    uint64_t place = atomic_load_explicit(&pass->slot_place, memory_order_relaxed);
-    const struct pass_part *part = &pass->parts[place >> 16];
-    DEBUG_ASSERT(pass_check_is_unchanged(pass, part->number, record));
-    if (is_put_off(pass, record)) return pass_values_add(pass, part, (uint16_t)place, record);
-    snapshot_write_record(pass->snapshotter, pass_output_main(pass, part->number), record);
-    pass->keys_written++;
-}
-
-/* Runs one step in the current slot. False: the slot is done, and the place is after it. */
-static bool step(struct snapshot_pass *pass, struct keyspace *keyspace, struct slot_lock *lock,
-                 uint16_t slot) {
-    const struct table *table = keyspace_table(keyspace, slot);
-    uint64_t place = atomic_load(&pass->order_place);
-    pass->step_begin = rdb_writer_offset(&pass->main.writer);
-    for (int i = 0; i < BUCKETS_A_STEP && table->count > 0; i++) {
-        uint64_t to = table_place_after(table, place, 1);
-        if (to != 0)
-            // Prefetches the next bucket while this one is written.
-            table_prefetch_records(table, to);
-        table_walk(table, place, to, keyspace_hasher(keyspace), visit, pass);
-        bool is_long = rdb_writer_offset(&pass->main.writer) - pass->step_begin > BYTES_A_STEP;
-        place = to;
-        if (place == 0 || is_long || slot_lock_has_sleeper(lock)) break;
-    }
-    atomic_store(&pass->order_place, place);
-    if (place != 0 && table->count > 0) return true;
-    atomic_store(&pass->order_place, 0);
-    atomic_fetch_add(&pass->slot_place, 1);
-    return false;
-}
-
 /* rdb-key-save-delay makes a pass slow, for tests. A sleep ends when the option changes or the
  * pass hurries. */
 static void dawdle(struct snapshot_pass *pass, uint64_t keys) {
@@ -232,68 +171,44 @@ static void dawdle(struct snapshot_pass *pass, uint64_t keys) {
     uint64_t end_us = now_us + us;
     while (now_us < end_us && pass->snapshotter->options.options->key_delay_us == delay_us &&
            !atomic_load(&pass->is_hurried) && !snapshot_is_aborted(pass)) {
-        turn_end(pass->turn);
+        turn_end(pass->main.turn);
         pthread_mutex_lock(&pass->lock);
         thread_wait_until(&pass->has_room, &pass->lock,
                           end_us < now_us + DELAY_POLL_US ? end_us : now_us + DELAY_POLL_US);
         pthread_mutex_unlock(&pass->lock);
-        turn_begin(pass->turn);
+        turn_begin(pass->main.turn);
         now_us = clock_monotonic_us();
     }
 }
 
-/* Skips an empty slot. False: the slot has got keys by now. */
-static bool skip_slot(struct snapshot_pass *pass, const struct keyspace *keyspace, uint16_t slot,
-                      struct slot_lock *lock) {
-    turn_lock_slot(lock);
-    bool is_empty = keyspace_slot_count(keyspace, slot) == 0;
-    if (is_empty) atomic_fetch_add(&pass->slot_place, 1);
-    slot_lock_release(lock);
-    return is_empty;
+static uint64_t scanned_keys(const struct snapshot_pass *pass) {
+    return pass->main.keys_written + atomic_load(&pass->helped_keys);
 }
 
-static void walk_slot(struct snapshot_pass *pass, struct keyspace *keyspace, uint16_t slot) {
-    struct slot_lock *lock = &databases_slot(pass->snapshotter->options.databases, slot)->lock;
-    if (keyspace_slot_count(keyspace, slot) == 0 && skip_slot(pass, keyspace, slot, lock)) return;
-    if (slot < SLOT_COUNT - 1) keyspace_prefetch(keyspace, &(struct key){.slot = slot + 1});
-    bool has_more = true;
-    while (has_more) {
-        uint64_t keys = pass->keys_written;
+static void walk_slot(struct snapshot_pass *pass) {
+    for (bool has_more = true; has_more;) {
+        uint64_t keys = pass->main.keys_written;
         pass_values_write(pass);
-        turn_lock_slot(lock);
-        uint64_t began_us = clock_monotonic_us();
-        has_more = step(pass, keyspace, lock, slot);
-        snapshot_note_longest(&pass->snapshotter->step_us_max, clock_monotonic_us() - began_us);
-        pass_release_slot(lock);
+        has_more = pass_scan_step(&pass->main);
         pass_output_merge(pass);
         if (pass->snapshotter->shown_pass == pass)
-            atomic_store_explicit(&pass->snapshotter->keys_processed, pass->keys_written,
+            atomic_store_explicit(&pass->snapshotter->keys_processed, scanned_keys(pass),
                                   memory_order_relaxed);
         pass_output_wait(pass);
-        dawdle(pass, pass->keys_written - keys);
+        dawdle(pass, pass->main.keys_written - keys);
     }
-}
-
-static void walk_group(struct snapshot_pass *pass, unsigned part, unsigned first) {
-    atomic_store(&pass->order_place, 0);
-    atomic_store(&pass->slot_place, (uint64_t)part << 16 | first);
-    for (unsigned slot = first; slot < first + SLOT_GROUP; slot++)
-        walk_slot(pass, pass->parts[part].keyspace, (uint16_t)slot);
-    // When all slots were skipped, nothing has looked for postponed values yet.
-    pass_values_write(pass);
-    pass_output_wait(pass);
 }
 
 static void walk(struct snapshot_pass *pass) {
-    turn_begin(pass->turn);
-    for (unsigned i = 0; i < pass->part_count; i++) {
-        for (uint64_t groups = pass->parts[i].groups; groups != 0; groups &= groups - 1)
-            walk_group(pass, i, (unsigned)__builtin_ctzll(groups) * SLOT_GROUP);
-    }
-    atomic_store(&pass->slot_place, (uint64_t)pass->part_count << 16);
+    pthread_t helper;
+    turn_begin(pass->main.turn);
+    bool has_helper = pass_helper_start(pass, &helper);
+    while (pass_scan_claim(&pass->main))
+        walk_slot(pass);
+    if (has_helper) pass_helper_finish(pass, helper);
     pass_values_write(pass);
     pass_output_merge(pass);
-    turn_end(pass->turn);
+    turn_end(pass->main.turn);
 }
 
 /* Everything is parked: from now on INFO shows this pass. */
@@ -349,7 +264,7 @@ static void run(void *arg) {
     pass_output_finish(pass);
     image_store_deinit(&pass->store); // Every key is seen, so no writer uses it any more.
     log_notice("Snapshot pass: %llu keys, %llu of them handed over by writers",
-               (unsigned long long)(pass->keys_written + pass->preimages_written),
+               (unsigned long long)(scanned_keys(pass) + pass->preimages_written),
                (unsigned long long)pass->preimages_written);
     enum status status = atomic_load(&pass->is_aborted) ? STATUS_CLOSED : STATUS_OK;
     if (status == STATUS_OK && pass->sink.finish != NULL)
@@ -418,7 +333,10 @@ static struct snapshot_pass *begin(struct snapshotter *snapshotter,
     };
     pass->snapshotter = snapshotter;
     pass->sink = *sink;
-    pass->turn = &snapshotter->turns[turn];
+    pass->main = pass->helper =
+        (struct pass_scanner){.pass = pass, .slot_place = PASS_NO_SLOT, .database = -1};
+    pass->main.turn = &snapshotter->turns[turn];
+    pass->helper.turn = &snapshotter->helper_turns[turn];
     pass->turn_index = (unsigned)turn;
     pass_output_init(pass);
     struct mem_stats memory;

@@ -69,25 +69,44 @@ void pass_output_init(struct snapshot_pass *pass) {
     pthread_mutex_init(&pass->lock, NULL);
     pthread_cond_init(&pass->has_output, NULL);
     pthread_cond_init(&pass->has_room, NULL);
+    pthread_cond_init(&pass->has_taken, NULL);
+    pthread_cond_init(&pass->scan_over, NULL);
     pass_output_init_writer(pass, &pass->main.writer);
     pass->main.writer.options.sink = (struct rdb_sink){gather, pass};
     pass->main.writer.options.has_checksum = options->has_checksum;
-    pass->main.database = pass->side_database = -1;
+    pass->side_database = -1;
 }
 
 void pass_output_deinit(struct snapshot_pass *pass) {
     rdb_writer_deinit(&pass->main.writer);
     pthread_cond_destroy(&pass->has_output);
     pthread_cond_destroy(&pass->has_room);
+    pthread_cond_destroy(&pass->has_taken);
+    pthread_cond_destroy(&pass->scan_over);
     pthread_mutex_destroy(&pass->lock);
 }
 
 /* -- lanes -- */
 
-struct rdb_writer *pass_output_main(struct snapshot_pass *pass, unsigned number) {
-    if (pass->main.database != (int)number) rdb_write_select_db(&pass->main.writer, number);
-    pass->main.database = (int)number;
-    return &pass->main.writer;
+struct rdb_writer *pass_output_select(struct pass_scanner *scanner, unsigned number) {
+    if (scanner->database != (int)number) rdb_write_select_db(&scanner->writer, number);
+    scanner->database = (int)number;
+    return &scanner->writer;
+}
+
+void pass_output_hand_over(struct pass_scanner *helper) {
+    struct snapshot_pass *pass = helper->pass;
+    struct bytes bytes = buffer_view(&helper->writer.buffer);
+    if (bytes.len == 0) return;
+    pthread_mutex_lock(&pass->lock);
+    stash_range_extend(&pass->side, stash_append(pass->store.stash, &pass->side_tail, bytes));
+    pass->side_database = helper->database;
+    if (pass->is_scan_over) pthread_cond_signal(&pass->has_room);
+    pthread_mutex_unlock(&pass->lock);
+    atomic_store(&pass->helped_keys, helper->keys_written);
+    buffer_clear(&helper->writer.buffer);
+    helper->database = -1;
+    helper->writer.options.is_compressing = is_compressing(pass);
 }
 
 void pass_output_side(struct snapshot_pass *pass, unsigned number, const struct record *record) {
@@ -121,10 +140,10 @@ void pass_output_copy(struct snapshot_pass *pass, struct stash_range range) {
     struct buffer piece = {0};
     ledger_charge_buffer(LEDGER_SNAPSHOT, &piece);
     while (range.len > 0 && !snapshot_is_aborted(pass)) {
-        turn_end(pass->turn);
+        turn_end(pass->main.turn);
         read_piece(pass, &range, &piece);
         rdb_write_raw(&pass->main.writer, buffer_view(&piece));
-        turn_begin(pass->turn);
+        turn_begin(pass->main.turn);
         if (range.len > 0) pass_output_wait(pass);
     }
     buffer_deinit(&piece);
@@ -136,6 +155,7 @@ void pass_output_merge(struct snapshot_pass *pass) {
     if (side.len > 0) pass->main.database = pass->side_database;
     pass->side = (struct stash_range){0};
     pass->side_database = -1;
+    if (side.len > 0) pthread_cond_signal(&pass->has_taken);
     pthread_mutex_unlock(&pass->lock);
     if (side.len > 0) pass_output_copy(pass, side);
 }
@@ -152,15 +172,16 @@ static bool is_ahead(const struct snapshot_pass *pass, size_t limit) {
 
 /* Without a spare core, a thread that never sleeps makes the workers wait until the scheduler
  * preempts it, which takes milliseconds. By sleeping it frees the core at once. */
-static void rest(struct snapshot_pass *pass) {
-    if (clock_monotonic_us() - pass->rested_us < WORK_US) return;
+void pass_rest(struct pass_scanner *scanner) {
+    if (turn_should_yield(scanner->turn)) turn_yield(scanner->turn);
+    if (clock_monotonic_us() - scanner->rested_us < WORK_US) return;
     // Under a memory limit, new values may need the room of the deleted ones.
-    if (atomic_load(&pass->is_hurried) && pressure_is_limited()) return;
+    if (atomic_load(&scanner->pass->is_hurried) && pressure_is_limited()) return;
     const struct timespec nap = {.tv_nsec = REST_US * 1000};
-    turn_end(pass->turn);
+    turn_end(scanner->turn);
     nanosleep(&nap, NULL);
-    turn_begin(pass->turn);
-    pass->rested_us = clock_monotonic_us();
+    turn_begin(scanner->turn);
+    scanner->rested_us = clock_monotonic_us();
 }
 
 /* A thread that unlocks and locks again at once keeps the lock from a thread that waits for it. On
@@ -180,14 +201,14 @@ static bool await_room(struct snapshot_pass *pass) {
     bool must_wait = is_ahead(pass, limit);
     pthread_mutex_unlock(&pass->lock);
     if (!must_wait) return false;
-    turn_end(pass->turn);
+    turn_end(pass->main.turn);
     pthread_mutex_lock(&pass->lock);
     uint64_t poll_us = atomic_load(&pass->is_hurried) ? HURRIED_POLL_US : POLL_US;
     if (is_ahead(pass, limit))
         thread_wait_until(&pass->has_room, &pass->lock, clock_monotonic_us() + poll_us);
     pthread_mutex_unlock(&pass->lock);
-    turn_begin(pass->turn);
-    pass->rested_us = clock_monotonic_us();
+    turn_begin(pass->main.turn);
+    pass->main.rested_us = clock_monotonic_us();
     return true;
 }
 
@@ -197,8 +218,7 @@ void pass_output_wait(struct snapshot_pass *pass) {
     } while (await_room(pass));
     pass->main.writer.options.is_compressing = is_compressing(pass);
     pass->store.step.rdb.options.is_compressing = is_compressing(pass);
-    rest(pass);
-    if (turn_should_yield(pass->turn)) turn_yield(pass->turn);
+    pass_rest(&pass->main);
 }
 
 /* -- the sink's thread -- */

@@ -25,13 +25,18 @@ void pass_values_add(struct snapshot_pass *pass, const struct pass_part *part, u
     pthread_mutex_lock(&pass->lock);
     *(pass->values == NULL ? &pass->values : &pass->last_value->next) = value;
     pass->last_value = value;
+    pass->value_count++;
     pthread_mutex_unlock(&pass->lock);
 }
 
 static struct pass_value *take_value(struct snapshot_pass *pass) {
     pthread_mutex_lock(&pass->lock);
     struct pass_value *value = pass->values;
-    if (value != NULL) pass->values = value->next;
+    if (value != NULL) {
+        pass->values = value->next;
+        pass->value_count--;
+        pthread_cond_signal(&pass->has_taken);
+    }
     pthread_mutex_unlock(&pass->lock);
     return value;
 }
@@ -63,9 +68,9 @@ static void read_value(struct snapshot_pass *pass, struct pass_value *value, siz
     while (!value->is_closed && out->len < min_bytes) {
         step_value(pass, value);
         uint32_t commands = 0;
-        turn_end(pass->turn);
+        turn_end(pass->main.turn);
         if (!image_collect(&pass->store, out, &commands)) pass_output_fail_read(pass);
-        turn_begin(pass->turn);
+        turn_begin(pass->main.turn);
     }
 }
 
@@ -74,9 +79,9 @@ static void compress(struct snapshot_pass *pass, struct bytes text, struct buffe
     buffer_clear(out);
     if (text.len == 0) return;
     size_t cap = text.len + text.len / 16 + 64;
-    turn_end(pass->turn);
+    turn_end(pass->main.turn);
     out->len = rdb_lzf_compress(text, buffer_reserve(out, cap), cap);
-    turn_begin(pass->turn);
+    turn_begin(pass->main.turn);
     ASSERT(out->len > 0);
 }
 
@@ -113,9 +118,9 @@ static void begin_string(struct snapshot_pass *pass, struct pass_value *value,
     size_t len = image_string_len(value->image);
     read_value(pass, value, STRING_PIECE_BYTES, text);
     if (text->len == len) {
-        turn_end(pass->turn);
+        turn_end(pass->main.turn);
         rdb_write_string(writer, buffer_view(text));
-        turn_begin(pass->turn);
+        turn_begin(pass->main.turn);
     } else if (!writer->options.is_compressing || len > INT32_MAX ||
                !write_compressed(pass, value, text)) {
         rdb_write_length(writer, len);
@@ -126,7 +131,7 @@ static void begin_string(struct snapshot_pass *pass, struct pass_value *value,
 static void write_value(struct snapshot_pass *pass, struct pass_value *value) {
     struct buffer bytes = {0};
     ledger_charge_buffer(LEDGER_SNAPSHOT, &bytes);
-    rdb_write_raw(pass_output_main(pass, value->number), buffer_view(&value->head.buffer));
+    rdb_write_raw(pass_output_select(&pass->main, value->number), buffer_view(&value->head.buffer));
     if (image_string_len(value->image) > 0) begin_string(pass, value, &bytes);
     while (!value->is_closed) {
         step_value(pass, value);
@@ -140,7 +145,7 @@ static void write_value(struct snapshot_pass *pass, struct pass_value *value) {
 void pass_values_write(struct snapshot_pass *pass) {
     for (struct pass_value *value; (value = take_value(pass)) != NULL;) {
         write_value(pass, value);
-        pass->keys_written++;
+        pass->main.keys_written++;
         image_destroy(value->image);
         rdb_writer_deinit(&value->head);
         ledger_free(LEDGER_SNAPSHOT, value);

@@ -41,8 +41,10 @@ struct snapshotter *snapshotter_create(const struct snapshotter_create_options *
     snapshotter->last_save_s = clock_wall_ms() / 1000;
     snapshotter->last_save_ms = clock_monotonic_ms();
     snapshotter->last_seconds = -1;
-    for (unsigned i = 0; i < PASS_MAX; i++)
+    for (unsigned i = 0; i < PASS_MAX; i++) {
         exclusive_add_turn(options->exclusive, &snapshotter->turns[i]);
+        exclusive_add_turn(options->exclusive, &snapshotter->helper_turns[i]);
+    }
     snapshotter->skipped_keys = skipped_keys_create();
     return snapshotter;
 }

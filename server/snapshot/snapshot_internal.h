@@ -9,10 +9,22 @@
 #include "server/image/image.h"
 #include "server/snapshot/snapshot.h"
 
-/* A buffer for records, and the database that it has selected. */
-struct pass_lane {
+/* A slot of a part has the *number* `part << 16 | slot`. */
+#define PASS_NO_SLOT UINT64_MAX
+
+/* A thread that scans slots for a pass. Other threads read only its atomic members. */
+struct pass_scanner {
+    struct snapshot_pass *pass;
+    struct turn *turn;
+    /* The number of the slot that it has claimed, and the order in that slot up to which everything
+     * is written. After the claim they change only with that slot locked. */
+    _Atomic uint64_t slot_place;
+    _Atomic uint64_t order_place;
     struct rdb_writer writer;
-    int database;
+    int database;        /* The one that the writer has selected; -1: none. */
+    uint64_t step_begin; /* The writer's offset where the step began. */
+    uint64_t rested_us;  /* When it last slept. */
+    uint64_t keys_written;
 };
 
 /* A keyspace as it was when the pass began: a reference, and the number it had then. */
@@ -27,7 +39,6 @@ struct snapshot_pass {
     struct keyspace_pass base; /* Must be first: the keyspace knows a pass by it. */
     struct snapshotter *snapshotter;
     struct snapshot_sink sink;
-    struct turn *turn;
     unsigned turn_index;
     _Atomic bool is_aborted;
 
@@ -37,12 +48,9 @@ struct snapshot_pass {
     struct pass_fingerprint *fingerprints; /* See pass_check.c. Read-only once the pass runs. */
     unsigned fingerprint_count;
 
-    /* The place of the pass: the part and slot that it works in (part << 16 | slot), and the order
-     * inside that slot up to which everything is written. Changes with that slot locked. */
-    _Atomic uint64_t slot_place;
-    _Atomic uint64_t order_place;
-    uint64_t step_begin; /* Output position where the step began; only for the pass's thread. */
-    uint64_t rested_us;  /* When it last slept; likewise. */
+    /* Slots with lower numbers are claimed or done. Changes under `lock`. */
+    _Atomic uint64_t next_slot;
+    _Atomic uint64_t helped_keys; /* Those that the helper has handed over. */
 
     /* Its stash also has the side lane and the output for the sink. */
     struct image_store store;
@@ -52,17 +60,18 @@ struct snapshot_pass {
     _Atomic uint64_t headroom_at_ms; /* When the process's memory was last looked at. */
 
     /* For the pass's thread. */
-    struct pass_lane main;
+    struct pass_scanner main; /* Its writer is the main lane. */
     struct stash_tail main_tail;
     struct stash_tail string_tail;
-    uint64_t keys_written;
     pthread_t pump;
 
-    /* For all fields that follow. Nothing is encoded while it is held. */
+    /* For the fields of this group. Nothing is encoded while it is held. */
     pthread_mutex_t lock;
     pthread_cond_t has_output;
     pthread_cond_t has_room;
-    struct stash_range side; /* What writers have saved. The pass moves it to the main lane. */
+    pthread_cond_t has_taken; /* From `side` or `values`. */
+    pthread_cond_t scan_over;
+    struct stash_range side; /* From writers and the helper. The pass moves it to the main lane. */
     struct stash_tail side_tail;
     int side_database;
     struct stash_range outgoing; /* Waits for the sink. */
@@ -70,7 +79,12 @@ struct snapshot_pass {
     bool is_complete;            /* The output is complete. */
     struct pass_value *values;   /* In the order in which they will be written. */
     struct pass_value *last_value;
+    _Atomic size_t value_count;
     uint64_t preimages_written;
+    bool is_scan_over; /* No slot is left to claim. */
+    bool has_helper_ended;
+
+    struct pass_scanner helper;
 };
 
 /* See dump_origin.h. */
@@ -89,6 +103,7 @@ struct snapshotter {
     struct skipped_keys *skipped_keys;
     _Atomic uint32_t loaded_origin; /* Of the last load; it applies once that data is adopted. */
     struct turn turns[PASS_MAX];
+    struct turn helper_turns[PASS_MAX];
     bool turn_is_used[PASS_MAX];
     _Atomic uint32_t pass_count;
     _Atomic uint64_t size_for_buffer; /* From sizing_server_bytes. */
@@ -175,6 +190,23 @@ void pass_check_begin(struct snapshot_pass *pass, uint64_t keys);
 bool pass_check_is_unchanged(const struct snapshot_pass *pass, unsigned number,
                              const struct record *record);
 
+/* -- pass_scan.c: the scan of the slots. The scanner's turn is held. -- */
+
+/* Claims the next slot, passing over most empty ones. False: there is none. */
+bool pass_scan_claim(struct pass_scanner *scanner);
+/* Locks the claimed slot, and writes about a hundred records. False: the slot is done. */
+bool pass_scan_step(struct pass_scanner *scanner);
+/* Whether the scan has passed this order in this slot. Any thread that has the slot locked. */
+bool pass_scan_is_behind(const struct snapshot_pass *pass, uint64_t slot_number, uint64_t order);
+size_t pass_effort_of(const struct snapshot_pass *pass, const struct record *record);
+
+/* -- pass_helper.c: the second scanner. Called by the pass's thread, in its turn. -- */
+
+/* False: the pass goes on alone. */
+bool pass_helper_start(struct snapshot_pass *pass, pthread_t *out);
+/* When all slots are claimed: writes the helper's output until its thread has ended. */
+void pass_helper_finish(struct snapshot_pass *pass, pthread_t thread);
+
 /* -- pass_output.c: lanes and the sink -- */
 
 /* A writer without a sink, in the pass's dialect and account. */
@@ -187,8 +219,10 @@ void pass_output_feed(struct snapshot_pass *pass);
 /* After everything was written: waits until the sink has it all. */
 void pass_output_finish(struct snapshot_pass *pass);
 
-/* Returns the writer of the main lane with this database selected. Only for its owner. */
-struct rdb_writer *pass_output_main(struct snapshot_pass *pass, unsigned number);
+/* Returns the scanner's writer with this database selected. */
+struct rdb_writer *pass_output_select(struct pass_scanner *scanner, unsigned number);
+/* Moves the helper's output to the side lane. */
+void pass_output_hand_over(struct pass_scanner *helper);
 /* Writes a record to the side lane. Its slot is locked. */
 void pass_output_side(struct snapshot_pass *pass, unsigned number, const struct record *record);
 /* Moves bytes of the stash to the main lane. Only the turn is held. */
@@ -202,6 +236,8 @@ void pass_output_merge(struct snapshot_pass *pass);
 /* Called between two steps: waits while the sink is behind, and sleeps now and then. Only the turn
  * is held. */
 void pass_output_wait(struct snapshot_pass *pass);
+/* The sleep of pass_output_wait alone. It also yields to an exclusive section. */
+void pass_rest(struct pass_scanner *scanner);
 /* Unlocks a slot for a moment, so that waiting threads get it. */
 void pass_release_slot(struct slot_lock *lock);
 

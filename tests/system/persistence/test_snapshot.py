@@ -183,6 +183,22 @@ def test_a_save_is_what_was_there_when_it_began(lab, workers, seed):
     assert digest_of_file(lab, node) == digest
 
 
+def test_a_save_on_two_threads_is_what_was_there_when_it_began(lab):
+    """Without rdb-key-save-delay. The longer values are postponed by both threads."""
+    node = lab.node(DEBUG, workers=2)
+    rng = random.Random(1)
+    with node.connect() as connection:
+        for db, count, size in (0, 40000, 50), (2, 60, 70000), (5, 20000, 300):
+            connection.call('SELECT', db)
+            connection.call('DEBUG', 'POPULATE', count, 'key', size)
+        changes = [rng.choice((('SELECT', rng.choice((0, 2, 5))), ('DEL', key), ('APPEND', key, 'x'), ('SET', key + 'new', 1)))
+                   for key in ('key:%d' % rng.randrange(20000) for _ in range(8000))]
+        for _ in range(2):  # The marks of the first save must not hide keys from the second.
+            digest, _ = connection.call_all([('MULTI',), ('DEBUG', 'DIGEST'), ('BGSAVE',), ('EXEC',), *changes])[3]
+            wait_saved(node)
+            assert digest_of_file(lab, node) == digest
+
+
 @pytest.mark.parametrize('kind', KINDS)
 def test_a_huge_value_is_written_first_when_a_client_would_change_it(lab, kind):
     node = lab.node({**DEBUG, 'rdb-key-save-delay': 40000}, workers=2)
