@@ -78,6 +78,7 @@ void interpreter_close(struct interpreter *interpreter) {
     ASSERT(interpreter->run == NULL);
     lua_close(interpreter->lua);
     scratch_free(interpreter);
+    block_cache_clear(&interpreter->blocks);
     interpreter_show_memory(interpreter);
     ledger_free(LEDGER_SCRIPTS, interpreter->words);
     *interpreter = (struct interpreter){0};
@@ -411,7 +412,7 @@ static void begin(struct script_run *run) {
         script_undo_begin(&run->undo, context, run->scripted.reply_limit.bytes);
         run->scripted.before_call = prepare_undo;
     }
-    run->began_ms = clock_monotonic_ms();
+    run->began_ms = run->scripted.session.created_ms;
     call->interpreter->run = run;
     call->worker->run = run;
     run->next_service_ms = run->began_ms + SERVICE_MS;

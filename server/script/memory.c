@@ -121,22 +121,23 @@ static void note_freed(struct interpreter *interpreter, size_t bytes) {
 
 FLATTEN void *interpreter_allocate(void *state, void *block, size_t old_size, size_t size) {
     struct interpreter *interpreter = state;
-    if (size <= old_size) {
-        note_freed(interpreter, old_size - size);
-        if (size > 0)
-            return ledger_realloc(LEDGER_SCRIPTS, block,
-                                  size); // Lua expects that shrinking never fails.
-        ledger_free(LEDGER_SCRIPTS, block);
+    if (size == 0) {
+        note_freed(interpreter, old_size);
+        block_cache_free(&interpreter->blocks, block, old_size);
         return NULL;
     }
-    void *fresh = NULL;
-    if (!interpreter->is_limited) {
-        fresh =
-            ledger_realloc(LEDGER_SCRIPTS, block, size); // No protected call would catch the error.
-    } else if (may_take(interpreter, size, size - old_size)) {
-        fresh = ledger_try_realloc(LEDGER_SCRIPTS, block, size);
+    // Lua expects that shrinking never fails, and only a protected call would catch an error.
+    bool may_fail = size > old_size && interpreter->is_limited;
+    if (may_fail && !may_take(interpreter, size, size - old_size)) return NULL;
+    void *fresh = block_cache_try_realloc(&interpreter->blocks, block, size);
+    if (UNLIKELY(fresh == NULL)) {
+        if (may_fail) return NULL;
+        fresh = ledger_realloc(LEDGER_SCRIPTS, block, size + BLOCK_CACHE_STEP);
     }
-    if (fresh == NULL) return NULL;
+    if (size <= old_size) {
+        note_freed(interpreter, old_size - size);
+        return fresh;
+    }
     interpreter->used += size - old_size;
     interpreter->unwatched += size - old_size;
     if (UNLIKELY(interpreter->unwatched > WATCH_BYTES)) {
@@ -201,6 +202,7 @@ void interpreter_collect(struct interpreter *interpreter) {
         before = interpreter->used;
         lua_gc(interpreter->lua, LUA_GCCOLLECT, 0);
     } while (interpreter->used < before - before / 8 && ++count < COLLECTIONS_MAX);
+    block_cache_clear(&interpreter->blocks);
     interpreter->settled = interpreter->used;
     interpreter_show_memory(interpreter);
 }

@@ -20,7 +20,7 @@ lua_dep = declare_dependency(
   link_args: '-Wl,--wrap=luaS_newlstr,--wrap=luaH_set,--wrap=luaH_setnum')
 
 script_lib = static_library(
-  'script', 'bits.c', 'bytecode.c', 'cache.c', 'conversions.c',
+  'script', 'bits.c', 'block_cache.c', 'bytecode.c', 'cache.c', 'conversions.c',
   'debugger.c', 'debugger_session.c', 'digest_map.c', 'engine.c', 'function_commands.c',
   'interpreter.c', 'json.c', 'json_decode.c', 'key_analysis.c', 'libraries.c',
   'library.c', 'library_interpreter.c', 'library_sharing.c', 'lua_strings.c', 'lua_tables.c', 'memory.c', 'messagepack.c', 'old_value.c', 'packing.c', 'patterns.c', 'redis_library.c', 'sandbox.c', 'script_commands.c', 'script_module.c', 'source_text.c', 'undo.c', 'values.c',
@@ -31,7 +31,7 @@ script_dep = declare_dependency(
 if criterion_dep.found()
   unit = executable('hostile_test', 'hostile_test.c', dependencies: [script_dep, criterion_dep])
   test('hostile', unit, suite: ['unit', 'script'], timeout: 600)
-  foreach name : ['key_analysis', 'lua_strings', 'source_text']
+  foreach name : ['block_cache', 'key_analysis', 'lua_strings', 'source_text']
     unit = executable(name + '_test', name + '_test.c', dependencies: [script_dep, criterion_dep])
     test(name, unit, suite: ['unit', 'script'])
   endforeach

@@ -10,6 +10,7 @@
 #include "server/base/buffer.h"
 #include "server/dispatch/context.h"
 #include "server/dispatch/execution/scripted.h"
+#include "server/script/block_cache.h"
 #include "server/script/digest_map.h"
 #include "server/script/key_analysis.h"
 #include "server/script/libraries.h"
@@ -81,6 +82,7 @@ struct interpreter {
     uint64_t load_deadline_ms; /* it must finish by this monotonic time. */
     struct bytes *words;       /* Context of the command that the script calls. */
     uint32_t word_cap;
+    struct block_cache blocks;
     struct scratch scratch;
     struct json_settings json; /* Settings of the global `cjson`. */
 };

@@ -53,11 +53,11 @@ static bool reserve_reply(const struct reply_writer *reply, size_t len) {
 
 void scripted_begin(struct scripted *scripted, struct command_context *outer,
                     const struct script_rights *rights, bool (*gives_up)(void *arg), void *arg) {
-    *scripted = (struct scripted){.outer = outer,
-                                  .rights = *rights,
-                                  .gives_up = gives_up,
-                                  .gives_up_arg = arg,
-                                  .targets = JOURNAL_FOR_ALL};
+    scripted->outer = outer;
+    scripted->rights = *rights;
+    scripted->gives_up = gives_up;
+    scripted->gives_up_arg = arg;
+    scripted->targets = JOURNAL_FOR_ALL;
     outer->worker->room.script_read_bytes = 0;
     command_room_spare_keys(outer);
     session_init(&scripted->session, 0, &scripted->out);

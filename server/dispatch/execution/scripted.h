@@ -89,7 +89,8 @@ void scripted_show(const struct command_context *outer);
 void scripted_keep_to_keys(const struct command_context *outer);
 
 /* `outer` is a command of class SCRIPT. While the script waits for a lock, gives_up(arg) is called
- * about once a millisecond. It must call scripted_allow_freeze; true ends the wait with an error. */
+ * about once a millisecond. It must call scripted_allow_freeze; true ends the wait with an error.
+ * `scripted` is all zero. */
 void scripted_begin(struct scripted *scripted, struct command_context *outer,
                     const struct script_rights *rights, bool (*gives_up)(void *arg), void *arg);
 void scripted_end(struct scripted *scripted);
