@@ -6,6 +6,8 @@
 #define DOUBLING_MAX ((size_t)1 << 20)
 #define ONE_BORROWER (UINT64_C(1) << 32)
 
+enum { APART_MIN = 1024, APART_MAX = 56 << 10 }; /* Lengths that may get a block of their own. */
+
 static struct blob *blob_init(struct blob *blob, size_t cap) {
     atomic_init(&blob->refs, 1);
     blob->len = 0;
@@ -16,11 +18,21 @@ static struct blob *blob_init(struct blob *blob, size_t cap) {
     return blob;
 }
 
+/* The header would push a string such as one of 4 KB into the allocator's next size class, which is up to
+ * a quarter larger. Longer strings mostly stay in the buffers of their requests. */
+static bool is_smaller_apart(size_t cap) {
+    return cap >= APART_MIN && cap <= APART_MAX && mem_good_size(cap) < sizeof(struct blob) + cap;
+}
+
 struct blob *blob_create(size_t cap) {
-    return blob_init(mem_alloc(sizeof(struct blob) + cap), cap);
+    if (!is_smaller_apart(cap)) return blob_init(mem_alloc(sizeof(struct blob) + cap), cap);
+    struct blob *blob = blob_init(mem_alloc(sizeof(*blob)), cap);
+    blob->data = blob->block = mem_alloc(cap);
+    return blob;
 }
 
 struct blob *blob_try_create(size_t cap) {
+    if (is_smaller_apart(cap)) return blob_create(cap);
     struct blob *blob = mem_try_alloc(sizeof(*blob) + cap);
     return blob == NULL ? NULL : blob_init(blob, cap);
 }
@@ -159,7 +171,11 @@ struct blob *blob_make_room(struct blob *blob, size_t len) {
 
 struct blob *blob_compact(struct blob *blob, struct mem_mover *mover) {
     if (blob_is_shared(blob)) return blob;
-    blob = mem_mover_compact(mover, blob); // An adopted block has pages of its own, and stays.
-    if (blob->block == NULL) blob->data = (uint8_t *)(blob + 1);
+    blob = mem_mover_compact(mover, blob);
+    if (blob->block == NULL) {
+        blob->data = (uint8_t *)(blob + 1);
+    } else if (blob->data == blob->block && blob->cap <= APART_MAX) {
+        blob->data = blob->block = mem_mover_compact(mover, blob->block);
+    }
     return blob;
 }

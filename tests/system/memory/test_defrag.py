@@ -111,6 +111,19 @@ def test_readers_of_long_replies_see_one_value(lab):
             assert sorted(connection.read()) == sorted(name.encode() for name in members)
 
 
+def test_strings_that_fill_a_size_class_take_no_more_and_can_move(lab):
+    node = lab.node({'enable-debug-command': 'yes'})
+    texts = {size: os.urandom(size) for size in (2048, 4050, 4096, 5120, 32768)}
+    for size, text in texts.items():
+        node.call('SET', size, text)
+        assert node.call('MEMORY', 'USAGE', size) < size + 256
+    node.call('DEBUG', 'MOVE-VALUES', 1)
+    wait_for(lambda: int(figures(node)['active_defrag_hits']) > 10 * len(texts), 'the values have moved')
+    for size, text in texts.items():
+        node.call('APPEND', size, 'end')
+        assert node.call('GET', size) == text + b'end'
+
+
 def test_options_are_those_of_valkey(lab):
     node = lab.node()
     for name, value in {'activedefrag': 'no', 'active-defrag-ignore-bytes': '104857600', 'active-defrag-threshold-lower': '10',
