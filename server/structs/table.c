@@ -356,8 +356,19 @@ static void place_in_new(struct table *table, struct record *record, uint64_t or
     }
 }
 
-/* Hashing the keys again reads every record, so those of the next bucket are prefetched
- * meanwhile. */
+/* Prefetches what hashing the bucket's keys reads, and the buckets that are needed next. */
+static void prefetch_keys(const struct table_bucket *bucket) {
+    enum { USUAL_KEY_END = 40 };
+    PREFETCH(bucket + 2);
+    if (bucket_next(bucket) != NULL) PREFETCH(bucket_next(bucket));
+    unsigned used = ~bucket_match(bucket, 0) & bucket_limit(bucket);
+    for (; used != 0; used &= used - 1) {
+        const char *record = bucket_pointer(bucket, (unsigned)__builtin_ctz(used));
+        PREFETCH(record);
+        PREFETCH(record + USUAL_KEY_END);
+    }
+}
+
 static void prefetch_records(const struct table_bucket *bucket) {
     unsigned used = ~bucket_match(bucket, 0) & bucket_limit(bucket);
     for (; used != 0; used &= used - 1) {
@@ -381,9 +392,15 @@ static void move_bucket(struct table *table, const struct table_bucket *bucket,
 bool table_grow_step(struct table *table, uint32_t buckets, const struct table_hasher *hasher) {
     struct table_growth *growth = table->growth;
     if (growth == NULL) return false;
-    for (; buckets > 0 && growth->next < growth->bucket_count; buckets--) {
+    enum { AHEAD = 3 };
+    uint32_t left = growth->bucket_count - growth->next;
+    uint32_t end = growth->next + (buckets < left ? buckets : left);
+    for (uint32_t prefetched = growth->next; growth->next < end;) {
         struct table_bucket *bucket = &growth->buckets[growth->next];
-        if (growth->next + 1 < growth->bucket_count) prefetch_records(bucket + 1);
+        for (; prefetched < end && prefetched <= growth->next + AHEAD; prefetched++)
+            prefetch_keys(&growth->buckets[prefetched]);
+        if (growth->next + 1 < end && bucket_next(bucket + 1) != NULL)
+            prefetch_keys(bucket_next(bucket + 1));
         move_bucket(table, bucket, hasher);
         free_chain(bucket);
         memset(bucket, 0, sizeof(*bucket));
