@@ -470,10 +470,10 @@ static enum status feed_reader(struct load *load, struct aof_reader *reader, uin
     size_t fed = 0;
     do {
         size_t len = 0;
-        enum status status = read_some(
-            load, load->piece, *inout_left < PIECE_BYTES ? (size_t)*inout_left : PIECE_BYTES, &len);
+        size_t cap = *inout_left < PIECE_BYTES ? (size_t)*inout_left : PIECE_BYTES;
+        enum status status = read_some(load, aof_reader_reserve(reader, cap), cap, &len);
         if (status != STATUS_OK) return status;
-        aof_reader_feed(reader, bytes_of(load->piece, len));
+        aof_reader_commit(reader, len);
         *inout_left = len == 0 ? 0 : *inout_left - len;
         fed += len;
     } while (*inout_left > 0 && fed < wanted);

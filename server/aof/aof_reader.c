@@ -104,6 +104,17 @@ void aof_reader_feed(struct aof_reader *reader, struct bytes piece) {
     buffer_append_bytes(&reader->held, piece);
 }
 
+uint8_t *aof_reader_reserve(struct aof_reader *reader, size_t cap) {
+    ASSERT(reader->stage != STAGE_BROKEN);
+    drop_consumed(reader);
+    return buffer_reserve(&reader->held, cap);
+}
+
+void aof_reader_commit(struct aof_reader *reader, size_t len) {
+    ASSERT(len <= reader->held.cap - reader->held.len);
+    reader->held.len += len;
+}
+
 struct bytes aof_reader_rest_view(const struct aof_reader *reader) {
     bool is_between = reader->stage == STAGE_RECORD && !reader->is_in_transaction;
     return bytes_of(here(reader), is_between ? available(reader) : 0);

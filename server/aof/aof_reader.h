@@ -110,6 +110,9 @@ void aof_reader_destroy(struct aof_reader *reader); /* NULL is fine. */
 
 /* Appends the next bytes of the file, which are copied. */
 void aof_reader_feed(struct aof_reader *reader, struct bytes piece);
+/* The same without a copy: the caller writes up to `cap` bytes to the result, and then commits them. */
+uint8_t *aof_reader_reserve(struct aof_reader *reader, size_t cap);
+void aof_reader_commit(struct aof_reader *reader, size_t len);
 
 /* Takes out the next command or annotation. `out` is set for kinds after AOF_EVENT_BROKEN. */
 MUST_USE enum aof_event_kind aof_reader_next(struct aof_reader *reader, struct aof_event *out);

@@ -215,10 +215,10 @@ static void make_lanes(struct replay *replay, struct replay_batch *batch) {
 }
 
 FLATTEN void replay_plan(struct replay *replay, struct replay_batch *batch, struct bytes input,
-                         uint32_t db) {
+                         uint32_t db, uint32_t command_limit) {
     struct parser parser = {.replay = replay, .batch = batch, .rest = input, .db = db};
     batch->count = 0;
-    for (uint32_t i = 0; i < REPLAY_COMMANDS_MAX && batch->count < replay->command_limit; i++) {
+    for (uint32_t i = 0; i < REPLAY_COMMANDS_MAX && batch->count < command_limit; i++) {
         struct replay_command *command = &batch->commands[i];
         if (!parse_command(&parser, command)) break;
         parser.rest = bytes_from(parser.rest, command->request.wire.len);

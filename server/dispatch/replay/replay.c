@@ -242,6 +242,15 @@ static void adapt(struct replay *replay, const struct replay_batch *batch, bool 
     set_limit(replay, was_awaited ? lower(limit, COMMANDS_BESIDE_READERS) : limit);
 }
 
+/* The helpers are idle while the first batch is parsed. So it has only enough work for the time in which
+ * the second one is parsed. */
+static uint32_t first_limit(const struct replay *replay) {
+    enum { COMMANDS_A_HELPER = 192, QUICK_COMMAND_NS = 10000 };
+    uint64_t helper_count = replay->options.thread_count - 1;
+    if (helper_count == 0 || replay->command_ns > QUICK_COMMAND_NS) return replay->command_limit;
+    return (uint32_t)lower(replay->command_limit, helper_count * COMMANDS_A_HELPER);
+}
+
 size_t replay_wanted_bytes(const struct replay *replay) {
     return replay->wanted_bytes;
 }
@@ -299,7 +308,7 @@ static bool run_batch(struct replay *replay, struct replay_batch *batch, struct 
     next->count = 0;
     if (is_whole)
         replay_plan(replay, next, bytes_from(input, result->used_bytes),
-                    replay->options.session->db);
+                    replay->options.session->db, replay->command_limit);
     atomic_store(&replay->helpers.expects_batch, next->count > 0 && next->thread_count > 1);
     replay_helpers_finish(replay);
     if (replay->options.session->kind == SESSION_PRIMARY) commit(replay, batch);
@@ -322,7 +331,7 @@ struct replay_result replay_run(struct replay *replay, struct bytes input) {
         replay->memory = ledger_alloc_zero(LEDGER_REPLICATION, sizeof(*replay->memory));
     replay->was_used = true;
     struct replay_batch *batches = replay->memory->batches;
-    replay_plan(replay, &batches[0], input, replay->options.session->db);
+    replay_plan(replay, &batches[0], input, replay->options.session->db, first_limit(replay));
     bool goes_on = batches[0].count >= COMMANDS_MIN;
     for (unsigned i = 0; goes_on; i ^= 1)
         goes_on =

@@ -102,9 +102,10 @@ struct replay {
     bool was_used; /* Since the last replay_trim. */
 };
 
-/* plan.c: fills the batch from the input, which begins in database `db`. It may be empty. */
-void replay_plan(struct replay *replay, struct replay_batch *batch, struct bytes input,
-                 uint32_t db);
+/* plan.c: fills the batch from the input, which begins in database `db`. It may be empty.
+ * It ends with the unit that reaches `command_limit`. */
+void replay_plan(struct replay *replay, struct replay_batch *batch, struct bytes input, uint32_t db,
+                 uint32_t command_limit);
 
 /* lane.c: runs one lane of the job. */
 void replay_run_lane(struct replay_thread *thread, uint32_t lane);
