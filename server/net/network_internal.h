@@ -62,6 +62,7 @@ struct newcomer {
     bool has_priority;      /* Its address is in priority-subnets. */
     struct tls_stream *tls; /* After its handshake; NULL: not encrypted. */
     const char *refusal;    /* An error that is its only reply; a literal, or NULL. */
+    char peer[56];          /* Its address and port, unless it is of a unix socket. */
 };
 
 #define SEND_QUEUE_UNKNOWN UINT32_MAX

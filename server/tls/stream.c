@@ -238,7 +238,10 @@ static void look_ahead(struct tls_stream *stream) {
 enum tls_progress tls_stream_handshake(struct tls_stream *stream) {
     if (stream->end != TLS_DONE) return stream->end;
     forget_old_errors();
+    // Otherwise each of a thousand allocations would change the account twice.
+    enum ledger_account previous = ledger_enter(LEDGER_CLIENTS);
     int result = SSL_do_handshake(stream->ssl);
+    ledger_leave(previous);
     if (result != 1) return progress_after(stream, result);
     stream->is_established = true;
     stream->uses_kernel =

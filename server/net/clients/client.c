@@ -21,10 +21,10 @@ static void on_block_timer(struct ev_loop *ev, ev_timer *watcher, int events) {
     client->on_block_timeout(&client->session, client->block_arg);
 }
 
-static void name_peers(struct client *client, bool is_unix) {
+static void name_peers(struct client *client, const struct newcomer *newcomer) {
     struct session *session = &client->session;
-    session->is_unix_socket = is_unix;
-    if (is_unix) {
+    session->is_unix_socket = newcomer->is_unix;
+    if (newcomer->is_unix) {
         const char *path = client->worker->network->options->unix_socket;
         snprintf(session->peer, sizeof(session->peer), "%.60s:0", path);
         snprintf(session->local, sizeof(session->local), "%.60s:0", path);
@@ -32,9 +32,7 @@ static void name_peers(struct client *client, bool is_unix) {
     }
     struct sockaddr_storage address;
     socklen_t len = sizeof(address);
-    if (getpeername(client->transport.fd, (struct sockaddr *)&address, &len) == 0)
-        socket_format(&address, session->peer, sizeof(session->peer));
-    len = sizeof(address);
+    bytes_to_text(bytes_of_text(newcomer->peer), session->peer, sizeof(session->peer));
     if (getsockname(client->transport.fd, (struct sockaddr *)&address, &len) == 0)
         socket_format(&address, session->local, sizeof(session->local));
 }
@@ -88,12 +86,12 @@ struct client *client_create(struct worker *worker, uint64_t id) {
 }
 
 struct client *client_create_take(struct worker *worker, const struct newcomer *newcomer) {
-    const bool is_unix = newcomer->is_unix;
     struct client *client = client_create(worker, newcomer->id);
     transport_open_take(&client->transport, newcomer->fd);
-    if (newcomer->tls != NULL) transport_secure_take(&client->transport, newcomer->tls);
+    if (newcomer->tls != NULL)
+        transport_secure_take(&client->transport, newcomer->tls, newcomer->peer);
     socket_memory_limit(client);
-    name_peers(client, is_unix);
+    name_peers(client, newcomer);
     client->has_priority = newcomer->has_priority;
     if (newcomer->is_forwarding) client->session.forwarding = FORWARDING_CLIENT;
     worker->stats.connections++;

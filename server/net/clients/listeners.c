@@ -191,9 +191,11 @@ static bool accept_next(struct accept_socket *listener, bool fits_memory, struct
     *out_error = out->fd < 0 ? errno : 0;
     bool is_admitted = out->fd >= 0 && admit_connection(listener, &peer, fits_memory, out);
     pthread_mutex_unlock(&network->accept_lock);
-    if (is_admitted && !listener->is_unix && listener->keepalive_s != network->options->keepalive_s)
+    if (!is_admitted || listener->is_unix) return is_admitted;
+    socket_format(&peer, out->peer, sizeof(out->peer));
+    if (listener->keepalive_s != network->options->keepalive_s)
         socket_set_keepalive(out->fd, (int)network->options->keepalive_s);
-    return is_admitted;
+    return true;
 }
 
 bool network_accept(struct accept_socket *listener,

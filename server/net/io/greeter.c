@@ -153,7 +153,7 @@ static void begin(struct guest *guest) {
         leave(guest, NULL);
         return;
     }
-    transport_secure_take(&guest->transport, tls_stream_accept(context, guest->transport.fd));
+    transport_secure_take(&guest->transport, tls_stream_accept(context, guest->transport.fd), NULL);
     tls_context_unref(context);
     guest->since_ms = clock_monotonic_ms();
     shake_hands(guest);
@@ -362,7 +362,7 @@ struct greeting *greeting_begin_take(struct greeter *greeter, int fd, struct tls
     *greeting = (struct greeting){
         .greeter = greeter, .loop = loop, .greeted = greeted, .arg = arg, .fd = fd};
     greeting->guest = guest_create(greeter, fd, on_link_greeted, greeting);
-    transport_secure_take(&greeting->guest->transport, stream);
+    transport_secure_take(&greeting->guest->transport, stream, NULL);
     loop_post(greeter->loop, arrive_at_once, greeting->guest);
     return greeting;
 }

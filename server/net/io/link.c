@@ -233,9 +233,17 @@ void link_send_lent(struct link *link, const struct link_loan *loan) {
                             .is_urgent = loan->is_urgent,
                             .trailer_len = (uint32_t)loan->trailer.len};
     if (loan->trailer.len > 0) memcpy(piece->copy, loan->trailer.data, loan->trailer.len);
+    uint64_t written_ms = link->stuck_since_ms;
     queue_piece(link, piece);
     bool is_alone = link->queued_bytes == piece_len(piece);
-    if (loan->is_urgent && is_alone && !link->is_connecting) try_at_once(link);
+    if (!is_alone || link->is_connecting) return;
+    if (loan->is_urgent) {
+        try_at_once(link);
+    } else if (written_ms != link->stuck_since_ms && !link->is_in_callback) {
+        // An idle socket is writable, so asking epoll would waste three system calls. A link that has
+        // written in this millisecond does ask: more pieces gather meanwhile, and others get their turn.
+        ev_feed_event(link->transport.ev, &link->transport.writer, EV_WRITE);
+    }
 }
 
 /* -- life -- */
@@ -433,7 +441,7 @@ static void on_greeted(void *arg, struct tls_stream *stream) {
         fail(link, EPROTO);
         return;
     }
-    transport_secure_take(&link->transport, stream);
+    transport_secure_take(&link->transport, stream, NULL);
     begin_stream(link);
 }
 
@@ -465,6 +473,9 @@ static void finish_connect(struct link *link) {
     }
     struct dialling *dialling = link->dialling;
     link->dialling = NULL;
+    // Only now, since most dials are refused while many nodes are down.
+    socket_prepare(link->transport.fd, dialling->no_delay, dialling->keepalive_s);
+    socket_limit_unsent(link->transport.fd, dialling->unsent_max);
     note_addresses(link);
     bool is_plain = dialling->certificates == NULL;
     bool is_possible = is_plain || shake_hands(link, dialling->certificates, dialling->host);
@@ -539,11 +550,7 @@ static int start_connect(const struct dialling *dialling, struct sockaddr_storag
             source = &dialling->source.addresses[i];
     }
     socket_set_port(target, dialling->port);
-    int fd = socket_connect(target, source);
-    if (fd < 0) return -1;
-    socket_prepare(fd, dialling->no_delay, dialling->keepalive_s);
-    socket_limit_unsent(fd, dialling->unsent_max);
-    return fd;
+    return socket_connect(target, source);
 }
 
 /* Starts an attempt with the next possible address. False: there is none, errno has the reason. */

@@ -77,6 +77,56 @@ static void look_and_stop(void *arg) {
     loop_stop(end->loop);
 }
 
+struct trace {
+    struct loop *loop;
+    char steps[16];
+};
+
+static void note_step(struct trace *trace, char step) {
+    size_t len = strlen(trace->steps);
+    if (len + 1 < sizeof(trace->steps)) trace->steps[len] = step;
+}
+
+static void note_output(void *trace) {
+    note_step(trace, 'o');
+}
+
+static void note_posted(void *trace) {
+    note_step(trace, 'p');
+}
+
+static void stop_trace(void *arg) {
+    struct trace *trace = arg;
+    loop_stop(trace->loop);
+}
+
+static void note_deferred(void *arg) {
+    struct trace *trace = arg;
+    note_step(trace, 'd');
+    loop_post(trace->loop, stop_trace, trace); // So late in an iteration it must wake the loop.
+}
+
+static void post_and_defer(void *arg) {
+    struct trace *trace = arg;
+    memset(trace->steps, 0, sizeof(trace->steps));
+    cr_assert(loop_try_defer(trace->loop, note_deferred, trace));
+    cr_assert(loop_try_defer(trace->loop, note_deferred, trace));
+    cr_assert_not(loop_try_defer(trace->loop, note_posted, trace));
+    loop_post(trace->loop, note_posted, trace);
+}
+
+Test(loop, own_posts_run_before_the_output_and_a_deferred_call_after_it, .timeout = 20) {
+    struct trace trace = {.loop = loop_create("test", NULL)};
+    cr_assert_not(loop_try_defer(trace.loop, note_deferred, &trace));
+    loop_before_sleep(trace.loop, note_output, &trace);
+    struct loop_timer *timer = loop_timer_create(trace.loop, post_and_defer, &trace);
+    loop_timer_start(timer, 0, 0);
+    loop_run(trace.loop);
+    cr_assert_str_eq(trace.steps, "pod");
+    loop_timer_destroy(timer);
+    loop_destroy(trace.loop);
+}
+
 /* A replica's acknowledgement follows the write of its append-only file. */
 Test(link, bytes_leave_after_the_work_before_sleep, .timeout = 20) {
     static const struct link_events events = {.received = on_received, .closed = on_closed};

@@ -65,11 +65,13 @@ struct loop {
     _Atomic bool is_stopping;
     struct before_sleep sleepers[SLEEPERS_MAX];
     uint32_t sleeper_count;
+    struct before_sleep deferred; /* See loop_try_defer. */
     struct loop_resolver names;
     struct ring *ring;    /* NULL: none was needed yet, */
     bool is_ring_refused; /* or the system has refused it. */
     bool waits_in_ring;   /* At the end of this turn. */
     bool has_due_timer;   /* One was started in this turn, to fire at once. */
+    bool will_drain;      /* This iteration has yet to drain the mailbox before its output. */
 };
 
 struct loop_timer {
@@ -142,8 +144,13 @@ static void on_prepare(struct ev_loop *ev, ev_prepare *watcher, int events) {
     (void)ev;
     (void)events;
     struct loop *loop = watcher->data;
+    loop->will_drain = false;
+    loop_run_posted(loop);
     for (uint32_t i = 0; i < loop->sleeper_count; i++)
         loop->sleepers[i].fn(loop->sleepers[i].arg);
+    const struct before_sleep deferred = loop->deferred;
+    loop->deferred.fn = NULL;
+    if (deferred.fn != NULL) deferred.fn(deferred.arg);
     measure_crowd(&loop->crowd);
     loop->waits_in_ring = loop->ring != NULL && ring_take_over_wait(loop->ring);
 }
@@ -166,6 +173,7 @@ static void on_acquire(struct ev_loop *ev) EV_THROW {
     struct loop *loop = ev_userdata(ev);
     if (loop->turn != NULL) turn_begin(loop->turn);
     uint64_t now = clock_ticks();
+    loop->will_drain = true;
     loop->stats.turns++;
     if (loop->wait_ended != 0 && loop->wait_began > loop->wait_ended)
         loop->stats.busy_ticks += loop->wait_began - loop->wait_ended;
@@ -286,7 +294,8 @@ void loop_post(struct loop *loop, void (*fn)(void *arg), void *arg) {
     while (!atomic_compare_exchange_weak_explicit(&loop->mailbox, &message->next, message,
                                                   memory_order_release, memory_order_relaxed)) {
     }
-    loop_wake(loop);
+    // Saves an iteration for each write that goes to a replica, a subscriber or a blocked client.
+    if (!loop_is_current(loop) || !loop->will_drain) loop_wake(loop);
 }
 
 /* libev marks the watcher with a plain store. If the loop saw the mark before the caller's message,
@@ -303,6 +312,12 @@ void loop_run_posted(struct loop *loop) {
 void loop_before_sleep(struct loop *loop, void (*fn)(void *arg), void *arg) {
     ASSERT(loop->sleeper_count < SLEEPERS_MAX);
     loop->sleepers[loop->sleeper_count++] = (struct before_sleep){fn, arg};
+}
+
+bool loop_try_defer(struct loop *loop, void (*fn)(void *arg), void *arg) {
+    if (!loop_is_current(loop) || !loop->will_drain) return false;
+    if (loop->deferred.fn == NULL) loop->deferred = (struct before_sleep){fn, arg};
+    return loop->deferred.fn == fn && loop->deferred.arg == arg;
 }
 
 static void on_timer(struct ev_loop *ev, ev_timer *watcher, int events) {

@@ -72,7 +72,8 @@ void loop_await_exchange(struct loop *loop);
 bool loop_is_current(const struct loop *loop);
 
 /* Any thread: runs fn(arg) on the loop, in order. Never waits, never loses one. Functions that are
- * still queued at loop_destroy are dropped. */
+ * still queued at loop_destroy are dropped. What an event's handler posts to its own loop runs before
+ * the output of that iteration. */
 void loop_post(struct loop *loop, void (*fn)(void *arg), void *arg);
 
 /* Any thread: makes the loop check its watchers again, which another thread has changed. */
@@ -83,6 +84,10 @@ void loop_run_posted(struct loop *loop);
 
 /* Calls fn(arg) at the end of each turn, before the loop sleeps: output is written there. */
 void loop_before_sleep(struct loop *loop, void (*fn)(void *arg), void *arg);
+
+/* Any thread: calls fn(arg) once after this iteration's output, however often it is asked. False: the
+ * caller is not in an iteration of this loop, or another function is deferred. */
+bool loop_try_defer(struct loop *loop, void (*fn)(void *arg), void *arg);
 
 /* A timer; `repeat_ms` 0: once. Timers that start with `after_ms` = `repeat_ms` may come early the
  * first time: those of a process fire together, so that an idle processor wakes up once for all. */

@@ -27,12 +27,17 @@ static void on_timer(struct ev_loop *ev, ev_timer *watcher, int events) {
     if (transport->wants_input) ev_feed_event(ev, &transport->reader, EV_READ);
 }
 
-void transport_secure_take(struct transport *transport, struct tls_stream *stream) {
+void transport_secure_take(struct transport *transport, struct tls_stream *stream,
+                           const char *peer) {
     struct secure_stream *secure = ledger_alloc_zero(LEDGER_CLIENTS, sizeof(*secure));
     secure->tls = stream;
     ev_timer_init(&secure->timer, on_timer, 0, 0);
     secure->timer.data = transport;
-    socket_format_peer(transport->fd, secure->peer, sizeof(secure->peer));
+    if (peer != NULL) {
+        bytes_to_text(bytes_of_text(peer), secure->peer, sizeof(secure->peer));
+    } else {
+        socket_format_peer(transport->fd, secure->peer, sizeof(secure->peer));
+    }
     transport->secure = secure;
 }
 

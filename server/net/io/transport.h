@@ -46,8 +46,9 @@ void transport_init(struct transport *transport, struct ev_loop *ev, transport_r
 /* Takes over a non-blocking socket. No event is watched yet. */
 void transport_open_take(struct transport *transport, int fd);
 /* From here on the transport is encrypted by `stream`, which it takes over, before or after the
- * stream's handshake. */
-void transport_secure_take(struct transport *transport, struct tls_stream *stream);
+ * stream's handshake. `peer` is the address for the log; NULL: the socket is asked. */
+void transport_secure_take(struct transport *transport, struct tls_stream *stream,
+                           const char *peer);
 /* Stops watching and closes the socket. Allowed if it is already closed. */
 void transport_close(struct transport *transport);
 /* Ends the connection for the other side, but keeps the socket until transport_close. */
