@@ -231,6 +231,22 @@ MUST_USE enum status bus_frame_length(struct bytes head, size_t *out_len);
  * passes such a packet on, and releases them after the effects are applied. */
 bool bus_packet_needs_rest(struct bytes packet);
 
+/* ---- Received PUBLISH and SPUBLISH ---- */
+
+struct bus_published {
+    struct bytes channel; /* Both point into the packet. */
+    struct bytes message;
+    bool is_shard;
+};
+
+/* Whether a whole packet is worth a call of bus_receive_message. */
+bool bus_packet_is_message(struct bytes packet);
+
+/* Counts such a packet, also as a sign of life at the time of the last step. False: nothing has
+ * changed, and the packet needs BUS_INPUT_PACKET. */
+bool bus_receive_message(struct bus *bus, uint64_t link, struct bytes packet,
+                         struct bus_published *out);
+
 /* ---- Inputs ---- */
 
 enum bus_input_type {

@@ -18,7 +18,7 @@ clusterbus_sources = raft_sources + topology_sources + files(
   'agreement/lease.c', 'agreement/log.c', 'agreement/members.c', 'agreement/position.c', 'agreement/projection.c',
   'agreement/request_entries.c', 'agreement/requests.c', 'agreement/sharing.c', 'agreement/view.c',
   'agreement/last_copy.c', 'agreement/voting.c',
-  'bus.c', 'cron.c', 'nodes_conf.c', 'receive.c', 'view.c')
+  'bus.c', 'cron.c', 'messages.c', 'nodes_conf.c', 'receive.c', 'view.c')
 clusterbus_lib = static_library('clusterbus', clusterbus_sources, dependencies: base_dep)
 clusterbus_dep = declare_dependency(link_with: clusterbus_lib, dependencies: base_dep)
 

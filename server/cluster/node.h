@@ -296,6 +296,11 @@ bool cluster_run_command(struct command_context *context, const struct bus_comma
 /* Fills in both clocks. */
 struct bus_now cluster_now(void);
 
+/* -- messages.c -- */
+
+/* Gives a received message to its subscribers, on the bus's thread. False: the packet needs a step. */
+bool cluster_try_deliver(struct cluster *cluster, uint64_t link, struct bytes packet);
+
 /* -- apply.c: in the server -- */
 
 /* Applies everything that is queued. Everything parked, the lock not held. `worker` is the

@@ -241,16 +241,6 @@ enum bus_result cluster_step(struct cluster *cluster, const struct bus_input *in
     return result;
 }
 
-void cluster_publish(struct cluster *cluster, struct bytes channel, struct bytes message,
-                     bool is_shard) {
-    const struct bus_input input = {
-        .type = BUS_INPUT_PUBLISH, .channel = channel, .message = message, .is_shard = is_shard};
-    cluster_lock(cluster);
-    cluster_step(cluster, &input);
-    cluster_unlock(cluster);
-    cluster_after_steps(cluster, false);
-}
-
 void cluster_lock_for_bus(struct cluster *cluster) {
     cluster_lock(cluster);
     if (UNLIKELY(cluster->outgoing_count > OUTGOING_MAX)) { // The disk hangs, or nearly so.

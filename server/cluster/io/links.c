@@ -104,6 +104,7 @@ static void step(struct cluster *cluster, const struct bus_input *input) {
 }
 
 static void step_packet(struct cluster *cluster, uint64_t link, struct bytes bytes) {
+    if (cluster_try_deliver(cluster, link, bytes)) return;
     if (bus_packet_needs_rest(bytes)) {
         failover_request_post(cluster, link, bytes);
         return;
