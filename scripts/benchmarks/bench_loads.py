@@ -2,6 +2,7 @@
 import contextlib
 import dataclasses
 import functools
+import itertools
 import os
 import pathlib
 import random
@@ -110,8 +111,11 @@ def durable_set(run: Run) -> Steps:
 
 def publish(run: Run) -> Steps:
     servers = run.deploy(Setup(is_cluster=True, has_replica=True, shards=3))
-    words = [*servers.primaries[0].client_words, '-c', '1', 'PUBLISH', '__key__', '__data__']
-    return run.turns('PUBLISH of one client, all six nodes', lambda: run.requests(servers.primaries + servers.replicas, words))
+    for row, load in (('of one client', ['-c', '1']), ('of one client, 1,000 a second', ['-c', '1', '--rps', '1000']),
+                      ('of 20 clients', ['-c', '20'])):
+        words = [*servers.primaries[0].client_words, *load, 'PUBLISH', '__key__', '__data__']
+        yield from run.turns(f'PUBLISH {row}, all six nodes',
+                             functools.partial(run.requests, servers.primaries + servers.replicas, words))
 
 
 def script(run: Run) -> Steps:
@@ -129,13 +133,20 @@ def forwarding(run: Run) -> Steps:
     entry.call('CLUSTER', 'MEET', '127.0.0.1', owner.port, owner.port + 2)
     wait_for(lambda: owner.is_in_cluster() and entry.is_in_cluster(), 'the cluster')
     owner.fill(encode(['SET', key_name(index), f'value {index:58}']) for index in range(KEYS))
+    nodes = [owner, entry]
 
     def compare(*words: str) -> Figures:
-        direct, forwarded = (run.requests([owner, entry], ['-p', str(port), *words]) for port in (owner.port, entry.port + 1))
-        return {'CPU of both nodes, forwarded over direct': forwarded[CPU] / direct[CPU]}
+        direct, forwarded = (run.requests(nodes, ['-p', str(port), *words]) for port in (owner.port, entry.port + 1))
+        return {'CPU of all nodes, forwarded over direct': forwarded[CPU] / direct[CPU]}
 
-    yield from run.turns('GET of 20 clients', lambda: compare('-c', '20', 'GET', '__key__'))
-    yield from run.turns('PUBLISH of one client', lambda: compare('-c', '1', 'PUBLISH', '__key__', '__data__'))
+    publishing = functools.partial(compare, '-c', '1', 'PUBLISH', '__key__', '__data__')
+    yield from run.turns('GET of 20 clients, two nodes', lambda: compare('-c', '20', 'GET', '__key__'))
+    yield from run.turns('PUBLISH of one client, two nodes', publishing)
+    nodes += [run.start('cluster-enabled yes') for _ in range(4)]
+    for node, other in itertools.combinations(nodes, 2):
+        other.call('CLUSTER', 'MEET', '127.0.0.1', node.port, node.port + 2)
+    wait_for(lambda: all(node.call('CLUSTER', 'NODES').count(b'master') == len(nodes) for node in nodes), 'the cluster')
+    yield from run.turns('PUBLISH of one client, six nodes', publishing)
 
 
 def two_workers(run: Run) -> Steps:

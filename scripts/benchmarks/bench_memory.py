@@ -1,4 +1,4 @@
-"""`scripts/bench --only memory`: resident memory for data of nine kinds."""
+"""`scripts/bench --only memory`: resident memory for data of eleven kinds."""
 import contextlib
 import dataclasses
 import itertools
@@ -31,10 +31,13 @@ def ids(data: Data, key: bytes) -> Commands:
 DATA_SETS: list[tuple[str, bytes, int, Callable[[Data, bytes], Commands]]] = [
     ('sessions as JSON', b'session:', 300000, lambda data, key: [['SET', key, data.session(), 'EX', DAY_S + data.number(DAY_S)]]),
     ('pages of text', b'page:', 25000, lambda data, key: [['SET', key, data.page(), 'EX', DAY_S]]),
+    ('texts of 4 KB', b'chunk:', 20000, lambda data, key: [['SET', key, data.words(1000)[:4096]]]),
     ('queues of JSON', b'queue:', 1000, lambda data, key: [['RPUSH', key, data.job()] for _ in range(data.spread(300))]),
     ('job hashes', b'job:', 150000, lambda data, key: [['HSET', key, *data.job_fields()]]),
     ('streams', b'events:', 750, stream),
     ('sets of ids', b'follows:', 10000, ids),
+    ('sets of numbers', b'likes:', 50000,
+     lambda data, key: [['SADD', key, *(data.number(10 ** 8) for _ in range(data.spread(50)))]]),
     ('counters', b'rate:', 750000, lambda data, key: [['SET', key, data.spread(20), 'EX', DAY_S + data.number(60)]]),
     ('user hashes', b'user:', 250000, lambda data, key: [['HSET', key, *data.user_fields()]]),
     ('rankings', b'board:', 3000, lambda data, key: [['ZADD', key, *data.scored(data.spread(200))]]),
