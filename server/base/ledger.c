@@ -176,6 +176,12 @@ void ledger_move(enum ledger_account from, enum ledger_account to, size_t bytes)
     step_sequence(thread);
 }
 
+void ledger_discount(enum ledger_account account, int64_t bytes) {
+    struct thread_ledger *thread = own_ledger();
+    add_share(thread, account, -bytes);
+    if (bytes > 0) STORE(thread->reserved_until, LOAD(thread->reserved_until) + (uint64_t)bytes);
+}
+
 void *ledger_alloc(enum ledger_account account, size_t size) {
     enum ledger_account previous = ledger_enter(account);
     void *block = mem_alloc(size);

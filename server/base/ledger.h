@@ -58,6 +58,10 @@ void ledger_leave(enum ledger_account previous);
 /* Moves bytes between accounts; for a block, its mem_usable_size. */
 void ledger_move(enum ledger_account from, enum ledger_account to, size_t bytes);
 
+/* Stops counting pages of a block that have gone back to the kernel, and adds them to the thread's
+ * reservation. A negative amount ends that, when the block is freed. */
+void ledger_discount(enum ledger_account account, int64_t bytes);
+
 /* A copy of the bytes with a NUL behind them, as bytes_copy_text. */
 MUST_USE char *ledger_copy_text(enum ledger_account account, struct bytes bytes);
 

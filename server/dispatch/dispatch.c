@@ -22,7 +22,8 @@ struct dispatcher *dispatcher_create(const struct dispatch_options *options) {
     dispatcher->tracks_latency = true;
     dispatcher->users_until_ms = UINT64_MAX;
     dispatcher->scripts.horizon = HORIZON_NONE;
-    dispatcher_watch_costs(dispatcher, &(struct remarkable){UINT64_MAX, UINT64_MAX, UINT64_MAX});
+    dispatcher_watch_costs(dispatcher,
+                           &(struct remarkable){UINT64_MAX, UINT64_MAX, UINT64_MAX, 0, 0});
     pthread_mutex_init(&dispatcher->workers_lock, NULL);
     pthread_mutex_init(&dispatcher->long_replies_lock, NULL);
     ack_gate_init(&dispatcher->acks);

@@ -79,6 +79,8 @@ struct remarkable {
     uint64_t from_us;
     uint64_t from_request_bytes;
     uint64_t from_reply_bytes;
+    uint64_t argument_count; /* The hook reads so many arguments, */
+    uint64_t argument_bytes; /* and so much of each. */
 };
 
 /* A command with so many bytes of arguments asks for room before it runs (hooks.make_room). */

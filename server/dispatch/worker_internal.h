@@ -88,12 +88,23 @@ struct worker_room {
     bool is_first;         /* and has set dispatcher_room.is_taken. */
     bool spares_all;       /* It has used more than `spared_slots` can tell. */
     bool is_refused;       /* command_room_grow has failed for the innermost command. */
+    bool has_lost_turn;    /* That was only because another command counts on the headroom. */
     bool is_deferred;      /* The last command was put aside for the brake, or for memory. */
     size_t unasked_bytes;  /* SHARE_UNASKED at the last eviction check; 0: there is no limit. */
     uint64_t waited_ms;    /* For how long the command has been put aside. */
     const struct session *repeating; /* Its read runs again; or NULL. */
     uint64_t script_read_bytes;      /* The replies that the last script has got. */
     uint8_t *spared_slots; /* NULL, or a bit for each slot that the evictor leaves alone. */
+};
+
+/* See execution/consume.h. */
+struct consumed_request {
+    const struct command_request *request; /* NULL: the running request stays whole. */
+    uint32_t next;                         /* The first argument that has not been consumed. */
+    uint32_t next_key;
+    uint8_t *kept_end; /* NULL until the first one is. */
+    uint8_t *dropped_end;
+    size_t dropped_bytes;
 };
 
 struct pressure_claim;
@@ -152,6 +163,7 @@ struct dispatch_worker {
     struct worker_room room;
     struct dispatch_worker *next;
     struct guard guard; /* Last, since most of it is hardly ever used. */
+    struct consumed_request consumed;
 } CACHE_ALIGNED;
 
 /* Client-side caching: tracking.h. */

@@ -58,6 +58,8 @@ struct remarkable observe_costs(const struct observe_options *options) {
         .from_us = limit_of(options, COMMAND_LOG_SLOW),
         .from_request_bytes = limit_of(options, COMMAND_LOG_LARGE_REQUEST),
         .from_reply_bytes = limit_of(options, COMMAND_LOG_LARGE_REPLY),
+        .argument_count = options->entry_max_words,
+        .argument_bytes = options->entry_max_word_bytes,
     };
     uint64_t event_us = options->latency_event_from_ms * 1000;
     if (options->latency_event_from_ms > 0 && event_us < costs.from_us) costs.from_us = event_us;

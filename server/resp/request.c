@@ -200,21 +200,12 @@ static bool read_header(struct bytes input, uint8_t mark, size_t *at, int64_t *o
 }
 
 struct request_outline request_outline(struct bytes input) {
-    enum { SAMPLE_MIN = 6 }; /* Times the longest argument. */
     struct request_outline outline = {.name = BYTES_LITERAL("")};
     size_t at = 0;
     int64_t len = 0;
-    uint64_t count = 0;
-    uint64_t longest = 1;
     if (read_header(input, '*', &at, &len)) outline.argc = (uint64_t)len;
-    for (; count < outline.argc && read_header(input, '$', &at, &len); count++) {
-        if (count == 0 && (size_t)len <= input.len - at)
-            outline.name = bytes_of(input.data + at, (size_t)len);
-        if ((uint64_t)len > longest) longest = (uint64_t)len;
-        at += (size_t)len + 2;
-    }
-    if (count > 0 && at / longest >= SAMPLE_MIN)
-        outline.likely_bytes = at / count * (outline.argc - count);
+    if (outline.argc > 0 && read_header(input, '$', &at, &len) && (size_t)len <= input.len - at)
+        outline.name = bytes_of(input.data + at, (size_t)len);
     return outline;
 }
 

@@ -59,8 +59,6 @@ MUST_USE enum request_result request_parse(struct request *request, struct bytes
 struct request_outline {
     struct bytes name; /* Empty until it has arrived. */
     uint64_t argc;
-    /* The arguments that have not begun, if they are like the others. 0 if one of those dominates. */
-    uint64_t likely_bytes;
 };
 
 struct request_outline request_outline(struct bytes input);

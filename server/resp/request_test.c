@@ -163,13 +163,9 @@ Test(request, a_skipped_one_ends_at_the_same_byte_however_it_arrives) {
     cr_expect_eq(request_skip(&skip, BYTES_LITERAL("$-2\r\n"), &len), REQUEST_INVALID);
 }
 
-Test(request, an_outline_extrapolates_only_from_similar_arguments) {
+Test(request, an_outline_has_the_name_once_it_has_arrived) {
     struct request_outline outline =
         request_outline(BYTES_LITERAL("*103\r\n$3\r\nDEL\r\n$1\r\na\r\n$1\r\nb"));
     cr_expect(bytes_equal_text(outline.name, "DEL") && outline.argc == 103);
-    cr_expect_eq(outline.likely_bytes, 900);
-    cr_expect_eq(
-        request_outline(BYTES_LITERAL("*103\r\n$3\r\nDEL\r\n$1\r\na\r\n$999\r\nb")).likely_bytes,
-        0);
     cr_expect_eq(request_outline(BYTES_LITERAL("*2\r\n$3\r\nDE")).name.len, 0);
 }

@@ -65,6 +65,7 @@ static struct blob *adopter_of(struct blob_offer *offer, struct bytes bytes) {
     enum { WASTE_MAX = 1024 };
     struct blob *blob = offer->adopter;
     if (blob != NULL) return blob->data == bytes.data && blob->len == bytes.len ? blob : NULL;
+    if (offer->block == NULL) return NULL;
     size_t size = mem_usable_size(offer->block);
     size_t offset = (uintptr_t)bytes.data - (uintptr_t)offer->block;
     if (offset >= size || size > mem_good_size(sizeof(struct blob) + bytes.len) + WASTE_MAX)

@@ -38,10 +38,11 @@ MUST_USE struct blob *blob_create_take(void *block, size_t len);
 /* An allocation that its owner would part with, such as the buffer in which a long request has
  * arrived. It is charged to the clients' account. */
 struct blob_offer {
-    void *block;
+    void *block; /* NULL: the offer is withdrawn. */
     /* NULL, or the blob that owns the block now. The old owner has borrowed it, and may read the
      * whole block until blob_give_back. */
     struct blob *adopter;
+    size_t dropped_bytes; /* Given back to the kernel. The owner ends their ledger_discount. */
 };
 
 /* A blob of these bytes without a copy. NULL: they are not in the offered block, the block is taken,

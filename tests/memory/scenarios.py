@@ -214,12 +214,38 @@ def requests_of_unknown_size(run):
             client.send(*words)
         replies = [client.read() for _ in commands]
         assert isinstance(replies[-1], ReplyError) and 'OOM' in str(replies) and client.call('EXISTS', 'many') == 0
-        # A transaction announces nothing, and its beginning is that of one which must be served.
-        assert run.evicted_mb() < (2 if len(commands) == 1 else 66), run.evicted_mb()
+        # They don't announce their size, and each begins like one that must be served. A quarter of the limit stays.
+        assert run.evicted_mb() < 66, run.evicted_mb()
     parts = [PAGE[n:n + 1 + n * 7 % 20000] for n in range(1500)]
     for commands in ([['RPUSH', 'many', *parts]], [['MULTI'], *[['RPUSH', 'many', part] for part in parts * 2], ['EXEC']]):
         client.call_all([['DEL', 'many'], *commands, *commands, ['PING']])
         assert run.client.call('LRANGE', 'many', -len(parts), -1) == parts
+
+
+@scenario
+def requests_of_half_the_limit(run):
+    def pairs(size, megabytes):
+        return [word for n in range(megabytes * MB // size) for word in (f'k{n}', PAGE[:size])]
+    for words in (['RPUSH', 'k', *[PAGE[:1000]] * 79000], ['MSET', *pairs(100000, 76)], ['HSET', 'k', *pairs(2100, 60)],
+                  ['RPUSH', 'k', *[PAGE] * 30, *[1] * 9999], ['HDEL', 'k', *pairs(1000, 70)]):
+        run.start_full()
+        assert run.is_served(*words), words[0]
+        run.node.kill()
+
+
+@scenario
+def transactions_run_whole_or_not_at_all(run):
+    """The allocator rounds these values up by a fifth."""
+    for megabytes in range(110, 70, -6):
+        run.start()
+        run.client.call('MULTI')
+        for _ in range(megabytes):
+            run.is_served('RPUSH', 'k', *[PAGE[:4200]] * 248)
+        run.client.send('EXEC')
+        is_refused = isinstance(run.client.read(), ReplyError)
+        assert run.client.call('LLEN', 'k') == (0 if is_refused else 248 * megabytes)
+        run.node.kill()
+    assert not is_refused
 
 
 @scenario
@@ -410,6 +436,14 @@ def state_that_maxmemory_does_not_stop(run):
 
 
 @scenario
+def short_scripts_run_whole_or_not_at_all(run):
+    run.start_full({'maxmemory': 0, 'maxmemory-policy': 'noeviction'})
+    script = "redis.call('LPOP', 'list') redis.call('RPUSH', 'done', ARGV[1])"
+    served = sum(run.is_served('EVAL', script, 0, PAGE[:30000]) for _ in range(1000))
+    assert served < 1000 and run.client.call_all([['LLEN', 'list'], ['LLEN', 'done']]) == [1000 - served, served]
+
+
+@scenario
 def administrative_commands_that_grow(run):
     run.start_full({'enable-debug-command': 'yes', 'slowlog-log-slower-than': 0, 'slowlog-max-len': 100000})
     run.client.call_all([['EXISTS', *[PAGE[:128]] * 31]] * 8000)
@@ -478,6 +512,22 @@ def server_that_a_script_has_filled_starts_again(run):
         assert not run.is_served('EVAL', "for n = 1, 1e6 do redis.call('SET', n, ARGV[1]) end", 0, PAGE[:1000])
         assert run.client.call('SAVE') == b'OK'
         run.restart(options)
+        run.node.kill()
+
+
+@scenario
+def largest_writes_load_from_the_append_only_file(run):
+    """The file has the effects of a script, so its heap is not needed again."""
+    options = {'appendonly': 'yes', 'auto-aof-rewrite-percentage': 0}
+    heap = "redis.call('SET', 'k', 1) local t = {} for n = 1, 800 do t[n] = n .. ARGV[1] end"
+    endless = "for n = 1, 1e6 do redis.call('SET', 'k' .. n, ARGV[1]) end"
+    for words in ['EVAL', heap, 0, PAGE[:100000]], ['EVAL', endless, 0, PAGE[:2100]], ['RPUSH', 'k', *[PAGE[:1000]] * 25000]:
+        run.start_full(options)
+        assert run.is_served(*words) or words[1] == endless
+        written = sorted(run.client.call('KEYS', 'k*'))
+        run.node.kill()
+        run.start(options, folder=run.node.folder)
+        assert written and sorted(run.client.call('KEYS', 'k*')) == written
         run.node.kill()
 
 

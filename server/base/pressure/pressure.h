@@ -45,6 +45,7 @@ enum pressure_gauge {
     GAUGE_CONNECTION_BYTES,
     GAUGE_RESULT_BYTES,
     GAUGE_OVERDRAFT_BYTES,
+    GAUGE_UNTOUCHED_BYTES, /* The allocator's rounding of the overdraft's input: never resident. */
     GAUGE_QUEUED_BYTES,
     GAUGE_REFUSALS, /* For metrics: requests and connections. */
     GAUGE_COUNT,

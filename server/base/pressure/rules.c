@@ -142,13 +142,14 @@ enum pressure_level rules_level(const struct pressure_facts *facts) {
 /* -- the plan -- */
 
 uint64_t rules_data_floor(const struct pressure_facts *facts, const struct pressure_claim *claim) {
-    // The smallest pool has room for a margin's worth of queued requests.
-    uint64_t queued = sub_or_zero(facts->queued_bytes, rules_share(facts, SHARE_MARGIN));
-    uint64_t size = claim->held_bytes + claim->bytes + queued + fixed_bytes(facts);
+    // The smallest pool has room for a margin's worth of queued requests, and of connections.
+    uint64_t margin = rules_share(facts, SHARE_MARGIN);
+    uint64_t size = claim->held_bytes + claim->bytes + sub_or_zero(facts->queued_bytes, margin);
+    uint64_t most = sub_or_zero(facts->max_bytes, sub_or_zero(fixed_bytes(facts), margin));
     // With a higher maxmemory, data still leaves the margin, the smallest pool and some waste.
-    uint64_t full = sub_or_zero(facts->limit_bytes, 3 * rules_share(facts, SHARE_MARGIN));
+    uint64_t full = sub_or_zero(facts->limit_bytes, 3 * margin + fixed_bytes(facts));
     return max_u64(
-        sub_or_zero(min_u64(facts->max_bytes, full), size),
+        sub_or_zero(min_u64(most, full), size),
         rules_share(facts, claim->may_be_endless ? SHARE_SCRIPT_DATA_MIN : SHARE_DATA_MIN));
 }
 
@@ -272,11 +273,7 @@ enum pressure_verdict rules_judge(const struct pressure_facts *facts,
         return is_due && bytes + MB <= headroom ? PRESSURE_GO : PRESSURE_WAIT;
     }
     case PRESSURE_OVERDRAFT:
-        // An estimate only keeps a request from evicting beyond what is promised to it.
-        if (bytes > headroom && claim->held_bytes > rules_share(facts, SHARE_REQUEST))
-            bytes += claim->likely_bytes;
-        if (bytes > 0 &&
-            !could_fit(facts, claim, claimed_bytes(facts, claim) - claim->bytes + bytes))
+        if (bytes > 0 && !could_fit(facts, claim, claimed_bytes(facts, claim) + claim->later_bytes))
             return PRESSURE_REFUSE;
         return claim->bytes <= headroom ? PRESSURE_GO : PRESSURE_WAIT;
     case PRESSURE_CONNECTION:

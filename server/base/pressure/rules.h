@@ -97,10 +97,9 @@ enum pressure_kind {
 
 struct pressure_claim {
     enum pressure_kind kind;
-    uint64_t bytes;        /* Needed now. */
-    uint64_t later_bytes;  /* Needed afterwards, as far as that is known. */
-    uint64_t likely_bytes; /* An estimate of what it needs beyond those. */
-    uint64_t held_bytes;   /* Already taken. */
+    uint64_t bytes;       /* Needed now. */
+    uint64_t later_bytes; /* Needed afterwards, as far as that is known. */
+    uint64_t held_bytes;  /* Already taken. */
     uint64_t waited_ms;
     bool may_evict;
     bool may_be_endless; /* A script that has not written. */

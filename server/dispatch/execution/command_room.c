@@ -303,15 +303,27 @@ static bool expects_memory(void) {
 }
 
 /* A command that runs by itself can be taken back like a read, so its worker need not wait with it. */
+static bool can_defer(const struct command_context *context) {
+    return !context->in_transaction && context->command->class != COMMAND_CLASS_SCRIPT &&
+           context->worker->executed == NULL && context->waiter == NULL && context->changes == 0 &&
+           context->reply->loans != NULL && context->session->kind == SESSION_NORMAL &&
+           context->session->forwarding == FORWARDING_NONE &&
+           context->worker->room.waited_ms < DEFER_MAX_MS;
+}
+
+/* Returns false, as refuse does. */
 static COLD bool defer(const struct command_context *context) {
-    struct worker_room *room = &context->worker->room;
-    if (context->in_transaction || context->waiter != NULL || context->changes > 0 ||
-        context->reply->loans == NULL || context->session->kind != SESSION_NORMAL ||
-        context->session->forwarding != FORWARDING_NONE || room->waited_ms >= DEFER_MAX_MS)
-        return false;
-    room->is_deferred = context->reply->may_repeat = true;
+    if (!can_defer(context)) return refuse(context);
+    context->worker->room.is_deferred = context->reply->may_repeat = true;
     context->reply->lacking_bytes = 1;
-    return true;
+    return false;
+}
+
+/* A command that was put aside needs its turn at once, or it would repeat its work in vain. */
+static bool loses_turn(const struct command_context *context, size_t bytes) {
+    struct dispatch_worker *worker = context->worker;
+    return can_defer(context) && may_evict_beside(context) &&
+           (worker->room.waited_ms > 0 || !fits_each_worker(worker, bytes)) && !queue_up(worker, 0);
 }
 
 /* A script that deletes as much as it writes does not grow, but the freed memory may stay resident. */
@@ -322,22 +334,21 @@ static void use_grant(const struct command_context *context, size_t bytes) {
 bool command_room_require(const struct command_context *context, size_t bytes) {
     use_grant(context, bytes);
     if (LIKELY(bytes < COMMAND_ROOM_STEP)) return true;
-    if (may_evict_beside(context) && !fits_each_worker(context->worker, bytes) &&
-        !queue_up(context->worker, 0) && defer(context))
-        return false;
+    if (loses_turn(context, bytes)) return defer(context);
     bool may_wait = expects_memory(); // It may come back just after the answer.
     if (make_room(context, bytes)) return true;
-    if ((may_wait || expects_memory()) && defer(context)) return false;
-    return refuse(context);
+    return may_wait || expects_memory() ? defer(context) : refuse(context);
+}
+
+static bool is_granted(const struct worker_room *room, size_t bytes) {
+    return !room->is_metered || LIKELY(mem_thread_bytes() + (int64_t)bytes < room->granted_until);
 }
 
 static bool grow(const struct command_context *context, size_t bytes) {
     struct worker_room *room = &context->worker->room;
-    if (!room->is_metered) return true;
-    int64_t until = mem_thread_bytes() + (int64_t)bytes;
-    if (LIKELY(until < room->granted_until)) return true;
+    if (is_granted(room, bytes)) return true;
     if (!make_room(context, bytes + COMMAND_ROOM_STEP)) return false;
-    room->granted_until = until + COMMAND_ROOM_STEP;
+    room->granted_until = mem_thread_bytes() + (int64_t)bytes + COMMAND_ROOM_STEP;
     return true;
 }
 
@@ -345,14 +356,16 @@ bool command_room_grow(size_t bytes) {
     const struct command_context *context = running_command();
     if (context == NULL) return true;
     struct worker_room *room = &context->worker->room;
-    room->is_refused = room->is_refused || !grow(context, bytes);
+    if (room->is_refused || is_granted(room, bytes)) return !room->is_refused;
+    room->has_lost_turn = loses_turn(context, bytes + COMMAND_ROOM_STEP);
+    room->is_refused = room->has_lost_turn || !grow(context, bytes);
     return !room->is_refused;
 }
 
 bool command_room_check(const struct command_context *context) {
     if (LIKELY(!context->worker->room.is_refused)) return true;
     context->worker->room.is_refused = false;
-    return refuse(context);
+    return context->worker->room.has_lost_turn ? defer(context) : refuse(context);
 }
 
 bool command_room_reserve_aside(const struct reply_writer *reply, size_t len) {
@@ -363,6 +376,15 @@ bool command_room_keep_ahead(size_t bytes) {
     const struct command_context *context = running_command();
     if (context == NULL || context->is_from_primary || grow(context, bytes)) return true;
     context->worker->room.granted_until = mem_thread_bytes() + COMMAND_ROOM_STEP;
+    return false;
+}
+
+/* maxmemory stops neither a script that has written nor allow-oom, so their unasked steps add up. */
+bool command_room_admit_writes(const struct command_context *context) {
+    if (LIKELY(pressure_level() != PRESSURE_CRITICAL) || context->is_from_primary ||
+        context->worker->executed != NULL || pressure_fits(PRESSURE_FINISH, COMMAND_ROOM_STEP))
+        return true;
+    pressure_note_refusal("a script or transaction");
     return false;
 }
 
@@ -380,13 +402,6 @@ bool command_room_admit_inner(const struct command_context *context) {
     size_t bytes = command_value_bytes(row, context->argv, context->argc,
                                        context->session->input == NULL ? SIZE_MAX : LOAN_MIN_BYTES);
     if (context->session->input != NULL) mem_watch_allow(len); // An adopted value becomes data.
-    // maxmemory stops neither a script that has written nor allow-oom, so their unasked steps add up.
-    bool may_add = (row->flags & COMMAND_DENY_OOM) != 0 || row->keys[1].flags != 0 ||
-                   (context->key_count > 0 && (row->keys[0].flags & KEY_DELETE) == 0);
-    bool is_due = context->worker->is_out_of_memory || !running_command()->session->has_written;
-    if (may_add && is_due && pressure_level() == PRESSURE_CRITICAL && !context->is_from_primary &&
-        !pressure_fits(PRESSURE_FINISH, COMMAND_ROOM_STEP))
-        return refuse(context);
     use_grant(context, bytes);
     return grow(running_command(), bytes + effect_bytes(context, len)) || refuse(context);
 }

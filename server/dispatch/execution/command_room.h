@@ -66,6 +66,10 @@ void command_room_stop_evictor(struct dispatcher *dispatcher); /* No command run
 
 /* -- for dispatch -- */
 
+/* Before EXEC, or before a script's first write. False: not even the unasked step fits, so the caller
+ * answers NO_ROOM_ERROR and writes nothing. */
+MUST_USE bool command_room_admit_writes(const struct command_context *context);
+
 /* Before a command of a script or transaction. False as for command_room_require. */
 MUST_USE bool command_room_admit_inner(const struct command_context *context);
 

@@ -86,8 +86,8 @@ void dispatch_refuse_for_memory(struct dispatch_worker *worker, struct session *
     } else {
         reply_refusal(&session->reply, entry->row, NO_ROOM_ERROR);
     }
-    if (session->transaction !=
-        NULL) { // Its commands will never run, so their memory is freed now.
+    // The queued commands will never run, so their memory is freed now.
+    if (session->transaction != NULL) {
         transaction_discard(session);
         transaction_begin(session);
     }

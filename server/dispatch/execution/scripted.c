@@ -308,6 +308,7 @@ static const char *refusal(struct scripted *scripted, struct command_context *co
         scripted->rights.is_read_only)
         return "ERR Write commands are not allowed from read-only scripts.";
     if (is_write && !scripted->has_written) {
+        if (!command_room_admit_writes(scripted->outer)) return NO_ROOM_ERROR;
         if ((admission & ADMISSION_READ_ONLY) != 0) return READ_ONLY;
         if ((admission & (ADMISSION_DISK_ERROR | ADMISSION_LOG_ERROR)) != 0)
             return dispatch_disk_error(dispatcher);

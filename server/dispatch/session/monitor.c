@@ -83,12 +83,13 @@ void monitor_show(struct dispatch_worker *worker, const struct command_context *
         // An escape takes four bytes, and the line is copied for the monitors.
         enum { STEP_BYTES = 256 << 10 };
         size_t most = line.len + 4 * context->argv[i].len;
-        if (most > asked_len + STEP_BYTES) {
-            asked_len = most;
-            if (!pressure_fits(PRESSURE_WORK, 3 * most)) {
-                buffer_append_text(&line, " \"(the rest does not fit into the memory limit)\"");
-                break;
-            }
+        bool must_ask = most > asked_len + STEP_BYTES;
+        if (must_ask) asked_len = most;
+        bool is_consumed =
+            i > 1 && worker->consumed.request != NULL && worker->consumed.kept_end != NULL;
+        if (is_consumed || (must_ask && !pressure_fits(PRESSURE_WORK, 3 * most))) {
+            buffer_append_text(&line, " \"(the rest does not fit into the memory limit)\"");
+            break;
         }
         append_quoted(&line, is_secret ? BYTES_LITERAL("(redacted)") : context->argv[i]);
     }

@@ -20,7 +20,7 @@ void transaction_discard(struct session *session) {
     // A change of account costs more than a free, so there is one for all blocks.
     enum ledger_account previous = ledger_enter(LEDGER_CLIENTS);
     for (uint32_t i = 0; i < transaction->count; i++)
-        mem_free(transaction->commands[i].argv);
+        mem_free(transaction->commands[i].block);
     mem_free(transaction->commands);
     mem_free(transaction);
     ledger_leave(previous);
@@ -29,7 +29,7 @@ void transaction_discard(struct session *session) {
 
 void transaction_release_command(struct queued_command *queued) {
     if (queued->long_word != NULL) blob_give_back(queued->long_word);
-    ledger_free(LEDGER_CLIENTS, queued->argv);
+    ledger_free(LEDGER_CLIENTS, queued->block);
     *queued = (struct queued_command){.entry = queued->entry};
 }
 
@@ -67,9 +67,32 @@ size_t transaction_value_bytes(const struct session *session) {
     return session->transaction->is_failed ? 0 : session->transaction->value_bytes;
 }
 
+/* For the last command. Those of a large transaction share blocks, since the allocator would round each up by
+ * as much as a quarter. */
+static void *allocate_arguments(struct transaction *transaction, size_t bytes) {
+    enum { BLOCK_BYTES = 256 << 10, PACKED_MAX = 16 << 10, UNPACKED_BYTES = 1 << 20 };
+    struct queued_command *queued = &transaction->commands[transaction->count - 1];
+    if (LIKELY(transaction->argument_bytes < UNPACKED_BYTES) || bytes > PACKED_MAX) {
+        transaction->argument_bytes += bytes > PACKED_MAX ? mem_good_size(bytes) : bytes;
+        return queued->block = ledger_alloc(LEDGER_CLIENTS, bytes);
+    }
+    size_t at = transaction->packed_bytes + -transaction->packed_bytes % _Alignof(struct bytes);
+    if (at == 0 || at + bytes > BLOCK_BYTES) {
+        at = 0;
+        transaction->argument_bytes += BLOCK_BYTES;
+        queued->block = ledger_alloc(LEDGER_CLIENTS, BLOCK_BYTES);
+    } else {
+        queued->block = transaction->commands[transaction->last_packed].block;
+        transaction->commands[transaction->last_packed].block = NULL;
+    }
+    transaction->last_packed = transaction->count - 1;
+    transaction->packed_bytes = at + bytes;
+    return (uint8_t *)queued->block + at;
+}
+
 /* Returns how many bytes they take. */
-static size_t keep_words(struct queued_command *queued, const struct bytes *argv,
-                         struct blob_offer *input) {
+static size_t keep_words(struct transaction *transaction, struct queued_command *queued,
+                         const struct bytes *argv, struct blob_offer *input) {
     size_t total = queued->argc * sizeof(*argv);
     uint32_t longest = 0;
     for (uint32_t i = 0; i < queued->argc; i++) {
@@ -77,11 +100,12 @@ static size_t keep_words(struct queued_command *queued, const struct bytes *argv
         if (argv[i].len > argv[longest].len) longest = i;
     }
     bool is_long = argv[longest].len >= LOAN_MIN_BYTES;
-    queued->argv = ledger_alloc(LEDGER_CLIENTS, is_long ? total - argv[longest].len : total);
+    queued->argv = allocate_arguments(transaction, is_long ? total - argv[longest].len : total);
     uint8_t *at = (uint8_t *)(queued->argv + queued->argc);
     for (uint32_t i = 0; i < queued->argc; i++) {
         if (is_long && i == longest) {
             queued->long_word = blob_borrow_bytes(input, argv[i]);
+            transaction->argument_bytes += argv[i].len;
             queued->argv[i] = blob_view(queued->long_word);
             continue;
         }
@@ -103,10 +127,7 @@ void transaction_queue(struct session *session, const struct command_entry *entr
     }
     struct queued_command *queued = &transaction->commands[transaction->count++];
     *queued = (struct queued_command){.entry = entry, .argc = argc, .db = transaction->db};
-    size_t bytes = keep_words(queued, argv, session->input);
-    enum { EXACT_BYTES_MAX = 256 }; // Above this, the allocator's rounding adds up.
-    transaction->argument_bytes +=
-        bytes <= EXACT_BYTES_MAX || queued->long_word != NULL ? bytes : mem_good_size(bytes);
+    size_t bytes = keep_words(transaction, queued, argv, session->input);
     if ((entry->row->flags & COMMAND_READONLY) == 0 || entry->row->group == GROUP_SCRIPTING) {
         transaction->write_bytes += bytes;
         size_t copied = command_value_bytes(entry->row, argv, argc, LOAN_MIN_BYTES);

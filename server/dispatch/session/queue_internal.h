@@ -12,6 +12,7 @@ struct queued_command {
     uint32_t argc;
     uint32_t db;
     struct blob *long_word; /* NULL, or the longest word, which a key can adopt. Borrowed. */
+    void *block;            /* That allocation. NULL: a later command shares and frees it. */
 };
 
 struct transaction {
@@ -23,6 +24,8 @@ struct transaction {
     uint32_t db;     /* The database of the next queued command: a queued SELECT changes it. */
     uint32_t publish_count;
     size_t argument_bytes;
+    size_t packed_bytes;  /* Used in the newest shared block; 0: there is none. */
+    uint32_t last_packed; /* The command that frees that block. */
     size_t write_bytes;
     size_t growth_bytes; /* By how much its values exceed the arguments that they replace. */
     size_t value_bytes;  /* The peak of that, while a command has both. */

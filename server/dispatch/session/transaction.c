@@ -6,6 +6,7 @@
 #include "server/dispatch/execution/command_room.h"
 #include "server/dispatch/execution/commit_internal.h"
 #include "server/dispatch/execution/invoke_internal.h"
+#include "server/dispatch/execution/resolve_internal.h"
 #include "server/dispatch/session/queue_internal.h"
 #include "server/dispatch/stats/key_usage.h"
 
@@ -144,6 +145,10 @@ static bool has_other_slots(const struct command_context *context,
     return unsharded_has(list, db) || unsharded_has(list, queued->db);
 }
 
+static bool may_add_data(const struct transaction *transaction) {
+    return transaction->has_scripts || (transaction->flags & COMMAND_DENY_OOM) != 0;
+}
+
 /* Runs with the slots of all queued commands and of the watched keys locked, or everything
  * parked. */
 static void exec(struct command_context *context) {
@@ -162,6 +167,8 @@ static void exec(struct command_context *context) {
         reply_error(context->reply, "EXECABORT Transaction discarded because of previous errors.");
     } else if (is_dirty) {
         reply_null_array(context->reply);
+    } else if (may_add_data(transaction) && !command_room_admit_writes(context)) {
+        reply_refusal(context->reply, context->command, NO_ROOM_ERROR);
     } else {
         // A later command may delete what an earlier one has read.
         uint32_t writes = COMMAND_WRITE | (transaction->has_scripts ? COMMAND_MAY_REPLICATE : 0);

@@ -121,6 +121,7 @@ void room_end_wait(struct client *client);
 void room_hand_over(struct client *client);
 /* Gives up the overdraft if the client no longer needs it. */
 void room_settle(struct client *client);
+void room_count_overdraft(const struct client *client); /* After its buffers have changed. */
 void room_release(struct client *client);
 /* Has the worker's timer run at least so often. */
 void room_start_timer(struct worker *worker, uint64_t period_ms);

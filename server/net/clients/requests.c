@@ -2,6 +2,7 @@
 #include "server/base/clock.h"
 #include "server/base/log.h"
 #include "server/dispatch/execution/command_room.h"
+#include "server/dispatch/execution/consume.h"
 #include "server/dispatch/session/transaction.h"
 #include "server/net/clients/client_internal.h"
 #include "server/structs/blob.h"
@@ -82,6 +83,7 @@ static NOINLINE enum dispatch_result ask_and_execute(struct client *client,
     } else {
         client->wait = WAIT_MEMORY;
     }
+    consume_end(dispatch);
     session->reply.may_repeat = false;
     return result;
 }
@@ -254,6 +256,15 @@ size_t client_run_requests(struct client *client, struct bytes input) {
     return at;
 }
 
+static void remove_input(struct client *client, size_t used) {
+    buffer_consume(&client->in, used);
+    if (client->in.len == 0) {
+        worker_return_buffer(client->worker, &client->in);
+    } else if (used > READ_BUFFER && used > client->in.len && room_applies(client)) {
+        buffer_set_cap(&client->in, client->in.len); // Others may wait for this memory.
+    }
+}
+
 void client_run_buffered(struct client *client) {
     if (client->in.len == 0 || client->in.len < client->in_need || !client_may_run(client)) return;
     struct bytes input = buffer_view(&client->in);
@@ -265,15 +276,10 @@ void client_run_buffered(struct client *client) {
         client->in = NO_BUFFER;
         if (used < input.len) client_keep_input(client, bytes_from(input, used));
         blob_give_back(offer.adopter);
-        return;
+    } else if (!client->is_dying) {
+        remove_input(client, used);
     }
-    if (client->is_dying) return;
-    buffer_consume(&client->in, used);
-    if (client->in.len == 0) {
-        worker_return_buffer(client->worker, &client->in);
-    } else if (used > READ_BUFFER && used > client->in.len && room_applies(client)) {
-        buffer_set_cap(&client->in, client->in.len); // Others may wait for this memory.
-    }
+    if (offer.dropped_bytes > 0) ledger_discount(LEDGER_CLIENTS, -(int64_t)offer.dropped_bytes);
 }
 
 /* -- while a script runs for long -- */

@@ -4,6 +4,8 @@
  * of clients, and keys are evicted for it. So some request can always finish and free its memory.
  */
 #include "server/base/clock.h"
+#include "server/base/mem.h"
+#include "server/base/minmax.h"
 #include "server/net/clients/client_internal.h"
 
 enum pressure_level room_level(void) {
@@ -79,6 +81,13 @@ static size_t held_bytes(const struct client *client) {
     return client->in.cap + client->out.cap + session_kept_bytes(&client->session);
 }
 
+void room_count_overdraft(const struct client *client) {
+    if (!client->room.has_overdraft) return;
+    pressure_set(GAUGE_OVERDRAFT_BYTES, held_bytes(client));
+    pressure_set(GAUGE_UNTOUCHED_BYTES,
+                 sub_or_zero(mem_usable_size(client->in.data), client->in.cap));
+}
+
 static bool take_overdraft(struct client *client) {
     if (!client->room.has_overdraft)
         client->room.has_overdraft =
@@ -92,7 +101,7 @@ static enum pressure_verdict overdraw(struct client *client, struct pressure_cla
     claim.kind = PRESSURE_OVERDRAFT;
     claim.held_bytes = held_bytes(client);
     claim.may_evict = claim.may_evict && hooks->has_victims(hooks->make_room_state);
-    pressure_set(GAUGE_OVERDRAFT_BYTES, claim.held_bytes);
+    room_count_overdraft(client);
     enum pressure_verdict verdict = pressure_ask(claim);
     client->room.uses_overdraft = verdict == PRESSURE_GO;
     if (verdict != PRESSURE_WAIT) return verdict;
@@ -108,20 +117,20 @@ void room_release(struct client *client) {
     if (!client->room.has_overdraft) return;
     client->room.has_overdraft = client->room.uses_overdraft = false;
     pressure_set(GAUGE_OVERDRAFT_BYTES, 0);
+    pressure_set(GAUGE_UNTOUCHED_BYTES, 0);
     pressure_ask((struct pressure_claim){.kind = PRESSURE_OVERDRAFT});
     atomic_store(&client->worker->network->room.is_overdrawn, false);
 }
 
 void room_settle(struct client *client) {
     if (!client->room.has_overdraft) return;
-    size_t held = held_bytes(client);
-    pressure_set(GAUGE_OVERDRAFT_BYTES, held);
+    room_count_overdraft(client);
     if (!client->room.uses_overdraft && client->room.is_waiting) return; // Its room is being made.
     bool is_done = client->in.cap <= 2 * (size_t)READ_BUFFER &&
                    client->session.transaction == NULL &&
                    (client->out.len == 0 || client->result_bytes > 0);
     if (is_done || !room_applies(client) ||
-        pressure_client_bytes() + held < pressure_share(SHARE_UNREAD_OUTPUT))
+        pressure_client_bytes() + held_bytes(client) < pressure_share(SHARE_UNREAD_OUTPUT))
         room_release(client);
 }
 

@@ -6,6 +6,7 @@
 #include "server/command/entry.h"
 #include "server/command/value_bytes.h"
 #include "server/dispatch/execution/command_room.h"
+#include "server/dispatch/execution/consume.h"
 #include "server/dispatch/execution/running.h"
 #include "server/dispatch/session/transaction.h"
 #include "server/net/clients/client_internal.h"
@@ -21,6 +22,14 @@ enum {
 
 static bool only_reads(const struct command *row) {
     return (row->flags & COMMAND_READONLY) != 0 && row->group != GROUP_SCRIPTING;
+}
+
+/* Commands such as SREM and HDEL only look their arguments up. */
+static bool copies_arguments(const struct command *row) {
+    bool removes_elements = (row->keys[0].flags & (KEY_RW | KEY_DELETE)) == (KEY_RW | KEY_DELETE) &&
+                            row->keys[1].flags == 0 &&
+                            (row->flags & (COMMAND_DENY_OOM | COMMAND_BLOCKING)) == 0;
+    return !only_reads(row) && !removes_elements;
 }
 
 /* What a write of `len` bytes takes while it runs: its values, and its effects. A forwarded request is
@@ -46,36 +55,49 @@ static bool input_may_evict(const struct client *client) {
 
 /* -- input -- */
 
-/* For the buffer of a long request to grow to `cap`. The ledger counts a block by its size class. Unless
- * each step does so, too, a request that seemed to fit is refused halfway. */
+/* For the buffer of a long request to grow to `cap`. */
 static struct pressure_claim claim_of_long_request(const struct client *client, size_t cap) {
     enum { ARGUMENT_MIN_BYTES = sizeof("$0\r\n\r\n") - 1 };
     size_t whole = client->in_need + LAST_ARGUMENTS_ROOM;
     const struct request_outline outline = request_outline(buffer_view(&client->in));
-    size_t count = min_u64(outline.argc, cap / ARGUMENT_MIN_BYTES);
+    // The worker's vector already has the arguments that it has parsed.
+    size_t count = sub_or_zero(min_u64(outline.argc, cap / ARGUMENT_MIN_BYTES),
+                               client->worker->batch.requests[0].argc);
     const struct command *row =
         command_table_find(client->worker->network->modules->commands, outline.name);
     struct pressure_claim claim = {
-        .bytes = mem_good_size(cap) - client->in.cap + count * sizeof(struct bytes),
-        .later_bytes = sub_or_zero(mem_good_size(whole), mem_good_size(cap)),
-        .likely_bytes =
-            outline.likely_bytes + copy_bytes(client, outline.likely_bytes, outline.likely_bytes),
+        .bytes = cap - client->in.cap + count * sizeof(struct bytes),
+        .later_bytes = sub_or_zero(whole, cap),
         .may_evict = input_may_evict(client),
     };
-    if (whole > ROOM_LARGE_BYTES && row != NULL)
-        claim.later_bytes +=
-            copy_bytes(client, whole, (row->flags & COMMAND_ADOPTS_VALUE) != 0 ? 0 : whole);
+    if (whole <= ROOM_LARGE_BYTES || row == NULL) return claim;
+    size_t copied = copies_arguments(row) ? whole : 0;
+    // As data, the buffer will count with its whole size class.
+    if ((row->flags & COMMAND_ADOPTS_VALUE) != 0)
+        copied = sub_or_zero(mem_good_size(whole), max_u64(whole, cap));
+    // Only the argument that is arriving is sure to be in memory twice.
+    if ((row->flags & COMMAND_CONSUMES_VALUES) != 0 && client->session.transaction == NULL)
+        copied = sub_or_zero(client->in_need, client->in.len);
+    claim.later_bytes += copy_bytes(client, whole, copied);
     return claim;
+}
+
+/* The next size of a long request's buffer, up to the size class of `step_cap`. */
+static size_t next_cap(const struct client *client, size_t step_cap) {
+    enum { AHEAD_SHARE = 32 };
+    size_t whole = client->in_need + LAST_ARGUMENTS_ROOM;
+    // A request of many arguments announces its size bit by bit.
+    size_t ahead = client->in.len + client->in.len / AHEAD_SHARE + INPUT_STEP;
+    return min_u64(mem_good_size(min_u64(whole, step_cap)), max_u64(whole, ahead));
 }
 
 bool room_for_stream_input(struct client *client, size_t len) {
     struct buffer *in = &client->in;
     if (len <= in->cap - in->len) return true;
-    size_t cap = in->len + len + in->len / GROWTH_SHARE;
-    size_t whole = client->in_need + LAST_ARGUMENTS_ROOM;
-    if (cap > whole && whole >= in->len + len + INPUT_STEP) cap = whole;
+    size_t cap = max_u64(next_cap(client, in->len + len), in->len + len);
     if (!room_claim_now(client, claim_of_long_request(client, cap))) return false;
     buffer_set_cap(in, cap);
+    room_count_overdraft(client);
     return true;
 }
 
@@ -89,19 +111,11 @@ enum pressure_verdict room_for_input(struct client *client) {
                  (in->len < ROOM_FREE_BYTES ? ROOM_FREE_BYTES : READ_BUFFER);
     struct pressure_claim claim = {.bytes = cap - in->cap,
                                    .may_evict = is_one_request && input_may_evict(client)};
-    // A request of many arguments announces its size bit by bit.
     if (is_one_request && client->in_need > READ_BUFFER) {
-        size_t whole = client->in_need + LAST_ARGUMENTS_ROOM;
-        // Each step copies the input, so a request that is small for the bound takes few of them.
-        size_t most = whole <= pressure_share(SHARE_HEAVY_CLIENT)
-                          ? 3 * in->len + 4 * (size_t)INPUT_STEP
-                          : cap + INPUT_STEP;
-        if (whole > most + most / GROWTH_SHARE) {
-            cap = most;
-        } else if (whole - in->len >= in->len / GROWTH_SHARE) {
-            cap = whole;
-        }
-        if (cap < whole) cap = mem_good_size(cap) < whole ? mem_good_size(cap) : whole;
+        // Each step may copy the input, so a request that is small for the bound takes few of them.
+        bool is_small = client->in_need <= pressure_share(SHARE_HEAVY_CLIENT);
+        cap = next_cap(client,
+                       is_small ? 3 * in->len + 4 * (size_t)INPUT_STEP : in->len + INPUT_STEP);
         claim = claim_of_long_request(client, cap);
     }
     bool is_crowded = is_critical_for_clients();
@@ -120,6 +134,7 @@ enum pressure_verdict room_for_input(struct client *client) {
         if (verdict != PRESSURE_GO) return verdict;
     }
     buffer_set_cap(in, cap);
+    room_count_overdraft(client);
     return PRESSURE_GO;
 }
 
@@ -236,6 +251,23 @@ static enum pressure_verdict claim_queue(struct client *client, size_t len) {
     return verdict;
 }
 
+static size_t request_copy_bytes(struct client *client, const struct command_request *request) {
+    const struct command *row = request->entry->row;
+    size_t len = request->wire.len;
+    bool runs_here = client->session.forwarding != FORWARDING_CLIENT;
+    if (runs_here && !copies_arguments(row))
+        return only_reads(row) ? 0 : copy_bytes(client, len, 0);
+    // A value stays only in a buffer of about its size.
+    size_t adopted_min = sub_or_zero(client->in.cap, client->in.cap / GROWTH_SHARE);
+    size_t bytes = copy_bytes(client, len,
+                              command_value_bytes(row, request->argv, request->argc, adopted_min));
+    bool can_consume =
+        (row->flags & COMMAND_CONSUMES_VALUES) != 0 && runs_here && client->session.input != NULL;
+    return can_consume && pressure_headroom(PRESSURE_BURST, bytes) < bytes
+               ? consume_begin(client->worker->dispatch, request)
+               : bytes;
+}
+
 static enum pressure_verdict claim_copies(struct client *client,
                                           const struct command_request *request) {
     const struct session *session = &client->session;
@@ -248,13 +280,9 @@ static enum pressure_verdict claim_copies(struct client *client,
         bytes = copy_bytes(client, len, transaction_value_bytes(session));
     } else {
         if (request->wire.len < ROOM_LARGE_BYTES) return PRESSURE_GO;
-        // A value stays only in a buffer of about its size.
-        size_t adopted_min = sub_or_zero(client->in.cap, client->in.cap / GROWTH_SHARE);
-        if (!only_reads(row) || is_forwarded)
-            bytes = copy_bytes(client, request->wire.len,
-                               command_value_bytes(row, request->argv, request->argc, adopted_min));
+        bytes = request_copy_bytes(client, request);
         if (request->entry->has_keys && !request->has_key)
-            bytes += request->argc * sizeof(struct key);
+            bytes += request->argc / max_u64((uint64_t)row->keys[0].step, 1) * sizeof(struct key);
         if ((row->flags & (COMMAND_PUBSUB | COMMAND_TRANSACTION | COMMAND_BLOCKING)) != 0)
             bytes += (size_t)request->argc * LISTENER_BYTES;
         // The reply to a subscription repeats its names, and can't be taken back.

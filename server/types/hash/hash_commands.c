@@ -2,6 +2,7 @@
 #include <math.h>
 
 #include "server/base/mem.h"
+#include "server/dispatch/execution/consume.h"
 #include "server/types/distinct_words.h"
 #include "server/types/hash/hash_small_internal.h"
 #include "server/types/hash/hash_write_internal.h"
@@ -165,8 +166,10 @@ static bool set_pairs(struct command_context *context, int64_t *out_new_count) {
     bool was_small = hash_table_of(write.record) == NULL;
     if (pair_count >= DISTINCT_WORDS_MIN) hash_expect_pairs(&write, context->argv + 2, pair_count);
     *out_new_count = 0;
-    for (uint32_t i = 2; i < context->argc; i += 2)
+    for (uint32_t i = 2; i < context->argc; i += 2) {
         *out_new_count += hash_write_field(context, &write, context->argv[i], context->argv[i + 1]);
+        consume_values(context, i + 2);
+    }
     // A command may name a field many times.
     if (was_small && UNLIKELY(hash_table_of(write.record) != NULL) &&
         hash_count(write.record) < pair_count)

@@ -2,6 +2,7 @@
 #include <stdlib.h>
 
 #include "server/base/mem.h"
+#include "server/dispatch/execution/consume.h"
 #include "server/dispatch/session/long_reply.h"
 #include "server/types/list/list_internal.h"
 
@@ -50,6 +51,17 @@ static bool check_element(struct command_context *context, struct bytes element)
     return false;
 }
 
+/* In pieces, so that a long request can be consumed. */
+static void push_many(const struct command_context *context, struct record *record, bool at_head) {
+    enum { PIECE_BYTES = 256 << 10 };
+    for (uint32_t from = 2, end = 2; from < context->argc; from = end) {
+        for (size_t len = 0; end < context->argc && len < PIECE_BYTES; end++)
+            len += context->argv[end].len;
+        list_push_all(record, context->argv + from, end - from, at_head, context->types);
+        consume_values(context, end);
+    }
+}
+
 static ALWAYS_INLINE void push(struct command_context *context, bool at_head, bool only_if_there) {
     struct key key = context_key(context, 0);
     struct table_entry entry;
@@ -66,7 +78,7 @@ static ALWAYS_INLINE void push(struct command_context *context, bool at_head, bo
     if (LIKELY(context->argc == 3)) {
         list_push(record, context->argv[2], at_head, context->types);
     } else {
-        list_push_all(record, context->argv + 2, context->argc - 2, at_head, context->types);
+        push_many(context, record, at_head);
     }
     if (entry.record == NULL) context_insert_take(context, &key, record);
     context_changed(context, &key, EVENT_LIST, at_head ? "lpush" : "rpush");

@@ -1,4 +1,5 @@
 /* Commands that add, remove and look up members. */
+#include "server/dispatch/execution/consume.h"
 #include "server/types/distinct_words.h"
 #include "server/types/element_scan.h"
 #include "server/types/element_seed.h"
@@ -87,8 +88,10 @@ void set_sadd(struct command_context *context) {
     if (record == NULL) record = create_for(&key, context->argv[2], context->argc - 2, &policy);
     if (outgrows_listpack(context, record)) set_make_large(record, context->argc - 2, policy.seed);
     int64_t added = 0;
-    for (uint32_t i = 2; i < context->argc; i++)
+    for (uint32_t i = 2; i < context->argc; i++) {
         added += set_add(record, context->argv[i], &policy);
+        consume_values(context, i + 1);
+    }
     if (entry.record == NULL) context_insert_take(context, &key, record);
     if (added > 0) {
         context_changed(context, &key, EVENT_SET, "sadd");

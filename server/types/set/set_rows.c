@@ -46,7 +46,7 @@ const struct command set_commands[] = {
         .element = 2,
         .group = GROUP_SET,
         .class = COMMAND_CLASS_KEYS,
-        .flags = COMMAND_DENY_OOM | COMMAND_FAST | COMMAND_WRITE,
+        .flags = COMMAND_DENY_OOM | COMMAND_FAST | COMMAND_WRITE | COMMAND_CONSUMES_VALUES,
         .categories = CATEGORY_SET,
         .keys = {{.begin = KEY_BEGIN_INDEX, .index = 1, .step = 1, .flags = KEY_RW | KEY_INSERT}},
         .handler = set_sadd,

@@ -6,6 +6,7 @@
 
 #include "server/base/mem.h"
 #include "server/base/number.h"
+#include "server/dispatch/execution/consume.h"
 #include "server/types/deadline.h"
 #include "server/types/string/string_internal.h"
 
@@ -503,6 +504,7 @@ static void store_pairs(struct command_context *context) {
         (void)context_find_for_write(context, &key, &entry);
         string_store(context, &key, &entry, context->argv[2 * i + 2], 0);
         context_changed(context, &key, EVENT_STRING, "set");
+        consume_values(context, 2 * i + 3);
     }
 }
 
@@ -543,6 +545,7 @@ static void store_pair_with(struct command_context *context, uint32_t index,
     } else {
         propagate_set(context, key.name, value, keeps ? "KEEPTTL" : NULL, 0);
     }
+    consume_values(context, 2 * index + 4);
 }
 
 /* True when all keys meet the condition: none exists (NX), or all do (XX). */

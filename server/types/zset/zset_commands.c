@@ -1,6 +1,7 @@
 /* Commands that add, remove and look up members, and what the other command files share. */
 #include <math.h>
 
+#include "server/dispatch/execution/consume.h"
 #include "server/types/distinct_words.h"
 #include "server/types/element_scan.h"
 #include "server/types/element_seed.h"
@@ -176,6 +177,7 @@ static struct record *build(struct command_context *context, struct bytes key,
         double score = 0;
         number_parse_double(context->argv[i], &score);
         struct record *known = zset_builder_add(&builder, context->argv[i + 1], score);
+        consume_values(context, i + 2);
         if (known == NULL || options->only_new || score == zset_record_score(known) ||
             is_wrong_way(options, zset_record_score(known), score))
             continue;
@@ -210,6 +212,7 @@ static void add(struct command_context *context, const struct add_options *optio
             if (first_score + 2 < context->argc) // A single score has been read already.
                 number_parse_double(context->argv[i], &score);
             is_number = add_one(record, options, context->argv[i + 1], score, &policy, &counts);
+            consume_values(context, i + 2);
         }
         if (entry.record == NULL) context_insert_take(context, &key, record);
     }

@@ -342,7 +342,7 @@ const struct command zset_commands[] = {
         .element = 3,
         .group = GROUP_SORTED_SET,
         .class = COMMAND_CLASS_KEYS,
-        .flags = COMMAND_DENY_OOM | COMMAND_FAST | COMMAND_WRITE,
+        .flags = COMMAND_DENY_OOM | COMMAND_FAST | COMMAND_WRITE | COMMAND_CONSUMES_VALUES,
         .categories = CATEGORY_SORTED_SET,
         .keys = {{.begin = KEY_BEGIN_INDEX, .index = 1, .step = 1, .flags = KEY_RW | KEY_UPDATE}},
         .handler = zset_zadd,

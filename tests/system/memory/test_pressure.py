@@ -65,6 +65,27 @@ def test_a_transaction_needs_no_room_for_a_copy(lab):
         assert connection.call_all([['MULTI'], *[['RPUSH', 'k', bytes(98000)]] * 360, ['EXEC']])[-1] == list(range(1, 361))
 
 
+@pytest.mark.parametrize('appendonly, count', [('no', 3000), ('yes', 1250)])
+def test_a_request_of_many_values_needs_no_room_for_a_copy(lab, appendonly, count):
+    node = start(lab, {'appendonly': appendonly, 'auto-aof-rewrite-percentage': 0, 'enable-debug-command': 'yes'})
+    names, values = [b'%d' % n for n in range(count)], [random.randbytes(10000) for _ in range(count)]
+    pairs = [word for pair in zip(names, values) for word in pair]
+    with node.connect() as connection:
+        connection.call('CLIENT', 'NO-EVICT', 'ON')  # On a busy machine the test may stall.
+        for write, read in ((['MSET', *pairs], 'GET'), (['MSETEX', count, *pairs, 'EX', 9999], 'GET'),
+                            (['HSET', 'k', *pairs], 'HGET k'), (['RPUSH', 'k', *values], 'LINDEX k'),
+                            (['SADD', 'k', *values], None), (['ZADD', 'k', *pairs], None)):
+            connection.call_all([['FLUSHALL', 'SYNC'], write, ['PING']])
+            logged = connection.call('COMMANDLOG', 'GET', 1, 'LARGE-REQUEST')[0][3]
+            assert [word[:128] for word in logged[5:31]] == [word[:128] for word in write[5:31]]
+            if appendonly == 'yes':
+                connection.call('DEBUG', 'LOADAOF')
+            if read:
+                assert connection.call_all(([*read.split(), name] for name in names), batch=50) == values
+            else:
+                assert all(connection.call_all([write[0][0] + 'REM', 'k', value] for value in values))
+
+
 def test_config_get_shows_the_defaults_that_have_grown(lab):
     node = lab.node({'maxmemory': '16gb'})
     if node.info('memory')['container_memory_limit'] == '0':  # A smaller container lowers the backlog.
