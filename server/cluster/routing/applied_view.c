@@ -95,7 +95,10 @@ static unsigned copy_node(const struct bus *bus, size_t index, struct applied_no
                           : memcpy(mem_alloc(BUS_SLOT_BYTES), view->slots, BUS_SLOT_BYTES);
     }
     view->slots = node->slots;
-    if (keep_texts(node) || !has_same_place(view, &old.view)) return IN_ALL;
+    if (keep_texts(node) || !has_same_place(view, &old.view)) {
+        node->route_node = NULL;
+        return IN_ALL;
+    }
     return (has_same_line(view, &old.view) ? 0u : IN_NODES) |
            (view->repl_offset == old.view.repl_offset ? 0u : IN_SHARDS);
 }

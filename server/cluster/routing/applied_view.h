@@ -20,6 +20,7 @@ struct applied_node {
     struct bus_member_view member; /* With is_in_log. */
     char *texts;
     uint8_t *slots;
+    struct route_node *route_node; /* NULL: the routes have yet to copy `view`. */
 };
 
 enum topology_reply {

@@ -42,32 +42,38 @@ static void copy_text(char *out, size_t cap, const char *text) {
     out[len] = '\0';
 }
 
-/* The lock is held. */
+static struct route_node *copy_addresses(struct cluster *cluster,
+                                         const struct bus_node_view *view) {
+    struct route_node *node = find_or_add_node(cluster, &view->id);
+    node->tcp_port = view->client_port;
+    node->tls_port = view->client_tls_port;
+    copy_text(node->ip, sizeof(node->ip), view->ip);
+    copy_text(node->client_ipv4, sizeof(node->client_ipv4), view->client_ipv4);
+    copy_text(node->client_ipv6, sizeof(node->client_ipv6), view->client_ipv6);
+    copy_text(node->hostname, sizeof(node->hostname), view->hostname);
+    copy_text(node->external, sizeof(node->external), view->external);
+    return node;
+}
+
+static void take_nodes_of(struct cluster *cluster, struct applied_view *view) {
+    const struct applied_node *me = cluster->applied.nodes;
+    for (size_t i = 0; i < view->node_count; i++) {
+        struct applied_node *from = &view->nodes[i];
+        if (from->route_node == NULL) from->route_node = copy_addresses(cluster, &from->view);
+        struct route_node *node = from->route_node;
+        node->is_known = true;
+        node->is_me = from == me;
+        node->is_my_primary =
+            me->view.has_primary && node_id_equal(&me->view.primary_id, &node->id);
+    }
+}
+
+/* The view's lock is held. */
 static void refresh_nodes(struct cluster *cluster) {
-    struct bus_node_view me;
-    bus_node_view_at(cluster->bus, 0, &me);
     for (struct route_node *node = cluster->nodes; node != NULL; node = node->next)
         node->is_known = false;
-    size_t count = bus_node_count(cluster->bus);
-    for (size_t i = 0; i < count + cluster->former.node_count; i++) {
-        struct bus_node_view view;
-        if (i < count) {
-            bus_node_view_at(cluster->bus, i, &view);
-        } else {
-            view = cluster->former.nodes[i - count].view;
-        }
-        struct route_node *node = find_or_add_node(cluster, &view.id);
-        node->is_known = true;
-        node->is_me = i == 0;
-        node->is_my_primary = me.has_primary && node_id_equal(&me.primary_id, &view.id);
-        node->tcp_port = view.client_port;
-        node->tls_port = view.client_tls_port;
-        copy_text(node->ip, sizeof(node->ip), view.ip);
-        copy_text(node->client_ipv4, sizeof(node->client_ipv4), view.client_ipv4);
-        copy_text(node->client_ipv6, sizeof(node->client_ipv6), view.client_ipv6);
-        copy_text(node->hostname, sizeof(node->hostname), view.hostname);
-        copy_text(node->external, sizeof(node->external), view.external);
-    }
+    take_nodes_of(cluster, &cluster->applied);
+    take_nodes_of(cluster, &cluster->former);
 }
 
 static void count_refs(const struct route *route, int change) {
