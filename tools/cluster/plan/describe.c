@@ -52,7 +52,7 @@ void describe_shape(const struct node_list *nodes, struct report *report) {
     for (size_t i = 0; i < nodes->count; i++) {
         const struct cluster_node *node = nodes->items[i];
         unreachable += !node->is_reachable;
-        if (node->is_replica) continue;
+        if (node->is_replica || (!node->is_reachable && slot_set_is_empty(&node->slots))) continue;
         widen(&slots, slot_set_count(&node->slots), primaries == 0);
         widen(&replicas, node->replica_count, primaries == 0);
         primaries++;

@@ -548,6 +548,7 @@ static void put_silent_first(const struct top_sample *sample, struct rank *ranks
     for (size_t i = 0; i < sample->count; i++) {
         if (sample->nodes[i].has_answered) continue;
         size_t head = head_of_shard(sample, i);
+        if (sample->nodes[head].slot_count == 0) continue; // A primary that has been replaced.
         for (size_t k = 0; k < count; k++)
             if (ranks[k].index == head) ranks[k].value = INFINITY;
     }

@@ -114,6 +114,7 @@ void executor_progress(struct executor *executor, uint64_t done, uint64_t bytes_
 }
 
 size_t executor_count_marks(const struct executor *executor, size_t moved, size_t total) {
+    if (executor->report.is_brief) return 0;
     return executor_is_terse(executor) && total > MARKS_MAX ? moved * MARKS_MAX / total : moved;
 }
 

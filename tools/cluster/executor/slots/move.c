@@ -496,7 +496,7 @@ static void print_news(struct pool *pool) {
         // A step that will never begin must not hide the failure of a later one.
         if (job->state == JOB_WAITING && atomic_load(&pool->begins_no_group)) continue;
         if (job->state == JOB_WAITING) break;
-        if (!pool->is_intro_shown && job->step->intro != NULL) {
+        if (!pool->is_intro_shown && job->step->intro != NULL && !report->is_brief) {
             report_plain(report, "%s", job->step->intro);
         }
         pool->is_intro_shown = true;
@@ -506,7 +506,8 @@ static void print_news(struct pool *pool) {
         pthread_mutex_unlock(&pool->lock);
         if (job->state != JOB_ENDED) break;
         report->reason_count += job->mover.report.reason_count;
-        if (job->is_complete && job->mover.is_quiet) report_plain(report, "\n");
+        if (job->is_complete && job->mover.is_quiet && !report->is_brief)
+            report_plain(report, "\n");
         pool->is_intro_shown = false;
     }
     executor_flush(pool->executor);
