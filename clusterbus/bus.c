@@ -137,7 +137,7 @@ bool bus_note_no_data(struct bus *bus) {
 static void on_dataset_loaded(struct bus *bus, const struct bus_input *input) {
     bus->has_loaded = bus->wants_state = true;
     bus->gossip->data.has_loaded_keys = bus->host.key_count(bus->host.context) > 0;
-    bus->gossip->data.has_found_no_files = input->loaded == BUS_LOADED_NOTHING;
+    bus->gossip->data.loaded = input->loaded;
     bus->gossip->data.had_clean_stop = input->has_stopped_cleanly;
     check_origin(bus, input->loaded);
     bus->gossip->data.is_leftover = input->is_volatile;

@@ -177,6 +177,7 @@ static void run_as_replica(struct bus *bus) {
 
 void cron_run(struct bus *bus) {
     bus->tick_count++;
+    bus->gossip->tick_ping_count = 0;
     keep_links(bus);
     message_introduce_newcomers(bus);
     if (bus->tick_count % RANDOM_PING_EVERY == 0) ping_someone(bus);

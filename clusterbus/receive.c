@@ -429,8 +429,9 @@ static void dispatch(struct bus *bus, struct link *link, struct node *sender,
         manual_failover_on_request(bus, link, sender);
         break;
     case WIRE_UPDATE:
-        if (!i_am_bound(bus) && !withholds_spans(&message->header))
-            claims_on_update(bus, sender, message);
+        if (i_am_bound(bus) || withholds_spans(&message->header)) break;
+        hand_over_note_update(bus, message);
+        claims_on_update(bus, sender, message);
         break;
     case WIRE_LOG:
         /* It names no sender, so an address that we dialled must have answered as that node. */

@@ -347,6 +347,9 @@ static void correct_stale_claim(struct bus *bus, struct node *sender, uint64_t e
             if (slot_map_is_unclaimed(bus->slots, slot)) continue;
             const struct node *owner = node_of_member(bus, slot_map_owner(bus->slots, slot));
             bool has_replaced_it = sender->is_replaced && epoch_succeeds(owner, sender);
+            /* A hand-over is undone under the successor's own epoch. */
+            has_replaced_it |= sender->data.flags & WIRE_DATA_IS_UNCHANGED &&
+                               owner->config_epoch == epoch && node_same_shard(owner, sender);
             if (owner == sender || (owner->config_epoch <= epoch && !has_replaced_it)) continue;
             message_send_update(bus, sender->out_link, owner);
             return;

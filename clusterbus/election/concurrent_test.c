@@ -114,3 +114,26 @@ Test(concurrent, a_candidate_keeps_its_epoch_until_a_voter_has_spent_it) {
     cr_assert_neq(fixture_wait_for_request(&f, FIXTURE_NT), UINT64_MAX);
     cr_assert_eq(epoch_sent('c', WIRE_VOTE_REQUEST), epoch + 1);
 }
+
+Test(concurrent, a_burst_of_pings_is_brief) {
+    static const char letters[] = "abcdef012345";
+    struct buffer conf = {0};
+    for (int i = 0; letters[i] != '\0'; i++)
+        buffer_append_format(&conf, "%.40s 127.0.0.1:%d@%d %smaster - 0 0 %d connected %d\n",
+                             fixture_id(letters[i]).text, 7000 + i, 17000 + i,
+                             i == 0 ? "myself," : "", i + 1, i);
+    buffer_append_u8(&conf, 0);
+    start((const char *)conf.data);
+    buffer_deinit(&conf);
+    for (const char *peer = letters + 1; *peer != '\0'; peer++)
+        fixture_pong(&f, *peer);
+    f.now.mono_ms += f.config.node_timeout_ms / 2;
+    fixture_tick(&f);
+    unsigned whole_count = 0;
+    for (const char *peer = letters + 1; *peer != '\0'; peer++) {
+        struct wire_message ping;
+        cr_assert(fixture_sent(&f, *peer, WIRE_PING, &ping));
+        whole_count += !(ping.header.message_flags[1] & WIRE_IS_BRIEF);
+    }
+    cr_assert_eq(whole_count, 8u);
+}

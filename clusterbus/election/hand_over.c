@@ -31,7 +31,7 @@ enum status bus_find_stand_in(const struct bus *bus, bool has_other_data) {
     if (primary == NULL) return STATUS_NOT_FOUND;
     if (primary->answered_ms == 0 && !node_is(primary, BUS_NODE_SUSPECTED | BUS_NODE_FAILED))
         return STATUS_AGAIN;
-    if (primary->data.flags & WIRE_DATA_IS_EMPTY && bus->gossip->data.handed_over_epoch != 0)
+    if (primary->data.flags & WIRE_DATA_IS_LOST && bus->gossip->data.handed_over_epoch != 0)
         return STATUS_OK;
     return has_other_data && primary->data.flags & WIRE_DATA_IS_YOURS ? STATUS_OK
                                                                       : STATUS_NOT_FOUND;
@@ -89,12 +89,11 @@ void hand_over_undo(struct bus *bus) {
     failover_replace_primary(bus);
 }
 
-void hand_over_note_claim(struct bus *bus, const struct node *sender) {
-    if (!(sender->data.flags & WIRE_DATA_HANDED_OVER) || node_slot_count(bus, sender) > 0) return;
+static void note_return(struct bus *bus, const struct node *former, uint64_t epoch) {
+    if (node_slot_count(bus, former) > 0) return;
     for (uint32_t slot = 0; slot < BUS_SLOT_COUNT; slot++) {
         const struct node *owner = node_of_member(bus, slot_map_owner(bus->slots, (uint16_t)slot));
-        if (owner == NULL || owner->config_epoch != sender->config_epoch ||
-            !node_same_shard(owner, sender))
+        if (owner == NULL || owner->config_epoch != epoch || !node_same_shard(owner, former))
             continue;
         if (owner == bus->myself && !(data_flags(bus) & WIRE_DATA_IS_UNCHANGED)) {
             node_set_epoch(bus, bus->myself, ++bus->gossip->current_epoch);
@@ -104,4 +103,14 @@ void hand_over_note_claim(struct bus *bus, const struct node *sender) {
             slot_map_mark_unclaimed(bus->slots, (uint16_t)slot, true);
         }
     }
+}
+
+void hand_over_note_claim(struct bus *bus, const struct node *sender) {
+    if (sender->data.flags & WIRE_DATA_HANDED_OVER) note_return(bus, sender, sender->config_epoch);
+}
+
+void hand_over_note_update(struct bus *bus, const struct wire_message *message) {
+    const struct node *node = node_find(bus, &message->update.node);
+    if (node != NULL && data_flags(bus) & WIRE_DATA_IS_UNCHANGED)
+        note_return(bus, node, message->update.config_epoch);
 }

@@ -29,8 +29,33 @@ uint64_t data_flags(const struct bus *bus) {
     uint64_t flags = data->awaits_successor ? WIRE_DATA_IS_UNDECIDED : 0;
     if (primary == NULL || primary->config_epoch == 0) return flags;
     if (data->handed_over_epoch == primary->config_epoch) flags |= WIRE_DATA_HANDED_OVER;
-    if (data->taken_over_epoch == primary->config_epoch) flags |= WIRE_DATA_IS_UNCHANGED;
+    if (data->taken_over_epoch != 0) flags |= WIRE_DATA_IS_UNCHANGED;
     return flags;
+}
+
+static bool is_empty(const struct bus *bus) {
+    return bus->host.key_count(bus->host.context) == 0;
+}
+
+static bool has_lost_data(const struct bus *bus) {
+    const struct own_data *data = &bus->gossip->data;
+    if (!i_am_primary(bus) || !bus->has_loaded || bus->facts.stream_number > 0) return false;
+    if (data->loaded == BUS_LOADED_NOTHING) return is_empty(bus);
+    return data->loaded == BUS_LOADED_SNAPSHOT && !data->had_clean_stop &&
+           data->taken_over_epoch != 0;
+}
+
+static void describe_to_primary(const struct bus *bus, struct wire_data_status *out) {
+    const struct own_data *data = &bus->gossip->data;
+    if (my_primary_link(bus) != BUS_PRIMARY_LINKED && is_empty(bus))
+        out->flags |= WIRE_DATA_IS_EMPTY;
+    if (data->had_clean_stop && bus->facts.stream_number == 0)
+        out->flags |= WIRE_DATA_IS_AS_STOPPED;
+    if (data->out_of_sync_ms != 0) out->flags |= WIRE_DATA_IS_OUT_OF_SYNC;
+    /* Pings are no continuation. */
+    if (out->history.offset > bus->facts.idle_bytes) out->history.offset -= bus->facts.idle_bytes;
+    /* The primary's own record of its stop is gone if its whole folder was restored. */
+    if (out->history.id == data->ended_id) out->history = (struct bus_history){0};
 }
 
 bool data_status_for(const struct bus *bus, const struct node *to, struct wire_data_status *out) {
@@ -40,21 +65,8 @@ bool data_status_for(const struct bus *bus, const struct node *to, struct wire_d
         .priority = bus->config.replica_priority,
         .history = i_am_primary(bus) ? data->served : data_history(bus),
     };
-    bool is_unfed = i_am_primary(bus)
-                        ? to->primary == bus->myself && data->has_found_no_files &&
-                              bus->facts.stream_number == 0
-                        : to == bus->myself->primary && my_primary_link(bus) != BUS_PRIMARY_LINKED;
-    if (is_unfed && bus->host.key_count(bus->host.context) == 0) out->flags |= WIRE_DATA_IS_EMPTY;
-    if (to == bus->myself->primary && data->had_clean_stop && bus->facts.stream_number == 0)
-        out->flags |= WIRE_DATA_IS_AS_STOPPED;
-    if (to == bus->myself->primary && data->out_of_sync_ms != 0)
-        out->flags |= WIRE_DATA_IS_OUT_OF_SYNC;
-    /* Pings are no continuation. */
-    if (to == bus->myself->primary && out->history.offset > bus->facts.idle_bytes)
-        out->history.offset -= bus->facts.idle_bytes;
-    /* The primary's own record of its stop is gone if its whole folder was restored. */
-    if (to == bus->myself->primary && out->history.id == data->ended_id)
-        out->history = (struct bus_history){0};
+    if (to == bus->myself->primary) describe_to_primary(bus, out);
+    if (to->primary == bus->myself && has_lost_data(bus)) out->flags |= WIRE_DATA_IS_LOST;
     if (data->has_stopped) out->flags |= WIRE_DATA_HAS_STOPPED;
     if (out->flags & WIRE_DATA_IS_UNCHANGED && node_id_hash(&to->id) == data->predecessor)
         out->flags |= WIRE_DATA_IS_YOURS;

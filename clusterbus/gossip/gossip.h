@@ -30,7 +30,7 @@ enum data_origin {
 struct own_data {
     enum data_origin origin; /* In nodes.conf, unless it is the first start. */
     bool has_loaded_keys;
-    bool has_found_no_files;
+    enum bus_loaded loaded;
     bool had_clean_stop;
     bool is_leftover;          /* Loaded from a file that no option keeps up to date. */
     bool is_from_log;          /* Loaded from an append-only file, and not fed since. */
@@ -139,6 +139,7 @@ struct gossip {
     bool primary_has_failed;      /* In this step. election/ clears it. */
     uint32_t mark;                /* Number of the last packet with gossip. */
     uint32_t newcomer_count;      /* At least the nodes with is_newcomer. */
+    uint32_t tick_ping_count;     /* Since the last tick began. */
 };
 
 /* ---- myself.c ---- */

@@ -6,6 +6,7 @@
 
 /* How many forgotten nodes one packet reports. */
 #define FORGOTTEN_PER_PACKET 1024u
+#define WHOLE_PINGS_PER_TICK 8u
 #define GOSSIP_MIN 3u /* Random entries in a packet. */
 
 static uint64_t wall_of(const struct bus *bus, uint64_t moment_ms) {
@@ -291,8 +292,11 @@ static void send_gossip(struct bus *bus, struct link *link, enum wire_type type,
     send_once(bus, link, packet, type);
 }
 
+/* Nodes that have connected together are due together. A burst of whole packets would be quadratic. */
 void message_send_gossip(struct bus *bus, struct link *link, enum wire_type type) {
-    send_gossip(bus, link, type, false, (struct wire_extension){0});
+    bool is_burst = type == WIRE_PING && ++bus->gossip->tick_ping_count > WHOLE_PINGS_PER_TICK;
+    send_gossip(bus, link, type, is_burst && census_view(bus)->uses_lists,
+                (struct wire_extension){0});
 }
 
 void message_send_brief(struct bus *bus, struct link *link, enum wire_type type) {

@@ -100,7 +100,7 @@ enum wire_extension_type {
 
 /* What a node says about itself: docs/internals/whose-data-wins.md. */
 enum wire_data_flag {
-    WIRE_DATA_IS_EMPTY = 0x01,     /* No keys: a replica without a link, a primary without files. */
+    WIRE_DATA_IS_EMPTY = 0x01,     /* A replica without a link has no keys. */
     WIRE_DATA_IS_UNDECIDED = 0x02, /* A restarted primary that does not serve yet. */
     WIRE_DATA_CHOOSES_YOU = 0x04,  /* The receiver is to take that primary's place. */
     WIRE_DATA_HANDED_OVER = 0x08,  /* Stopped after a hand-over, and has not synchronised since. */
@@ -111,6 +111,7 @@ enum wire_data_flag {
     WIRE_DATA_HAS_STOPPED = 0x80, /* A primary's last packet after a clean stop. */
     WIRE_DATA_IS_AS_STOPPED = 0x100,  /* A replica has stopped before its primary. */
     WIRE_DATA_IS_OUT_OF_SYNC = 0x200, /* A replica may lack writes that an ended log confirmed. */
+    WIRE_DATA_IS_LOST = 0x400, /* A primary has restarted without the data that it took over. */
 };
 
 /* Sent within a shard, and to other nodes while a flag is set. On the wire: these numbers. */

@@ -301,6 +301,9 @@ void cluster_note_last_stop(struct cluster *cluster, bool was_clean, bool has_ol
     bool has_handed_over = was_clean || bus_has_handed_over(cluster->bus);
     cluster->may_hold_backup |=
         is_primary ? cluster->loaded != CLUSTER_DATA_NONE : has_handed_over && has_old_dump;
+    cluster->may_take_back =
+        bus_has_handed_over(cluster->bus) &&
+        (cluster->loaded == CLUSTER_DATA_LOG || cluster->loaded == CLUSTER_DATA_SNAPSHOT);
 }
 
 void cluster_note_backup(struct cluster *cluster) {

@@ -142,8 +142,10 @@ struct cluster {
     _Atomic bool has_undone_hand_over; /* When it was last a primary. */
     bool has_stopped_cleanly;
     _Atomic bool has_other_data; /* Than it may have handed over: see bus_find_stand_in. */
-    bool may_hold_backup;  /* See cluster_note_last_stop. Changes while everything is parked. */
-    uint64_t change_count; /* For the facts; under the lock. */
+    bool may_hold_backup; /* See cluster_note_last_stop. Changes while everything is parked. */
+    bool
+        may_take_back; /* It has started with the files of its hand-over, and follows nobody yet. */
+    uint64_t change_count;          /* For the facts; under the lock. */
     struct bus_position logged;     /* At the end of the loaded file. */
     struct bus_history log_history; /* See cluster_note_log_history. */
     bool is_new_node;               /* It has started without a nodes.conf. */

@@ -200,8 +200,9 @@ static void protect_own_data(struct cluster *cluster) {
     if (cluster->may_hold_backup) replication_save_unserved(cluster->made_of.modules->replication);
     bool has_served_alone = atomic_exchange(&cluster->has_undone_hand_over, false);
     if (has_served_alone) cluster->has_other_data = true;
-    if (has_served_alone || cluster->may_hold_backup) cluster_plan_failback(cluster, UINT64_MAX);
-    cluster->may_hold_backup = false;
+    if (has_served_alone || cluster->may_hold_backup || cluster->may_take_back)
+        cluster_plan_failback(cluster, UINT64_MAX);
+    cluster->may_hold_backup = cluster->may_take_back = false;
 }
 
 /* The lock is held. */

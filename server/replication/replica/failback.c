@@ -33,7 +33,7 @@ bool failback_run(struct replication *replication, struct bytes info) {
         replication->failback_end_ms = now_ms + 2 * plan->failover_timeout_ms;
     }
     if (now_ms >= replication->failback_end_ms) {
-        log_notice("The primary keeps its slots, and its data replaces what this node has loaded.");
+        log_notice("The primary keeps its slots, and this node follows it.");
         *plan = (struct failback_plan){0};
         return false;
     }

@@ -82,10 +82,10 @@ static void on_info(void *arg, const struct reply *reply) {
     struct replication *replication = arg;
     if (primary_link_is_stale(&replication->primary)) return;
     if (reply->kind == REPLY_BULK) own_writes_read_info(replication, reply->text);
-    if (failback_run(replication, reply->text))
-        primary_link_drop(replication, false);
-    else
-        on_informed(replication, reply);
+    if (!failback_run(replication, reply->text)) return on_informed(replication, reply);
+    primary_link_drop(replication, false);
+    if (replication->failback_end_ms == 0)
+        primary_link_retry_soon(replication); // The bus has no news yet.
 }
 
 static void on_version(void *arg, const struct reply *reply) {

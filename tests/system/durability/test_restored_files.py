@@ -457,3 +457,43 @@ def test_the_sole_voter_gets_its_old_folder_back_beside_running_replicas(lab):
     primary.start()
     wait_for(lambda: all(node.cluster_info()['cluster_log_generation'] == '2' for node in nodes), 'a new log is founded')
     wait_in_sync(cluster)
+
+
+@both_modes
+def test_a_successor_hears_from_others_that_the_former_primary_has_returned(lab, mode):
+    _, primary, replica = start_shard(lab, {**mode, 'cluster-node-timeout': 3000})
+    write(primary, replica, 'first')
+    primary.stop()
+    replica.stop()
+    primary.start()
+    wait_for(lambda: primary.call('SET', KEY, 'alone'), 'the former primary takes writes', 60)
+    primary.stop()
+    replica.start()
+    wait_for(lambda: replica.call('ROLE')[0] == b'slave', 'the successor steps down')
+    primary.start()
+    wait_value(replica, b'alone')
+
+
+@both_modes
+@pytest.mark.parametrize('event', ['crash', 'wipe', 'restore'])
+def test_a_successor_that_restarts_first_and_writes_nothing_gives_the_slots_back(lab, mode, event):
+    _, primary, replica = start_shard(lab, {**mode, 'cluster-node-timeout': 3000})
+    write(primary, replica, 'old')
+    backup = back_up(primary)
+    replica.call('SAVE')
+    write(primary, replica, 'new')
+    primary.stop()
+    wait_for(lambda: replica.call('ROLE')[0] == b'master', 'the replica has taken over')
+    if event == 'crash':
+        replica.kill()
+    else:
+        replica.stop()
+    if event == 'wipe':
+        dump_of(replica).unlink()
+    if event == 'restore':
+        dump_of(primary).write_bytes(backup)
+    replica.start()
+    wait_value(replica, {'crash': b'old', 'wipe': None, 'restore': b'new'}[event])
+    wait_for(lambda: int(replica.info('server')['uptime_in_seconds']) > 3, 'the node timeout has passed')
+    primary.start()
+    wait_value(replica, b'old' if event == 'restore' else b'new')
