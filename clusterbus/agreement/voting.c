@@ -106,10 +106,10 @@ static struct raft_candidates assess_candidates(const struct bus *bus) {
         struct raft_candidate *member = &candidates.members[i];
         int seat = raft_voters_find(voters, &node->id);
         if (member->id.file_id == 0 && seat >= 0) member->id = voters->ids[seat];
-        bool is_voter = seat >= 0 && voters->ids[seat].file_id == member->id.file_id;
-        if (can_vote(bus, node, is_voter) && !(is_urgent && member->is_down)) continue;
+        member->is_voter = seat >= 0 && voters->ids[seat].file_id == member->id.file_id;
+        if (can_vote(bus, node, member->is_voter) && !(is_urgent && member->is_down)) continue;
         bool is_missed =
-            is_voter && member->is_primary && (member->is_down || member->has_resigned);
+            member->is_voter && member->is_primary && (member->is_down || member->has_resigned);
         member->fitness = is_missed ? RAFT_MISSED : RAFT_UNFIT;
     }
     return candidates;

@@ -41,10 +41,13 @@ static uint32_t cost_of_member(const struct ranking *ranking, const struct raft_
     enum raft_fitness fitness = is_kept ? RAFT_FIT : member->fitness;
     if (fitness > (ranking->count < FEW_VOTERS ? RAFT_MISSED : RAFT_FIT)) return UINT32_MAX;
     if (overlap.is_ranked) return UINT32_MAX;
-    bool is_out_of_turn = ranking->seat_count > RAFT_VOTERS_SMALL && member->is_primary &&
-                          ranking->primary_count * 2 > ranking->count;
+    bool is_large = ranking->seat_count > RAFT_VOTERS_SMALL;
+    bool is_out_of_turn =
+        is_large && member->is_primary && ranking->primary_count * 2 > ranking->count;
+    uint32_t change = is_large ? (uint32_t)(!member->is_voter + !member->is_leader) : 0;
     return (uint32_t)fitness << 25 | (uint32_t)is_out_of_turn << 24 |
-           (uint32_t)overlap.domains << 16 | (uint32_t)!member->is_primary << 8 | overlap.shards;
+           (uint32_t)overlap.domains << 16 | (uint32_t)!member->is_primary << 8 | change << 6 |
+           overlap.shards;
 }
 
 static bool rank_next(struct ranking *ranking, const struct raft_candidates *candidates) {

@@ -22,6 +22,7 @@ struct raft_candidate {
     bool is_down;
     bool has_resigned; /* It stops cleanly, or has done so. */
     bool is_leader;
+    bool is_voter; /* At present. */
     enum raft_fitness fitness;
 };
 
@@ -39,6 +40,7 @@ struct raft_candidates {
  *
  * With more than eight primaries, primaries and replicas take the seats in turn. The primaries then
  * have a bare majority: they can do without the replicas, and the replicas need only one of them.
+ * Voters of such a set keep their seats against equals, since every node pays for each change.
  *
  * The order of the members does not matter. Cost: O(members). */
 struct raft_voters raft_voters_choose(const struct raft_candidates *candidates);

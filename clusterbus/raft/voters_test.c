@@ -229,6 +229,34 @@ Test(raft_voters, a_large_set_needs_no_replica_and_shrinks_for_an_earlier_releas
     cr_assert_eq(voters.count, RAFT_VOTERS_SMALL);
 }
 
+static uint32_t count_changes(void) {
+    for (uint32_t count = 0;; count++) {
+        struct raft_id id;
+        uint8_t weight;
+        for (uint32_t i = 0; i < candidates.count; i++)
+            members[i].is_voter = raft_voters_has(&voters, &members[i].id);
+        if (!raft_voters_plan(&voters, &candidates, &id, &weight)) return count;
+        cr_assert(count < 200 && raft_voters_change(&voters, &id, weight));
+    }
+}
+
+Test(raft_voters, replicas_that_return_displace_few_voters_of_a_large_set) {
+    for (uint32_t zones = 1; zones <= 4; zones++) {
+        create(100, 100);
+        for (uint32_t i = 0; i < candidates.count; i++) {
+            members[i].domains[RAFT_DOMAIN_ZONE] = 1 + i % zones;
+            if (i >= 100 && i < 170) members[i].fitness = RAFT_UNFIT;
+        }
+        count_changes();
+        uint32_t changes = 0;
+        for (uint32_t i = 170; i-- > 100;) {
+            members[i].fitness = RAFT_FIT;
+            changes += count_changes();
+        }
+        cr_expect_leq(changes, 4, "%u changes in %u zones", changes, zones);
+    }
+}
+
 Test(raft_voters, a_change_is_refused_exactly_if_some_subset_splits_it) {
     struct rng rng;
     rng_seed(&rng, 1);
