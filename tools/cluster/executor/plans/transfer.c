@@ -40,7 +40,7 @@ static void tell_rest(struct executor *executor, bool is_remembered) {
 static void tell_summary(struct executor *executor) {
     const struct cluster_context *context = executor->context;
     const struct progress *progress = &executor->progress;
-    if (!context->shows_bar || context->is_json) return;
+    if ((!context->shows_bar && !executor->report.is_brief) || context->is_json) return;
     struct buffer text = {0};
     buffer_append_format(&text, "Moved %zu slots", executor->moved_slots);
     if (progress->bytes_done > 0) {
@@ -50,7 +50,8 @@ static void tell_summary(struct executor *executor) {
     }
     buffer_append_text(&text, " in ");
     progress_append_duration((double)(clock_monotonic_ms() - progress->started_ms) / 1000, &text);
-    fprintf(context->progress, "\r\033[K%.*s\n", (int)text.len, (const char *)text.data);
+    fprintf(context->progress, "%s%.*s\n", context->shows_bar ? "\r\033[K" : "",
+            BYTES_PRINTED(buffer_view(&text)));
     buffer_deinit(&text);
 }
 
