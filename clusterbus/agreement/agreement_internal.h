@@ -255,10 +255,15 @@ static inline bool node_is_gone(const struct node *node) {
            node_is(node, BUS_NODE_SUSPECTED | BUS_NODE_FAILED | BUS_NODE_NOADDR);
 }
 
+static inline uint64_t later_of(uint64_t a, uint64_t b) {
+    return a > b ? a : b;
+}
+
 /* A primary is marked as failed while it waits after its start, and for a while after its return. */
 static inline bool node_is_absent(const struct bus *bus, const struct node *node) {
-    return node_is_gone(node) && (node_refuses(node) || bus->now_ms - node->data_received_ms >
-                                                            bus->config.node_timeout_ms);
+    uint64_t alive_ms = later_of(node->data_received_ms, node->log.restarted_ms);
+    return node_is_gone(node) &&
+           (node_refuses(node) || bus->now_ms - alive_ms > bus->config.node_timeout_ms);
 }
 
 /* The word of an earlier process does not count. */
@@ -266,10 +271,6 @@ static inline bool node_is_stopping(const struct bus *bus, const struct node *no
     if (!(node->log.told.flags & WIRE_LOG_IS_STOPPING)) return false;
     const struct topology_member *member = member_of(bus, &node->id);
     return member != NULL && member->incarnation == node->log.told.incarnation;
-}
-
-static inline uint64_t later_of(uint64_t a, uint64_t b) {
-    return a > b ? a : b;
 }
 
 /* The time since that moment, but not the time in which this process stood still. */

@@ -223,6 +223,26 @@ Test(candidacy, a_better_node_goes_first_although_it_is_still_marked_as_failed) 
     fixture_end(&f);
 }
 
+Test(candidacy, a_failed_primary_is_awaited_once_the_log_shows_its_restart) {
+    struct fixture f;
+    start(&f);
+    f.key_count = 1;
+    f.facts.has_heard_primary = false;
+    fixture_commit(&f, TOPOLOGY_REMOVE_IN_SYNC, 'd', 'a', false);
+    fixture_live(&f, FIXTURE_NT + 200, "d");
+    fixture_say_fail(&f, 'b', 'd');
+    fixture_commit(&f, TOPOLOGY_RESTART, 'd', 'd', false);
+    bool proposes = bus_is_taking_over(f.bus);
+    int ticks = 0;
+    for (; !proposes && ticks < 50; ticks++) {
+        fixture_tick(&f);
+        proposes = fixture_sent(&f, 'b', WIRE_LOG, NULL);
+    }
+    cr_assert(proposes);
+    cr_assert_geq(ticks, 5);
+    fixture_end(&f);
+}
+
 /* Its file would name the older term, and lose against the winner's file with fewer writes. */
 Test(candidacy, a_winner_counts_an_acknowledgement_only_from_a_replica_that_has_its_term) {
     const struct fixture_entry elections[] = {{TOPOLOGY_ELECT, 'd', 'd', false},

@@ -30,7 +30,10 @@ void in_sync_list_mates(struct bus *bus) {
          * process's first view, only the lack of a primary shows that. */
         bool may_be_back = old != NULL ? old->incarnation != member->incarnation
                                        : node_id_is_zero(&shard->primary);
-        if (may_be_back && node != NULL) node->is_refused = false;
+        if (may_be_back && node != NULL) {
+            node->is_refused = false;
+            node->log.restarted_ms = bus->now_ms;
+        }
         if (set->term != shard->term) old = NULL;
         struct mate mate = {.id = member->id,
                             .incarnation = member->incarnation,

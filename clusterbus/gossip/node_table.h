@@ -53,6 +53,7 @@ struct node_log {
     uint64_t released_ms; /* When the last ping was sent that it answered with WIRE_LOG_RELEASES. */
     uint64_t term;        /* Of its shard, */
     uint64_t elected_ms;  /* and when a new one was seen to begin with this node as the primary. */
+    uint64_t restarted_ms; /* When the log last showed a new process of this shard mate. */
     bool is_member;
     uint8_t vote_weight; /* 0: it is no voter. */
     bool is_introduced;
