@@ -360,7 +360,9 @@ static void correct_stale_claim(struct bus *bus, struct node *sender, uint64_t e
 /* A replica that was away when its primary got a new epoch can't learn it when that primary has
  * died since. Without it no node would vote for the replica. */
 static void correct_stale_replica(struct bus *bus, const struct node *sender, uint64_t epoch) {
-    const struct node *primary = sender->primary;
+    struct node *primary = sender->primary;
+    if (primary != NULL && sender->data.flags & WIRE_DATA_HANDED_OVER)
+        primary = node_top_primary(primary);
     if (primary == NULL || primary == bus->myself || primary->config_epoch <= epoch) return;
     if (node_is_voting(bus, primary) && node_is_reachable(sender))
         message_send_update(bus, sender->out_link, primary);

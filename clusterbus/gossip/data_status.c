@@ -58,17 +58,22 @@ static void describe_to_primary(const struct bus *bus, struct wire_data_status *
     if (out->history.id == data->ended_id) out->history = (struct bus_history){0};
 }
 
+static bool is_data_of(const struct wire_data_status *status, const struct node *node) {
+    return status->flags & WIRE_DATA_IS_UNCHANGED && status->predecessor == node_id_hash(&node->id);
+}
+
 bool data_status_for(const struct bus *bus, const struct node *to, struct wire_data_status *out) {
     const struct own_data *data = &bus->gossip->data;
     *out = (struct wire_data_status){
         .flags = data_flags(bus),
         .priority = bus->config.replica_priority,
         .history = i_am_primary(bus) ? data->served : data_history(bus),
+        .predecessor = data->predecessor,
     };
     if (to == bus->myself->primary) describe_to_primary(bus, out);
     if (to->primary == bus->myself && has_lost_data(bus)) out->flags |= WIRE_DATA_IS_LOST;
     if (data->has_stopped) out->flags |= WIRE_DATA_HAS_STOPPED;
-    if (out->flags & WIRE_DATA_IS_UNCHANGED && node_id_hash(&to->id) == data->predecessor)
+    if (is_data_of(out, to) || (to->primary != NULL && is_data_of(&to->primary->data, to)))
         out->flags |= WIRE_DATA_IS_YOURS;
     if (data->awaits_successor && node_id_equal(&data->chosen, &to->id))
         out->flags |= WIRE_DATA_CHOOSES_YOU;
@@ -95,6 +100,10 @@ static void note_hand_over(struct bus *bus, struct node *sender, uint64_t epoch)
     if (sender->data.flags & WIRE_DATA_HANDED_OVER && node_is_shard_mate(bus, sender) &&
         (!i_am_primary(bus) || (data->predecessor == 0 && epoch == data->taken_over_epoch)))
         remember(bus, &data->predecessor, node_id_hash(&sender->id));
+    /* The slots may have been handed on since this node stopped. */
+    if (sender->data.flags & WIRE_DATA_IS_YOURS && bus->myself->primary != NULL &&
+        data->had_clean_stop && bus->facts.stream_number == 0)
+        remember(bus, &data->handed_over_epoch, bus->myself->primary->config_epoch);
     bool has_changed = sender->claims_primary && !(sender->data.flags & WIRE_DATA_IS_UNCHANGED) &&
                        (sender->has_changed_data || is_successor(bus, sender));
     if (has_changed != sender->has_changed_data) bus_save(bus);

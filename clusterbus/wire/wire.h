@@ -105,10 +105,11 @@ enum wire_data_flag {
     WIRE_DATA_CHOOSES_YOU = 0x04,  /* The receiver is to take that primary's place. */
     WIRE_DATA_HANDED_OVER = 0x08,  /* Stopped after a hand-over, and has not synchronised since. */
     WIRE_DATA_IS_UNCHANGED =
-        0x10,                     /* Got its slots by a hand-over, and has changed no data since. */
-    WIRE_DATA_OBJECTS = 0x20,     /* The receiver's successor answers, or has changed data. */
-    WIRE_DATA_IS_YOURS = 0x40,    /* The unchanged data is from the receiver's hand-over. */
-    WIRE_DATA_HAS_STOPPED = 0x80, /* A primary's last packet after a clean stop. */
+        0x10,                 /* Got its slots by a hand-over, and has changed no data since. */
+    WIRE_DATA_OBJECTS = 0x20, /* The receiver's successor answers, or has changed data. */
+    WIRE_DATA_IS_YOURS =
+        0x40, /* The receiver's primary has only data that the receiver handed over. */
+    WIRE_DATA_HAS_STOPPED = 0x80,     /* A primary's last packet after a clean stop. */
     WIRE_DATA_IS_AS_STOPPED = 0x100,  /* A replica has stopped before its primary. */
     WIRE_DATA_IS_OUT_OF_SYNC = 0x200, /* A replica may lack writes that an ended log confirmed. */
     WIRE_DATA_IS_LOST = 0x400, /* A primary has restarted without the data that it took over. */
@@ -119,6 +120,7 @@ struct wire_data_status {
     uint64_t flags;
     uint64_t priority;
     struct bus_history history; /* A primary's: the one that it serves, or served last. */
+    uint64_t predecessor;       /* With IS_UNCHANGED: node_id_hash of the node whose data it is. */
 };
 
 enum wire_log_flag {

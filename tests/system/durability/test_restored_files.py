@@ -497,3 +497,23 @@ def test_a_successor_that_restarts_first_and_writes_nothing_gives_the_slots_back
     wait_for(lambda: int(replica.info('server')['uptime_in_seconds']) > 3, 'the node timeout has passed')
     primary.start()
     wait_value(replica, b'old' if event == 'restore' else b'new')
+
+
+@both_modes
+def test_a_primary_starts_alone_after_its_slots_were_handed_on(lab, mode):
+    cluster = lab.cluster(3, 2, {**mode, 'cluster-node-timeout': 3000, 'cluster-ping-interval': 100, 'save': '3600 1',
+                                 'cluster-allow-replica-migration': 'no'})
+    if mode is LOG:
+        wait_in_sync(cluster)
+    primary = cluster.owner_of(SLOT)
+    replicas = [node for node in cluster.nodes if node.call('ROLE')[2] == primary.port]
+    for replica in replicas:
+        write(primary, replica, 'first')
+    primary.stop()
+    first = wait_for(lambda: next((node for node in replicas if node.call('ROLE')[0] == b'master'), None), 'a replica has taken over')
+    second, = (node for node in replicas if node is not first)
+    wait_for(lambda: second.call('ROLE')[2:4] == [first.port, b'connected'], 'the other one follows it')
+    first.stop()
+    second.stop()
+    primary.start()
+    wait_for(lambda: primary.call('APPEND', KEY, '+alone') == 11, 'the former primary takes writes', 60)
