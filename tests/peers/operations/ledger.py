@@ -18,6 +18,7 @@ class Ledger:
 
     def begin_procedure(self):
         self.since_backup = []  # Each state of `live`.
+        self.deleted_away = set()  # A takeover gives up the other side's deletions with its writes.
         self.is_restored = self.has_taken_over = False
 
     def note(self, effect):
@@ -34,6 +35,7 @@ class Ledger:
             self.is_restored = True
         elif effect == 'takeover':
             self.live -= values.written_away(self.live) - self.since_backup[0]
+            self.dead -= self.deleted_away
             self.has_taken_over = True
 
     def replace(self, old, new):
@@ -42,6 +44,8 @@ class Ledger:
         self.precious |= values.of_kind(new, 'kept')
 
     def note_write(self, side, old, new):
+        if side == 'away':
+            self.deleted_away |= old - new
         if self.has_taken_over and side == 'away':
             self.precious |= values.of_kind(new, 'kept')
         else:
