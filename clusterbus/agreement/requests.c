@@ -186,10 +186,28 @@ static bool has_released_dead_slots(const struct bus *bus) {
            is_silent(node_of_member(bus, slot_map_owner(bus->slots, (uint16_t)slot)));
 }
 
+/* Without a leader, DELSLOTS gives a silent owner up as FORGET does, and then acts as in Redis. */
+static void free_dead_slots(struct bus *bus) {
+    uint64_t leaderless_ms = bus->agreement->log.leaderless_ms;
+    if (i_am_bound(bus)) {
+        if (log_has_leader(bus) || bus->agreement->requests.released_ms < leaderless_ms ||
+            watched_ms(bus, leaderless_ms) < bus->config.node_timeout_ms)
+            return;
+        ending_force(bus, bus->log.status.generation);
+    }
+    for (uint16_t slot = 0; slot < BUS_SLOT_COUNT; slot++)
+        if (slot_bits_has(bus->log.released, slot) &&
+            is_silent(node_of_member(bus, slot_map_owner(bus->slots, slot))))
+            slot_assign(bus, slot, NULL);
+    bus->wants_state = true;
+    bus_save(bus);
+}
+
 /* See delete_slots in request_entries.c. */
 static void end_release(struct bus *bus) {
     struct requests *requests = &bus->agreement->requests;
     if (requests->released_ms == 0 || bus->now_ms - requests->released_ms < OWN_RELEASE_MS) return;
+    if (has_released_dead_slots(bus)) free_dead_slots(bus);
     uint8_t own[BUS_SLOT_BYTES];
     const uint8_t *owned = slot_map_bitmap_view(bus->slots, bus->myself->member);
     for (uint32_t i = 0; i < BUS_SLOT_BYTES; i++)

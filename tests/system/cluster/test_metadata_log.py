@@ -413,3 +413,21 @@ def test_keys_that_have_just_arrived_outlast_a_second_move_of_their_slot(lab):
         target.call('CLUSTER', 'SETSLOT', 0, 'NODE', target.id)
     wait_for(lambda: 'The keys are kept' in first.log_text(), 'the first target has lost the slot')
     assert first.call('CLUSTER', 'COUNTKEYSINSLOT', 0) == 1
+
+
+def test_delslots_gives_up_dead_shards_that_had_the_majority(lab):
+    options = {**WITH_LOG, 'cluster-node-timeout': 3000}
+    cluster = lab.cluster(3, 0, options)
+    wait_for_voters(cluster, 3)
+    survivor = cluster.owner_of(0)
+    first = min(each[0] for each in survivor.call('CLUSTER', 'SLOTS') if each[0] > 0)
+    heir = lab.cluster_node(options)
+    for node in cluster.nodes:
+        if node is not survivor:
+            node.kill()
+    wait_for(lambda: (info := survivor.cluster_info())['cluster_log_has_leader'] == '0' and int(info['cluster_slots_ok']) == first,
+             'both are missed')
+    survivor.call('CLUSTER', 'DELSLOTSRANGE', first, 16383)
+    heir.call('CLUSTER', 'ADDSLOTSRANGE', first, 16383)
+    heir.call('CLUSTER', 'MEET', '127.0.0.1', survivor.port)
+    wait_for(lambda: survivor.call('SET', KEY, 1), 'the cluster serves', 60)
