@@ -485,6 +485,7 @@ static enum status run_file(struct load *load, struct aof_reader *reader) {
     enum aof_event_kind kind = AOF_EVENT_MORE;
     off_t at = lseek(load->file, 0, SEEK_CUR);
     uint64_t left = at >= 0 && (uint64_t)at < load->end ? load->end - (uint64_t)at : 0;
+    if (pressure_is_limited()) pressure_set_loading(true);
     while (kind != AOF_EVENT_BROKEN && left > 0) {
         enum status status = feed_reader(load, reader, &left);
         if (status != STATUS_OK) return status;

@@ -77,7 +77,7 @@ void keyspace_destroy_record(struct databases *databases, struct record *record,
     const struct data_type *type = databases_type(databases, record);
     // A primary's stream can't wait for the reclaimer, so near the limit nothing is left to it.
     if (is_lazy && databases->defer != NULL && type->free_effort(record) > LAZY_EFFORT &&
-        pressure_level() != PRESSURE_CRITICAL) {
+        !pressure_frees_at_once()) {
         struct doomed *doomed = ledger_alloc(LEDGER_FREEING, sizeof(*doomed));
         *doomed = (struct doomed){type, record, charge(estimate_record(type, record))};
         databases->defer(databases->defer_state, destroy_job, doomed);

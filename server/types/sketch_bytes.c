@@ -33,7 +33,8 @@ const char *sketch_bytes_make_room(const struct command_context *context, uint64
             return SKETCH_MAXMEMORY_ERROR;
         if (!command_room_make(bytes)) return NO_ROOM_ERROR;
     }
-    return fits_process(memory, bytes) ? NULL : NO_ROOM_ERROR;
+    // Under a memory limit the room was just granted, perhaps from a value that is being freed.
+    return pressure_is_limited() || fits_process(memory, bytes) ? NULL : NO_ROOM_ERROR;
 }
 
 bool sketch_bytes_require(const struct command_context *context, uint64_t len) {

@@ -221,6 +221,10 @@ void pressure_set_loading(bool is_loading) {
     if (process.is_loading != is_loading) process.is_loading = is_loading;
 }
 
+bool pressure_frees_at_once(void) {
+    return pressure_level() == PRESSURE_CRITICAL || (process.is_loading && process.is_limited);
+}
+
 void pressure_set_limits(struct pressure_limits limits) {
     pthread_mutex_lock(&process.lock);
     process.limit_bytes = limits.limit_bytes;

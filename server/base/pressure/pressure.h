@@ -73,6 +73,8 @@ struct pressure_limits {
 
 void pressure_set_limits(struct pressure_limits limits);
 void pressure_set_loading(bool is_loading);
+/* Whether a deleted value must bypass the reclaimer, since the next write may need its memory. */
+bool pressure_frees_at_once(void);
 
 enum pressure_remedy {
     REMEDY_FLUSH_CACHES = 1 << 0, /* Those of the allocator, in each thread. */

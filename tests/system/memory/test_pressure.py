@@ -1,9 +1,10 @@
 """Under a memory limit a command that can't fit has no effect, and says so. CONFIG GET shows the sizes in force."""
+import pathlib
 import random
 
 import pytest
 
-from resp import ReplyError
+from resp import ReplyError, encode
 from test_account_bounds import LIMIT, start
 from test_memory_accounts import MB
 
@@ -84,6 +85,15 @@ def test_a_request_of_many_values_needs_no_room_for_a_copy(lab, appendonly, coun
                 assert connection.call_all(([*read.split(), name] for name in names), batch=50) == values
             else:
                 assert all(connection.call_all([write[0][0] + 'REM', 'k', value] for value in values))
+
+
+def test_a_load_does_not_race_with_the_reclaimer(lab):
+    folder = pathlib.Path(lab.folder, 'old')
+    folder.mkdir()
+    (folder / 'appendonly.aof').write_bytes((encode('UNLINK', 'k') + encode('TOPK.RESERVE', 'k', 9, 2200000, 2, 0.9)) * 3)
+    node = start(lab, {'appendonly': 'yes'}, folder=str(folder))
+    assert node.call('EXISTS', 'k') == 1
+    assert int(node.info('memory')['lazyfreed_objects']) <= 1  # The reclaimer has one job at any start.
 
 
 def test_config_get_shows_the_defaults_that_have_grown(lab):
