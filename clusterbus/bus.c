@@ -139,6 +139,8 @@ static void on_dataset_loaded(struct bus *bus, const struct bus_input *input) {
     bus->gossip->data.has_loaded_keys = bus->host.key_count(bus->host.context) > 0;
     bus->gossip->data.loaded = input->loaded;
     bus->gossip->data.had_clean_stop = input->has_stopped_cleanly;
+    /* The files of a synchronisation may be on disk before its note in nodes.conf. */
+    if (position_is_of_primary(bus, input->position)) role_set_data_origin(bus, DATA_OF_PRIMARY);
     check_origin(bus, input->loaded);
     bus->gossip->data.is_leftover = input->is_volatile;
     bus->gossip->data.is_from_log = input->loaded == BUS_LOADED_LOG;

@@ -14,6 +14,8 @@
 void agreement_create(struct bus *bus, struct bytes log_file); /* After nodes.conf was read. */
 void agreement_destroy(struct bus *bus);
 void agreement_start(struct bus *bus, enum bus_loaded loaded, struct bus_position position);
+/* Whether a file with this position was written while this replica followed its present primary. */
+bool position_is_of_primary(const struct bus *bus, struct bus_position told);
 
 void agreement_begin_step(struct bus *bus);
 void agreement_end_step(struct bus *bus);

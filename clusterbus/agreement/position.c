@@ -20,6 +20,12 @@ struct bus_position bus_restored_position(const struct bus *bus, struct bus_posi
     return (struct bus_position){term_id(bus, term), stopped.offset + RESTORED_LEAD_BYTES};
 }
 
+bool position_is_of_primary(const struct bus *bus, struct bus_position told) {
+    const struct node *primary = bus->myself->primary;
+    return primary != NULL && told.term_id != 0 &&
+           told.term_id == term_id(bus, primary->config_epoch);
+}
+
 void position_load(struct bus *bus, enum bus_loaded loaded, struct bus_position told) {
     struct data_position *position = &bus->agreement->position;
     uint64_t term = (uint32_t)told.term_id;

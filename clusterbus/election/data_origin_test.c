@@ -107,6 +107,24 @@ Test(data_origin, a_restart_does_not_forget_whose_the_data_are) {
     fixture_end(&f);
 }
 
+Test(data_origin, a_file_of_the_present_term_counts_although_nodes_conf_has_missed_it) {
+    struct fixture f;
+    struct buffer conf = {0};
+    fixture_start(&f, fixture_replica);
+    move_to_c(&f);
+    nodes_conf_write(f.bus, &conf);
+    buffer_append_u8(&conf, 0);
+    fixture_hear_primary(&f);
+    fixture_advance(&f, 200);
+    struct bus_position saved = {bus_position_view(f.bus).term_id, 100};
+    fixture_end(&f);
+    fixture_start(&f, (const char *)conf.data);
+    buffer_deinit(&conf);
+    fixture_load_log(&f, saved);
+    cr_assert_eq(order(&f, BUS_COMMAND_FAILOVER_FORCE), BUS_OK);
+    fixture_end(&f);
+}
+
 Test(data_origin, files_with_keys_of_other_shards_alone_are_another_shards) {
     struct fixture f;
     fixture_start(&f, fixture_replica);
