@@ -115,7 +115,7 @@ class Trial:
     def write_to_all_replicas(self, number):
         """By gossip a primary that restarts goes by its append-only file, so padding keeps each key away from the end of that."""
         route = Route(self.cluster, 5)
-        for key in ('{%s}%d' % (tag, number) for tag in KEPT_TAGS):
+        for key in ('{%s}kept%d' % (tag, number) for tag in KEPT_TAGS):
             harness.wait_for(lambda each=key: route.call('SET', each, 'kept') and
                              route.call('SET', each + 'padding', bytes(LOST_AOF_BYTES)) and
                              route.call('WAIT', self.options.replicas, 1000) == self.options.replicas,
