@@ -26,6 +26,8 @@ struct thread_ledger {
     _Atomic uint32_t command_depth;
     _Atomic int64_t data_before_command;
     _Atomic uint64_t reserved_until; /* A value of `counters.allocated`. */
+    size_t granted_bytes;            /* The largest reservation of its command, */
+    int64_t granted_data;            /* and its share of data if all of that becomes data. */
     bool is_ending;
     struct thread_ledger *next;
 };
@@ -179,6 +181,7 @@ void ledger_move(enum ledger_account from, enum ledger_account to, size_t bytes)
 void ledger_discount(enum ledger_account account, int64_t bytes) {
     struct thread_ledger *thread = own_ledger();
     add_share(thread, account, -bytes);
+    thread->granted_data += bytes;
     if (bytes > 0) STORE(thread->reserved_until, LOAD(thread->reserved_until) + (uint64_t)bytes);
 }
 
@@ -252,6 +255,7 @@ void ledger_end_command(void) {
     STORE(thread->command_depth, LOAD(thread->command_depth) - 1);
     step_sequence(thread);
     STORE(thread->reserved_until, 0);
+    thread->granted_bytes = 0;
 }
 
 void ledger_reserve(size_t bytes) {
@@ -259,6 +263,15 @@ void ledger_reserve(size_t bytes) {
     uint64_t until =
         max_u64(LOAD(thread->reserved_until), LOAD(*thread->counters.allocated) + bytes);
     STORE(thread->reserved_until, bytes == 0 ? 0 : until);
+    if (bytes > 0 && bytes < ledger_own_reservation()) return;
+    thread->granted_bytes = bytes;
+    thread->granted_data = own_share(thread, LEDGER_DATA) + (int64_t)bytes;
+}
+
+size_t ledger_own_reservation(void) {
+    const struct thread_ledger *thread = own_ledger();
+    int64_t left = thread->granted_data - own_share(thread, LEDGER_DATA);
+    return left > 0 ? min_u64((uint64_t)left, thread->granted_bytes) : 0;
 }
 
 /* -- reading -- */

@@ -73,6 +73,8 @@ void ledger_end_command(void);
 /* The calling thread has been granted so many bytes. Other threads see them as reserved until it has
  * allocated them, its command ends, or it passes 0. */
 void ledger_reserve(size_t bytes);
+/* The part that has not become data yet. Output for other clients must leave it to the command. */
+size_t ledger_own_reservation(void);
 
 /* -- reading -- */
 

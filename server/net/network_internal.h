@@ -96,6 +96,7 @@ struct client_room {
     uint32_t unsent_bytes;  /* These two were in its socket at the last look, */
     uint32_t unread_bytes;
     uint32_t written_bytes; /* and this was written since. */
+    uint16_t output_steps;  /* The size of its output at the last message, in steps; it wraps. */
     bool has_small_buffers;
     bool is_waiting;      /* Counted in waiting_count. */
     bool is_blameless;    /* Counted in blameless_count. */

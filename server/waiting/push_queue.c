@@ -6,6 +6,7 @@
 #include "server/base/check.h"
 #include "server/base/ledger.h"
 #include "server/base/mem.h"
+#include "server/base/minmax.h"
 #include "server/base/pressure/pressure.h"
 #include "server/resp/reply.h"
 #include "server/structs/blob.h"
@@ -226,13 +227,25 @@ static bool has_room(const struct backlog *backlog, const struct push_content *c
            used < content->queue_limit;
 }
 
+/* Asks once in a step. The push is allocated already, perhaps from its command's reservation. */
+static bool fits_memory(const struct backlog *backlog, const struct push *push) {
+    enum { STEP_BYTES = 256 << 10 };
+    enum push_kind kind = push->content.type->kind;
+    size_t used = backlog->bytes[kind];
+    return LIKELY(used % STEP_BYTES + push->bytes < STEP_BYTES) || used < STEP_BYTES ||
+           kind == PUSH_UNLIMITED ||
+           pressure_fits(PRESSURE_WORK,
+                         STEP_BYTES + sub_or_zero(ledger_own_reservation(), push->bytes));
+}
+
 static void enqueue_take(struct backlog *backlog, struct push *push) {
     const struct push_content *content = &push->content;
-    if (LIKELY(has_room(backlog, content))) {
+    if (LIKELY(has_room(backlog, content) && fits_memory(backlog, push))) {
         backlog->bytes[content->type->kind] += push->bytes;
         append(&backlog->first, &backlog->last, push);
         return;
     }
+    backlog->bytes[content->type->kind] = SIZE_MAX; // No later push may pass a dropped one.
     for (uint32_t i = 0; i < push->count; i++)
         note_drop(backlog, (struct drop){push->ids[i], content->type, content->owner});
     release(push);

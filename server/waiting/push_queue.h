@@ -12,7 +12,7 @@
  *
  * A worker does not drain its queue during a long command, so the queue has a limit for each kind of
  * push. Beyond it, pushes of that kind are dropped until the next drain, and each receiver learns of
- * that once.
+ * that once. The same happens at the memory limit.
  */
 #pragma once
 

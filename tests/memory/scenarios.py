@@ -234,6 +234,17 @@ def requests_of_half_the_limit(run):
 
 
 @scenario
+def output_of_a_long_request_for_other_clients(run):
+    pairs = [word for n in range(140000) for word in (b'%60d' % n, PAGE[:330])]
+    for words in ['PSUBSCRIBE', '*'], ['CLIENT', 'TRACKING', 'ON', 'BCAST']:
+        run.start({'notify-keyspace-events': 'KEA'})
+        for _ in range(4):
+            run.connect().call_all([['HELLO', 3], words])
+        assert run.is_served('MSET', *pairs) and run.client.call('DBSIZE') == 140000
+        run.node.kill()
+
+
+@scenario
 def transactions_run_whole_or_not_at_all(run):
     """The allocator rounds these values up by a fifth."""
     for megabytes in range(110, 70, -6):

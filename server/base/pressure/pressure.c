@@ -55,7 +55,8 @@ static struct pressure_facts read_facts(void) {
         .socket_bytes = pressure_get(GAUGE_SOCKET_BYTES),
         .connection_bytes = pressure_get(GAUGE_CONNECTION_BYTES),
         .result_bytes = pressure_get(GAUGE_RESULT_BYTES),
-        .overdraft_bytes = pressure_get(GAUGE_OVERDRAFT_BYTES),
+        .overdraft_bytes =
+            sub_or_zero(pressure_get(GAUGE_OVERDRAFT_BYTES), pressure_get(GAUGE_CONSUMED_BYTES)),
         .queued_bytes = pressure_get(GAUGE_QUEUED_BYTES),
         .request_bytes = process.request_bytes,
         .claimed_bytes = process.claimed_bytes,

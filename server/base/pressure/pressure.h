@@ -46,6 +46,7 @@ enum pressure_gauge {
     GAUGE_RESULT_BYTES,
     GAUGE_OVERDRAFT_BYTES,
     GAUGE_UNTOUCHED_BYTES, /* The allocator's rounding of the overdraft's input: never resident. */
+    GAUGE_CONSUMED_BYTES,  /* Input that running commands have given back. */
     GAUGE_QUEUED_BYTES,
     GAUGE_REFUSALS, /* For metrics: requests and connections. */
     GAUGE_COUNT,

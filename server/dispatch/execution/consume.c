@@ -4,6 +4,7 @@
 #include <unistd.h>
 
 #include "server/base/ledger.h"
+#include "server/base/pressure/pressure.h"
 #include "server/command/value_bytes.h"
 #include "server/dispatch/execution/command_room.h"
 #include "server/dispatch/worker_internal.h"
@@ -93,6 +94,7 @@ NOINLINE void consume_values_slowly(const struct command_context *context, uint3
             sub_or_zero((size_t)(state->dropped_end - state->kept_end), state->dropped_bytes);
         state->dropped_bytes += more;
         context->session->input->dropped_bytes += more;
+        pressure_add(GAUGE_CONSUMED_BYTES, (int64_t)more);
         ledger_discount(LEDGER_CLIENTS, (int64_t)more);
     }
 }

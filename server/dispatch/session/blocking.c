@@ -7,7 +7,9 @@
 #include "server/base/ledger.h"
 #include "server/base/mem.h"
 #include "server/base/number.h"
+#include "server/base/pressure/pressure.h"
 #include "server/dispatch/execution/clock_internal.h"
+#include "server/dispatch/execution/command_room.h"
 #include "server/dispatch/execution/commit_internal.h"
 #include "server/dispatch/execution/guard_internal.h"
 #include "server/dispatch/execution/invoke_internal.h"
@@ -16,6 +18,7 @@
 #include "server/dispatch/stats/account_internal.h"
 #include "server/dispatch/stats/errors_internal.h"
 #include "server/keyspace/key.h"
+#include "server/resp/reply_lent.h"
 #include "server/waiting/session_host.h"
 
 /* What is known about the client of a waiter. */
@@ -334,6 +337,10 @@ static void note_cost(const struct key_waiter *waiter, const struct session *ses
     account_cost(waiter->owner, session, &request, waiter->ticks);
 }
 
+static void free_reply(void *block) {
+    ledger_free(LEDGER_CLIENTS, block);
+}
+
 /* On the client's worker: hands over the reply of a waiter that was served. */
 static void hand_over(struct session *session, const struct push_content *content) {
     struct key_waiter *waiter = content->owner;
@@ -348,7 +355,13 @@ static void hand_over(struct session *session, const struct push_content *conten
             session->write_position = waiter->proxy.write_position;
         ack_need_add(&session->needs, &waiter->proxy.needs);
         session->close_after_reply |= waiter->proxy.close_after_reply;
-        reply_raw(&session->reply, buffer_view(&waiter->out));
+        if (waiter->out.len < COMMAND_ROOM_STEP) {
+            reply_raw(&session->reply, buffer_view(&waiter->out));
+        } else {
+            reply_raw_take(&session->reply, buffer_view(&waiter->out), free_reply,
+                           waiter->out.data);
+            waiter->out = (struct buffer){0};
+        }
         if (waiter->error != NULL) reply_error(&session->reply, waiter->error);
         note_cost(waiter, session);
         session_host_unblock(dispatcher->modules->host, session);
@@ -375,6 +388,24 @@ static bool follows_moved_key(struct command_context *context) {
                                       context->command->flags, context->keys, context->key_count);
 }
 
+/* A pop that sees `lacking_bytes` leaves its elements where they are. */
+static bool reserve_reply(const struct reply_writer *reply, size_t len) {
+    size_t growth = len + reply->out->cap / 8;
+    if (LIKELY(reply->out->len + len < COMMAND_ROOM_STEP) || command_room_make(growth) ||
+        pressure_fits(PRESSURE_FINISH, growth))
+        return true;
+    running_command()->reply->lacking_bytes = len;
+    return false;
+}
+
+/* An error would deny the command's effects, so the client of a command that has some is closed. */
+static COLD void refuse_reply(struct key_waiter *waiter, bool has_effects) {
+    pressure_note_refusal("a reply");
+    buffer_deinit(&waiter->out);
+    waiter->proxy.close_after_reply |= has_effects;
+    if (!has_effects) waiter->error = NO_ROOM_ERROR;
+}
+
 /* Runs the command of a waiter again; its slots are locked. */
 static void run_again(struct dispatch_worker *worker, struct key_waiter *waiter) {
     const struct command_request request = request_of(waiter);
@@ -388,7 +419,10 @@ static void run_again(struct dispatch_worker *worker, struct key_waiter *waiter)
     waiter->is_still_blocked = false;
     waiter->proxy.command = context.command;
     if (UNLIKELY(waiter->wants_loss) && follows_moved_key(&context)) return;
+    context.reply->reserve = reserve_reply;
     uint64_t ticks = invoke_handler(&context);
+    context.reply->reserve = NULL;
+    if (UNLIKELY(context.reply->lacking_bytes > 0)) refuse_reply(waiter, context.changes > 0);
     commit_command(&context);
     waiter->ticks += ticks;
     worker->command_stats[waiter->entry->id].usec += ticks; // The call was counted when it blocked.

@@ -392,12 +392,24 @@ struct invalidation {
     bool is_everything; /* It replaces several keys that did not fit. */
 };
 
+/* Asks once in a step. The keys are copied into a message, into a push, and for each receiver. */
+static bool may_gather(size_t len, const struct session_ids *ids, struct bytes key) {
+    enum { STEP_BYTES = 256 << 10 };
+    size_t more = sizeof(struct invalidation) + ids->count * sizeof(*ids->items) + key.len;
+    if (len > GATHERED_MAX) return false;
+    return LIKELY(len % STEP_BYTES + more < STEP_BYTES) ||
+           pressure_fits(PRESSURE_WORK,
+                         ledger_own_reservation() + (len + more) * (2 + (size_t)ids->count));
+}
+
 static void gather(struct dispatch_worker *worker, const struct session_ids *ids, struct bytes key,
                    uint64_t actor_id) {
-    if (UNLIKELY(worker->invalidations.len > GATHERED_MAX)) {
+    if (UNLIKELY(!may_gather(worker->invalidations.len, ids, key))) {
         const struct invalidation everything = {.is_everything = true};
         buffer_deinit(&worker->invalidations);
+        ledger_charge_buffer(LEDGER_CLIENTS, &worker->invalidations);
         buffer_append(&worker->invalidations, &everything, sizeof(everything));
+        return;
     }
     if (worker->invalidations.cap == 0)
         ledger_charge_buffer(LEDGER_CLIENTS, &worker->invalidations);

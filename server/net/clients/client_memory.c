@@ -11,6 +11,7 @@
 #include "server/base/ledger.h"
 #include "server/base/log.h"
 #include "server/base/mem.h"
+#include "server/dispatch/execution/running.h"
 #include "server/dispatch/session/long_reply.h"
 #include "server/keyspace/memory_options.h"
 #include "server/net/clients/client_internal.h"
@@ -121,17 +122,29 @@ static bool has_grown(struct client_sums *sums) {
     return has_stepped;
 }
 
+/* A long write can fill the process before the bounds follow, so this asks for the memory itself. */
+static bool messages_fill_process(struct client *client, size_t bytes) {
+    uint16_t steps = (uint16_t)(bytes / STEP_BYTES);
+    if (LIKELY(steps == client->room.output_steps)) return false;
+    client->room.output_steps = steps;
+    const struct command_context *context = running_command();
+    bool is_in_write = context != NULL && (context->command->flags & COMMAND_WRITE) != 0;
+    return bytes >= STEP_BYTES && client->room.has_pushes && is_counted(client) &&
+           !pressure_fits(PRESSURE_FINISH,
+                          ROOM_LARGE_BYTES + (is_in_write ? ledger_own_reservation() : 0));
+}
+
 /* One command may push to thousands of clients, and can't wait for the timer to close the heaviest. */
 bool client_fills_account(struct client *client) {
     if (LIKELY(!pressure_is_limited())) return false;
     size_t bytes = client_unsent_bytes(client) + client->session.behind.len;
+    if (messages_fill_process(client, bytes)) return true;
     bool may_be_critical =
         has_grown(&client->worker->sums) || pressure_level() == PRESSURE_CRITICAL;
     if (!may_be_critical || bytes <= SMALL_BYTES || !is_counted(client) ||
         room_level() != PRESSURE_CRITICAL)
         return false;
-    if (client_has_results(client) || client->session.is_no_evict)
-        return client->room.has_pushes && !pressure_fits(PRESSURE_FINISH, ROOM_LARGE_BYTES);
+    if (client_has_results(client) || client->session.is_no_evict) return false;
     return (client->room.has_pushes && bytes > pressure_share(SHARE_HEAVY_CLIENT)) ||
            !pressure_fits(PRESSURE_WORK, ROOM_LARGE_BYTES);
 }

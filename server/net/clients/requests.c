@@ -279,7 +279,9 @@ void client_run_buffered(struct client *client) {
     } else if (!client->is_dying) {
         remove_input(client, used);
     }
-    if (offer.dropped_bytes > 0) ledger_discount(LEDGER_CLIENTS, -(int64_t)offer.dropped_bytes);
+    if (LIKELY(offer.dropped_bytes == 0)) return;
+    pressure_add(GAUGE_CONSUMED_BYTES, -(int64_t)offer.dropped_bytes);
+    ledger_discount(LEDGER_CLIENTS, -(int64_t)offer.dropped_bytes);
 }
 
 /* -- while a script runs for long -- */

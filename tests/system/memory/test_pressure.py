@@ -4,6 +4,7 @@ import random
 
 import pytest
 
+from harness import wait_for
 from resp import ReplyError, encode
 from test_account_bounds import LIMIT, start
 from test_memory_accounts import MB
@@ -85,6 +86,17 @@ def test_a_request_of_many_values_needs_no_room_for_a_copy(lab, appendonly, coun
                 assert connection.call_all(([*read.split(), name] for name in names), batch=50) == values
             else:
                 assert all(connection.call_all([write[0][0] + 'REM', 'k', value] for value in values))
+
+
+def test_a_woken_pop_that_can_not_fit_leaves_the_elements(lab):
+    node, value = start(lab, {'maxmemory-policy': 'noeviction'}), random.randbytes(98000)
+    with node.connect() as writer, node.connect() as greedy, node.connect() as modest:
+        writer.call_all([['RPUSH', 'new', value]] * 360)
+        for number, (connection, count) in enumerate(((greedy, 360), (modest, 20)), 1):
+            connection.send('BLMPOP', 0, 1, 'k', 'LEFT', 'COUNT', count)
+            wait_for(lambda number=number: node.info('clients')['blocked_clients'] == str(number), 'it waits')
+        writer.call('RENAME', 'new', 'k')
+        assert greedy.read().code == 'OOM' and modest.read() == [b'k', [value] * 20] and writer.call('LLEN', 'k') == 340
 
 
 def test_a_load_does_not_race_with_the_reclaimer(lab):
