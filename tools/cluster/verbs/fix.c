@@ -7,6 +7,7 @@
 
 #include "tools/client/interrupt.h"
 #include "tools/cluster/executor/executor.h"
+#include "tools/cluster/executor/nodes/connection.h"
 #include "tools/cluster/executor/nodes/entry.h"
 #include "tools/cluster/executor/nodes/facts.h"
 #include "tools/cluster/executor/nodes/load.h"
@@ -109,12 +110,42 @@ static bool is_refused(struct repair *repair, const char *what) {
     return true;
 }
 
+static bool has_other_claims(const struct member *member, const struct slot_set *slots) {
+    struct node_list view = {0};
+    if (!member->node->is_reachable || !executor_read_view(member->client, &view)) return false;
+    const struct cluster_node *now = node_list_find_myself(&view);
+    bool has = false;
+    SLOT_SET_FOR_EACH (slot, slots)
+        has |= now != NULL &&
+               slot_set_has(&now->slots, slot) != slot_set_has(&member->node->slots, slot);
+    node_list_deinit(&view);
+    return has;
+}
+
+/* Nodes are read at different moments, so a slot that moves may seem to have no owner. Giving it one
+ * would make the real owner drop its keys. */
+static bool is_outdated(const struct repair *repair) {
+    const struct executor *executor = repair->executor;
+    const struct plan *plan = &repair->fix.plan;
+    struct slot_set taken = {0};
+    for (size_t i = 0; i < plan->count; i++)
+        if (plan->items[i].kind == STEP_TAKE_SLOTS) slot_set_add_all(&taken, &plan->items[i].slots);
+    for (size_t i = 0; i < executor->nodes.count && !slot_set_is_empty(&taken); i++)
+        if (has_other_claims(&executor->members[i], &taken)) return true;
+    return false;
+}
+
 /* Runs the plan so far and forgets it. */
 static bool run(struct repair *repair) {
     struct plan *plan = &repair->fix.plan;
     if (plan->count == 0) return true;
-    bool is_done = executor_propose(repair->executor, plan, NULL) == PROPOSAL_RUN &&
-                   executor_run_plan(repair->executor, plan);
+    bool is_done = executor_propose(repair->executor, plan, NULL) == PROPOSAL_RUN;
+    if (is_done && is_outdated(repair))
+        report_warning(
+            &repair->executor->report,
+            "*** Slots have changed their owner meanwhile, so this repair is left out.\n");
+    else if (is_done)
+        is_done = executor_run_plan(repair->executor, plan);
     plan_deinit(plan);
     repair->has_changed = repair->has_repaired = true;
     return is_done;
