@@ -425,8 +425,8 @@ def test_delslots_gives_up_dead_shards_that_had_the_majority(lab):
     for node in cluster.nodes:
         if node is not survivor:
             node.kill()
-    wait_for(lambda: (info := survivor.cluster_info())['cluster_log_has_leader'] == '0' and int(info['cluster_slots_ok']) == first,
-             'both are missed')
+    wait_for(lambda: int(survivor.cluster_info()['cluster_slots_ok']) == first, 'both are missed')
+    wait_for(lambda: survivor.cluster_info()['cluster_log_has_leader'] == '0', 'the log has no leader')
     survivor.call('CLUSTER', 'DELSLOTSRANGE', first, 16383)
     heir.call('CLUSTER', 'ADDSLOTSRANGE', first, 16383)
     heir.call('CLUSTER', 'MEET', '127.0.0.1', survivor.port)

@@ -510,7 +510,7 @@ def test_a_primary_starts_alone_after_its_slots_were_handed_on(lab, mode):
     for replica in replicas:
         write(primary, replica, 'first')
     primary.stop()
-    first = wait_for(lambda: next((node for node in replicas if node.call('ROLE')[0] == b'master'), None), 'a replica has taken over')
+    first = wait_for(lambda: next((node for node in replicas if node.call('ROLE')[0] == b'master'), None), 'a replica leads')
     second, = (node for node in replicas if node is not first)
     wait_for(lambda: second.call('ROLE')[2:4] == [first.port, b'connected'], 'the other one follows it')
     first.stop()
