@@ -1,5 +1,6 @@
 """Active defragmentation frees pages that are mostly empty, without delaying clients."""
 import os
+import random
 import shutil
 import threading
 import time
@@ -113,7 +114,7 @@ def test_readers_of_long_replies_see_one_value(lab):
 
 def test_strings_that_fill_a_size_class_take_no_more_and_can_move(lab):
     node = lab.node({'enable-debug-command': 'yes'})
-    texts = {size: os.urandom(size) for size in (2048, 4050, 4096, 5120, 32768)}
+    texts = {size: random.randbytes(size) for size in (2048, 4050, 4096, 5120, 32768)}
     for size, text in texts.items():
         node.call('SET', size, text)
         assert node.call('MEMORY', 'USAGE', size) < size + 256
