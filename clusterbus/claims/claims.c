@@ -545,7 +545,9 @@ void claims_on_update(struct bus *bus, const struct node *sender,
                       const struct wire_message *message) {
     struct node *node = node_find(bus, &message->update.node);
     uint64_t epoch = message->update.config_epoch;
-    if (node == NULL || node_is(node, BUS_NODE_HANDSHAKE) || node->config_epoch > epoch) return;
+    if (node == NULL || node_is(node, BUS_NODE_HANDSHAKE) ||
+        epoch_is_outdated(bus, node, epoch, message->header.update_epoch_span))
+        return;
     /* I may have heard of the epoch from its replica, and of none of its slots. */
     if (node->config_epoch == epoch && node_slot_count(bus, node) > 0) return;
     if (node != bus->myself) epoch_learn(bus, node, epoch, message->header.update_epoch_span);

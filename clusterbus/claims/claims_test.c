@@ -164,6 +164,43 @@ Test(claims, an_update_counts_only_under_a_greater_epoch_and_never_about_myself)
     fixture_end(&f);
 }
 
+/* A PONG of a primary that has the slots which `like` has now, or none. */
+static void claim_settled(struct fixture *f, char sender, char like, uint64_t epoch,
+                          uint64_t settled) {
+    struct wire_header header;
+    static const uint8_t no_slots[BUS_SLOT_BYTES];
+    fixture_header(f, like ? like : sender, WIRE_PONG, &header);
+    header.sender = fixture_id(sender);
+    header.config_epoch = header.current_epoch = epoch;
+    header.epoch_span = (uint32_t)(epoch - settled + 1);
+    if (!like) header.slots = no_slots;
+    fixture_say(f, BUS_LINK_NONE, &header, (struct bytes){0});
+}
+
+Test(claims, an_update_does_not_revive_the_claim_of_a_replaced_primary) {
+    struct fixture f;
+    struct wire_header header;
+    fixture_start(&f, fixture_three_primaries);
+    for (const char *peer = "cd"; *peer != 0; peer++) {
+        fixture_header(&f, *peer, WIRE_PONG, &header);
+        header.epoch_span = 1;
+        fixture_say(&f, BUS_LINK_NONE, &header, (struct bytes){0});
+    }
+    static uint8_t payload[WIRE_UPDATE_SIZE - WIRE_HEADER_SIZE];
+    fixture_header(&f, 'b', WIRE_PONG, &header);
+    wire_put_update(payload, 9, &header.sender, header.slots);
+    claim_settled(&f, 'b', 'b', 9, 2);
+    claim_settled(&f, 'e', 'b', 5, 5);
+    cr_assert_eq(fixture_owner(&f, 6000), 'e');
+    claim_settled(&f, 'b', 0, 9, 9);
+    fixture_header(&f, 'c', WIRE_UPDATE, &header);
+    header.epoch_span = 1;
+    header.update_epoch_span = 9 - 2 + 1;
+    fixture_say(&f, BUS_LINK_NONE, &header, bytes_of(payload, sizeof(payload)));
+    cr_assert_eq(fixture_owner(&f, 6000), 'e');
+    fixture_end(&f);
+}
+
 Test(claims, a_primary_that_loses_its_last_slot_to_its_replica_follows_it) {
     struct fixture f;
     fixture_start(&f, fixture_three_primaries);

@@ -93,34 +93,32 @@ Test(data_origin, a_link_that_came_and_went_between_two_steps_has_counted) {
     fixture_end(&f);
 }
 
+/* Restarts from the nodes.conf of before a first synchronisation with c. Returns c's term. */
+static uint64_t restart_after_move(struct fixture *f) {
+    struct buffer conf = {0};
+    fixture_start(f, fixture_replica);
+    move_to_c(f);
+    nodes_conf_write(f->bus, &conf);
+    buffer_append_u8(&conf, 0);
+    fixture_hear_primary(f);
+    fixture_advance(f, 200);
+    uint64_t term_id = bus_position_view(f->bus).term_id;
+    fixture_end(f);
+    fixture_start(f, (const char *)conf.data);
+    buffer_deinit(&conf);
+    return term_id;
+}
+
 Test(data_origin, a_restart_does_not_forget_whose_the_data_are) {
     struct fixture f;
-    struct buffer conf = {0};
-    fixture_start(&f, fixture_replica);
-    move_to_c(&f);
-    nodes_conf_write(f.bus, &conf);
-    buffer_append_u8(&conf, 0);
-    fixture_end(&f);
-    fixture_start(&f, (const char *)conf.data);
-    buffer_deinit(&conf);
+    restart_after_move(&f);
     cr_assert_eq(order(&f, BUS_COMMAND_FAILOVER_FORCE), BUS_FAILOVER_NO_DATA);
     fixture_end(&f);
 }
 
 Test(data_origin, a_file_of_the_present_term_counts_although_nodes_conf_has_missed_it) {
     struct fixture f;
-    struct buffer conf = {0};
-    fixture_start(&f, fixture_replica);
-    move_to_c(&f);
-    nodes_conf_write(f.bus, &conf);
-    buffer_append_u8(&conf, 0);
-    fixture_hear_primary(&f);
-    fixture_advance(&f, 200);
-    struct bus_position saved = {bus_position_view(f.bus).term_id, 100};
-    fixture_end(&f);
-    fixture_start(&f, (const char *)conf.data);
-    buffer_deinit(&conf);
-    fixture_load_log(&f, saved);
+    fixture_load_log(&f, (struct bus_position){restart_after_move(&f), 100});
     cr_assert_eq(order(&f, BUS_COMMAND_FAILOVER_FORCE), BUS_OK);
     fixture_end(&f);
 }

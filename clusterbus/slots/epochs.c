@@ -53,10 +53,14 @@ void epoch_leap(struct bus *bus) {
     bus_save_durably(bus);
 }
 
+static uint64_t told_settled(uint64_t epoch, uint32_t span) {
+    uint64_t unsettled = span > 0 ? span - 1 : 0;
+    return unsettled <= epoch ? epoch - unsettled : 0;
+}
+
 void epoch_learn(struct bus *bus, struct node *node, uint64_t epoch, uint32_t span) {
     if (epoch > node->config_epoch) set_unsettled(bus, node, epoch);
-    uint64_t unsettled = span > 0 ? span - 1 : 0;
-    if (unsettled <= epoch) raise_settled(bus, node, epoch - unsettled);
+    raise_settled(bus, node, told_settled(epoch, span));
 }
 
 void epoch_tick(struct bus *bus) {
@@ -81,12 +85,26 @@ bool epoch_succeeds(const struct node *later, const struct node *earlier) {
     return later->settled_epoch > earlier->settled_epoch && node_same_shard(later, earlier);
 }
 
-const struct node *epoch_find_successor(const struct bus *bus, const struct node *node) {
-    if (node_slot_count(bus, node) > 0 && !node->is_replaced) return NULL;
+static const struct node *find_later(const struct bus *bus, const struct node *node,
+                                     uint64_t settled_epoch) {
     for (uint32_t i = 0; i < bus->table->count; i++) {
         const struct node *other = bus->table->nodes[i];
-        if (node_is_voting(bus, other) && epoch_succeeds(other, node))
+        if (other != node && node_is_voting(bus, other) && node_same_shard(other, node) &&
+            other->settled_epoch > settled_epoch)
             return epoch_all_settle(bus) ? other : NULL;
     }
     return NULL;
+}
+
+const struct node *epoch_find_successor(const struct bus *bus, const struct node *node) {
+    if (node_slot_count(bus, node) > 0 && !node->is_replaced) return NULL;
+    return find_later(bus, node, node->settled_epoch);
+}
+
+bool epoch_is_outdated(const struct bus *bus, const struct node *node, uint64_t epoch,
+                       uint32_t span) {
+    if (epoch != node->config_epoch) return epoch < node->config_epoch;
+    /* A replaced primary settles its epoch while it serves slots that its successor lacks. */
+    uint64_t settled = told_settled(epoch, span);
+    return settled < node->settled_epoch && find_later(bus, node, settled) != NULL;
 }

@@ -67,6 +67,9 @@ bool epoch_all_settle(const struct bus *bus);
 bool epoch_succeeds(const struct node *later, const struct node *earlier);
 /* The primary that has replaced this node, whatever their config epochs; NULL: none. */
 const struct node *epoch_find_successor(const struct bus *bus, const struct node *node);
+/* Whether a claim that a third node passes on is older than what is known of its claimant. */
+bool epoch_is_outdated(const struct bus *bus, const struct node *node, uint64_t epoch,
+                       uint32_t span);
 
 /* ---- owners.c ---- */
 
