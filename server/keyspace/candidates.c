@@ -3,9 +3,14 @@
 #include <stdbool.h>
 #include <string.h>
 
+#include "server/base/pressure/pressure.h"
+
+enum { SHORT_NAME_BYTES = 16 << 10 };
+
 static void drop(struct candidates *candidates, uint32_t at) {
     struct candidate *items = candidates->items;
     struct buffer name = items[at].name; // The name's buffer is kept for the next candidate.
+    if (name.cap > SHORT_NAME_BYTES) buffer_deinit(&name);
     candidates->count--;
     memmove(&items[at], &items[at + 1], (candidates->count - at) * sizeof(*items));
     items[candidates->count] = (struct candidate){.name = name};
@@ -24,6 +29,7 @@ void candidates_offer(struct candidates *candidates, uint32_t db, struct bytes n
     struct candidate *items = candidates->items;
     bool is_full = candidates->count == CANDIDATES_MAX;
     if ((is_full && score <= items[0].score) || is_known(candidates, db, name)) return;
+    if (name.len > SHORT_NAME_BYTES && !pressure_fits(PRESSURE_WORK, name.len)) return;
     if (is_full) drop(candidates, 0);
     uint32_t at = candidates->count;
     struct buffer text = items[at].name;

@@ -2,6 +2,8 @@
 #include <stdio.h>
 
 #include "server/base/mem.h"
+#include "server/base/minmax.h"
+#include "server/base/pressure/pressure.h"
 #include "server/dispatch/execution/held_messages.h"
 #include "server/dispatch/execution/running.h"
 #include "server/pubsub/pubsub_internal.h"
@@ -91,27 +93,48 @@ const struct option pubsub_option_rows[] = {
 const uint32_t pubsub_option_count = ARRAY_COUNT(pubsub_option_rows);
 
 static void send_event(struct pubsub *pubsub, struct bytes channel, struct bytes message,
-                       enum message_source source) {
-    struct push_batch batch = {.host = pubsub->host};
+                       enum message_source source, bool is_dropped) {
+    struct push_batch batch = {.host = pubsub->host, .is_dropped = is_dropped};
     pubsub_enqueue(pubsub, &batch, channel, message, false, source);
     push_batch_finish(&batch);
 }
 
 static void send_held(struct command_context *context, const struct held_message *message) {
     send_event(context_modules(context)->pubsub, message->channel, message->text,
-               (enum message_source)message->kind);
+               (enum message_source)message->kind, false);
 }
 
-static void publish_event(struct pubsub *pubsub, bool is_copy, const char *kind, unsigned db,
-                          struct bytes about, struct bytes message) {
+enum { UNASKED_BYTES = 64 << 10 };
+
+struct event {
+    struct pubsub *pubsub;
+    unsigned db;
+    enum message_source source;
+    bool is_dropped; /* Its texts don't fit into memory, so its subscribers are closed. */
+};
+
+/* `bytes` is what the texts of the event take while they are put together. */
+static struct event event_of(struct pubsub *pubsub, unsigned db, bool is_copy, size_t bytes) {
+    bool fits = LIKELY(bytes < UNASKED_BYTES) || pressure_fits(PRESSURE_FINISH, bytes);
+    return (struct event){pubsub, db, is_copy ? MESSAGE_COPY : MESSAGE_ORIGINAL, !fits};
+}
+
+/* The beginning of a name finds the subscribers of a dropped event. */
+static struct bytes shown(const struct event *event, struct bytes name) {
+    return event->is_dropped ? bytes_of(name.data, min_u64(name.len, UNASKED_BYTES)) : name;
+}
+
+static void publish_event(const struct event *event, const char *kind, struct bytes about,
+                          struct bytes message) {
+    struct pubsub *pubsub = event->pubsub;
     struct buffer channel = {0};
-    buffer_append_format(&channel, "__%s@%u__:", kind, db);
-    buffer_append_bytes(&channel, about);
-    enum message_source source = is_copy ? MESSAGE_COPY : MESSAGE_ORIGINAL;
+    buffer_append_format(&channel, "__%s@%u__:", kind, event->db);
+    buffer_append_bytes(&channel, shown(event, about));
+    enum message_source source = event->source;
     const struct command_context *context = running_command();
     struct held_messages *held = held_messages_of(context);
-    if (held == NULL) {
-        send_event(pubsub, buffer_view(&channel), message, source);
+    if (held == NULL || event->is_dropped) {
+        send_event(pubsub, buffer_view(&channel), message, source, event->is_dropped);
     } else if (pubsub_enqueue(pubsub, NULL, buffer_view(&channel), message, false, source) > 0) {
         // The keys of a write expire before it runs, when the undo looks them up.
         held_messages_add(held, &(struct held_message){
@@ -131,10 +154,9 @@ void pubsub_notify(void *state, unsigned db, struct bytes key, unsigned event_cl
     const struct pubsub_options *options = pubsub->options;
     if ((options->events & event_class) == 0) return;
     struct bytes name = bytes_of_text(event);
-    if ((options->events & EVENTS_KEYSPACE) != 0)
-        publish_event(pubsub, is_copy, "keyspace", db, key, name);
-    if ((options->events & EVENTS_KEYEVENT) != 0)
-        publish_event(pubsub, is_copy, "keyevent", db, name, key);
+    const struct event about = event_of(pubsub, db, is_copy, 3 * key.len);
+    if ((options->events & EVENTS_KEYSPACE) != 0) publish_event(&about, "keyspace", key, name);
+    if ((options->events & EVENTS_KEYEVENT) != 0) publish_event(&about, "keyevent", name, key);
 }
 
 /* Appends "length:bytes". */
@@ -160,30 +182,33 @@ void pubsub_notify_subkeys(void *state, unsigned db, struct bytes key, const cha
     struct bytes name = bytes_of_text(event);
     struct buffer list = {0};
     struct buffer text = {0};
-    for (uint32_t i = 0; i < count; i++) {
+    size_t len = key.len;
+    for (uint32_t i = 0; i < count; i++)
+        len += subkeys[i].len + sizeof("999:");
+    const struct event about = event_of(pubsub, db, is_copy, 3 * len);
+    key = shown(&about, key);
+    for (uint32_t i = 0; i < count && !about.is_dropped; i++) {
         if (i > 0) buffer_append_u8(&list, ',');
         append_counted(&list, subkeys[i]);
     }
     if ((kinds & SUBKEYS_BY_KEY) != 0)
-        publish_event(pubsub, is_copy, "subkeyspace", db, key,
-                      join(&text, name, '|', buffer_view(&list)));
+        publish_event(&about, "subkeyspace", key, join(&text, name, '|', buffer_view(&list)));
     if ((kinds & SUBKEYS_BY_EVENT) != 0) {
         buffer_clear(&text);
         append_counted(&text, key);
         buffer_append_u8(&text, '|');
         buffer_append_bytes(&text, buffer_view(&list));
-        publish_event(pubsub, is_copy, "subkeyevent", db, name, buffer_view(&text));
+        publish_event(&about, "subkeyevent", name, buffer_view(&text));
     }
     // A newline ends the key in these channels, so a key that has one would be ambiguous.
     if ((kinds & SUBKEYS_BY_ITEM) != 0 &&
         (key.len == 0 || memchr(key.data, '\n', key.len) == NULL)) {
         for (uint32_t i = 0; i < count; i++)
-            publish_event(pubsub, is_copy, "subkeyspaceitem", db,
-                          join(&text, key, '\n', subkeys[i]), name);
+            publish_event(&about, "subkeyspaceitem",
+                          join(&text, key, '\n', shown(&about, subkeys[i])), name);
     }
     if ((kinds & SUBKEYS_BY_EVENT_AND_KEY) != 0)
-        publish_event(pubsub, is_copy, "subkeyspaceevent", db, join(&text, name, '|', key),
-                      buffer_view(&list));
+        publish_event(&about, "subkeyspaceevent", join(&text, name, '|', key), buffer_view(&list));
     buffer_deinit(&list);
     buffer_deinit(&text);
 }

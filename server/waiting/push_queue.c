@@ -13,6 +13,7 @@
 #include "server/waiting/session_host.h"
 
 enum { SHARED_MIN_BYTES = 256, SHARED_PART = 1 };
+enum { STEP_BYTES = 256 << 10 }; /* Of copies that are made without asking for memory. */
 
 /* The bytes of the content's parts follow the ids, except for a shared one. */
 struct push {
@@ -20,7 +21,8 @@ struct push {
     struct push *next;
     struct blob *shared; /* SHARED_PART, which each worker and each loan borrows; or NULL. */
     size_t bytes;
-    uint32_t worker;
+    uint16_t worker;
+    bool is_dropped; /* Its content did not fit. */
     uint32_t count;
     uint64_t ids[];
 };
@@ -102,10 +104,25 @@ void push_reply_part(struct reply_writer *reply, const struct push_content *cont
     reply_bulk_take(reply, part, give_back, blob_borrow(shared));
 }
 
+static size_t content_bytes(const struct push_content *content) {
+    return content->parts[0].len + content->parts[1].len + content->parts[2].len;
+}
+
+static bool copy_fits(const struct push_content *content, size_t bytes) {
+    return content->type->kind == PUSH_UNLIMITED ||
+           pressure_fits(PRESSURE_FINISH, bytes + STEP_BYTES);
+}
+
 static void deliver(struct session_host *host, const struct push *push) {
+    const struct push_content *content = &push->content;
+    size_t copied = content_bytes(content) - content->parts[SHARED_PART].len;
     for (uint32_t i = 0; i < push->count; i++) {
         struct session *session = session_host_find(host, push->ids[i]);
-        push->content.type->deliver(session, &push->content);
+        if (LIKELY(copied < STEP_BYTES) || session == NULL || copy_fits(content, copied)) {
+            content->type->deliver(session, content);
+        } else {
+            content->type->dropped(session, content->owner);
+        }
         if (session != NULL) session_host_pushed(host, session);
     }
 }
@@ -151,20 +168,35 @@ static inline bool is_shared(struct bytes part) {
            (part.len >= LOAN_MIN_BYTES || pressure_is_limited());
 }
 
-/* `sibling` is NULL, or has the same content for another worker. */
-static struct push *push_create(const struct push_content *content, const struct push *sibling,
+/* The copy of this part that the batch's last push has, or NULL. */
+static struct blob *find_shared(const struct push_batch *batch, struct bytes part) {
+    struct blob *blob = batch->last == NULL ? NULL : batch->last->shared;
+    return blob != NULL && bytes_equal(blob_view(blob), part) ? blob : NULL;
+}
+
+static struct push *push_create(struct push_batch *batch, const struct push_content *content,
                                 uint32_t worker, uint32_t id_cap) {
     struct bytes message = content->parts[SHARED_PART];
     bool shares = is_shared(message);
-    size_t bytes = sizeof(struct push) + id_cap * sizeof(uint64_t);
-    for (size_t i = 0; i < ARRAY_COUNT(content->parts); i++)
-        bytes += content->parts[i].len;
+    struct blob *shared = shares ? find_shared(batch, message) : NULL;
+    size_t head_bytes = sizeof(struct push) + id_cap * sizeof(uint64_t);
+    size_t bytes = head_bytes + content_bytes(content);
+    size_t copied = shared != NULL ? bytes - message.len : bytes;
+    batch->unasked_bytes += copied;
+    if (UNLIKELY(batch->unasked_bytes >= STEP_BYTES)) {
+        batch->unasked_bytes = 0;
+        batch->is_dropped |= !copy_fits(content, copied);
+    }
+    if (UNLIKELY(batch->is_dropped)) bytes = head_bytes;
+    shares &= !batch->is_dropped;
     struct push *push = ledger_alloc(LEDGER_CLIENTS, shares ? bytes - message.len : bytes);
-    *push = (struct push){.content = *content, .bytes = bytes, .worker = worker};
+    *push = (struct push){.content = *content,
+                          .bytes = bytes,
+                          .worker = (uint16_t)worker,
+                          .is_dropped = batch->is_dropped};
+    if (UNLIKELY(push->is_dropped)) return push;
     if (shares) {
-        push->shared = sibling != NULL && sibling->shared != NULL
-                           ? blob_borrow(sibling->shared)
-                           : blob_borrow_bytes(NULL, message);
+        push->shared = shared != NULL ? blob_borrow(shared) : blob_borrow_bytes(NULL, message);
         push->content.parts[SHARED_PART] = blob_view(push->shared);
     }
     uint8_t *at = (uint8_t *)(push->ids + id_cap);
@@ -189,8 +221,7 @@ void push_batch_add(struct push_batch *batch, const struct push_content *content
     for (uint32_t i = 0; i < count; i++) {
         uint32_t worker = session_host_worker_of(batch->host, session_ids[i]);
         if (pushes[worker] == NULL) {
-            pushes[worker] =
-                push_create(content, i > 0 ? batch->last : NULL, worker, counts[worker]);
+            pushes[worker] = push_create(batch, content, worker, counts[worker]);
             append(&batch->first, &batch->last, pushes[worker]);
         }
         pushes[worker]->ids[pushes[worker]->count++] = session_ids[i];
@@ -229,7 +260,6 @@ static bool has_room(const struct backlog *backlog, const struct push_content *c
 
 /* Asks once in a step. The push is allocated already, perhaps from its command's reservation. */
 static bool fits_memory(const struct backlog *backlog, const struct push *push) {
-    enum { STEP_BYTES = 256 << 10 };
     enum push_kind kind = push->content.type->kind;
     size_t used = backlog->bytes[kind];
     return LIKELY(used % STEP_BYTES + push->bytes < STEP_BYTES) || used < STEP_BYTES ||
@@ -240,7 +270,7 @@ static bool fits_memory(const struct backlog *backlog, const struct push *push) 
 
 static void enqueue_take(struct backlog *backlog, struct push *push) {
     const struct push_content *content = &push->content;
-    if (LIKELY(has_room(backlog, content) && fits_memory(backlog, push))) {
+    if (LIKELY(!push->is_dropped && has_room(backlog, content) && fits_memory(backlog, push))) {
         backlog->bytes[content->type->kind] += push->bytes;
         append(&backlog->first, &backlog->last, push);
         return;

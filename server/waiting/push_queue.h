@@ -82,6 +82,8 @@ struct push_batch {
     struct push *last;
     uint64_t to_wake; /* A bit for each worker. */
     uint64_t touched;
+    size_t unasked_bytes;
+    bool is_dropped; /* Further content does not fit into memory. A sender may set it. */
 };
 
 /* Copies the content once for each worker that has receivers, and a long second part once for all. */

@@ -372,7 +372,9 @@ static void invalidate_key(struct dispatcher *dispatcher, struct slot *slot, con
     const struct session_ids *readers = tracked_keys_find(slot, key, &entry);
     if (readers == NULL) return;
     struct buffer keys = {.account = LEDGER_CLIENTS};
-    append_key(&keys, key->name);
+    enum { UNASKED_BYTES = 256 << 10 };
+    if (key->name.len < UNASKED_BYTES || pressure_fits(PRESSURE_WORK, key->name.len))
+        append_key(&keys, key->name);
     invalidate(dispatcher, &(struct change){.keys = buffer_view(&keys), .actor_id = actor_id},
                readers);
     buffer_deinit(&keys);

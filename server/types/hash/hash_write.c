@@ -1,7 +1,9 @@
 /* What commands that write hashes share, apart from the fast path of HSET: deadlines of fields,
  * effects. */
 #include "server/base/mem.h"
+#include "server/base/minmax.h"
 #include "server/base/number.h"
+#include "server/base/pressure/pressure.h"
 #include "server/types/hash/hash_write_internal.h"
 
 NOINLINE bool hash_is_over(const struct command_context *context, const struct record *record,
@@ -14,10 +16,17 @@ NOINLINE bool hash_is_over(const struct command_context *context, const struct r
 NOINLINE void hash_announce_fields(struct command_context *context, const struct key *key,
                                    const char *event, struct hash_names names) {
     if (names.count == 0 || !context_wants_subkeys(context, EVENT_HASH)) return;
-    struct bytes *fields = mem_alloc(names.count * sizeof(*fields));
-    for (size_t i = 0; i < names.count; i++)
-        fields[i] = names.first[i * names.step];
-    context_subkey_event(context, key, EVENT_HASH, event, fields, names.count);
+    enum { UNASKED_FIELDS = 4096 }; // If all fields don't fit, each event names so many.
+    bool fits = names.count <= UNASKED_FIELDS ||
+                pressure_fits(PRESSURE_WORK, names.count * sizeof(struct bytes));
+    uint32_t most = fits ? names.count : UNASKED_FIELDS;
+    struct bytes *fields = mem_alloc(most * sizeof(*fields));
+    for (size_t from = 0; from < names.count; from += most) {
+        uint32_t count = (uint32_t)min_u64(most, names.count - from);
+        for (size_t i = 0; i < count; i++)
+            fields[i] = names.first[(from + i) * names.step];
+        context_subkey_event(context, key, EVENT_HASH, event, fields, count);
+    }
     mem_free(fields);
 }
 
