@@ -34,16 +34,18 @@ static inline size_t command_stored_bytes(const struct command *row, const struc
     return len + (size >= LARGE_PAGES * page ? page : size / count - block);
 }
 
-/* `adopted_min` is the length from which the longest argument can stay in its buffer, if the command has
- * COMMAND_ADOPTS_VALUE. */
+/* `adopted_min` is the length from which the longest argument can stay in its buffer, if it is a value and
+ * the command has COMMAND_ADOPTS_VALUE. */
 static inline size_t command_value_bytes(const struct command *row, const struct bytes *argv,
                                          uint32_t argc, size_t adopted_min) {
     size_t bytes = (argc - 1) * command_record_bytes(row);
-    size_t longest = 0;
+    uint32_t longest = 0;
     for (uint32_t i = 0; i < argc; i++) {
         bytes += command_stored_bytes(row, argv, i);
-        if (argv[i].len > longest) longest = argv[i].len;
+        if (argv[i].len > argv[longest].len) longest = i;
     }
-    return (row->flags & COMMAND_ADOPTS_VALUE) != 0 && longest >= adopted_min ? bytes - longest
-                                                                              : bytes;
+    bool is_key = longest == 1 || (row->keys[0].step == 2 && longest % 2 == 1);
+    bool is_adopted =
+        (row->flags & COMMAND_ADOPTS_VALUE) != 0 && !is_key && argv[longest].len >= adopted_min;
+    return is_adopted ? bytes - argv[longest].len : bytes;
 }

@@ -68,8 +68,10 @@ static struct blob *adopter_of(struct blob_offer *offer, struct bytes bytes) {
     if (offer->block == NULL) return NULL;
     size_t size = mem_usable_size(offer->block);
     size_t offset = (uintptr_t)bytes.data - (uintptr_t)offer->block;
-    if (offset >= size || size > mem_good_size(sizeof(struct blob) + bytes.len) + WASTE_MAX)
-        return NULL;
+    bool is_wasteful = offer->is_needed
+                           ? bytes.len < size / 2
+                           : size > mem_good_size(sizeof(struct blob) + bytes.len) + WASTE_MAX;
+    if (offset >= size || is_wasteful) return NULL;
     blob = offer->adopter = create_borrowed(BYTES_LITERAL(""));
     blob->block = offer->block;
     blob->data = (uint8_t *)offer->block + offset;

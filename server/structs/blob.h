@@ -43,6 +43,8 @@ struct blob_offer {
      * whole block until blob_give_back. */
     struct blob *adopter;
     size_t dropped_bytes; /* Given back to the kernel. The owner ends their ledger_discount. */
+    bool
+        is_needed; /* A copy may not fit, so the block is adopted even if a copy would be smaller. */
 };
 
 /* A blob of these bytes without a copy. NULL: they are not in the offered block, the block is taken,

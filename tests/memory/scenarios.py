@@ -227,7 +227,9 @@ def requests_of_half_the_limit(run):
     def pairs(size, megabytes):
         return [word for n in range(megabytes * MB // size) for word in (f'k{n}', PAGE[:size])]
     for words in (['RPUSH', 'k', *[PAGE[:1000]] * 79000], ['MSET', *pairs(100000, 76)], ['HSET', 'k', *pairs(2100, 60)],
-                  ['RPUSH', 'k', *[PAGE] * 30, *[1] * 9999], ['HDEL', 'k', *pairs(1000, 70)]):
+                  ['RPUSH', 'k', *[PAGE] * 30, *[1] * 9999], ['HDEL', 'k', *pairs(1000, 70)], ['DEL', *pairs(1000, 60)],
+                  ['PFADD', 'k', *pairs(1000, 70)], ['ARSET', 'k', 0, *pairs(10000, 60)], ['MSET', 'k', PAGE * 60, 'b', 1],
+                  ['APPEND', 'k', PAGE * 60], ['SET', 'k' * 3000, (PAGE * 56)[1000:]]):
         run.start_full()
         assert run.is_served(*words), words[0]
         run.node.kill()
@@ -241,6 +243,22 @@ def output_of_a_long_request_for_other_clients(run):
         for _ in range(4):
             run.connect().call_all([['HELLO', 3], words])
         assert run.is_served('MSET', *pairs) and run.client.call('DBSIZE') == 140000
+        run.node.kill()
+
+
+@scenario
+def long_names(run):
+    """Keys, channels and fields are copied for events, listeners and the choice of victims."""
+    for commands in ([['SET', PAGE * 70, 1]], [['SET', PAGE * 45, 1]], [['PUBLISH', PAGE * 5, 1]], [['PUBLISH', 1, PAGE * 5]],
+                     [['HSET', 'k', *[PAGE[n:n + 1000] for n in range(60000)]]],
+                     [['CLIENT', 'TRACKING', 'ON'], ['GET', PAGE * 70]], [['WATCH', PAGE * 45], ['BLPOP', PAGE * 30, 0.1]],
+                     [['SET', PAGE * 40, 1], *[['SET', n, PAGE] for n in range(150)]],
+                     [['CONFIG', 'SET', 'masterauth', 'x' * 45 * MB]]):
+        run.start({'notify-keyspace-events': 'KEASTIV', 'maxmemory-policy': 'allkeys-lru'})
+        run.connect().call('PSUBSCRIBE', *['*' * n for n in range(1, 60)])
+        for words in commands:
+            run.is_served(*words)
+        assert run.client.call('PING') == b'PONG'
         run.node.kill()
 
 

@@ -10,6 +10,7 @@
 #include "server/dispatch/execution/running.h"
 #include "server/dispatch/session/transaction.h"
 #include "server/net/clients/client_internal.h"
+#include "server/structs/blob.h"
 
 enum {
     GROWTH_SHARE = 8, /* A large buffer grows by this part of its size. */
@@ -24,12 +25,12 @@ static bool only_reads(const struct command *row) {
     return (row->flags & COMMAND_READONLY) != 0 && row->group != GROUP_SCRIPTING;
 }
 
-/* Commands such as SREM and HDEL only look their arguments up. */
+/* Commands such as DEL and HDEL only look their arguments up, and PFADD or BF.MADD only hash them. */
 static bool copies_arguments(const struct command *row) {
-    bool removes_elements = (row->keys[0].flags & (KEY_RW | KEY_DELETE)) == (KEY_RW | KEY_DELETE) &&
-                            row->keys[1].flags == 0 &&
-                            (row->flags & (COMMAND_DENY_OOM | COMMAND_BLOCKING)) == 0;
-    return !only_reads(row) && !removes_elements;
+    const uint32_t hashing = CATEGORY_HYPERLOGLOG | CATEGORY_BLOOM | CATEGORY_CUCKOO | CATEGORY_CMS;
+    bool removes = (row->keys[0].flags & KEY_DELETE) != 0 && row->keys[1].flags == 0 &&
+                   (row->flags & (COMMAND_DENY_OOM | COMMAND_BLOCKING)) == 0;
+    return !only_reads(row) && !removes && !((row->categories & hashing) != 0 && row->arity < 0);
 }
 
 /* What a write of `len` bytes takes while it runs: its values, and its effects. A forwarded request is
@@ -77,7 +78,7 @@ static struct pressure_claim claim_of_long_request(const struct client *client, 
         copied = sub_or_zero(mem_good_size(whole), max_u64(whole, cap));
     // Only the argument that is arriving is sure to be in memory twice.
     if ((row->flags & COMMAND_CONSUMES_VALUES) != 0 && client->session.transaction == NULL)
-        copied = sub_or_zero(client->in_need, client->in.len);
+        copied = min_u64(copied, sub_or_zero(client->in_need, client->in.len));
     claim.later_bytes += copy_bytes(client, whole, copied);
     return claim;
 }
@@ -255,17 +256,44 @@ static size_t request_copy_bytes(struct client *client, const struct command_req
     const struct command *row = request->entry->row;
     size_t len = request->wire.len;
     bool runs_here = client->session.forwarding != FORWARDING_CLIENT;
-    if (runs_here && !copies_arguments(row))
-        return only_reads(row) ? 0 : copy_bytes(client, len, 0);
+    if (runs_here && !copies_arguments(row)) {
+        size_t key_bytes =
+            (row->flags & COMMAND_DENY_OOM) != 0 && request->argc > 1 ? request->argv[1].len : 0;
+        return only_reads(row) ? 0 : copy_bytes(client, len, key_bytes);
+    }
+    size_t copied =
+        copy_bytes(client, len, command_value_bytes(row, request->argv, request->argc, SIZE_MAX));
+    struct blob_offer *input = client->session.input;
+    if (input == NULL) return copied;
+    bool lacks_room = pressure_headroom(PRESSURE_BURST, copied) < copied;
     // A value stays only in a buffer of about its size.
     size_t adopted_min = sub_or_zero(client->in.cap, client->in.cap / GROWTH_SHARE);
     size_t bytes = copy_bytes(client, len,
                               command_value_bytes(row, request->argv, request->argc, adopted_min));
-    bool can_consume =
-        (row->flags & COMMAND_CONSUMES_VALUES) != 0 && runs_here && client->session.input != NULL;
-    return can_consume && pressure_headroom(PRESSURE_BURST, bytes) < bytes
+    if (bytes < copied && input->block != NULL) {
+        input->is_needed = lacks_room;
+        return bytes;
+    }
+    return lacks_room && runs_here && (row->flags & COMMAND_CONSUMES_VALUES) != 0
                ? consume_begin(client->worker->dispatch, request)
-               : bytes;
+               : copied;
+}
+
+/* For arguments that the server keeps outside the keyspace, beyond request_copy_bytes. */
+static size_t name_bytes(const struct session *session, const struct command_request *request) {
+    const struct command *row = request->entry->row;
+    // An option's value is checked, applied, and kept for a rollback.
+    if ((row->flags & COMMAND_ADMIN) != 0 && row->group == GROUP_SERVER)
+        return 3 * request->wire.len;
+    size_t listeners = (size_t)request->argc * LISTENER_BYTES;
+    // A blocked client keeps its command, and the reply to a subscription repeats its names.
+    const uint32_t subscribes = COMMAND_PUBSUB | COMMAND_NO_SCRIPT;
+    if ((row->flags & COMMAND_BLOCKING) != 0 || (row->flags & subscribes) == subscribes)
+        return listeners + (only_reads(row) ? 2 : 1) * request->wire.len;
+    if (only_reads(row) && session->tracking != NULL && request->entry->has_keys &&
+        request->argc > 1)
+        return request->has_key ? request->argv[1].len : listeners + request->wire.len;
+    return (row->flags & (COMMAND_PUBSUB | COMMAND_TRANSACTION)) != 0 ? listeners : 0;
 }
 
 static enum pressure_verdict claim_copies(struct client *client,
@@ -283,11 +311,7 @@ static enum pressure_verdict claim_copies(struct client *client,
         bytes = request_copy_bytes(client, request);
         if (request->entry->has_keys && !request->has_key)
             bytes += request->argc / max_u64((uint64_t)row->keys[0].step, 1) * sizeof(struct key);
-        if ((row->flags & (COMMAND_PUBSUB | COMMAND_TRANSACTION | COMMAND_BLOCKING)) != 0)
-            bytes += (size_t)request->argc * LISTENER_BYTES;
-        // The reply to a subscription repeats its names, and can't be taken back.
-        const uint32_t subscribes = COMMAND_PUBSUB | COMMAND_NO_SCRIPT;
-        if ((row->flags & subscribes) == subscribes) bytes += request->wire.len;
+        bytes += name_bytes(session, request);
     }
     enum pressure_verdict verdict =
         bytes < ROOM_FREE_BYTES

@@ -1,4 +1,5 @@
 /* Commands that change an array. All are deterministic, so they are propagated as they were sent. */
+#include "server/dispatch/execution/consume.h"
 #include "server/structs/cow.h"
 #include "server/types/array/array_internal.h"
 
@@ -37,6 +38,14 @@ static bool has_room(uint64_t first, uint64_t count) {
     return count <= UINT64_MAX - first;
 }
 
+/* Stores an argument. True: the index had no value. */
+static bool store(struct command_context *context, struct array *array, uint64_t index,
+                  uint32_t argument) {
+    bool is_new = array_set(array, index, context->argv[argument]);
+    consume_values(context, argument + 1);
+    return is_new;
+}
+
 void array_arset(struct command_context *context) {
     uint64_t index;
     struct array_write write;
@@ -49,7 +58,7 @@ void array_arset(struct command_context *context) {
     if (!begin_write(context, &write)) return;
     int64_t added = 0;
     for (uint32_t i = 0; i < count; i++)
-        added += array_set(array_to_fill(&write), index + i, context->argv[3 + i]);
+        added += store(context, array_to_fill(&write), index + i, 3 + i);
     finish_write(context, &write, count);
     reply_integer(context->reply, added);
 }
@@ -66,7 +75,7 @@ void array_armset(struct command_context *context) {
         return;
     int64_t added = 0;
     for (uint32_t i = 2; i < context->argc; i += 2)
-        added += array_set(array_to_fill(&write), array_index_at(context, i), context->argv[i + 1]);
+        added += store(context, array_to_fill(&write), array_index_at(context, i), i + 1);
     finish_write(context, &write, context->argc / 2 - 1);
     reply_integer(context->reply, added);
 }
@@ -128,7 +137,7 @@ void array_arinsert(struct command_context *context) {
         return;
     }
     for (uint32_t i = 2; i < context->argc; i++)
-        (void)array_set(array, array->next_index++, context->argv[i]);
+        (void)store(context, array, array->next_index++, i);
     finish_write(context, &write, context->argc - 2);
     array_reply_index(context->reply, array->next_index - 1);
 }
@@ -193,7 +202,7 @@ void array_arring(struct command_context *context) {
     struct array *array = array_to_fill(&write);
     for (uint32_t i = 3; i < context->argc; i++) {
         array->next_index %= (uint64_t)size;
-        (void)array_set(array, array->next_index++, context->argv[i]);
+        (void)store(context, array, array->next_index++, i);
     }
     finish_write(context, &write, context->argc - 3);
     array_reply_index(context->reply, array->next_index - 1);
