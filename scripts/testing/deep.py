@@ -24,7 +24,7 @@ CLANG = Build('build-clang', ('-Doptimization=1', *STRICT))
 SAMPLE_TESTS = ('aof', 'blocking', 'crash_report', 'install', 'io_uring', 'pubsub', 'script_libraries', 'vector_sets')
 TSAN_PROGRAM = 'tests/engine/engine_threads_test'
 TSAN_TESTS = ('acked_writes', 'blocking', 'compression', 'isolation', 'parallel_scripts', 'pubsub', 'push_order', 'shared_slots',
-              'tracking', 'parallel_apply', 'json', 'sketches')
+              'tracking', 'parallel_apply', 'json', 'sketches', 'two_scanners')
 COMPRESSED_TESTS = ('replay', 'random_data_sets', 'moving_big_values', 'moving_lists', 'shared_slots', 'streams',
                     'hash_deadlines')
 CLUSTER_AREAS = ('cluster', 'cluster-data', 'cluster-tool', 'durability', 'failover', 'resharding')
