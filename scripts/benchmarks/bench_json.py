@@ -1,4 +1,5 @@
 """`scripts/bench --only json`: JSON and Bloom filters. The peers may lack them, so Dunlin's older types are the baselines."""
+import contextlib
 import json
 import statistics
 import time
@@ -16,20 +17,24 @@ Request = Callable[[], Sequence[Word]]
 Rows = dict[str, tuple[float, float]]  # The figure, and that of the baseline.
 
 
-def start(bench: Bench) -> Server:
-    return Server(bench.products[-1], bench.port, bench.server_cpus[:1], ['io-threads 1'])
+def start(bench: Bench, index: int = 0) -> Server:
+    return Server(bench.products[-1], bench.port + index, bench.server_cpus[:1], ['io-threads 1'])
 
 
 def large_document(data: Data) -> bytes:
     return b'{%s}' % b','.join(b'"s%d":%s' % (number, data.session()) for number in range(SESSIONS_IN_1_MB))
 
 
-def resident_bytes(bench: Bench, requests: list[bytes]) -> float:
-    with start(bench) as server:
-        before = server.rss_bytes()
-        server.fill(requests)
+def resident_bytes(bench: Bench, data_sets: list[list[bytes]]) -> list[float]:
+    """For a request of each data set, which has a server of its own."""
+    with contextlib.ExitStack() as running:
+        servers = [running.enter_context(start(bench, index)) for index in range(len(data_sets))]
+        before = [server.rss_bytes() for server in servers]
+        for server, requests in zip(servers, data_sets):
+            server.fill(requests)
         time.sleep(0.2 if bench.is_quick else 12)  # Freed pages go back to the kernel.
-        return (server.rss_bytes() - before) / len(requests)
+        after = [server.rss_bytes() for server in servers]
+    return [(full - idle) / len(requests) for full, idle, requests in zip(after, before, data_sets)]
 
 
 def measure_memory(bench: Bench, data: Data, count: int) -> Rows:
@@ -37,12 +42,13 @@ def measure_memory(bench: Bench, data: Data, count: int) -> Rows:
         'a session': (count, data.session),
         'an array of about 50 jobs': (count // 20, lambda: b'[%s]' % b','.join(data.job() for _ in range(data.spread(50)))),
         'an object of 1 MB': (count // 2000, lambda: large_document(data))}
-    rows = {}
-    for name, (keys, make) in kinds.items():
+    documents, strings = [], []
+    for keys, make in kinds.values():
         texts = {data.id(): make() for _ in range(max(keys, 1))}
-        rows[name] = (resident_bytes(bench, [encode(['JSON.SET', key, '$', text]) for key, text in texts.items()]),
-                      resident_bytes(bench, [encode(['SET', key, text]) for key, text in texts.items()]))
-    return rows
+        documents.append([encode(['JSON.SET', key, '$', text]) for key, text in texts.items()])
+        strings.append([encode(['SET', key, text]) for key, text in texts.items()])
+    figures = resident_bytes(bench, documents + strings)
+    return dict(zip(kinds, zip(figures, figures[len(documents):])))
 
 
 def fill(server: Server, data: Data, count: int) -> None:

@@ -14,7 +14,7 @@ from collections.abc import Callable, Sequence
 import bench_tls_clients
 from bench_floor import report_of
 from bench_report import Tables
-from bench_servers import (PORTS_A_PRODUCT, WAIT_MAX_S, Bench, Deployment, Product, Server, Setup, encode, pinned,
+from bench_servers import (PORTS_A_PRODUCT, WAIT_MAX_S, Bench, Deployment, Failure, Product, Server, Setup, encode, pinned,
                            wait_for)
 from bench_turns import Figures, Steps, alternate, take_turns, turn_count
 
@@ -58,16 +58,20 @@ class Run:
                                           timeout=WAIT_MAX_S))
         return {CPU: (sum(server.cpu_seconds() for server in measured) - before) * 1e6 / report['requests'], RATE: report['rps']}
 
-    def connections(self, server: Server, clients: Callable[[ssl.SSLContext, int], int]) -> Figures:
+    def connections(self, server: Server, clients: Callable[[ssl.SSLContext, int], bench_tls_clients.Served]) -> Figures:
         context = ssl.create_default_context(cafile=f'{self.bench.certificates}/ca.crt')
         with contextlib.ExitStack() as stack:
             stack.callback(os.sched_setaffinity, 0, os.sched_getaffinity(0))
             os.sched_setaffinity(0, self.bench.load_cpus)
             began, before = time.monotonic(), server.cpu_seconds()
-            count = clients(context, server.port + 1)
-            seconds = time.monotonic() - began
-        wait_for(lambda: server.info('clients', 'connected_clients') == '1', 'the connections to close')
-        return {CPU: (server.cpu_seconds() - before) * 1e6 / count, RATE: count / seconds}
+            count, end = clients(context, server.port + 1)
+        try:
+            wait_for(lambda: server.info('clients', 'connected_clients') == '1', 'the connections to close',
+                     bench_tls_clients.SILENCE_MAX_S)
+        except Failure:
+            if self.product.is_dunlin:  # A peer may keep the connections that it never answered.
+                raise
+        return {CPU: (server.cpu_seconds() - before) * 1e6 / count, RATE: count / (end - began)}
 
     def note(self, row: str, title: str, figure: float) -> None:
         self.tables.add(title, row, self.product.name, figure)
@@ -95,10 +99,20 @@ def handshakes(run: Run) -> Steps:
 def storm(run: Run) -> Steps:
     count = 1000 if run.bench.is_quick else 10000
     server = run.start(f'maxclients {count + 100}', tls=True)
+    row = f'{count:,} TLS connections at once'
+
+    def clients(context: ssl.SSLContext, port: int) -> bench_tls_clients.Served:
+        served = bench_tls_clients.at_once(context, port, count)
+        unanswered = count - served.connections
+        if unanswered == count or (unanswered and run.product.is_dunlin):
+            raise Failure(f'{unanswered} new TLS connections got no answer')
+        run.note(row, 'connections without an answer', unanswered)
+        return served
+
     for _ in range(run.bench.repeats):
         yield
-        for title, figure in run.connections(server, functools.partial(bench_tls_clients.at_once, count=count)).items():
-            run.note(f'{count:,} TLS connections at once', title, figure)
+        for title, figure in run.connections(server, clients).items():
+            run.note(row, title, figure)
 
 
 def durable_set(run: Run) -> Steps:

@@ -49,19 +49,21 @@ def measure(bench: Bench, tables: Tables, keys: int | None, quiet_s: float) -> N
     data = Data(bench.seed)
     dunlin = bench.products[-1]
     products = [*bench.products, dataclasses.replace(dunlin, name='compressed', lines=(*dunlin.lines, 'compress-values yes'))]
-    for name, prefix, count, make in DATA_SETS:
-        print(f'memory: {name}', file=sys.stderr)
-        count = max(1, count * keys // 10 ** 6 if keys else count // QUICK_DIVISOR if bench.is_quick else count)
-        requests = [encode(command) for _ in range(count) for command in make(data, prefix + data.id())]
-        with contextlib.ExitStack() as running:
-            servers = [running.enter_context(Server(product, bench.port + index, bench.server_cpus, ['io-threads 1']))
-                       for index, product in enumerate(products)]
+    ports = itertools.count(bench.port)
+    filled = []
+    with contextlib.ExitStack() as running:  # All servers stay up, so that they share one pause.
+        for name, prefix, count, make in DATA_SETS:
+            print(f'memory: {name}', file=sys.stderr)
+            count = max(1, count * keys // 10 ** 6 if keys else count // QUICK_DIVISOR if bench.is_quick else count)
+            requests = [encode(command) for _ in range(count) for command in make(data, prefix + data.id())]
+            servers = [running.enter_context(Server(product, next(ports), bench.server_cpus, ['io-threads 1']))
+                       for product in products]
             time.sleep(0.2)
-            before = [server.rss_bytes() for server in servers]
+            filled += [(name, count, server, server.rss_bytes()) for server in servers]
             for server in servers:
                 server.fill(requests)
                 if server.call('DBSIZE') != count:
                     raise Failure(f'{server.product.name} lacks keys of "{name}"')
-            time.sleep(quiet_s)
-            for server, idle_bytes in zip(servers, before):
-                tables.add('resident bytes a key', name, server.product.name, (server.rss_bytes() - idle_bytes) / count)
+        time.sleep(quiet_s)
+        for name, count, server, idle_bytes in filled:
+            tables.add('resident bytes a key', name, server.product.name, (server.rss_bytes() - idle_bytes) / count)

@@ -6,8 +6,17 @@ import socket
 import ssl
 import time
 from collections.abc import Callable, Iterator
+from typing import NamedTuple
 
 from bench_servers import WAIT_MAX_S, Failure
+
+SILENCE_MAX_S = 10
+
+
+class Served(NamedTuple):
+    """The connections that got their reply, and the monotonic time of the last one."""
+    connections: int
+    end: float
 
 
 def connect(context: ssl.SSLContext, port: int, session: ssl.SSLSession | None = None) -> ssl.SSLSocket:
@@ -30,8 +39,7 @@ def ping(connection: ssl.SSLSocket) -> Iterator[bool]:
         raise Failure(f'a new TLS connection got {reply!r}')
 
 
-def in_sequence(context: ssl.SSLContext, port: int, seconds: float, resumes: bool) -> int:
-    """Returns the number of connections."""
+def in_sequence(context: ssl.SSLContext, port: int, seconds: float, resumes: bool) -> Served:
     count, session, end = 0, None, time.monotonic() + seconds
     while count == 0 or time.monotonic() < end:
         with connect(context, port, session) as connection:
@@ -40,11 +48,11 @@ def in_sequence(context: ssl.SSLContext, port: int, seconds: float, resumes: boo
                 raise Failure('a TLS session was not resumed')
             session = connection.session if resumes else None
         count += 1
-    return count
+    return Served(count, time.monotonic())
 
 
-def at_once(context: ssl.SSLContext, port: int, count: int) -> int:
-    """Sends every hello before it goes on with a handshake, as a process does that fills its pool."""
+def at_once(context: ssl.SSLContext, port: int, count: int) -> Served:
+    """Sends every hello before it goes on with a handshake, as a process does that fills its pool. Ends at a long silence."""
     resource.setrlimit(resource.RLIMIT_NOFILE, (resource.getrlimit(resource.RLIMIT_NOFILE)[1],) * 2)
     with contextlib.ExitStack() as stack, selectors.DefaultSelector() as selector:
         for _ in range(count):
@@ -52,10 +60,11 @@ def at_once(context: ssl.SSLContext, port: int, count: int) -> int:
             connection.setblocking(False)
             if next(steps := ping(connection), False):
                 selector.register(connection, selectors.EVENT_READ, steps)
-        while selector.get_map():
-            if not (events := selector.select(WAIT_MAX_S)):
-                raise Failure(f'{len(selector.get_map())} new TLS connections got no answer')
+        end = time.monotonic()
+        while selector.get_map() and (events := selector.select(SILENCE_MAX_S)):
             for key, _ in events:
                 if not next(key.data, False):
                     selector.unregister(key.fileobj)
-    return count
+            end = time.monotonic()
+        unanswered = len(selector.get_map())
+    return Served(count - unanswered, end)
