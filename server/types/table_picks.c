@@ -41,12 +41,30 @@ static void pick_few(const struct table *table, struct rng *rng, size_t count,
     mem_free(slots);
 }
 
+/* Selection sampling. It needs no memory, but visits the records in the table's order. */
+struct selection {
+    struct rng *rng;
+    size_t wanted;
+    size_t left;
+    void (*visit)(void *arg, struct record *record);
+    void *arg;
+};
+
+static void select_record(void *arg, struct record *record) {
+    struct selection *selection = arg;
+    if (rng_below(selection->rng, selection->left--) >= selection->wanted) return;
+    selection->wanted--;
+    selection->visit(selection->arg, record);
+}
+
 void table_pick_different(const struct table *table, const struct table_hasher *hasher,
                           struct rng *rng, size_t count,
                           void (*visit)(void *arg, struct record *record), void *arg) {
     enum { UNASKED_COUNT = 1 << 15, BYTES_A_PICK = 4 * sizeof(struct record *) };
-    if (count * 3 > table->count ||
-        (count > UNASKED_COUNT && !pressure_fits(PRESSURE_WORK, count * BYTES_A_PICK))) {
+    if (count > UNASKED_COUNT && !pressure_fits(PRESSURE_WORK, count * BYTES_A_PICK)) {
+        table_walk(table, 0, 0, hasher, select_record,
+                   &(struct selection){rng, count, table->count, visit, arg});
+    } else if (count * 3 > table->count) {
         pick_many(table, hasher, rng, count, visit, arg);
     } else {
         pick_few(table, rng, count, visit, arg);

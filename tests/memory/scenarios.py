@@ -247,6 +247,15 @@ def output_of_a_long_request_for_other_clients(run):
 
 
 @scenario
+def random_members_of_a_set_that_fills_the_server(run):
+    run.start({'maxmemory': 0})
+    for first in range(0, 10 ** 7, 20000):
+        if int(run.node.info('memory')['mem_account_data']) < 100 * MB:
+            run.client.call('SADD', 'k', *range(first, first + 20000))
+    assert len(set(run.client.call('SRANDMEMBER', 'k', 500000))) == 500000
+
+
+@scenario
 def long_names(run):
     """Keys, channels and fields are copied for events, listeners and the choice of victims."""
     for commands in ([['SET', PAGE * 70, 1]], [['SET', PAGE * 45, 1]], [['PUBLISH', PAGE * 5, 1]], [['PUBLISH', 1, PAGE * 5]],

@@ -311,6 +311,10 @@ static enum pressure_verdict claim_copies(struct client *client,
         bytes = request_copy_bytes(client, request);
         if (request->entry->has_keys && !request->has_key)
             bytes += request->argc / max_u64((uint64_t)row->keys[0].step, 1) * sizeof(struct key);
+        // Handlers such as HDEL's and XADD's rearrange the arguments in a vector of their own.
+        if (request->has_key &&
+            (row->flags & (COMMAND_WRITE | COMMAND_CONSUMES_VALUES)) == COMMAND_WRITE)
+            bytes += request->argc * sizeof(struct bytes);
         bytes += name_bytes(session, request);
     }
     enum pressure_verdict verdict =

@@ -5,6 +5,7 @@
 #include "server/base/glob.h"
 #include "server/base/mem.h"
 #include "server/base/number.h"
+#include "server/dispatch/execution/command_room.h"
 #include "server/rdb/rdb_array.h"
 #include "server/types/array/array_internal.h"
 #include "server/types/array/regex.h"
@@ -211,7 +212,9 @@ static bool parse_grep(struct command_context *context, struct grep *grep) {
     return false;
 }
 
+/* Without memory for the copy it returns `text`, and command_room_check fails. */
 static struct bytes to_lower(struct buffer *out, struct bytes text) {
+    if (text.len > out->cap && !command_room_grow(text.len)) return text;
     buffer_clear(out);
     buffer_append_bytes(out, text);
     for (size_t i = 0; i < out->len; i++)
@@ -232,7 +235,7 @@ static bool compile_predicates(struct command_context *context, struct grep *gre
         reply_error_format(context->reply, "ERR %s", error);
         return false;
     }
-    return true;
+    return command_room_check(context);
 }
 
 static bool predicate_holds(struct grep *grep, const struct predicate *predicate,
@@ -262,12 +265,14 @@ static void reply_matches(struct command_context *context, struct grep *grep,
     uint64_t count = 0;
     range_begin(&cursor, array, range);
     while (count < grep->limit && !regex_budget_is_spent(&grep->budget) &&
-           range_next(&cursor, &item)) {
+           command_room_grow(sizeof(item)) && range_next(&cursor, &item)) {
         if (!grep_matches(grep, item.value)) continue;
         buffer_append(&found, &item, sizeof(item));
         count++;
     }
-    if (regex_budget_is_spent(&grep->budget)) {
+    if (!command_room_check(context)) {
+        count = 0;
+    } else if (regex_budget_is_spent(&grep->budget)) {
         reply_error(context->reply, "ERR regular expression needs too many steps for these values");
         count = 0;
     } else {

@@ -1,4 +1,5 @@
 /* Commands that change an array. All are deterministic, so they are propagated as they were sent. */
+#include "server/dispatch/execution/command_room.h"
 #include "server/dispatch/execution/consume.h"
 #include "server/structs/cow.h"
 #include "server/types/array/array_internal.h"
@@ -165,13 +166,14 @@ static void copy_run(struct array *ring, const struct array *array, uint64_t las
     struct array_cursor cursor;
     struct array_item item;
     array_cursor_begin(&cursor, array, last + 1 - count, false);
-    for (; count > 0 && array_cursor_next(&cursor, &item); count--)
+    for (; count > 0 && array_cursor_next(&cursor, &item) && command_room_grow(item.value.len);
+         count--)
         (void)array_set(ring, ring->next_index++, item.value);
 }
 
 /* Keeps the newest values back to the first hole, `size` at most, and puts them at the indexes from
- * 0 on, oldest first. */
-static void resize_ring(struct command_context *context, struct array_write *write, uint64_t size) {
+ * 0 on, oldest first. False after an error reply. */
+static bool resize_ring(struct command_context *context, struct array_write *write, uint64_t size) {
     struct array *old = write->array;
     uint64_t length = array_length(old);
     uint64_t newest = old->next_index == 0 ? length - 1 : (old->next_index - 1) % length;
@@ -181,11 +183,17 @@ static void resize_ring(struct command_context *context, struct array_write *wri
     write->array = array_create();
     copy_run(write->array, old, length - 1, older);
     copy_run(write->array, old, newest, newer);
+    if (!command_room_check(context)) {
+        keyspace_destroy_record(context->databases,
+                                array_record_create(write->key.name, write->array), false);
+        return false;
+    }
     record_set_pointer(write->entry.record, write->array);
     // Now, under the slot's lock: the old array may be freed in the background.
     if (old->tree != NULL) cow_before_end(leaf_tree_readers(old->tree));
     keyspace_destroy_record(context->databases, array_record_create(write->key.name, old),
                             context->types->lazy_server_del);
+    return true;
 }
 
 void array_arring(struct command_context *context) {
@@ -197,8 +205,9 @@ void array_arring(struct command_context *context) {
         return;
     }
     if (!begin_write(context, &write)) return;
-    if (write.array != NULL && needs_resize(write.array, (uint64_t)size))
-        resize_ring(context, &write, (uint64_t)size);
+    if (write.array != NULL && needs_resize(write.array, (uint64_t)size) &&
+        !resize_ring(context, &write, (uint64_t)size))
+        return;
     struct array *array = array_to_fill(&write);
     for (uint32_t i = 3; i < context->argc; i++) {
         array->next_index %= (uint64_t)size;

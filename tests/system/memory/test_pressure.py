@@ -13,6 +13,7 @@ from test_memory_accounts import MB
 @pytest.mark.parametrize('addition, commands', [
     (['APPEND', 'k'], ['DUMP k', 'BITOP NOT new k']),
     (['SADD', 'k'], ['DUMP k', 'SUNION k', 'SUNIONSTORE new k', 'SORT k ALPHA STORE new', 'SPOP k 359', 'SPOP k 360']),
+    (['ARINSERT', 'k'], ['ARRING k 359 v']),
     (['ZADD', 'k', 1], ['ZUNIONSTORE new 1 k', 'ZRANGESTORE new k 0 -1', 'ZPOPMIN k 360']),
 ])
 def test_a_result_that_can_not_fit_is_refused(lab, addition, commands):
@@ -25,6 +26,12 @@ def test_a_result_that_can_not_fit_is_refused(lab, addition, commands):
                 connection.call(*line.split())
     assert node.info('persistence')['rdb_changes_since_last_save'] == changes
     assert node.info('memory')['mem_refusals'] == str(len(commands)) and 'Refused a' in node.log_text()
+
+
+def test_a_search_asks_for_its_lowercase_copy(lab):
+    with start(lab).connect() as connection:
+        connection.call('ARSET', 'k', 0, b'x' * 8 * MB + b'Y')
+        assert connection.call('ARGREP', 'k', '-', '+', 'MATCH', 'y', 'NOCASE') == [0]
 
 
 def test_migrate_keeps_a_key_whose_payload_can_not_fit(lab):
