@@ -286,10 +286,10 @@ static size_t name_bytes(const struct session *session, const struct command_req
     if ((row->flags & COMMAND_ADMIN) != 0 && row->group == GROUP_SERVER)
         return 3 * request->wire.len;
     size_t listeners = (size_t)request->argc * LISTENER_BYTES;
-    // A blocked client keeps its command, and the reply to a subscription repeats its names.
+    // A blocked client keeps its command. A subscription is in two tables, and in its reply.
     const uint32_t subscribes = COMMAND_PUBSUB | COMMAND_NO_SCRIPT;
     if ((row->flags & COMMAND_BLOCKING) != 0 || (row->flags & subscribes) == subscribes)
-        return listeners + (only_reads(row) ? 2 : 1) * request->wire.len;
+        return listeners + ((row->flags & COMMAND_WRITE) != 0 ? 1 : 2) * request->wire.len;
     if (only_reads(row) && session->tracking != NULL && request->entry->has_keys &&
         request->argc > 1)
         return request->has_key ? request->argv[1].len : listeners + request->wire.len;
