@@ -111,6 +111,11 @@ class Machines(harness.Cluster):
         return [[self.by_id[primary], *[self.by_id[row[0]] for row in picture if row[2] == primary]]
                 for primary, role, *_ in picture if role == 'primary']
 
+    def has_half_open_slot(self):
+        """Whether a slot is migrating that no node imports."""
+        views = b''.join(node.call('CLUSTER', 'NODES', timeout=1) for node in self.nodes)
+        return b'->-' in views and b'-<-' not in views
+
     def shards_when_well(self):
         """Asserts that all nodes agree and that each replica has caught up, so that any one node may lose its files."""
         for node in self.nodes:

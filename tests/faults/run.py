@@ -98,6 +98,9 @@ class Trial:
                     say('%s has ended by itself:\n%s' % (node.name, node.log_tail(3)))
                     counts['exits'] += 1
                 node.repair()
+            # A target that had lost its replicas leaves a move key by key half open, as on Valkey.
+            if time.monotonic() - began > USUAL_RECOVERY_S and self.cluster.has_half_open_slot():
+                self.close_open_slots()
             self.assert_served_since(began)
             if self.cluster.nodes[0].cluster_info().get('cluster_log_off_reason') == 'slots-are-moving':
                 self.close_open_slots()  # A new metadata log waits for that.

@@ -65,6 +65,8 @@ static enum telling telling_of(const struct command_context *context,
     cluster_unlock(cluster);
     if (is_bound || !replication_can_tell_slots(context_modules(context)->replication))
         return TELL_NOBODY;
+    // A successor without the mark would send the source's ASK back with MOVED.
+    if (command->type == BUS_COMMAND_SETSLOT_IMPORTING) return TELL_FIRST;
     if (command->type != BUS_COMMAND_SETSLOT_NODE) return TELL_ALONG;
     bool is_to_be_mine = bytes_equal(command->node, bytes_of(me.id.text, NODE_ID_LENGTH));
     if (is_to_be_mine && !slot.is_mine) return TELL_FIRST;
@@ -180,7 +182,8 @@ static void set_slot(struct command_context *context, struct bus_command *comman
     if (telling == TELL_ALONG) return;
     // The claim will wait for the IMPORTING mark, too: the disk writes it while the replicas are
     // being told.
-    nodes_file_hurry(cluster->nodes_file, atomic_load(&cluster->mark_promise));
+    if (command->type == BUS_COMMAND_SETSLOT_NODE)
+        nodes_file_hurry(cluster->nodes_file, atomic_load(&cluster->mark_promise));
     cluster_run_when_told(context, (uint64_t)timeout_ms, NULL);
 }
 
