@@ -34,7 +34,7 @@ static void abort_failover(struct replication *replication, const char *why) {
     log_notice("FAILOVER to %s:%u aborted: %s", failover->host, failover->port, why);
     if (atomic_load(&failover->state) == FAILOVER_HANDING_OVER) {
         // No other primary has existed in between, so the history continues unchanged.
-        replication->target = (struct replication_target){.host = ""};
+        replication->upstream->target = (struct replication_target){.host = ""};
         replication_set_role(replication, false);
         primary_link_retarget(replication);
     }
@@ -73,8 +73,8 @@ static bool find_heir(struct replication *replication, bool is_forced) {
     uint64_t offset = replication_full_offset(replication);
     bool is_found = false;
     pthread_mutex_lock(&replication->lock);
-    for (const struct replica *replica = replication->replicas; replica != NULL && !is_found;
-         replica = replica->next) {
+    for (const struct replica *replica = replication->downstream->replicas;
+         replica != NULL && !is_found; replica = replica->next) {
         if (failover->has_target && !is_target(failover, replica)) continue;
         if (replica->peer.port == 0) continue; // A tool that reads the stream.
         bool has_everything = replica_has(replica, offset);
@@ -182,7 +182,7 @@ static const char *refusal(struct replication *replication, const struct failove
     if (words->is_forced && (!words->has_timeout || !words->has_target))
         return "ERR FAILOVER with force option requires both a timeout and target HOST and IP.";
     if (!words->has_target) return NULL;
-    const struct replica *replica = replication->replicas;
+    const struct replica *replica = replication->downstream->replicas;
     while (replica != NULL && !is_target(&replication->failover, replica))
         replica = replica->next;
     if (replica == NULL) return "ERR FAILOVER target HOST and PORT is not a replica.";

@@ -22,8 +22,10 @@
 static void ping_replicas(struct replication *replication, uint64_t now_ms) {
     if (atomic_load(&replication->is_replica) || replicas_count(replication) == 0) return;
     if (dispatcher_writes_paused(replication->modules->dispatcher)) return;
-    if (now_ms - replication->pinged_ms < replication->options->ping_period_s * SECOND_MS) return;
-    replication->pinged_ms = now_ms;
+    if (now_ms - replication->downstream->pinged_ms <
+        replication->options->ping_period_s * SECOND_MS)
+        return;
+    replication->downstream->pinged_ms = now_ms;
     journal_append_raw(replication->journal, BYTES_LITERAL("*1\r\n$4\r\nping\r\n"));
 }
 
@@ -33,10 +35,10 @@ static void free_idle_backlog(struct replication *replication, uint64_t now_ms) 
     uint64_t ttl_s = replication->options->backlog_ttl_s;
     // Without offsets a write could not wait for an in-sync replica that has lost its link.
     if (replicas_count(replication) > 0 || confirmation_awaits_replicas(replication))
-        replication->last_replica_ms = now_ms;
+        replication->downstream->last_replica_ms = now_ms;
     if (atomic_load(&replication->is_replica) || ttl_s == 0 ||
         !journal_has_backlog(replication->journal) ||
-        now_ms - replication->last_replica_ms <= ttl_s * SECOND_MS)
+        now_ms - replication->downstream->last_replica_ms <= ttl_s * SECOND_MS)
         return;
     dispatch_exclusive_begin(replication->worker);
     if (replicas_count(replication) == 0) {
@@ -148,6 +150,8 @@ static bool create(struct command_modules *modules, struct start_error *error) {
         return false;
     }
     struct replication *replication = mem_alloc_zero(sizeof(*replication));
+    replication->upstream = mem_alloc_zero(sizeof(struct upstream));
+    replication->downstream = mem_alloc_zero(sizeof(struct downstream));
     replication->modules = modules;
     replication->options = modules->settings.replication;
     replication->journal = modules->journal;
@@ -157,10 +161,10 @@ static bool create(struct command_modules *modules, struct start_error *error) {
     replication->worker = network_dispatch_worker(replication->network, 0);
     replication->stream_database = NO_DATABASE;
     replication->has_history = true;
-    replication->expected_count = UINT32_MAX;
+    replication->downstream->expected_count = UINT32_MAX;
     replication->machine_bytes = memory_limit_of_machine();
     pthread_mutex_init(&replication->lock, NULL);
-    pthread_mutex_init(&replication->deciding, NULL);
+    pthread_mutex_init(&replication->upstream->deciding, NULL);
     pthread_mutex_init(&replication->own_writes.saving, NULL);
     rng_seed_from_os(&replication->rng);
     replication_new_history(replication);
@@ -183,7 +187,7 @@ static bool create(struct command_modules *modules, struct start_error *error) {
 static bool start(struct command_modules *modules, struct start_error *error UNUSED) {
     struct replication *replication = modules->replication;
     const struct replication_target *wanted = &replication->options->target;
-    replication->last_replica_ms = clock_monotonic_ms();
+    replication->downstream->last_replica_ms = clock_monotonic_ms();
     acks_start(replication);
     if (wanted->host[0] != '\0') replication_follow(replication, wanted->host, wanted->port, false);
     replication->tick_timer = loop_timer_create(replication->loop, on_tick, replication);
@@ -211,15 +215,17 @@ static void destroy(struct command_modules *modules) {
     primary_link_deinit(replication);
     full_sync_forget_file(replication);
     mem_free(replication->confirmation.links);
-    while (replication->waiters != NULL) {
-        struct waiter *waiter = replication->waiters;
-        replication->waiters = waiter->next;
+    while (replication->downstream->waiters != NULL) {
+        struct waiter *waiter = replication->downstream->waiters;
+        replication->downstream->waiters = waiter->next;
         waiter_drop(waiter);
     }
-    ASSERT(replication->replicas == NULL); // The network has closed all clients.
+    ASSERT(replication->downstream->replicas == NULL); // The network has closed all clients.
     pthread_mutex_destroy(&replication->own_writes.saving);
-    pthread_mutex_destroy(&replication->deciding);
+    pthread_mutex_destroy(&replication->upstream->deciding);
     pthread_mutex_destroy(&replication->lock);
+    mem_free(replication->upstream);
+    mem_free(replication->downstream);
     mem_free(replication);
 }
 

@@ -35,14 +35,14 @@ static void replication_command_replicaof(struct command_context *context) {
         reply_error(context->reply, "ERR Invalid master port");
         return;
     }
-    char host[sizeof(replication->target.host)];
+    char host[sizeof(replication->upstream->target.host)];
     if (context->argv[1].len >= sizeof(host)) {
         reply_error(context->reply, "ERR Invalid master host");
         return;
     }
     bytes_to_text(context->argv[1], host, sizeof(host));
-    if (atomic_load(&replication->is_replica) && replication->target.port == port &&
-        strcmp(replication->target.host, host) == 0) {
+    if (atomic_load(&replication->is_replica) && replication->upstream->target.port == port &&
+        strcmp(replication->upstream->target.host, host) == 0) {
         reply_simple(context->reply, "OK Already connected to specified master");
         return;
     }

@@ -2,9 +2,11 @@
 #include <stdio.h>
 
 #include "server/replication/primary/primary_internal.h"
+#include "server/replication/replica/replica_internal.h"
 
 void replication_primary_address(const struct replication *replication, char *out, size_t size) {
-    snprintf(out, size, "%s:%u", replication->target.host, replication->target.port);
+    snprintf(out, size, "%s:%u", replication->upstream->target.host,
+             replication->upstream->target.port);
 }
 
 struct replication_traffic replication_traffic(const struct replication *replication) {
@@ -57,8 +59,8 @@ void replication_command_role(struct command_context *context) {
         int state = atomic_load(&replication->primary.state);
         reply_array(reply, 5);
         reply_bulk_text(reply, "slave");
-        reply_bulk_text(reply, replication->target.host);
-        reply_integer(reply, replication->target.port);
+        reply_bulk_text(reply, replication->upstream->target.host);
+        reply_integer(reply, replication->upstream->target.port);
         reply_bulk_text(reply, link_text(state));
         reply_integer(reply, state == LINK_CONNECTED ? offset : -1);
         return;

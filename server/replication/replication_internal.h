@@ -240,27 +240,6 @@ struct replication_stats {
     _Atomic uint64_t output_bytes;
 };
 
-/* The dump file that was last made for replicas; with number 0 there is none. */
-struct sync_file {
-    int folder;
-    char *name;
-    uint64_t number;
-};
-
-/* What the replicas had acknowledged when this primary handed its slots over. Their links close then,
- * and WAIT still counts them. */
-struct hand_over_acks {
-    uint64_t demoted_ms; /* Monotonic. 0: this node has not become a replica that way. */
-    uint64_t deposed_ms; /* Its last demotion without a hand-over, which may have lost writes. */
-    bool is_recording;
-    uint32_t count;
-    struct last_ack {
-        uint64_t link_id;
-        uint64_t offset;
-        int64_t durable_offset;
-    } acks[ACK_REPLICAS_MAX];
-};
-
 struct replication {
     struct command_modules *modules;
     struct replication_options *options;
@@ -277,7 +256,6 @@ struct replication {
     uint64_t machine_bytes;            /* Its physical memory. */
     _Atomic uint64_t size_for_backlog; /* These two are from sizing_server_bytes. */
     _Atomic uint64_t size_for_output;
-    _Atomic uint64_t slows_from_ms; /* Monotonic. Until then no replica slows the writers. */
 
     /* The history; changed while everything is parked. */
     char node_id[CLUSTER_NODE_ID_LEN + 1]; /* In a cluster; else "". */
@@ -293,58 +271,25 @@ struct replication {
     bool has_restored;                         /* A dump has given it one at the start. */
     int stream_database;                       /* Selected in a stream that was cut; -1 none. */
     _Atomic bool refuses_replicas;
-    _Atomic bool waives_acks;
-    _Atomic bool requires_node_ids;
-    _Atomic uint32_t acks_wanted; /* The option, for threads that may not read the options. */
     /* The highest offset of this history that another server is known to have; under the lock. */
     uint64_t confirmed_offset;
     bool has_confirmed;
     struct own_writes own_writes;
-    struct failback_plan failback; /* All zero: none. */
-    uint64_t failback_end_ms;      /* 0: it has not begun. */
     struct log_history log_history;
     /* True from the loss of the old data until the new data is complete. */
     _Atomic bool data_are_incomplete;
-    pthread_mutex_t deciding; /* See replication_begin_decision. A leaf for all but the bus. */
-    bool is_decided_primary;  /* Under that lock. */
 
     _Atomic bool is_replica;
-    struct replication_target target; /* Followed at present. Everything parked. */
     struct primary_link primary;
-    void (*link_changed)(void *arg); /* NULL: nobody needs these calls. */
-    void *link_changed_arg;
+    struct upstream *upstream;     /* replica/replica_internal.h */
+    struct downstream *downstream; /* primary/primary_internal.h */
     struct failover failover;
 
     /* Protects the lists of replicas and waiters, and primary.errors.command. A leaf, but taken after
      * transfer's. */
     pthread_mutex_t lock;
-    struct replica *replicas;
-    struct waiter *waiters;
-    struct hand_over_acks hand_over;
-    /* Monotonic: the last WAIT and WAITAOF that had to wait for replicas; 0: none. */
-    uint64_t waited_ms, waited_for_logs_ms;
-    /* Monotonic: until then the writes of a new primary wait for missing replicas. */
-    _Atomic uint64_t awaits_replicas_until_ms;
-    uint64_t last_link_id;
     struct confirmation confirmation;
-    _Atomic uint32_t online_count;
-    /* A command before this offset has ended the stream of one of them. */
-    _Atomic uint64_t screened_out_offset;
-    /* Fingerprints of the Redis replicas that got RDB 13 or 14 and have not acknowledged it. */
-    _Atomic uint64_t trials[16];
-    size_t trial_count;
-    _Atomic uint32_t served_count;   /* Entries between PSYNC and their end. */
-    _Atomic uint32_t expected_count; /* See replication_expect_replicas; UINT32_MAX: unknown. */
-    _Atomic uint64_t arrivals;
-    bool has_asked;        /* In this history a GETACK was put into the stream, */
-    uint64_t asked_offset; /* the last one after this offset. */
-    uint64_t end_offset;   /* What replicas must have before the process ends. Everything parked. */
-    uint64_t pinged_ms;
-    uint64_t last_replica_ms; /* When there was a replica, or this node was one. */
-    bool is_saving_for_replicas;
-    struct sync_file sync_file; /* Everything parked. */
     struct replication_stats stats;
-    struct loader *loaders; /* Loads whose threads may still be running. Worker 0. */
 };
 
 /* True from the demotion until they are saved, or known not to exist. */

@@ -3,6 +3,7 @@
 
 #include "server/base/clock.h"
 #include "server/replication/primary/primary_internal.h"
+#include "server/replication/replica/replica_internal.h"
 
 /* -- the primary of a replica -- */
 
@@ -23,7 +24,7 @@ struct primary_sample {
     uint32_t port;
     uint32_t replicas;
     uint32_t good_replicas;
-    char host[sizeof(((struct replication *)0)->target.host)];
+    char host[sizeof(((struct replication *)0)->upstream->target.host)];
     char failed_command[sizeof(((struct replication *)0)->primary.errors.command)];
     bool is_linked;
     bool is_read_only;
@@ -53,8 +54,8 @@ static void read_link(struct replication *replication, struct primary_sample *sa
     uint64_t now_ms = clock_monotonic_ms();
     uint64_t heard_ms = atomic_load(&primary->heard_ms);
     uint64_t lost_ms = atomic_load(&primary->lost_ms);
-    snprintf(sample->host, sizeof(sample->host), "%s", replication->target.host);
-    sample->port = replication->target.port;
+    snprintf(sample->host, sizeof(sample->host), "%s", replication->upstream->target.host);
+    sample->port = replication->upstream->target.port;
     sample->is_linked = state == LINK_CONNECTED;
     sample->is_down = !sample->is_linked;
     sample->is_receiving = state == LINK_RECEIVING || state == LINK_LOADING;

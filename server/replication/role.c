@@ -48,11 +48,13 @@ void replication_set_role(struct replication *replication, bool is_replica) {
     acks_change_role(replication, is_replica);
     atomic_store(&replication->is_replica, is_replica);
     // For CONFIG REWRITE. In a cluster the role is in nodes.conf, and `replicaof` stops the start.
-    if (replication->modules->cluster == NULL) replication->options->target = replication->target;
-    pthread_mutex_lock(&replication->lock); // The bus thread is not parked.
-    replication->has_asked = false;         // Offsets may begin anew.
+    if (replication->modules->cluster == NULL)
+        replication->options->target = replication->upstream->target;
+    pthread_mutex_lock(&replication->lock);     // The bus thread is not parked.
+    replication->downstream->has_asked = false; // Offsets may begin anew.
     pthread_mutex_unlock(&replication->lock);
-    replication->last_replica_ms = clock_monotonic_ms(); // repl-backlog-ttl counts from here.
+    replication->downstream->last_replica_ms =
+        clock_monotonic_ms(); // repl-backlog-ttl counts from here.
     log_set_role(is_replica ? LOG_ROLE_REPLICA : LOG_ROLE_PRIMARY);
     replication_update_admission(replication);
     replication_release_blocked(replication);
@@ -62,7 +64,7 @@ void replication_set_role(struct replication *replication, bool is_replica) {
 void replication_follow(struct replication *replication, const char *ip, uint16_t port,
                         bool full_resync) {
     ASSERT_PARKED();
-    struct replication_target *target = &replication->target;
+    struct replication_target *target = &replication->upstream->target;
     bool is_replica = atomic_load(&replication->is_replica);
     bool is_same = is_replica && target->port == port && strcmp(target->host, ip) == 0;
     if (is_same && !full_resync) return;
@@ -88,7 +90,7 @@ void replication_promote(struct replication *replication) {
     ASSERT_PARKED();
     if (!atomic_load(&replication->is_replica)) return;
     primary_link_finish_batch(replication);
-    replication->target = (struct replication_target){.host = ""};
+    replication->upstream->target = (struct replication_target){.host = ""};
     replication->has_history = true;
     // A replica that has restarted from its files, and never connected, has no backlog yet.
     if (journal_offset(replication->journal) > 0 || replication_has_data(replication))
@@ -98,7 +100,7 @@ void replication_promote(struct replication *replication) {
         replication->has_confirmed = true;
     }
     own_writes_forget(replication);
-    replication->failback = (struct failback_plan){0};
+    replication->upstream->failback = (struct failback_plan){0};
     replication->log_history.can_continue = false;
     replication_branch_history(replication, NULL);
     replication->primary.is_of_valkey = false;
@@ -121,12 +123,12 @@ void replication_prove_primary(struct replication *replication, uint64_t mono_ms
 }
 
 void replication_begin_decision(struct replication *replication) {
-    pthread_mutex_lock(&replication->deciding);
+    pthread_mutex_lock(&replication->upstream->deciding);
 }
 
 void replication_end_decision(struct replication *replication, bool is_primary) {
-    replication->is_decided_primary = is_primary;
-    pthread_mutex_unlock(&replication->deciding);
+    replication->upstream->is_decided_primary = is_primary;
+    pthread_mutex_unlock(&replication->upstream->deciding);
 }
 
 void replication_refuse_replicas(struct replication *replication, bool is_refusing) {
@@ -134,13 +136,13 @@ void replication_refuse_replicas(struct replication *replication, bool is_refusi
 }
 
 void replication_expect_replicas(struct replication *replication, uint32_t count) {
-    atomic_store(&replication->expected_count, count);
+    atomic_store(&replication->downstream->expected_count, count);
 }
 
 void replication_on_link_changed(struct replication *replication, void (*changed)(void *arg),
                                  void *arg) {
-    replication->link_changed = changed;
-    replication->link_changed_arg = arg;
+    replication->upstream->link_changed = changed;
+    replication->upstream->link_changed_arg = arg;
 }
 
 void replication_facts_read(const struct replication *replication, struct replication_facts *out) {

@@ -42,8 +42,8 @@ void acks_begin_hand_over(struct replication *replication) {
     ASSERT_PARKED();
     if (atomic_load(&replication->is_replica)) return;
     pthread_mutex_lock(&replication->lock);
-    replication->hand_over = (struct hand_over_acks){
-        .deposed_ms = replication->hand_over.deposed_ms, .is_recording = true};
+    replication->downstream->hand_over = (struct hand_over_acks){
+        .deposed_ms = replication->downstream->hand_over.deposed_ms, .is_recording = true};
     acks_record_for_hand_over(replication);
     pthread_mutex_unlock(&replication->lock);
 }
@@ -66,9 +66,9 @@ bool replication_owes_replies(struct replication *replication) {
             continue;
         int64_t durable = replica->ack.durable_offset;
         has_replica = true;
-        owes |= !replica_has(replica, end) && is_in_use(replication->waited_ms, now_ms);
+        owes |= !replica_has(replica, end) && is_in_use(replication->downstream->waited_ms, now_ms);
         owes |= durable != NOTHING_DURABLE && durable < (int64_t)end &&
-                is_in_use(replication->waited_for_logs_ms, now_ms);
+                is_in_use(replication->downstream->waited_for_logs_ms, now_ms);
     }
     pthread_mutex_unlock(&replication->lock);
     struct ack_gate *gate = gate_of(replication);
@@ -80,7 +80,7 @@ bool replication_owes_replies(struct replication *replication) {
 }
 
 void acks_record_for_hand_over(struct replication *replication) {
-    struct hand_over_acks *kept = &replication->hand_over;
+    struct hand_over_acks *kept = &replication->downstream->hand_over;
     if (LIKELY(!kept->is_recording)) return;
     for (REPLICAS_EACH(replica, replication)) {
         uint32_t at = 0;
@@ -97,7 +97,7 @@ void acks_record_for_hand_over(struct replication *replication) {
 }
 
 bool acks_predates_hand_over(const struct replication *replication, const struct session *session) {
-    uint64_t demoted_ms = replication->hand_over.demoted_ms;
+    uint64_t demoted_ms = replication->downstream->hand_over.demoted_ms;
     return demoted_ms != 0 && session->created_ms <= demoted_ms;
 }
 
@@ -120,7 +120,9 @@ void acks_start(struct replication *replication) {
 }
 
 static uint32_t count_wanted(const struct replication *replication) {
-    return atomic_load(&replication->waives_acks) ? 0 : atomic_load(&replication->acks_wanted);
+    return atomic_load(&replication->downstream->waives_acks)
+               ? 0
+               : atomic_load(&replication->downstream->acks_wanted);
 }
 
 /* The option and the waiver change on different threads, so the result is checked again. */
@@ -133,8 +135,8 @@ static void update_wanted(struct replication *replication) {
 }
 
 void replication_waive_acks(struct replication *replication, bool is_waived) {
-    if (atomic_load(&replication->waives_acks) == is_waived) return;
-    atomic_store(&replication->waives_acks, is_waived);
+    if (atomic_load(&replication->downstream->waives_acks) == is_waived) return;
+    atomic_store(&replication->downstream->waives_acks, is_waived);
     update_wanted(replication);
 }
 
@@ -144,7 +146,7 @@ void acks_apply_options(struct replication *replication) {
     const struct replication_options *options = replication->options;
     uint32_t wanted = (uint32_t)options->acks_wanted;
     bool was_on = atomic_load(&gate->is_on);
-    atomic_store(&replication->acks_wanted, wanted);
+    atomic_store(&replication->downstream->acks_wanted, wanted);
     update_wanted(replication);
     atomic_store(&gate->confirms_writes, options->confirms_writes);
     atomic_store(&gate->timeout_ms, options->acks_timeout_ms);
@@ -167,7 +169,7 @@ void acks_advance(struct replication *replication) {
     struct ack_gate *gate = gate_of(replication);
     if (!atomic_load(&gate->is_on) || atomic_load(&replication->is_replica)) return;
     pthread_mutex_lock(&replication->lock);
-    for (const struct replica *replica = replication->replicas;
+    for (const struct replica *replica = replication->downstream->replicas;
          replica != NULL && count < COUNTED_MAX; replica = replica->next)
         if (replica_has(replica, 0) && replica_can_take_over(replica))
             offsets[count++] = replica->ack.offset;
@@ -183,12 +185,12 @@ void acks_change_role(struct replication *replication, bool is_replica) {
     bool is_planned = is_replica && replication_is_handing_over(replication);
     pthread_mutex_lock(&replication->lock);
     if (is_replica && !is_planned && !atomic_load(&replication->is_replica))
-        replication->hand_over.deposed_ms = clock_monotonic_ms();
-    replication->hand_over.is_recording = is_planned;
-    replication->hand_over.demoted_ms = is_planned ? clock_monotonic_ms() : 0;
+        replication->downstream->hand_over.deposed_ms = clock_monotonic_ms();
+    replication->downstream->hand_over.is_recording = is_planned;
+    replication->downstream->hand_over.demoted_ms = is_planned ? clock_monotonic_ms() : 0;
     pthread_mutex_unlock(&replication->lock);
     bool is_elected = !is_replica && replication->modules->cluster != NULL;
-    atomic_store(&replication->awaits_replicas_until_ms,
+    atomic_store(&replication->downstream->awaits_replicas_until_ms,
                  is_elected ? clock_monotonic_ms() + RELINK_MS : 0);
     if (is_replica) {
         network_disown_held(replication->network);
@@ -211,7 +213,8 @@ static void await_replicas(struct replication *replication) {
     bool has_too_few = (admission & ADMISSION_FEW_REPLICAS) != 0 ||
                        ack_gate_refuses(gate_of(replication), DURABILITY_DEFAULT);
     bool awaits =
-        has_too_few && clock_monotonic_ms() < atomic_load(&replication->awaits_replicas_until_ms);
+        has_too_few &&
+        clock_monotonic_ms() < atomic_load(&replication->downstream->awaits_replicas_until_ms);
     dispatcher_set_admission(dispatcher, ADMISSION_AWAITS_REPLICAS, awaits);
     if (!awaits && (admission & ADMISSION_AWAITS_REPLICAS) != 0)
         session_host_retry_paused(replication->host);

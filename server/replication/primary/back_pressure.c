@@ -31,7 +31,7 @@ void back_pressure_note_progress(struct replica *replica, uint64_t lasting_ms) {
     replica->slows_writers = false;
     if (LIKELY(strength <= 0) || !replication->options->slows_writers) return;
     uint64_t now_ms = clock_monotonic_ms();
-    if (now_ms < atomic_load(&replication->slows_from_ms)) return;
+    if (now_ms < atomic_load(&replication->downstream->slows_from_ms)) return;
     replica->slows_writers = true;
     uint32_t wait_ms = strength >= 1 ? WAIT_MAX_MS : 1 + (uint32_t)(strength * WAIT_MAX_MS);
     pressure_slow_writers(BRAKE_REPLICA, BRAKE_FULL_RATE - wait_ms, lasting_ms);
@@ -46,7 +46,8 @@ void back_pressure_note_progress(struct replica *replica, uint64_t lasting_ms) {
 /* Otherwise a link that is much too slow would cost both the delays and the full synchronisations. */
 void back_pressure_note_drop(const struct replica *replica) {
     if (!replica->slows_writers) return;
-    atomic_store(&replica->replication->slows_from_ms, clock_monotonic_ms() + GIVE_UP_MS);
+    atomic_store(&replica->replication->downstream->slows_from_ms,
+                 clock_monotonic_ms() + GIVE_UP_MS);
     log_warning("Replica %s did not catch up while writes were slowed. They are not slowed again "
                 "for %d seconds.",
                 replica_name(replica).text, GIVE_UP_MS / SECOND_MS);

@@ -11,7 +11,7 @@
 void replication_list_links(struct replication *replication,
                             void (*take)(void *arg, const struct replication_link *link),
                             void *arg) {
-    if (atomic_load(&replication->online_count) == 0) return;
+    if (atomic_load(&replication->downstream->online_count) == 0) return;
     pthread_mutex_lock(&replication->lock);
     for (REPLICAS_EACH(replica, replication)) {
         if (!replica_has(replica, 0)) continue;

@@ -45,9 +45,9 @@ struct replica *replica_of(struct command_context *context) {
     replica->ack.durable_offset = NOTHING_DURABLE;
     peer_ip(context->session, replica->peer.ip, sizeof(replica->peer.ip));
     pthread_mutex_lock(&replication->lock);
-    replica->link_id = ++replication->last_link_id;
-    replica->next = replication->replicas;
-    replication->replicas = replica;
+    replica->link_id = ++replication->downstream->last_link_id;
+    replica->next = replication->downstream->replicas;
+    replication->downstream->replicas = replica;
     pthread_mutex_unlock(&replication->lock);
     network_set_feed(replication->network, context->session, &replica_feed, replica);
     return replica;
@@ -222,7 +222,7 @@ static void feed_closed(void *state) {
         log_notice("Connection with replica %s lost.", replica_name(replica).text);
     replica_set_state(replica, REPLICA_DROPPED);
     pthread_mutex_lock(&replication->lock);
-    struct replica **link = &replication->replicas;
+    struct replica **link = &replication->downstream->replicas;
     while (*link != replica)
         link = &(*link)->next;
     *link = replica->next;
@@ -305,7 +305,7 @@ static void served(struct session *session, void *arg) {
 void replicas_wake(void *state) {
     struct replication *replication = state;
     bool is_posted = false;
-    if (atomic_load_explicit(&replication->served_count, memory_order_relaxed) > 0) {
+    if (atomic_load_explicit(&replication->downstream->served_count, memory_order_relaxed) > 0) {
         pthread_mutex_lock(&replication->lock);
         for (REPLICAS_EACH(replica, replication)) {
             if (!replica_state_is_served(replica->state)) continue;
@@ -336,7 +336,7 @@ void replica_serve_partial(struct replica *replica, struct journal_reader *reade
     network_make_replica(replication->network, replica->session);
     replica_set_state(replica, REPLICA_ONLINE);
     atomic_fetch_add(&replication->stats.sync_partial_ok, 1);
-    replication->last_replica_ms = clock_monotonic_ms();
+    replication->downstream->last_replica_ms = clock_monotonic_ms();
     replica_feed_more(replica);
     replication_update_admission(replication);
     waiters_check(replication);
@@ -362,7 +362,7 @@ void replica_ask_full(struct replica *replica) {
     replica->sync.is_urgent =
         replica->purpose != PURPOSE_SNAPSHOT && is_short_of_replicas(replication);
     replica->sync.waiting_since_ms = replica->ack.heard_ms = clock_monotonic_ms();
-    replication->last_replica_ms = replica->sync.waiting_since_ms;
+    replication->downstream->last_replica_ms = replica->sync.waiting_since_ms;
     if (!journal_has_backlog(replication->journal)) {
         // Earlier changes were not kept in the backlog, so nobody may continue from an older
         // offset.

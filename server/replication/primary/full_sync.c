@@ -217,7 +217,7 @@ static bool are_all_here(const struct replication *replication) {
         count += replica_is_listed(replica) && replica->purpose == PURPOSE_STREAM &&
                  replica_can(replica, CAPA_PSYNC);
     }
-    return count >= atomic_load(&replication->expected_count);
+    return count >= atomic_load(&replication->downstream->expected_count);
 }
 
 /* Whether replicas wait for a snapshot, and long enough to start it. The list does not change, or
@@ -237,7 +237,7 @@ static bool is_due(const struct replication *replication, enum sync_way way) {
     }
     if (count == 0) return false;
     if (way == SYNC_WITHOUT_KEYS) return true;
-    if (way == SYNC_BY_FILE) return !replication->is_saving_for_replicas;
+    if (way == SYNC_BY_FILE) return !replication->downstream->is_saving_for_replicas;
     bool is_full = options->diskless_max_replicas > 0 && count >= options->diskless_max_replicas;
     return is_full || is_urgent || are_all_here(replication) ||
            longest_ms >= options->diskless_delay_s * SECOND_MS;
@@ -329,7 +329,7 @@ static bool open_file(struct replica *replica, const struct snapshot_dump *dump)
 }
 
 void full_sync_forget_file(struct replication *replication) {
-    struct sync_file *file = &replication->sync_file;
+    struct sync_file *file = &replication->downstream->sync_file;
     if (file->number == 0) return;
     close(file->folder);
     mem_free(file->name);
@@ -340,19 +340,20 @@ static void note_file(struct replication *replication, const struct snapshot_dum
     full_sync_forget_file(replication);
     int folder = fcntl(dump->folder, F_DUPFD_CLOEXEC, 0);
     if (folder < 0) return; // It stays.
-    replication->sync_file =
+    replication->downstream->sync_file =
         (struct sync_file){folder, bytes_copy_text(bytes_of_text(dump->name)), dump->number};
 }
 
 bool full_sync_has_file_to_remove(const struct replication *replication) {
-    return replication->sync_file.number != 0 && replication_removes_sync_files(replication);
+    return replication->downstream->sync_file.number != 0 &&
+           replication_removes_sync_files(replication);
 }
 
 /* Replicas that are still being sent the file have it open. */
 void full_sync_remove_file(struct replication *replication) {
     ASSERT_PARKED();
     if (!full_sync_has_file_to_remove(replication)) return;
-    const struct sync_file *file = &replication->sync_file;
+    const struct sync_file *file = &replication->downstream->sync_file;
     if (snapshot_dump_is(replication->modules->snapshotter, file->number)) {
         log_notice("Removing the RDB file used to feed replicas in a persistence-less instance");
         disk_clean_up(file->folder, file->name);
@@ -363,7 +364,7 @@ void full_sync_remove_file(struct replication *replication) {
 /* The file is complete; everything is parked. */
 static void file_is_saved(void *arg, enum status status, const struct snapshot_dump *dump) {
     struct replication *replication = arg;
-    replication->is_saving_for_replicas = false;
+    replication->downstream->is_saving_for_replicas = false;
     for (REPLICAS_EACH(replica, replication)) {
         if (replica->state != REPLICA_SAVING) continue;
         if (status != STATUS_OK || !open_file(replica, dump)) {
@@ -386,13 +387,14 @@ static void refuse_waiting(struct replication *replication) {
 
 static void begin_for_file(struct replication *replication) {
     journal_forget_database(replication->journal);
-    replication->is_saving_for_replicas = true;
+    replication->downstream->is_saving_for_replicas = true;
     if (!snapshot_save_in_background(replication->modules->snapshotter, file_is_saved,
                                      replication)) {
-        replication->is_saving_for_replicas = false; // Another save runs: next tick.
+        replication->downstream->is_saving_for_replicas = false; // Another save runs: next tick.
         return;
     }
-    if (!replication->is_saving_for_replicas) { // It has failed already, and the log says why.
+    if (!replication->downstream
+             ->is_saving_for_replicas) { // It has failed already, and the log says why.
         refuse_waiting(replication);
         return;
     }

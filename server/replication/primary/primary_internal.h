@@ -119,9 +119,62 @@ static inline bool replica_can(const struct replica *replica, unsigned capabilit
     return (replica->peer.capabilities & capabilities) == capabilities;
 }
 
+/* The dump file that was last made for replicas; with number 0 there is none. */
+struct sync_file {
+    int folder;
+    char *name;
+    uint64_t number;
+};
+
+/* What the replicas had acknowledged when this primary handed its slots over. Their links close then,
+ * and WAIT still counts them. */
+struct hand_over_acks {
+    uint64_t demoted_ms; /* Monotonic. 0: this node has not become a replica that way. */
+    uint64_t deposed_ms; /* Its last demotion without a hand-over, which may have lost writes. */
+    bool is_recording;
+    uint32_t count;
+    struct last_ack {
+        uint64_t link_id;
+        uint64_t offset;
+        int64_t durable_offset;
+    } acks[ACK_REPLICAS_MAX];
+};
+
+/* What this node keeps about those that read its stream. */
+struct downstream {
+    struct replica *replicas;
+    struct waiter *waiters;
+    struct hand_over_acks hand_over;
+    /* Monotonic: the last WAIT and WAITAOF that had to wait for replicas; 0: none. */
+    uint64_t waited_ms, waited_for_logs_ms;
+    /* Monotonic: until then the writes of a new primary wait for missing replicas. */
+    _Atomic uint64_t awaits_replicas_until_ms;
+    uint64_t last_link_id;
+    _Atomic uint32_t online_count;
+    /* A command before this offset has ended the stream of one of them. */
+    _Atomic uint64_t screened_out_offset;
+    /* Fingerprints of the Redis replicas that got RDB 13 or 14 and have not acknowledged it. */
+    _Atomic uint64_t trials[16];
+    size_t trial_count;
+    _Atomic uint32_t served_count;   /* Entries between PSYNC and their end. */
+    _Atomic uint32_t expected_count; /* See replication_expect_replicas; UINT32_MAX: unknown. */
+    _Atomic uint64_t arrivals;
+    bool has_asked;        /* In this history a GETACK was put into the stream, */
+    uint64_t asked_offset; /* the last one after this offset. */
+    uint64_t end_offset;   /* What replicas must have before the process ends. Everything parked. */
+    uint64_t pinged_ms;
+    uint64_t last_replica_ms; /* When there was a replica, or this node was one. */
+    bool is_saving_for_replicas;
+    struct sync_file sync_file;     /* Everything parked. */
+    _Atomic uint64_t slows_from_ms; /* Monotonic. Until then no replica slows the writers. */
+    _Atomic bool waives_acks;
+    _Atomic bool requires_node_ids;
+    _Atomic uint32_t acks_wanted; /* The option, for threads that may not read the options. */
+};
+
 /* For a `for`. The lock is held, or everything is parked. */
 #define REPLICAS_EACH(each, replication)                                                           \
-    struct replica *each = (replication)->replicas;                                                \
+    struct replica *each = (replication)->downstream->replicas;                                    \
     (each) != NULL;                                                                                \
     (each) = (each)->next
 

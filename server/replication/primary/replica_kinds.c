@@ -94,9 +94,10 @@ static bool end_trial(const struct replica *replica) {
     struct replication *replication = replica->replication;
     uint64_t fingerprint = fingerprint_of(replica);
     bool was_there = false;
-    for (size_t i = 0; i < ARRAY_COUNT(replication->trials); i++) {
+    for (size_t i = 0; i < ARRAY_COUNT(replication->downstream->trials); i++) {
         uint64_t expected = fingerprint;
-        was_there |= atomic_compare_exchange_strong(&replication->trials[i], &expected, 0);
+        was_there |=
+            atomic_compare_exchange_strong(&replication->downstream->trials[i], &expected, 0);
     }
     return was_there;
 }
@@ -108,8 +109,9 @@ void replica_guess_version(struct replica *replica) {
         rdb_dialect_choose(features_of(replica), RDB_DIALECT_REDIS, 0) < RDB_DIALECT_REDIS_13)
         return;
     if (!end_trial(replica)) {
-        size_t at = replication->trial_count++ % ARRAY_COUNT(replication->trials);
-        atomic_store(&replication->trials[at], fingerprint_of(replica));
+        size_t at =
+            replication->downstream->trial_count++ % ARRAY_COUNT(replication->downstream->trials);
+        atomic_store(&replication->downstream->trials[at], fingerprint_of(replica));
         return;
     }
     log_warning(
@@ -149,7 +151,7 @@ bool replica_can_run(struct replica *replica, struct bytes next) {
     log_warning("Closing the link of replica %s, which can't run the next command (%s): %s",
                 replica_name(replica).text, replica->screen.refused,
                 refusal != NULL ? refusal : "it gets a snapshot instead");
-    atomic_store(&replica->replication->screened_out_offset,
+    atomic_store(&replica->replication->downstream->screened_out_offset,
                  journal_offset(replica->replication->journal));
     return false;
 }
@@ -158,7 +160,7 @@ bool replica_may_continue(const struct replica *replica, uint64_t offset) {
     // The replica would not know where the commands of Valkey end.
     const struct primary_link *primary = &replica->replication->primary;
     if (!primary->is_of_valkey && offset < primary->valkey_offset) return false;
-    uint64_t screened_out = atomic_load(&replica->replication->screened_out_offset);
+    uint64_t screened_out = atomic_load(&replica->replication->downstream->screened_out_offset);
     // A mark beyond the stream's end is from before this server's last full synchronisation.
     return replica->peer.kind == REPLICA_KIND_DUNLIN || offset >= screened_out ||
            screened_out > journal_offset(replica->replication->journal);

@@ -27,7 +27,7 @@ struct replica_name replica_name(const struct replica *replica) {
 }
 
 struct replica *replica_partner(const struct replica *replica) {
-    for (struct replica *other = replica->replication->replicas;
+    for (struct replica *other = replica->replication->downstream->replicas;
          other != NULL && replica->pair.partner_id != 0; other = other->next) {
         if (other->session_id == replica->pair.partner_id) return other;
     }
@@ -70,7 +70,7 @@ void replica_set_state(struct replica *replica, enum replica_state state) {
     pthread_mutex_lock(&replication->lock);
     bool was_online = replica->state == REPLICA_ONLINE;
     if (replica_state_is_served(replica->state) != replica_state_is_served(state))
-        atomic_fetch_add(&replication->served_count,
+        atomic_fetch_add(&replication->downstream->served_count,
                          replica_state_is_served(state) ? 1 : (uint32_t)-1);
     replica->state = state;
     bool has_foreign = false;
@@ -79,12 +79,12 @@ void replica_set_state(struct replica *replica, enum replica_state state) {
                        other->peer.kind < REPLICA_KIND_DUNLIN_0_2;
     journal_set_foreign_readers(replication->journal, has_foreign);
     if (was_online != (state == REPLICA_ONLINE)) {
-        atomic_fetch_add(&replication->online_count, was_online ? (uint32_t)-1 : 1);
-        atomic_fetch_add(&replication->arrivals, !was_online &&
-                                                     replica_can(replica, CAPA_SLOT_MOVES) &&
-                                                     !replica_can(replica, CAPA_SLOT_LABELS));
+        atomic_fetch_add(&replication->downstream->online_count, was_online ? (uint32_t)-1 : 1);
+        atomic_fetch_add(&replication->downstream->arrivals,
+                         !was_online && replica_can(replica, CAPA_SLOT_MOVES) &&
+                             !replica_can(replica, CAPA_SLOT_LABELS));
         slot_costs_note_replicas(replication->modules->dispatcher,
-                                 atomic_load(&replication->online_count));
+                                 atomic_load(&replication->downstream->online_count));
     }
     pthread_mutex_unlock(&replication->lock);
     if (was_online != (state == REPLICA_ONLINE)) confirmation_tell_facts(replication);
@@ -119,22 +119,24 @@ static const char ask_text[] = "*3\r\n$8\r\nREPLCONF\r\n$6\r\nGETACK\r\n$1\r\n*\
 void replicas_ask_acknowledgement(struct replication *replication, uint64_t offset) {
     if (atomic_load(&replication->is_replica)) return;
     pthread_mutex_lock(&replication->lock);
-    bool is_asked = replication->has_asked && replication->asked_offset >= offset;
+    bool is_asked =
+        replication->downstream->has_asked && replication->downstream->asked_offset >= offset;
     pthread_mutex_unlock(&replication->lock);
     if (is_asked) return;
     uint64_t asked_offset = journal_append_raw(replication->journal, bytes_of_text(ask_text));
     pthread_mutex_lock(&replication->lock);
-    if (!replication->has_asked || asked_offset > replication->asked_offset)
-        replication->asked_offset = asked_offset;
-    replication->has_asked = true;
+    if (!replication->downstream->has_asked || asked_offset > replication->downstream->asked_offset)
+        replication->downstream->asked_offset = asked_offset;
+    replication->downstream->has_asked = true;
     pthread_mutex_unlock(&replication->lock);
 }
 
 uint64_t replication_full_offset(struct replication *replication) {
     uint64_t offset = journal_offset(replication->journal);
     pthread_mutex_lock(&replication->lock);
-    if (replication->has_asked && offset == replication->asked_offset + strlen(ask_text))
-        offset = replication->asked_offset;
+    if (replication->downstream->has_asked &&
+        offset == replication->downstream->asked_offset + strlen(ask_text))
+        offset = replication->downstream->asked_offset;
     pthread_mutex_unlock(&replication->lock);
     return offset;
 }
@@ -142,8 +144,8 @@ uint64_t replication_full_offset(struct replication *replication) {
 /* -- counting -- */
 
 void replication_require_node_ids(struct replication *replication, bool is_required) {
-    if (atomic_load(&replication->requires_node_ids) != is_required)
-        atomic_store(&replication->requires_node_ids, is_required);
+    if (atomic_load(&replication->downstream->requires_node_ids) != is_required)
+        atomic_store(&replication->downstream->requires_node_ids, is_required);
 }
 
 bool replica_is_server(const struct replica *replica) {
@@ -154,8 +156,9 @@ bool replica_is_server(const struct replica *replica) {
 }
 
 bool replica_can_take_over(const struct replica *replica) {
-    return replica_is_server(replica) && (replica->peer.node_id[0] != '\0' ||
-                                          !atomic_load(&replica->replication->requires_node_ids));
+    return replica_is_server(replica) &&
+           (replica->peer.node_id[0] != '\0' ||
+            !atomic_load(&replica->replication->downstream->requires_node_ids));
 }
 
 bool replica_has(const struct replica *replica, uint64_t offset) {

@@ -9,7 +9,8 @@ bool replication_caught_up(void *state) {
     bool is_caught_up = true;
     pthread_mutex_lock(&replication->lock);
     for (REPLICAS_EACH(replica, replication))
-        if (replica_is_listed(replica) && !replica_has(replica, replication->end_offset))
+        if (replica_is_listed(replica) &&
+            !replica_has(replica, replication->downstream->end_offset))
             is_caught_up = false;
     pthread_mutex_unlock(&replication->lock);
     return is_caught_up;
@@ -18,15 +19,16 @@ bool replication_caught_up(void *state) {
 void replication_prepare_end(void *state) {
     ASSERT_PARKED();
     struct replication *replication = state;
-    replication->end_offset = replication_full_offset(replication);
+    replication->downstream->end_offset = replication_full_offset(replication);
     if (!replication_caught_up(replication))
-        replicas_ask_acknowledgement(replication, replication->end_offset);
+        replicas_ask_acknowledgement(replication, replication->downstream->end_offset);
 }
 
 static void report_laggard(const struct replication *replication, const struct replica *replica) {
     uint64_t reached = replica->ack.has_come ? replica->ack.offset : 0;
     log_warning("Lagging replica %s reported offset %llu behind master, lag=%llu, state=%s.",
-                replica_name(replica).text, (unsigned long long)(replication->end_offset - reached),
+                replica_name(replica).text,
+                (unsigned long long)(replication->downstream->end_offset - reached),
                 (unsigned long long)((clock_monotonic_ms() - replica->ack.heard_ms) / SECOND_MS),
                 replica_state_text(replica));
 }
@@ -40,7 +42,7 @@ void replication_report_end(void *state) {
     for (REPLICAS_EACH(replica, replication)) {
         if (!replica_is_listed(replica)) continue;
         count++;
-        if (replica_has(replica, replication->end_offset)) continue;
+        if (replica_has(replica, replication->downstream->end_offset)) continue;
         report_laggard(replication, replica);
         lagging++;
     }
@@ -50,7 +52,7 @@ void replication_report_end(void *state) {
 }
 
 uint64_t replication_end_offset(const struct replication *replication) {
-    return replication->end_offset;
+    return replication->downstream->end_offset;
 }
 
 /* The order is a part of the stream, after all data; replicas with another id ignore it. */

@@ -14,7 +14,8 @@ static const char log_is_off_text[] =
 static struct waiter *take_waiter(struct replication *replication, uint64_t session_id) {
     struct waiter *found = NULL;
     pthread_mutex_lock(&replication->lock);
-    for (struct waiter **link = &replication->waiters; *link != NULL; link = &(*link)->next) {
+    for (struct waiter **link = &replication->downstream->waiters; *link != NULL;
+         link = &(*link)->next) {
         if ((*link)->session_id != session_id) continue;
         found = *link;
         *link = found->next;
@@ -57,7 +58,7 @@ static int64_t needed_durable_offset(const struct replication *replication,
 /* The replicas that have acknowledged both offsets. The list is locked. */
 static uint32_t count_copies(const struct replication *replication, uint64_t offset,
                              int64_t durable_offset) {
-    const struct hand_over_acks *kept = &replication->hand_over;
+    const struct hand_over_acks *kept = &replication->downstream->hand_over;
     uint32_t count = 0;
     if (kept->demoted_ms != 0) {
         for (uint32_t i = 0; i < kept->count; i++)
@@ -83,12 +84,12 @@ static uint32_t count_acked(struct replication *replication, uint64_t offset,
 static bool may_wait(const struct replication *replication, const struct session *session) {
     return !atomic_load(&replication->is_replica) ||
            (acks_predates_hand_over(replication, session) &&
-            session->created_ms >= replication->hand_over.deposed_ms);
+            session->created_ms >= replication->downstream->hand_over.deposed_ms);
 }
 
 /* Whether no further acknowledgement can count. The list is locked. */
 static bool are_counts_final(const struct replication *replication) {
-    const struct hand_over_acks *kept = &replication->hand_over;
+    const struct hand_over_acks *kept = &replication->downstream->hand_over;
     if (LIKELY(kept->demoted_ms == 0)) return false;
     for (REPLICAS_EACH(replica, replication)) {
         for (uint32_t i = 0; i < kept->count; i++) {
@@ -116,7 +117,8 @@ static void reply_reached(struct replication *replication, struct session *sessi
 static bool is_waiting(struct replication *replication, uint64_t session_id) {
     bool is_found = false;
     pthread_mutex_lock(&replication->lock);
-    for (const struct waiter *waiter = replication->waiters; waiter != NULL; waiter = waiter->next)
+    for (const struct waiter *waiter = replication->downstream->waiters; waiter != NULL;
+         waiter = waiter->next)
         is_found = is_found || waiter->session_id == session_id;
     pthread_mutex_unlock(&replication->lock);
     return is_found;
@@ -174,7 +176,7 @@ void waiters_check(struct replication *replication) {
     struct waiter *done = NULL;
     pthread_mutex_lock(&replication->lock);
     acks_record_for_hand_over(replication);
-    struct waiter **link = &replication->waiters;
+    struct waiter **link = &replication->downstream->waiters;
     while (*link != NULL) {
         struct waiter *waiter = *link;
         if (!has_enough(replication, waiter)) {
@@ -204,7 +206,8 @@ static bool outlives_client(struct replication *replication, uint64_t session_id
     bool is_found = false;
     uint64_t now_ms = clock_monotonic_ms();
     pthread_mutex_lock(&replication->lock);
-    for (const struct waiter *waiter = replication->waiters; waiter != NULL; waiter = waiter->next)
+    for (const struct waiter *waiter = replication->downstream->waiters; waiter != NULL;
+         waiter = waiter->next)
         is_found = is_found || (waiter->session_id == session_id && waiter->fn != NULL &&
                                 now_ms < waiter->deadline_ms);
     pthread_mutex_unlock(&replication->lock);
@@ -222,7 +225,7 @@ static void forget_when_gone(struct session *session, void *arg) {
 void waiters_tick(struct replication *replication) {
     waiters_check(replication);
     pthread_mutex_lock(&replication->lock);
-    for (const struct waiter *waiter = replication->waiters; waiter != NULL;
+    for (const struct waiter *waiter = replication->downstream->waiters; waiter != NULL;
          waiter = waiter->next) {
         struct look *look = mem_alloc(sizeof(*look));
         *look = (struct look){replication, waiter->session_id};
@@ -248,11 +251,11 @@ static void time_is_over(struct session *session, void *arg) {
 static void list_take(struct replication *replication, struct waiter *waiter) {
     pthread_mutex_lock(&replication->lock);
     if (waiter->fn == NULL && waiter->wanted > 0)
-        *(waiter->is_for_logs ? &replication->waited_for_logs_ms : &replication->waited_ms) =
-            clock_monotonic_ms();
+        *(waiter->is_for_logs ? &replication->downstream->waited_for_logs_ms
+                              : &replication->downstream->waited_ms) = clock_monotonic_ms();
     waiter->replication = replication;
-    waiter->next = replication->waiters;
-    replication->waiters = waiter;
+    waiter->next = replication->downstream->waiters;
+    replication->downstream->waiters = waiter;
     pthread_mutex_unlock(&replication->lock);
 }
 
@@ -325,7 +328,7 @@ bool replication_can_tell_slots(struct replication *replication) {
 }
 
 uint64_t replication_old_arrivals(const struct replication *replication) {
-    return atomic_load(&replication->arrivals);
+    return atomic_load(&replication->downstream->arrivals);
 }
 
 /* The command has run, so its effects are in the stream and the session knows the offset. */
@@ -442,8 +445,8 @@ static void refuse_waiter(struct session *session, void *arg) {
 
 void waiters_refuse_all(struct replication *replication) {
     pthread_mutex_lock(&replication->lock);
-    struct waiter *waiters = replication->waiters;
-    replication->waiters = NULL;
+    struct waiter *waiters = replication->downstream->waiters;
+    replication->downstream->waiters = NULL;
     pthread_mutex_unlock(&replication->lock);
     while (waiters != NULL) {
         struct waiter *waiter = waiters;
@@ -452,7 +455,7 @@ void waiters_refuse_all(struct replication *replication) {
             session_host_post(replication->host, waiter->session_id, refused, waiter);
             continue;
         }
-        if (replication->hand_over.demoted_ms != 0 && !waiter->is_forwarded) {
+        if (replication->downstream->hand_over.demoted_ms != 0 && !waiter->is_forwarded) {
             list_take(replication, waiter);
             continue;
         }

@@ -34,8 +34,8 @@ struct resp_client *primary_link_connect(struct replication *replication,
                  .account = LEDGER_REPLICATION},
         .reply_max = GREETING_MAX,
     };
-    return resp_client_connect(replication->loop, replication->target.host,
-                               replication->target.port, &options, events, replication);
+    return resp_client_connect(replication->loop, replication->upstream->target.host,
+                               replication->upstream->target.port, &options, events, replication);
 }
 
 /* By default the encrypted port, if the connection to the primary is encrypted. */
@@ -76,7 +76,8 @@ void primary_channel_close(struct primary_link *primary) {
 }
 
 void primary_link_tell_changed(const struct replication *replication) {
-    if (replication->link_changed != NULL) replication->link_changed(replication->link_changed_arg);
+    if (replication->upstream->link_changed != NULL)
+        replication->upstream->link_changed(replication->upstream->link_changed_arg);
 }
 
 /* In a cluster the winner may have to wait for a read lease of a second. */

@@ -7,8 +7,8 @@
 
 void replication_plan_failback(struct replication *replication, const struct failback_plan *plan) {
     ASSERT_PARKED();
-    replication->failback = *plan;
-    replication->failback_end_ms = 0;
+    replication->upstream->failback = *plan;
+    replication->upstream->failback_end_ms = 0;
 }
 
 /* Without the hand-over this node would still be the primary: it was back within the node timeout,
@@ -22,23 +22,23 @@ static bool is_back_in_time(const struct failback_plan *plan, struct bytes info)
 }
 
 bool failback_run(struct replication *replication, struct bytes info) {
-    struct failback_plan *plan = &replication->failback;
+    struct failback_plan *plan = &replication->upstream->failback;
     if (plan->force_failover == NULL) return false;
     uint64_t now_ms = clock_monotonic_ms();
     enum status stand_in = plan->find_stand_in(plan->arg);
     if (stand_in == STATUS_AGAIN) return true;
-    if (replication->failback_end_ms == 0 &&
+    if (replication->upstream->failback_end_ms == 0 &&
         (stand_in == STATUS_OK || is_back_in_time(plan, info))) {
         log_warning("Taking the slots back, to serve the data of this node.");
-        replication->failback_end_ms = now_ms + 2 * plan->failover_timeout_ms;
+        replication->upstream->failback_end_ms = now_ms + 2 * plan->failover_timeout_ms;
     }
-    if (now_ms >= replication->failback_end_ms) {
+    if (now_ms >= replication->upstream->failback_end_ms) {
         log_notice("The primary keeps its slots, and this node follows it.");
         *plan = (struct failback_plan){0};
         return false;
     }
     // The last attempt has to time out before the data is replaced.
-    if (now_ms + plan->failover_timeout_ms < replication->failback_end_ms)
+    if (now_ms + plan->failover_timeout_ms < replication->upstream->failback_end_ms)
         plan->force_failover(plan->arg);
     return true;
 }

@@ -32,7 +32,8 @@ void handshake_begin(struct replication *replication) {
     struct primary_link *primary = &replication->primary;
     primary->next_try_ms = clock_monotonic_ms() + RETRY_MS;
     primary->link_generation = primary->generation;
-    log_notice("Connecting to MASTER %s:%u", replication->target.host, replication->target.port);
+    log_notice("Connecting to MASTER %s:%u", replication->upstream->target.host,
+               replication->upstream->target.port);
     primary->greeter = primary_link_connect(replication, &events);
     if (primary->greeter == NULL) {
         log_warning("Unable to connect to MASTER: %s", strerror(errno));
@@ -84,7 +85,7 @@ static void on_info(void *arg, const struct reply *reply) {
     if (reply->kind == REPLY_BULK) own_writes_read_info(replication, reply->text);
     if (!failback_run(replication, reply->text)) return on_informed(replication, reply);
     primary_link_drop(replication, false);
-    if (replication->failback_end_ms == 0)
+    if (replication->upstream->failback_end_ms == 0)
         primary_link_retry_soon(replication); // The bus has no news yet.
 }
 
@@ -166,7 +167,8 @@ static void introduce(struct replication *replication) {
     if (replication->node_id[0] != '\0')
         inform(replication, (const char *const[]){"REPLCONF", "set-cluster-node-id",
                                                   replication->node_id, NULL});
-    if (own_writes_guard_copy(replication) || replication->failback.force_failover != NULL)
+    if (own_writes_guard_copy(replication) ||
+        replication->upstream->failback.force_failover != NULL)
         resp_client_send_words(replication->primary.greeter, (const char *const[]){"INFO", NULL},
                                on_info, replication);
     else if (replication->own_writes.may_exist && replication->own_writes.has_known_id)

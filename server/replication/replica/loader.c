@@ -254,10 +254,10 @@ static void set_loading(struct replication *replication, uint32_t bit, bool is_l
 
 /* False: the bus has made this node a primary, because it has this data. */
 static bool give_up_data(struct replication *replication) {
-    pthread_mutex_lock(&replication->deciding);
-    bool may = !replication->is_decided_primary;
+    pthread_mutex_lock(&replication->upstream->deciding);
+    bool may = !replication->upstream->is_decided_primary;
     if (may) atomic_store(&replication->data_are_incomplete, true);
-    pthread_mutex_unlock(&replication->deciding);
+    pthread_mutex_unlock(&replication->upstream->deciding);
     return may;
 }
 
@@ -403,7 +403,7 @@ void loader_close_folder(struct loader *loader) {
 }
 
 void loader_free(struct loader *loader) {
-    struct loader **link = &loader->replication->loaders;
+    struct loader **link = &loader->replication->upstream->loaders;
     while (*link != loader)
         link = &(*link)->next;
     *link = loader->next;
@@ -447,6 +447,6 @@ bool receive_has_given_up_nothing(const struct replication *replication) {
 }
 
 void receive_deinit(struct replication *replication) {
-    while (replication->loaders != NULL)
-        loader_free(replication->loaders);
+    while (replication->upstream->loaders != NULL)
+        loader_free(replication->upstream->loaders);
 }

@@ -4,6 +4,18 @@
 #include "server/dispatch/replay/replay.h"
 #include "server/replication/replication_internal.h"
 
+/* What this node keeps about following a primary, across its links. */
+struct upstream {
+    struct replication_target target; /* Followed at present. Everything parked. */
+    struct failback_plan failback;    /* All zero: none. */
+    uint64_t failback_end_ms;         /* 0: it has not begun. */
+    pthread_mutex_t deciding; /* See replication_begin_decision. A leaf for all but the bus. */
+    bool is_decided_primary;  /* Under that lock. */
+    void (*link_changed)(void *arg); /* NULL: nobody needs these calls. */
+    void *link_changed_arg;
+    struct loader *loaders; /* Loads whose threads may still be running. Worker 0. */
+};
+
 struct loader {
     struct loader *next;
     struct replication *replication;

@@ -118,8 +118,8 @@ static void start_loader(struct replication *replication) {
     loader_open_folder(loader);
     pthread_mutex_init(&loader->lock, NULL);
     pthread_cond_init(&loader->changed, NULL);
-    loader->next = replication->loaders;
-    replication->loaders = loader;
+    loader->next = replication->upstream->loaders;
+    replication->upstream->loaders = loader;
     primary->loader = loader;
     if (primary->has_mark) {
         log_notice("MASTER <-> REPLICA sync: receiving streamed RDB from master with EOF to %s",
@@ -132,7 +132,7 @@ static void start_loader(struct replication *replication) {
     int error = pthread_create(&loader->thread, NULL, loader_run, loader);
     if (error == 0) return;
     log_warning("Can't start a thread to load the snapshot: %s", strerror(error));
-    replication->loaders = loader->next;
+    replication->upstream->loaders = loader->next;
     primary->loader = NULL;
     loader_close_folder(loader);
     mem_free(loader);
@@ -247,7 +247,7 @@ void receive_check_proof(struct replication *replication) {
     } else if (clock_monotonic_ms() - primary->progress_ms > PROOF_TIMEOUT_MS) {
         log_warning("The node at %s:%u has not proved that it is my primary, or too few other "
                     "primaries know that I follow it: keeping my data",
-                    replication->target.host, replication->target.port);
+                    replication->upstream->target.host, replication->upstream->target.port);
         primary_link_drop(replication, false);
     }
 }

@@ -9,6 +9,7 @@
 #include "server/base/minmax.h"
 #include "server/base/pressure/pressure.h"
 #include "server/dispatch/execution/command_room.h"
+#include "server/replication/primary/primary_internal.h"
 #include "server/replication/replica/replica_internal.h"
 
 /* The rest of the input, its values, and its copies for the backlog and the append-only file. */
@@ -19,7 +20,7 @@ static uint64_t needed_bytes(const struct replication *replication, size_t arriv
     struct journal_backlog backlog;
     journal_backlog_read(replication->journal, &backlog);
     return (len - arrived_bytes) + sub_or_zero(len, queued) +
-           (replication->served_count > 0 ? len : min_u64(len, backlog.size)) +
+           (replication->downstream->served_count > 0 ? len : min_u64(len, backlog.size)) +
            (journal_is_logged(replication->journal) ? 2 * len : 0);
 }
 
