@@ -333,6 +333,7 @@ enum bus_command_type {
     /* Without a log: myself owns `ranges` from now on, with a new config epoch of at least `epoch`.
      * It is made durable, then sent to all nodes. A bound node refuses it. */
     BUS_COMMAND_TAKE_SLOTS,
+    BUS_COMMAND_STANDBY_EPOCH, /* Raises it to `epoch`. */
 };
 
 struct bus_command {
@@ -714,6 +715,7 @@ struct bus_epochs {
     uint64_t current;
     uint64_t mine; /* My own config epoch, also on a replica. */
     uint64_t last_vote;
+    uint64_t standby; /* The highest that any member has told; the server gives it its meaning. */
     bool is_primary;
 };
 struct bus_epochs bus_epochs_view(const struct bus *bus);

@@ -158,6 +158,7 @@ static const struct {
     {"takenOver", offsetof(struct own_data, taken_over_epoch)},
     {"takenFrom", offsetof(struct own_data, predecessor)},
     {"endedHistory", offsetof(struct own_data, ended_id)},
+    {"standbyEpoch", offsetof(struct own_data, standby_epoch)},
 };
 
 static uint64_t *data_var(const struct bus *bus, size_t index) {

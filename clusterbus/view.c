@@ -153,6 +153,7 @@ struct bus_epochs bus_epochs_view(const struct bus *bus) {
     return (struct bus_epochs){.current = bus->gossip->current_epoch,
                                .mine = bus->myself->config_epoch,
                                .last_vote = bus->elections->last_vote_epoch,
+                               .standby = bus->gossip->data.standby_epoch,
                                .is_primary = i_am_primary(bus)};
 }
 

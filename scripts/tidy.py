@@ -31,7 +31,7 @@ FLOORS = {
     'server/compression': 5,
     'server/net': 6, 'server/sharing': 6,
     'server/aof': 7, 'server/replication': 7, 'server/cluster': 7, 'server/sentinel': 7,
-    'server/forward': 7, 'server/migration': 7, 'server/cluster/commands': 7,
+    'server/forward': 7, 'server/migration': 7, 'server/standby': 7, 'server/cluster/commands': 7,
     'server/observe': 8, 'server/admin': 8, 'server/http': 8, 'server/lifecycle': 8, 'server': 8,
 }
 # The rooms of the cluster bus. Its public headers are below all of them, and the files at its top above.
@@ -57,9 +57,10 @@ TOOL_FLOORS = {
     'tools/client': 0, 'tools/payload': 0,
     'tools/cluster/plan': 1, 'tools/scan': 1, 'tools/benchmark': 1, 'tools/check': 1,
     'tools/cluster/executor': 2,
-    'tools/cluster/verbs': 3,
-    'tools/cluster': 4,
-    'tools/cli': 5,
+    'tools/cluster/standby': 3,
+    'tools/cluster/verbs': 4,
+    'tools/cluster': 5,
+    'tools/cli': 6,
 }
 TOOL_EXTRA = {
     ('tools/check', 'server/rdb'): 'the checker reads dump files with the decoder that loads them',
@@ -92,6 +93,8 @@ SAME_FLOOR = {
     ('server/cluster/commands', 'server/cluster'): 'they show and change the node',
     ('server/cluster/commands', 'server/migration'): 'CLUSTER has the subcommands that move slots',
     ('server/cluster/commands', 'server/replication'): 'CLUSTER INFO tells how many replicas a write needs',
+    ('server/standby', 'server/cluster'): 'the bus spreads the epoch, and only slots at rest take writes',
+    ('server/standby', 'server/replication'): 'a switchover begins a stream at the present offset',
     ('server/forward', 'server/cluster'): 'a command goes to the owner of its slot',
     ('server/forward', 'server/replication'): 'a tunnel logs in as a replica does',
     ('server/observe', 'server/lifecycle'): 'INFO tells how the process was started, and a crash report has its sections',
@@ -111,7 +114,7 @@ PLACES = {
     'server/keyspace/key.h': (('server/keyspace', 'server/dispatch', 'server/upkeep', 'server/snapshot',
                                'server/migration/stream/slot_stream.c'),
                               'a handler gets its keys from context_key, checked and locked'),
-    'server/cluster/node.h': (('server/cluster', 'server/migration'), 'others use server/cluster/cluster.h'),
+    'server/cluster/node.h': (('server/cluster', 'server/migration', 'server/standby'), 'others use server/cluster/cluster.h'),
     'liburing.h': (('server/net',), 'the ring of a worker'),
     'zstd.h': (('server/structs', 'server/compression'), 'others read through server/structs/compressed.h'),
     'zdict.h': (('server/compression',), 'it trains the dictionaries'),

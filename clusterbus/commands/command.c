@@ -326,6 +326,7 @@ static enum bus_result reset(struct bus *bus, bool is_hard) {
     while (bus->table->count > 1)
         node_delete(bus, bus->table->nodes[bus->table->count - 1]);
     bus->table->blacklist_count = 0;
+    bus->gossip->data.standby_epoch = 0;
     cluster_id_forget(bus);
     bootstrap_leave(bus);
     /* The node leaves its shard together with the cluster. When it comes back, it is not the
@@ -393,6 +394,10 @@ enum bus_result command_run(struct bus *bus, const struct bus_command *command) 
     case BUS_COMMAND_RESET_HARD:
         return reset(bus, true);
     case BUS_COMMAND_AWAIT_LOG: /* agreement/ takes it. */
+        return BUS_OK;
+    case BUS_COMMAND_STANDBY_EPOCH:
+        gossip_raise_standby_epoch(bus, command->epoch);
+        message_broadcast_pong(bus, false);
         return BUS_OK;
     case BUS_COMMAND_SAVECONFIG:
         bus_save_durably(bus);

@@ -202,6 +202,13 @@ void gossip_apply_shard(struct bus *bus, struct node *sender, const struct wire_
     adopt_shard(bus, sender, is_valid ? &shard_id : &node_top_primary(sender)->shard_id);
 }
 
+void gossip_raise_standby_epoch(struct bus *bus, uint64_t epoch) {
+    if (epoch <= bus->gossip->data.standby_epoch) return;
+    bus->gossip->data.standby_epoch = epoch;
+    node_changed(bus, bus->myself);
+    bus_save_durably(bus);
+}
+
 void gossip_apply_extensions(struct bus *bus, struct node *sender,
                              const struct wire_message *message) {
     struct bytes names[NAME_COUNT] = {{NULL, 0}};
@@ -213,6 +220,8 @@ void gossip_apply_extensions(struct bus *bus, struct node *sender,
         struct bytes text;
         if (name_of_extension(&extension, port_texts, &which, &text)) {
             names[which] = text;
+        } else if (extension.type == WIRE_EXTENSION_STANDBY_EPOCH && extension.data.len >= 8) {
+            gossip_raise_standby_epoch(bus, wire_get_u64(extension.data.data));
         } else if (extension.type != WIRE_EXTENSION_FORGOTTEN &&
                    extension.type != WIRE_EXTENSION_SHARD_ID &&
                    extension.type < WIRE_EXTENSION_OPEN_SLOTS) {

@@ -40,8 +40,9 @@ struct own_data {
     struct node_id chosen;     /* The replica that is to take over then; zero: none. */
     /* The config epoch of a hand-over, on its old and on its new primary. In nodes.conf. */
     uint64_t handed_over_epoch, taken_over_epoch;
-    uint64_t predecessor; /* node_id_hash of that old primary. In nodes.conf. */
-    uint64_t ended_id;    /* A history whose primary has stopped cleanly. In nodes.conf. */
+    uint64_t predecessor;   /* node_id_hash of that old primary. In nodes.conf. */
+    uint64_t ended_id;      /* A history whose primary has stopped cleanly. In nodes.conf. */
+    uint64_t standby_epoch; /* See struct bus_epochs. In nodes.conf. */
     bool has_stopped;
     uint64_t follow_number; /* Number of the last BECOME_REPLICA. */
     /* When a log ended with this node outside a confirming set; 0: it has caught up since. */
@@ -331,6 +332,7 @@ bool gossip_is_name(struct bytes text);
 void gossip_apply_shard(struct bus *bus, struct node *sender, const struct wire_message *message);
 void gossip_apply_extensions(struct bus *bus, struct node *sender,
                              const struct wire_message *message);
+void gossip_raise_standby_epoch(struct bus *bus, uint64_t epoch);
 /* The IP address if it is valid in a file and a reply, else "". */
 const char *address_clean(const char *ip);
 

@@ -189,7 +189,7 @@ static size_t extensions_size(const struct bus *bus) {
     for (int i = 0; i < NAME_COUNT; i++)
         if (bus->myself->names[i] != NULL)
             size += WIRE_EXTENSION_SIZE(name_on_wire(bus->myself, (enum node_name)i, port).len);
-    return size;
+    return size + (bus->gossip->data.standby_epoch != 0 ? WIRE_EXTENSION_SIZE(8) : 0);
 }
 
 static uint8_t *put_extensions(struct bus *bus, uint8_t *at, uint16_t *out_count) {
@@ -207,6 +207,12 @@ static uint8_t *put_extensions(struct bus *bus, uint8_t *at, uint16_t *out_count
         memcpy(data, entry->id.text, NODE_ID_LENGTH);
         wire_put_u64(data + NODE_ID_LENGTH, (entry->until_ms - bus->now_ms + 999) / 1000);
         at = wire_put_extension(at, WIRE_EXTENSION_FORGOTTEN, bytes_of(data, sizeof(data)));
+        count++;
+    }
+    if (bus->gossip->data.standby_epoch != 0) {
+        uint8_t data[8];
+        wire_put_u64(data, bus->gossip->data.standby_epoch);
+        at = wire_put_extension(at, WIRE_EXTENSION_STANDBY_EPOCH, bytes_of(data, sizeof(data)));
         count++;
     }
     at = wire_put_extension(at, WIRE_EXTENSION_SHARD_ID,

@@ -96,6 +96,7 @@ enum wire_extension_type {
     WIRE_EXTENSION_EPOCH_WANTED,
     WIRE_EXTENSION_EPOCH_RESERVED,
     WIRE_EXTENSION_EPOCH_SPENT,
+    WIRE_EXTENSION_STANDBY_EPOCH = 0x4470, /* 8 bytes; left out while it is 0. */
 };
 
 /* What a node says about itself: docs/internals/whose-data-wins.md. */

@@ -2,7 +2,7 @@ base_lib = static_library(
   'base',
   'async_file.c', 'bytes.c', 'cgroup.c', 'check.c', 'clock.c', 'cpu_quota.c', 'cpus.c', 'crc.c', 'disk.c', 'disk_fault.c', 'fault_stack.c', 'glob.c', 'grisu.c', 'ledger.c', 'log.c', 'log_line.c', 'mem.c', 'mem_arenas.c', 'mem_mover.c', 'mem_reuse.c', 'mem_watch.c', 'memory_limit.c', 'merge_sort.c', 'name_set.c', 'number.c', 'rng.c',
   'pressure/brake.c', 'pressure/pressure.c', 'pressure/rules.c',
-  'slot_label.c', 'slot_set.c', 'slot_tag.c', 'spill_file.c', 'standard_files.c', 'status.c', 'buffer.c', 'lock.c', 'turn.c', 'background.c', 'syscall_filter.c', 'temp_file.c', 'thread.c', 'text.c', 'thread_group.c', 'unsharded.c', 'utf8.c', 'words.c',
+  'slot_label.c', 'slot_set.c', 'slot_tag.c', 'spill_file.c', 'standard_files.c', 'standby.c', 'status.c', 'buffer.c', 'lock.c', 'turn.c', 'background.c', 'syscall_filter.c', 'temp_file.c', 'thread.c', 'text.c', 'thread_group.c', 'unsharded.c', 'utf8.c', 'words.c',
   include_directories: root_inc, dependencies: [threads_dep, jemalloc_dep])
 base_dep = declare_dependency(
   link_with: base_lib, include_directories: root_inc,
@@ -26,7 +26,7 @@ if criterion_dep.found()
 endif
 
 if get_option('fuzzers')
-  foreach name : ['cgroup_fuzz', 'slot_label_fuzz', 'text_fuzz']
+  foreach name : ['cgroup_fuzz', 'slot_label_fuzz', 'standby_fuzz', 'text_fuzz']
     executable(name, name + '.c', dependencies: base_dep, c_args: '-fsanitize=fuzzer', link_args: '-fsanitize=fuzzer')
   endforeach
 endif

@@ -8,7 +8,7 @@ cluster_lib = static_library(
   'files/conf_edits.c', 'files/departed.c', 'files/latest_states.c', 'files/moved_keys.c', 'files/nodes_file.c',
   'files/promises.c',
 
-  'routing/applied_view.c', 'routing/apply.c', 'routing/cluster_cursor.c', 'routing/external.c', 'routing/owners.c',
+  'routing/applied_view.c', 'routing/apply.c', 'routing/standby_role.c', 'routing/cluster_cursor.c', 'routing/external.c', 'routing/owners.c',
   'routing/redirect.c',
   'routing/notifications.c', 'routing/transfers.c',
 

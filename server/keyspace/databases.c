@@ -41,6 +41,7 @@ void databases_destroy(struct databases *databases) {
     DATABASES_EACH (databases, db)
         keyspace_unref(keyspace_at(databases, db));
     sparse_array_deinit(&databases->keyspaces);
+    ledger_free(LEDGER_DATA, databases->positions);
     mem_free(databases->marks);
     mem_free(databases->slots);
     mem_free(databases);
@@ -281,6 +282,9 @@ void databases_adopt(struct databases *databases, struct databases *loaded) {
     }
     for (unsigned slot = 0; slot < SLOT_COUNT; slot++)
         databases_set_label(databases, slot, databases_label(loaded, slot));
+    struct position *old_positions = databases->positions;
+    databases->positions = loaded->positions;
+    loaded->positions = old_positions;
     // Threads that are never parked may read the list, which changes only at the start.
     if (!unsharded_equal(&databases->unsharded, &loaded->unsharded))
         databases->unsharded = loaded->unsharded;

@@ -61,6 +61,8 @@ struct databases {
     uint8_t secret[SECRET_SIZE];
     void (*adopted)(void *arg);
     void *adopted_arg;
+    struct position *positions; /* NULL: none. See positions.h. */
+    _Atomic uint64_t standby_epoch;
     _Atomic uint32_t label_count;
     _Atomic uint8_t labels[SLOT_COUNT]; /* enum slot_label */
     /* Slots that may have listeners. Only slot_listeners_next clears a bit, so workers rarely write here. */

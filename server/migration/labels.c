@@ -1,6 +1,7 @@
 /* Puts the labels of slots wherever their keys go, and reads them from the primary's stream. */
 #include "server/journal/annotation.h"
 #include "server/journal/journal.h"
+#include "server/keyspace/positions.h"
 #include "server/migration/migration_internal.h"
 #include "server/replication/replication.h"
 #include "server/resp/request.h"
@@ -38,6 +39,9 @@ void labels_store(struct slot_moves *moves, enum slot_label label, const struct 
         if (label == SLOT_LABEL_NONE && slot_may_delete(moves_slot_facts(moves, slot)))
             slot_set_remove(&for_dump, slot);
         databases_set_label(databases_of(moves), slot, label);
+        if ((label == SLOT_LABEL_DISCARDABLE || label == SLOT_LABEL_IMPORTING) &&
+            databases_have_positions(databases_of(moves)))
+            databases_positions(databases_of(moves))[slot] = (struct position){0};
     }
     hide(moves, slots);
     for (unsigned from = 0; slot_label_next_line(label, slots, &from, &line);)

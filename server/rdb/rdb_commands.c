@@ -4,6 +4,7 @@
 #include <string.h>
 
 #include "server/base/slot_label.h"
+#include "server/base/standby.h"
 #include "server/base/unsharded.h"
 #include "server/rdb/rdb_array.h"
 #include "server/rdb/rdb_blob.h"
@@ -355,6 +356,14 @@ static void write_labels(struct rdb_commands *commands, const struct rdb_item *i
     buffer_deinit(&line);
 }
 
+static void write_positions(struct rdb_commands *commands, const struct rdb_item *item) {
+    if (!bytes_equal_text(item->name, POSITIONS_RDB_FIELD)) return;
+    rdb_commands_begin(commands, 3);
+    rdb_commands_text(commands, "STANDBY");
+    rdb_commands_text(commands, "POSITIONS");
+    rdb_commands_word(commands, item->value);
+}
+
 static void write_unsharded(struct rdb_commands *commands, const struct rdb_item *item) {
     struct unsharded list = {0};
     if (bytes_equal_text(item->name, UNSHARDED_RDB_FIELD) && unsharded_add_text(&list, item->value))
@@ -389,6 +398,7 @@ static enum status write_items(struct rdb_commands *commands, struct rdb_file *f
         if (status == STATUS_OK && item.kind == RDB_ITEM_AUX) {
             write_unsharded(commands, &item);
             write_labels(commands, &item);
+            write_positions(commands, &item);
         }
         if (status == STATUS_OK && item.kind == RDB_ITEM_KEY) {
             if (db != selected) write_select(commands, db);

@@ -34,14 +34,15 @@ static void ping_replicas(struct replication *replication, uint64_t now_ms) {
 static void free_idle_backlog(struct replication *replication, uint64_t now_ms) {
     uint64_t ttl_s = replication->options->backlog_ttl_s;
     // Without offsets a write could not wait for an in-sync replica that has lost its link.
-    if (replicas_count(replication) > 0 || confirmation_awaits_replicas(replication))
+    if (atomic_load(&replication->downstream->served_count) > 0 ||
+        confirmation_awaits_replicas(replication))
         replication->downstream->last_replica_ms = now_ms;
     if (atomic_load(&replication->is_replica) || ttl_s == 0 ||
         !journal_has_backlog(replication->journal) ||
         now_ms - replication->downstream->last_replica_ms <= ttl_s * SECOND_MS)
         return;
     dispatch_exclusive_begin(replication->worker);
-    if (replicas_count(replication) == 0) {
+    if (atomic_load(&replication->downstream->served_count) == 0) {
         journal_close_backlog(replication->journal);
         replication_new_history(replication);
         log_notice("Replication backlog freed after %llu seconds without connected replicas.",

@@ -300,6 +300,16 @@ struct replication_facts {
 };
 void replication_facts_read(const struct replication *replication, struct replication_facts *out);
 
+/* -- standby clusters -- */
+
+/* Sets the bits of admission that follow from role, link and options. */
+void replication_update_admission(struct replication *replication);
+/* On a primary: a follower can read the stream from here on, and replicas acknowledge this offset.
+ * Everything is parked. */
+void replication_begin_stream(struct replication *replication);
+/* Tells followers that some keys of the slot may be on another node from here on. */
+void replication_note_open_slot(struct replication *replication, struct bytes slot);
+
 /* -- confirmed writes in a cluster (confirmation.c) -- */
 
 /* The link of a replica that has acknowledged something since its synchronisation. */

@@ -263,6 +263,21 @@ static bool set_purpose(struct command_context *context, uint32_t i, enum link_p
     return true;
 }
 
+/* The value names the slots that a snapshot is to have. The follower reads all that this release writes. */
+static bool set_follower(struct command_context *context, uint32_t i) {
+    struct replica *replica = replica_of(context);
+    if (context->session->kind != SESSION_NORMAL || context_modules(context)->cluster == NULL ||
+        !slot_set_read(context->argv[i], &replica->peer.slots)) {
+        reply_syntax_error(context->reply);
+        return false;
+    }
+    replica->purpose = PURPOSE_FOLLOWER;
+    replica->peer.capabilities |= CAPA_EOF;
+    note_kind(replica, REPLICA_KIND_DUNLIN);
+    atomic_store(&replica->replication->downstream->has_had_follower, true);
+    return true;
+}
+
 static bool set_main_id(struct command_context *context, uint32_t i) {
     int64_t id = 0;
     if (!context_integer(context, i, &id, NULL)) return false;
@@ -348,6 +363,7 @@ static void take_acknowledgement(struct command_context *context, uint32_t i) {
     uint64_t incarnation = 0;
     if (context->session->kind != SESSION_REPLICA || !number_parse_i64(context->argv[i], &offset))
         return;
+    if (replica_find(context->session)->purpose == PURPOSE_FOLLOWER) return; // Only a sign of life.
     for (i++; i + 1 < context->argc; i += 2) {
         struct bytes value = context->argv[i + 1];
         if (context_argument_is(context, i, "fack") &&
@@ -391,6 +407,8 @@ static void replication_command_replconf(struct command_context *context) {
         } else if (context_argument_is(context, i, "set-rdb-client-id")) {
             answer_channel_id(context, i + 1);
             return;
+        } else if (context_argument_is(context, i, "follower")) {
+            if (!set_follower(context, i + 1)) return;
         } else if (context_argument_is(context, i, "rdb-only")) {
             if (!set_purpose(context, i + 1, PURPOSE_SNAPSHOT)) return;
         } else if (context_argument_is(context, i, "set-cluster-node-id")) {

@@ -72,7 +72,7 @@ void replication_command_role(struct command_context *context) {
     size_t count = 0;
     pthread_mutex_lock(&replication->lock);
     for (REPLICAS_EACH(replica, replication)) {
-        if (replica->state != REPLICA_ONLINE) continue;
+        if (replica->state != REPLICA_ONLINE || !replica_is_listed(replica)) continue;
         reply_array(reply, 3);
         reply_bulk_text(reply, replica_ip(replica));
         reply_bulk_integer(reply, replica->peer.port);

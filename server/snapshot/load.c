@@ -21,6 +21,7 @@
 #include "server/keyspace/access.h"
 #include "server/keyspace/key.h"
 #include "server/keyspace/labels.h"
+#include "server/keyspace/positions.h"
 #include "server/rdb/rdb_file.h"
 #include "server/snapshot/load_internal.h"
 #include "server/snapshot/module_data.h"
@@ -118,6 +119,9 @@ static void take_aux(struct load *load, const struct rdb_item *item) {
         load->loaded->is_of_valkey = true;
     } else if (bytes_equal_text(item->name, SLOT_LABEL_RDB_FIELD)) {
         databases_read_labels(load->context.into, item->value);
+    } else if (bytes_equal_text(item->name, POSITIONS_RDB_FIELD)) {
+        if (!databases_read_positions(load->context.into, item->value))
+            log_warning("The file has damaged standby positions. Its slots will be copied again.");
     } else if (bytes_equal_text(item->name, "dunlin-moves") &&
                number_parse_i64(item->value, &number) && number >= 0) {
         load->loaded->moves = (uint64_t)number;
@@ -242,7 +246,7 @@ static enum status gather_key(struct load *load, const struct rdb_item *item) {
         .access = access_of(load, item),
         .rdb_type = (uint8_t)item->type,
         .has_expiry = item->has_expiry,
-        .leaves_expired = has_history(load),
+        .leaves_expired = has_history(load) || databases_have_positions(load->context.into),
     };
     uint64_t offset = rdb_reader_offset(&load->reader);
     snapshot_delay_load(load->snapshotter, NULL);

@@ -15,6 +15,7 @@
 #include "server/keyspace/access.h"
 #include "server/keyspace/labels.h"
 #include "server/keyspace/passes.h"
+#include "server/keyspace/positions.h"
 #include "server/snapshot/snapshot_internal.h"
 
 enum {
@@ -36,6 +37,9 @@ static void write_labels(const struct databases *databases, struct rdb_writer *w
         for (unsigned from = 0; slot_label_next_line(label, &slots, &from, &line);)
             rdb_write_aux(writer, SLOT_LABEL_RDB_FIELD, buffer_view(&line));
     }
+    buffer_clear(&line);
+    if (databases_are_standby(databases)) databases_write_positions(databases, NULL, &line);
+    if (line.len > 0) rdb_write_aux(writer, POSITIONS_RDB_FIELD, buffer_view(&line));
     buffer_deinit(&line);
 }
 
@@ -122,6 +126,7 @@ static bool is_behind(struct keyspace_pass *base, const struct keyspace *keyspac
     struct snapshot_pass *pass = (struct snapshot_pass *)base;
     const struct pass_part *part = pass_part_of(pass, keyspace);
     if (part == NULL || (part->groups >> slot / SLOT_GROUP & 1) == 0) return true;
+    if (!pass_wants_slot(pass, slot)) return true;
     return pass_scan_is_behind(pass, (uint64_t)(part - pass->parts) << 16 | slot, order);
 }
 
@@ -342,12 +347,18 @@ static struct snapshot_pass *begin(struct snapshotter *snapshotter,
     struct mem_stats memory;
     mem_stats_read(&memory);
     snapshot_write_head(snapshotter, &pass->main.writer, is_log_base, memory.allocated_bytes);
+    if (sink->slots != NULL) {
+        struct buffer text = {0};
+        slot_set_write(sink->slots, &text);
+        rdb_write_aux(&pass->main.writer, SNAPSHOT_SLOTS_RDB_FIELD, buffer_view(&text));
+        buffer_deinit(&text);
+    }
     snapshot_write_libraries(snapshotter, &pass->main.writer);
     ASSERT(databases_attach_pass(databases, &pass->base));
     uint64_t keys = 0;
     DATABASES_EACH (databases, db)
         keys += add_part(pass, databases_whole(databases, db), db);
-    pass_check_begin(pass, keys);
+    if (sink->slots == NULL) pass_check_begin(pass, keys);
     snapshotter->turn_is_used[turn] = true;
     snapshotter->passes[turn] = pass;
     show_pass(snapshotter, pass, keys);

@@ -105,7 +105,7 @@ static void visit(void *arg, struct record *record) {
 /* The slot is locked. Returns the order at which the next step begins; 0: the slot is done. */
 static uint64_t write_buckets(struct pass_scanner *scanner, struct keyspace *keyspace,
                               uint16_t slot) {
-    if (keyspace_slot_count(keyspace, slot) == 0) return 0;
+    if (keyspace_slot_count(keyspace, slot) == 0 || !pass_wants_slot(scanner->pass, slot)) return 0;
     const struct table *table = keyspace_table(keyspace, slot);
     struct slot_lock *lock = lock_of(scanner->pass, slot);
     uint64_t place = atomic_load(&scanner->order_place);

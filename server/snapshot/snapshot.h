@@ -18,6 +18,7 @@
 #include <stdint.h>
 
 #include "server/base/buffer.h"
+#include "server/base/slot_set.h"
 #include "server/base/status.h"
 #include "server/base/turn.h"
 #include "server/config/config.h"
@@ -115,6 +116,7 @@ struct snapshot_sink {
     unsigned unreadable;  /* The dialects that the reader does not know: see rdb_dialect_choose. */
     /* Processors of the pass's threads; NULL: as bgsave-cpulist says. Must outlive them. */
     const char *cpus;
+    const struct slot_set *slots; /* Only their keys; NULL: all. Valid until `done`. */
 };
 
 /* The dialect that a snapshot would have if it began now, for such a reader. Call it from a thread

@@ -190,6 +190,10 @@ void pass_check_begin(struct snapshot_pass *pass, uint64_t keys);
 bool pass_check_is_unchanged(const struct snapshot_pass *pass, unsigned number,
                              const struct record *record);
 
+static inline bool pass_wants_slot(const struct snapshot_pass *pass, uint16_t slot) {
+    return pass->sink.slots == NULL || slot_set_has(pass->sink.slots, slot);
+}
+
 /* -- pass_scan.c: the scan of the slots. The scanner's turn is held. -- */
 
 /* Claims the next slot, passing over most empty ones. False: there is none. */

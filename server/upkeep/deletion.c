@@ -3,6 +3,7 @@
 #include "server/base/mem.h"
 #include "server/dispatch/execution/between_commands.h"
 #include "server/keyspace/key.h"
+#include "server/keyspace/positions.h"
 
 static struct databases *databases_of(const struct dispatch_worker *worker) {
     return dispatcher_databases(dispatch_worker_dispatcher(worker));
@@ -74,6 +75,8 @@ bool upkeep_delete_key(struct dispatch_worker *worker, uint32_t db, struct bytes
     if (keyspace == NULL) return false;
     struct table_entry entry = keyspace_find_entry(keyspace, &key);
     if (entry.record == NULL) return false;
+    if (databases_have_positions(databases))
+        databases_positions(databases)[key.slot] = (struct position){0};
     dispatch_drop_key(worker, &session, &key, &entry, false, 0, NULL);
     dispatch_end_changes(worker);
     dispatch_worker_stats(worker)->changes++;

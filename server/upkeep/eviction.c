@@ -10,6 +10,7 @@
 #include "server/base/pressure/pressure.h"
 #include "server/dispatch/execution/between_commands.h"
 #include "server/dispatch/modules.h"
+#include "server/keyspace/positions.h"
 #include "server/upkeep/defrag.h"
 #include "server/upkeep/victims.h"
 
@@ -93,7 +94,9 @@ void eviction_apply_limits(struct eviction *eviction) {
     uint64_t max_bytes =
         limits->max_bytes == 0 && is_limited ? limits->max.whole_bytes : limits->max_bytes;
     dispatcher_set_admission(dispatcher, ADMISSION_MEMORY, max_bytes > 0);
-    dispatcher_set_admission(dispatcher, ADMISSION_IMPORT, limits->is_importing);
+    dispatcher_set_admission(dispatcher, ADMISSION_IMPORT,
+                             limits->is_importing ||
+                                 databases_are_standby(dispatcher_databases(dispatcher)));
     dispatcher_end_rooms(dispatcher);
     pressure_set_limits((struct pressure_limits){
         .limit_bytes = limits->max.whole_bytes,
@@ -160,6 +163,9 @@ static bool may_evict(const struct eviction *eviction) {
     const uint32_t blocking =
         ADMISSION_LOADING | ADMISSION_ASYNC_LOADING | ADMISSION_PAUSE_WRITES | ADMISSION_PAUSE_ALL;
     if ((admission & ADMISSION_MEMORY) == 0 || (admission & blocking) != 0) return false;
+    if (UNLIKELY((admission & ADMISSION_IMPORT) != 0) &&
+        databases_are_standby(dispatcher_databases(eviction->options.dispatcher)))
+        return false;
     return (admission & ADMISSION_REPLICA) == 0 || !limits_of(eviction)->replica_ignores;
 }
 

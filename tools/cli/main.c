@@ -87,7 +87,12 @@ static bool ask_password(struct text_splitter *splitter, const char *prompt, cha
 
 static bool open_tls(struct cli_options *options) {
     struct buffer error = {0};
-    bool is_open = tls_options_open(&options->tls, &error);
+    struct tls_options *from = &options->cluster.from_tls;
+    from->is_wanted |= from->ca_file != NULL || from->certificate_file != NULL ||
+                       from->key_file != NULL || from->name != NULL;
+    from->is_unchecked = options->tls.is_unchecked;
+    from->checks_name = options->tls.checks_name;
+    bool is_open = tls_options_open(&options->tls, &error) && tls_options_open(from, &error);
     if (!is_open) fprintf(stderr, "%.*s\n", BYTES_PRINTED(buffer_view(&error)));
     buffer_deinit(&error);
     return is_open;

@@ -396,6 +396,12 @@ static const struct row rows[] = {
     FLAG("--cluster-from-askpass", CLUSTER(asks_from_password)),
     NUMBER("--cluster-from-db", CLUSTER(from_db)),
     FLAG("--cluster-from-plain", CLUSTER(from_plain)),
+    FLAG("--cluster-from-tls", CLUSTER(from_tls.is_wanted)),
+    LENT("--cluster-from-cacert", CLUSTER(from_tls.ca_file)),
+    LENT("--cluster-from-cert", CLUSTER(from_tls.certificate_file)),
+    LENT("--cluster-from-key", CLUSTER(from_tls.key_file)),
+    TEXT("--cluster-from-sni", CLUSTER(from_tls.name)),
+    LENT("--cluster-buffer", CLUSTER(buffer_size)),
     LENT("--cluster-match", CLUSTER(match)),
     LENT("--cluster-restore-mode", CLUSTER(restore_mode)),
     LENT("--cluster-restore-on-conflict", CLUSTER(on_conflict)),
@@ -632,6 +638,9 @@ static bool read_environment(struct parser *parser, cli_getenv *env) {
         set_secret(&options->password, password);
         if (options->user == NULL && user != NULL) set_secret(&options->user, user);
     }
+    const char *from_password = cli_environment(options->profile, env, "FROM_AUTH");
+    if (options->cluster.from_password == NULL && from_password != NULL)
+        set_secret(&options->cluster.from_password, from_password);
     if (yes != NULL && strcmp(yes, "1") == 0) options->cluster.says_yes = true;
     if (timeout != NULL && options->connect_timeout_seconds < 0) {
         return read_timeout(parser, timeout);
@@ -715,6 +724,7 @@ void cli_options_deinit(struct cli_options *options) {
     for (size_t i = 0; i < ARRAY_COUNT(texts); i++)
         mem_free(texts[i]);
     tls_options_deinit(&options->tls);
+    tls_options_deinit(&options->cluster.from_tls);
     word_list_deinit(&options->words);
     word_list_deinit(&options->cluster.weights);
     word_list_deinit(&options->scan.pattern);

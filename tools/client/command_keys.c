@@ -7,14 +7,23 @@
 
 #define NAME_MAX_BYTES 64u
 
-/* A command or sub-command ("xgroup|create"), and the first of its key specifications. */
+#define SPECS_MAX 4u
+
+struct spec {
+    char keyword[16];    /* The keys begin after this word; empty: at `begin`. */
+    int64_t begin;       /* Index of the first key; with a keyword, where to look for it. */
+    bool has_count;      /* The argument at `begin` is the number of keys, */
+    int64_t count_index; /* or that many words further on, */
+    int64_t first_key;   /* and the first key comes this many words after `begin`. */
+    int64_t last; /* Without a count: relative to the first key, or if negative to the end. */
+    int64_t step;
+};
+
+/* A command or sub-command ("xgroup|create"). */
 struct row {
     char name[NAME_MAX_BYTES]; /* Lower case. */
-    char keyword[16];          /* The keys begin after this word; empty: at `begin`. */
-    int64_t begin;             /* Index of the first key; with a keyword, where to look for it. */
-    bool has_count;            /* The argument at `begin` is the number of keys, */
-    int64_t count_index;       /* or that many words further on, */
-    int64_t first_key;         /* and the first key comes this many words after `begin`. */
+    struct spec specs[SPECS_MAX];
+    size_t spec_count;
     bool has_keys;
 };
 
@@ -40,8 +49,8 @@ static int64_t integer_field(const struct reply *map, const char *name) {
     return field == NULL ? 0 : field->integer;
 }
 
-/* The first key specification; false when it says that the place is unknown. */
-static bool read_specification(const struct reply *specification, struct row *row) {
+/* False when the specification says that the place is unknown. */
+static bool read_specification(const struct reply *specification, struct spec *spec) {
     const struct reply *search = find_field(specification, "begin_search");
     const struct reply *where = find_field(search, "spec");
     const struct reply *find = find_field(specification, "find_keys");
@@ -52,17 +61,19 @@ static bool read_specification(const struct reply *specification, struct row *ro
     if (bytes_equal_text(search_type->text, "keyword")) {
         const struct reply *keyword = find_field(where, "keyword");
         if (keyword == NULL) return false;
-        bytes_to_text(keyword->text, row->keyword, sizeof(row->keyword));
-        row->begin = integer_field(where, "startfrom");
+        bytes_to_text(keyword->text, spec->keyword, sizeof(spec->keyword));
+        spec->begin = integer_field(where, "startfrom");
     } else if (bytes_equal_text(search_type->text, "index")) {
-        row->begin = integer_field(where, "index");
+        spec->begin = integer_field(where, "index");
     } else {
         return false;
     }
-    row->has_count = bytes_equal_text(find_type->text, "keynum");
-    row->count_index = integer_field(how, "keynumidx");
-    row->first_key = integer_field(how, "firstkey");
-    return row->has_count || bytes_equal_text(find_type->text, "range");
+    spec->has_count = bytes_equal_text(find_type->text, "keynum");
+    spec->count_index = integer_field(how, "keynumidx");
+    spec->first_key = integer_field(how, "firstkey");
+    spec->last = integer_field(how, "lastkey");
+    spec->step = integer_field(how, "keystep");
+    return spec->has_count || bytes_equal_text(find_type->text, "range");
 }
 
 static struct row *add_row(struct command_keys *keys) {
@@ -87,10 +98,20 @@ static void read_command(struct command_keys *keys, const struct reply *command)
     const struct reply *specifications =
         command->count > SPECIFICATIONS ? &command->items[SPECIFICATIONS] : NULL;
     if (specifications != NULL && specifications->count > 0) {
-        row->has_keys = read_specification(&specifications->items[0], row);
+        row->has_keys = read_specification(&specifications->items[0], &row->specs[0]);
+        for (row->spec_count = 1;
+             row->spec_count < specifications->count && row->spec_count < SPECS_MAX;
+             row->spec_count++) {
+            struct spec *spec = &row->specs[row->spec_count];
+            /* Only SORT has a later key at an unknown place. */
+            if (!read_specification(&specifications->items[row->spec_count], spec))
+                *spec = (struct spec){.keyword = "STORE", .begin = 2};
+        }
     } else {
-        row->begin = command->items[FIRST_KEY].integer; /* All that servers before 7.0 say. */
-        row->has_keys = row->begin > 0;
+        row->specs[0].begin =
+            command->items[FIRST_KEY].integer; /* All that servers before 7.0 say. */
+        row->has_keys = row->specs[0].begin > 0;
+        row->spec_count = 1;
     }
     if (command->count <= SUBCOMMANDS) return;
     for (size_t i = 0; i < command->items[SUBCOMMANDS].count; i++)
@@ -142,30 +163,59 @@ static const struct row *find_command(const struct command_keys *keys, size_t ar
 
 /* Looks for the keyword from `begin` on; a negative one counts from the end, and looks
  * backwards. */
-static int64_t find_keyword(const struct row *row, size_t argc, const struct bytes *argv) {
+static int64_t find_keyword(const struct spec *spec, size_t argc, const struct bytes *argv) {
     int64_t count = (int64_t)argc;
-    int64_t step = row->begin < 0 ? -1 : 1;
-    for (int64_t i = row->begin < 0 ? count + row->begin : row->begin; i > 0 && i < count;
+    int64_t step = spec->begin < 0 ? -1 : 1;
+    for (int64_t i = spec->begin < 0 ? count + spec->begin : spec->begin; i > 0 && i < count;
          i += step) {
-        if (bytes_equal_text_nocase(argv[i], row->keyword)) return i + 1;
+        if (bytes_equal_text_nocase(argv[i], spec->keyword)) return i + 1;
     }
     return 0;
+}
+
+/* The indexes of the first and the last key. False: there is none. */
+static bool find_range(const struct spec *spec, size_t argc, const struct bytes *argv,
+                       int64_t *out_first, int64_t *out_last) {
+    int64_t end = (int64_t)argc;
+    int64_t at = spec->keyword[0] != 0 ? find_keyword(spec, argc, argv) : spec->begin;
+    if (at <= 0) return false;
+    *out_last = spec->last + (spec->last < 0 ? end : at);
+    if (spec->has_count) {
+        int64_t count_at = at + spec->count_index;
+        int64_t count;
+        if (count_at >= end || !number_parse_i64(argv[count_at], &count)) return false;
+        if (count <= 0) return false;
+        at += spec->first_key;
+        *out_last = count > end ? end : at + (count - 1) * spec->step;
+    }
+    *out_first = at;
+    return at < end;
 }
 
 bool command_keys_find(const struct command_keys *keys, size_t argc, const struct bytes *argv,
                        struct bytes *out_key) {
     const struct row *row = argc == 0 ? NULL : find_command(keys, argc, argv);
-    if (row == NULL || !row->has_keys) return false;
-    int64_t at = row->keyword[0] != 0 ? find_keyword(row, argc, argv) : row->begin;
-    if (at <= 0) return false;
-    if (row->has_count) {
-        int64_t count_at = at + row->count_index;
-        int64_t count;
-        if (count_at >= (int64_t)argc || !number_parse_i64(argv[count_at], &count)) return false;
-        if (count <= 0) return false;
-        at += row->first_key;
-    }
-    if (at >= (int64_t)argc) return false;
-    *out_key = argv[at];
+    int64_t first;
+    int64_t last;
+    if (row == NULL || !row->has_keys || !find_range(&row->specs[0], argc, argv, &first, &last))
+        return false;
+    *out_key = argv[first];
     return true;
+}
+
+bool command_keys_visit(const struct command_keys *keys, size_t argc, const struct bytes *argv,
+                        void (*visit)(void *arg, size_t index), void *arg) {
+    const struct row *row = argc == 0 ? NULL : find_command(keys, argc, argv);
+    bool has_any = false;
+    for (size_t i = 0; row != NULL && row->has_keys && i < row->spec_count; i++) {
+        int64_t at;
+        int64_t last;
+        if (!find_range(&row->specs[i], argc, argv, &at, &last)) continue;
+        for (;
+             at <= last && at<(int64_t)argc; at += row->specs[i].step> 0 ? row->specs[i].step : 1) {
+            visit(arg, (size_t)at);
+            has_any = true;
+        }
+    }
+    return has_any;
 }

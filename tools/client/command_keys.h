@@ -20,3 +20,7 @@ void command_keys_destroy(struct command_keys *keys); /* NULL is fine. */
  * has none, or is unknown. */
 MUST_USE bool command_keys_find(const struct command_keys *keys, size_t argc,
                                 const struct bytes *argv, struct bytes *out_key);
+
+/* Calls `visit` with the index of each key. False: the command has none, or is unknown. */
+bool command_keys_visit(const struct command_keys *keys, size_t argc, const struct bytes *argv,
+                        void (*visit)(void *arg, size_t index), void *arg);

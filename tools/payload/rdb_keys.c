@@ -9,6 +9,7 @@
 
 #include "server/base/crc.h"
 #include "server/base/mem.h"
+#include "server/base/standby.h"
 #include "server/base/unsharded.h"
 #include "server/rdb/rdb_blob.h"
 #include "server/rdb/rdb_file.h"
@@ -24,6 +25,8 @@ struct rdb_keys {
     struct rdb_file file;
     uint64_t db;
     struct unsharded unsharded;
+    struct slot_set slots;
+    bool has_slots;
     bool has_checksum;
     char replication_id[REPLICATION_ID_LEN + 1];
 };
@@ -107,6 +110,8 @@ enum status rdb_keys_next(struct rdb_keys *keys, struct rdb_keys_item *out, stru
         if (item.kind == RDB_ITEM_KEY) return STATUS_OK;
         if (item.kind == RDB_ITEM_AUX && bytes_equal_text(item.name, "repl-id"))
             bytes_to_text(item.value, keys->replication_id, sizeof(keys->replication_id));
+        if (item.kind == RDB_ITEM_AUX && bytes_equal_text(item.name, SNAPSHOT_SLOTS_RDB_FIELD))
+            keys->has_slots = slot_set_read(item.value, &keys->slots);
         if (item.kind == RDB_ITEM_SELECT_DB) keys->db = item.db;
         if (item.kind == RDB_ITEM_END) keys->has_checksum = item.checksum == RDB_CHECKSUM_VERIFIED;
         if (item.kind != RDB_ITEM_FUNCTION && item.kind != RDB_ITEM_END) continue;
@@ -136,6 +141,10 @@ uint64_t rdb_keys_count_misdated(const struct rdb_keys_item *item) {
 
 const char *rdb_keys_replication_id(const struct rdb_keys *keys) {
     return keys->replication_id;
+}
+
+const struct slot_set *rdb_keys_slots(const struct rdb_keys *keys) {
+    return keys->has_slots ? &keys->slots : NULL;
 }
 
 bool rdb_keys_has_checksum(const struct rdb_keys *keys) {

@@ -10,10 +10,12 @@
 #include "server/base/slot_set.h"
 #include "server/cluster/confirmation.h"
 #include "server/cluster/node.h"
+#include "server/cluster/routing/standby_role.h"
 #include "server/dispatch/session/blocking.h"
 #include "server/dispatch/session/tracking.h"
 #include "server/dispatch/stats/key_usage.h"
 #include "server/dispatch/stats/slot_costs.h"
+#include "server/keyspace/positions.h"
 #include "server/pubsub/pubsub.h"
 #include "server/replication/replication.h"
 #include "server/sharing/sharing.h"
@@ -231,6 +233,8 @@ uint64_t cluster_end_grace(struct command_modules *modules) {
 
 static void flush_dataset(struct cluster *cluster, struct dispatch_worker *worker) {
     struct databases *databases = cluster->made_of.databases;
+    if (databases_have_positions(databases))
+        memset(databases_positions(databases), 0, SLOT_COUNT * sizeof(struct position));
     if (databases_are_empty(databases)) return;
     watches_touch_all(databases);
     tracking_flush(cluster->made_of.modules->dispatcher);
@@ -338,6 +342,7 @@ void cluster_apply(struct cluster *cluster, struct dispatch_worker *worker) {
     struct awaited_answer *answers = answers_take(cluster);
     cluster->is_apply_posted = false;
     cluster->is_primary = bus_epochs_view(cluster->bus).is_primary;
+    uint64_t standby_epoch = bus_epochs_view(cluster->bus).standby;
     cluster_renew_certainty(cluster); // All changes take effect before any other thread continues.
     cluster_unlock(cluster);
     while (effect != NULL) {
@@ -350,6 +355,7 @@ void cluster_apply(struct cluster *cluster, struct dispatch_worker *worker) {
     tell_home(cluster, &my_id);
     transfers_complete(cluster);
     cluster->migration->follow(cluster->moves);
+    standby_role_follow(cluster, worker, standby_epoch);
     notifications_follow(cluster);
     blocking_refuse(worker, cluster_redirect_blocked, cluster);
     blocking_serve_locked(worker);

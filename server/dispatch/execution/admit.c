@@ -5,6 +5,7 @@
 #include "server/dispatch/execution/resolve_internal.h"
 #include "server/dispatch/session/long_reply.h"
 #include "server/dispatch/session/queue_internal.h"
+#include "server/keyspace/positions.h"
 
 enum {
     /* Another module needs some keys unchanged for a while. */
@@ -259,6 +260,26 @@ static enum outcome check_long_replies(const struct command_context *context,
     return wait_if(long_reply_blocks_read(dispatcher, plan->keys, plan->key_count));
 }
 
+/* A primary of a standby cluster takes only its follower's writes, and those that move slots. */
+static COLD enum outcome check_read_only(struct command_context *context, const struct plan *plan) {
+    const struct dispatcher *dispatcher = context->worker->dispatcher;
+    const struct command *row = context->command;
+    if ((admission_now(dispatcher) & ADMISSION_REPLICA) != 0 ||
+        !databases_are_standby(context->databases))
+        return refuse(context, "READONLY You can't write against a read only replica.");
+    if (context->session->kind == SESSION_IMPORTER ||
+        (row->flags & (COMMAND_SYSTEM | COMMAND_ADMIN)) == (COMMAND_SYSTEM | COMMAND_ADMIN) ||
+        strcmp(row->name, "trimslots") == 0)
+        return OUTCOME_RUN;
+    bool moves_keys =
+        ((row->flags & COMMAND_ASKING) != 0 || is_named(row, "migrate")) && plan->key_count > 0 &&
+        !dispatcher->hooks.has_all_keys(dispatcher->modules->cluster, plan->keys[0].slot);
+    if (!moves_keys) return refuse(context, STANDBY_READONLY_ERROR);
+    context->is_primary =
+        true; // Or an expired key would never leave. The slot is copied again anyway.
+    return OUTCOME_RUN;
+}
+
 static enum outcome queue(const struct command_context *context, const struct plan *plan) {
     struct session *session = context->session;
     enum command_class class = plan->lock_count > LOCK_MAX ? COMMAND_CLASS_EXCLUSIVE : plan->class;
@@ -304,7 +325,7 @@ static inline enum outcome check(struct command_context *context, const struct p
         if (!dispatch_lacks_replicas(dispatcher, context->session)) return OUTCOME_RUN;
         return refuse(context, "NOREPLICAS Not enough good replicas to write.");
     case ADMISSION_READ_ONLY:
-        return refuse(context, "READONLY You can't write against a read only replica.");
+        return check_read_only(context, plan);
     case ADMISSION_STALE:
         return refuse(context, "MASTERDOWN Link with MASTER is down and replica-serve-stale-data "
                                "is set to 'no'.");

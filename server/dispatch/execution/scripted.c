@@ -342,7 +342,7 @@ static const char *refuse(struct dispatch_worker *worker, const struct command_e
  * first write, and nothing would tell them of the new primary. */
 static void redirect_former_writer(const struct command_context *outer) {
     const struct dispatcher *dispatcher = outer->worker->dispatcher;
-    const uint32_t role = ADMISSION_CLUSTER | ADMISSION_READ_ONLY;
+    const uint32_t role = ADMISSION_CLUSTER | ADMISSION_REPLICA | ADMISSION_READ_ONLY;
     if ((admission_now(dispatcher) & role) != role || outer->session->kind != SESSION_NORMAL ||
         outer->key_count == 0 || outer->in_transaction)
         return;

@@ -160,6 +160,8 @@ static void set_slot(struct command_context *context, struct bus_command *comman
         reply_error(context->reply, refusal);
         return;
     }
+    if (command->type == BUS_COMMAND_SETSLOT_MIGRATING)
+        replication_note_open_slot(context_modules(context)->replication, context->argv[2]);
     enum telling telling = telling_of(context, command);
     struct cluster *cluster = context_modules(context)->cluster;
     if (telling != TELL_FIRST && would_take_back(cluster->moves, command)) {

@@ -14,10 +14,12 @@
 #include "server/cluster/io/node_client.h"
 #include "server/dispatch/execution/own_commands.h"
 #include "server/dispatch/session/blocking.h"
+#include "server/keyspace/positions.h"
 #include "server/migration/migration_internal.h"
 #include "server/migration/stream/slot_pace.h"
 #include "server/net/network.h"
 #include "server/replication/replication.h"
+#include "server/resp/request.h"
 #include "server/sharing/sharing.h"
 #include "server/waiting/session_host.h"
 
@@ -92,6 +94,21 @@ static void finish(struct slot_export *export, const struct move_effect *end) {
     labels_settle(export->moves);
 }
 
+/* In a standby cluster, behind the slots' last changes. */
+static void send_positions(struct slot_export *export) {
+    struct databases *databases = export->moves->cluster->made_of.databases;
+    struct buffer text = {0};
+    struct buffer request = {0};
+    if (export->stream == NULL || !databases_are_standby(databases)) return;
+    positions_write(databases_positions(databases), &export->core.slots, &text);
+    const struct bytes argv[] = {POSITIONS_COMMAND, buffer_view(&text)};
+    request_append(&request, argv, ARRAY_COUNT(argv));
+    slot_stream_add_effect(export->stream, (uint16_t)slot_set_next(&export->core.slots, 0), 0,
+                           buffer_view(&request));
+    buffer_deinit(&request);
+    buffer_deinit(&text);
+}
+
 static answer_fn on_bus_result;
 
 static void carry_out(struct slot_export *export, const struct move_effect *effect) {
@@ -112,6 +129,7 @@ static void carry_out(struct slot_export *export, const struct move_effect *effe
     case MOVE_EFFECT_PAUSE:
         export->paused_ms = clock_monotonic_ms();
         set_waits(export, SLOT_CLIENTS_WAIT);
+        send_positions(export);
         notifications_follow(moves->cluster);
         break;
     case MOVE_EFFECT_BUS:
@@ -419,7 +437,8 @@ static void write_functions(const struct slot_export *export, struct buffer *out
         bus_node_find(cluster->bus, bytes_of(export->move->target.text, NODE_ID_LENGTH), &target) &&
         target.slot_count == 0;
     cluster_unlock(cluster);
-    if (is_new && !sharing_is_on(cluster->sharing))
+    if (is_new && !sharing_is_on(cluster->sharing) &&
+        !databases_are_standby(cluster->made_of.databases))
         dispatch_run_own(worker_of(export), words, ARRAY_COUNT(words), &dump);
     struct bytes bulk = buffer_view(&dump); // Encoded like an argument of a request.
     if (bytes_start_with(bulk, "$") && !bytes_start_with(bulk, no_libraries)) {

@@ -1,6 +1,7 @@
 /* Moves the gate of acknowledged writes (waiting/ack_gate.h): what replicas have, how many there are,
  * and what a change of role means for replies that wait. */
 #include "server/base/clock.h"
+#include "server/keyspace/positions.h"
 #include "server/replication/primary/primary_internal.h"
 #include "server/waiting/session_host.h"
 
@@ -228,7 +229,9 @@ void replication_update_admission(struct replication *replication) {
     bool needs_replicas =
         !is_replica && options->min_replicas > 0 && options->min_replicas_max_lag_s > 0;
     dispatcher_set_admission(dispatcher, ADMISSION_REPLICA, is_replica);
-    dispatcher_set_admission(dispatcher, ADMISSION_READ_ONLY, is_replica && options->is_read_only);
+    dispatcher_set_admission(dispatcher, ADMISSION_READ_ONLY,
+                             (is_replica && options->is_read_only) ||
+                                 databases_are_standby(replication->modules->databases));
     dispatcher_set_admission(dispatcher, ADMISSION_STALE,
                              is_replica && !options->serves_stale_data && !is_linked);
     dispatcher_set_admission(dispatcher, ADMISSION_FEW_REPLICAS,

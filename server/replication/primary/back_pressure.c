@@ -25,7 +25,7 @@ static double nearness(const struct replica *replica) {
 void back_pressure_note_progress(struct replica *replica, uint64_t lasting_ms) {
     struct replication *replication = replica->replication;
     if (replica->state != REPLICA_ONLINE || replica->reader == NULL ||
-        atomic_load(&replication->is_replica))
+        !replica_is_listed(replica) || atomic_load(&replication->is_replica))
         return;
     double strength = (nearness(replica) - 0.5) * 4; // Full at three quarters.
     replica->slows_writers = false;

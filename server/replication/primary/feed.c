@@ -353,16 +353,7 @@ static bool is_short_of_replicas(struct replication *replication) {
     return replication->has_confirmed || replication_has_data(replication);
 }
 
-void replica_ask_full(struct replica *replica) {
-    ASSERT_PARKED();
-    struct replication *replication = replica->replication;
-    replica_release(replica);
-    network_make_replica(replication->network, replica->session);
-    replica->ack.has_come = false;
-    replica->sync.is_urgent =
-        replica->purpose != PURPOSE_SNAPSHOT && is_short_of_replicas(replication);
-    replica->sync.waiting_since_ms = replica->ack.heard_ms = clock_monotonic_ms();
-    replication->downstream->last_replica_ms = replica->sync.waiting_since_ms;
+static void open_backlog(struct replication *replication) {
     if (!journal_has_backlog(replication->journal)) {
         // Earlier changes were not kept in the backlog, so nobody may continue from an older
         // offset.
@@ -372,6 +363,43 @@ void replica_ask_full(struct replica *replica) {
                    replication->id, replication->second_id);
     }
     log_history_note(replication);
+}
+
+void replication_begin_stream(struct replication *replication) {
+    ASSERT_PARKED();
+    if (atomic_load(&replication->is_replica)) return;
+    replication->downstream->last_replica_ms = clock_monotonic_ms();
+    open_backlog(replication);
+    journal_forget_database(replication->journal);
+    replication_ask_acks(replication);
+}
+
+void replication_note_open_slot(struct replication *replication, struct bytes slot) {
+    const struct bytes argv[] = {BYTES_LITERAL("REPLCONF"), BYTES_LITERAL("GETACK"),
+                                 BYTES_LITERAL("*"), BYTES_LITERAL("OPENS"), slot};
+    struct buffer entry = {0};
+    if (!atomic_load(&replication->downstream->has_had_follower) ||
+        atomic_load(&replication->is_replica) ||
+        dispatcher_writes_paused(replication->modules->dispatcher) ||
+        !journal_has_backlog(replication->journal))
+        return;
+    request_append(&entry, argv, ARRAY_COUNT(argv));
+    journal_append_raw(replication->journal, buffer_view(&entry));
+    buffer_deinit(&entry);
+}
+
+void replica_ask_full(struct replica *replica) {
+    ASSERT_PARKED();
+    struct replication *replication = replica->replication;
+    replica_release(replica);
+    network_make_replica(replication->network, replica->session);
+    replica->ack.has_come = false;
+    replica->sync.is_urgent =
+        replica->purpose == PURPOSE_FOLLOWER ||
+        (replica->purpose != PURPOSE_SNAPSHOT && is_short_of_replicas(replication));
+    replica->sync.waiting_since_ms = replica->ack.heard_ms = clock_monotonic_ms();
+    replication->downstream->last_replica_ms = replica->sync.waiting_since_ms;
+    open_backlog(replication);
     if (replica->purpose != PURPOSE_CHANNEL && replica_channel_invite(replica)) {
         replica_set_state(replica, REPLICA_AWAITING);
         replica_feed_more(replica);

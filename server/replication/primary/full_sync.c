@@ -189,12 +189,14 @@ struct bytes file_peek(struct replica *replica) {
 /* How a replica gets its snapshot. */
 enum sync_way {
     /* Below this, an enum rdb_dialect: directly from a pass in it, together with others. */
-    SYNC_BY_FILE = RDB_DIALECT_COUNT, /* From the dump file, together with others. */
-    SYNC_WITHOUT_KEYS                 /* Libraries alone, or nothing: made at once, for itself. */
+    SYNC_OF_SLOTS = RDB_DIALECT_COUNT, /* The same for followers, with the slots that they lack. */
+    SYNC_BY_FILE,                      /* From the dump file, together with others. */
+    SYNC_WITHOUT_KEYS                  /* Libraries alone, or nothing: made at once, for itself. */
 };
 
 static enum sync_way way_of(const struct replication *replication, const struct replica *replica) {
     if (replica->peer.filter != FILTER_NONE) return SYNC_WITHOUT_KEYS;
+    if (replica->purpose == PURPOSE_FOLLOWER) return SYNC_OF_SLOTS;
     const struct snapshotter *snapshotter = replication->modules->snapshotter;
     enum rdb_dialect needed = snapshot_dialect(snapshotter, replica_unreadable(replica));
     bool can_read_file = needed == snapshot_dialect(snapshotter, 0);
@@ -278,6 +280,18 @@ static void advance(struct replica *replica, enum replica_state state) {
     network_kick(replica->replication->network, replica->session_id);
 }
 
+/* The slots that followers wait for, as far as all their keys are here now. */
+static const struct slot_set *gather_slots(struct transfer *transfer) {
+    const struct command_modules *modules = transfer->replication->modules;
+    for (REPLICAS_EACH(replica, transfer->replication))
+        if (waits_for(replica, SYNC_OF_SLOTS))
+            slot_set_add_all(&transfer->slots, &replica->peer.slots);
+    SLOT_SET_FOR_EACH (slot, &transfer->slots)
+        if (!dispatcher_hooks(modules->dispatcher)->has_all_keys(modules->cluster, slot))
+            slot_set_remove(&transfer->slots, slot);
+    return &transfer->slots;
+}
+
 static void begin_for_links(struct replication *replication, enum sync_way way) {
     struct transfer *transfer = ledger_alloc_zero(LEDGER_SNAPSHOT, sizeof(*transfer));
     transfer->replication = replication;
@@ -290,7 +304,8 @@ static void begin_for_links(struct replication *replication, enum sync_way way) 
         .write = write_transfer,
         .done = done_transfer,
         .state = transfer,
-        .unreadable = ~(1u << way),
+        .unreadable = way == SYNC_OF_SLOTS ? 0 : ~(1u << way),
+        .slots = way == SYNC_OF_SLOTS ? gather_slots(transfer) : NULL,
     };
     // The writers wait for the lock below before they pass on the first bytes, so no replica misses
     // any.

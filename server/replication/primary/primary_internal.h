@@ -20,8 +20,9 @@ enum replica_state {
     REPLICA_DROPPED,  /* Its link is being closed: it gets nothing more. */
 };
 
-/* What a link is for: a replica, a tool that wants only a snapshot, or a replica's channel. */
-enum link_purpose { PURPOSE_STREAM, PURPOSE_SNAPSHOT, PURPOSE_CHANNEL };
+/* What a link is for: a replica, a tool that wants only a snapshot, a replica's channel, or the
+ * follower of a standby cluster. */
+enum link_purpose { PURPOSE_STREAM, PURPOSE_SNAPSHOT, PURPOSE_CHANNEL, PURPOSE_FOLLOWER };
 enum snapshot_filter { FILTER_NONE, FILTER_ONLY_LIBRARIES, FILTER_EMPTY };
 /* The stream may have to wait until the snapshot is acknowledged, or its offset is settled. */
 enum stream_state { STREAM_FLOWS, STREAM_AWAITS_ACK, STREAM_AWAITS_OFFSET };
@@ -50,7 +51,8 @@ struct replica_peer {
     enum replica_kind kind;
     unsigned capabilities;
     enum snapshot_filter filter;
-    bool expects_valkey; /* It was answered STREAM_OF_VALKEY. */
+    struct slot_set slots; /* Of a follower: those of its snapshot. */
+    bool expects_valkey;   /* It was answered STREAM_OF_VALKEY. */
 };
 
 struct replica_ack {
@@ -164,6 +166,7 @@ struct downstream {
     uint64_t end_offset;   /* What replicas must have before the process ends. Everything parked. */
     uint64_t pinged_ms;
     uint64_t last_replica_ms; /* When there was a replica, or this node was one. */
+    _Atomic bool has_had_follower;
     bool is_saving_for_replicas;
     struct sync_file sync_file;     /* Everything parked. */
     _Atomic uint64_t slows_from_ms; /* Monotonic. Until then no replica slows the writers. */
@@ -199,6 +202,7 @@ struct transfer {
     uint32_t replica_count;
     uint32_t refs; /* Replicas, and the pass. */
     bool is_done;
+    struct slot_set slots; /* If it is for followers. */
     char mark[REPLICATION_ID_LEN + 1];
 };
 
@@ -223,7 +227,8 @@ struct waiter {
 /* -- replica_list.c -- */
 
 struct replica *replica_find(const struct session *session); /* NULL is allowed. */
-/* Whether the entry stands for a replica: it has sent PSYNC, is not dropped, and is no channel. */
+/* Whether the entry stands for a replica: it has sent PSYNC, is not dropped, and is neither a
+ * channel nor a follower. */
 bool replica_is_listed(const struct replica *replica);
 /* Whether it has said that it has everything up to `offset`. A replica that is still being
  * synchronised, or has not said anything yet, has nothing. The lock is held. */
@@ -280,8 +285,6 @@ bool confirmation_awaits_replicas(const struct replication *replication);
 
 /* -- acks.c -- */
 
-/* Sets the bits of admission that follow from role, link and options. */
-void replication_update_admission(struct replication *replication);
 /* Writes are paused so that a replica can take over. Everything is parked. */
 void acks_begin_hand_over(struct replication *replication);
 bool acks_predates_hand_over(const struct replication *replication, const struct session *session);

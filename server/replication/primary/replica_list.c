@@ -62,7 +62,8 @@ bool replica_state_is_served(enum replica_state state) {
 }
 
 bool replica_is_listed(const struct replica *replica) {
-    return replica_state_is_served(replica->state) && replica->purpose != PURPOSE_CHANNEL;
+    return replica_state_is_served(replica->state) && replica->purpose != PURPOSE_CHANNEL &&
+           replica->purpose != PURPOSE_FOLLOWER;
 }
 
 void replica_set_state(struct replica *replica, enum replica_state state) {
@@ -163,7 +164,7 @@ bool replica_can_take_over(const struct replica *replica) {
 
 bool replica_has(const struct replica *replica, uint64_t offset) {
     return replica->state == REPLICA_ONLINE && replica->ack.has_come &&
-           replica->ack.offset >= offset;
+           replica->purpose != PURPOSE_FOLLOWER && replica->ack.offset >= offset;
 }
 
 static uint32_t count_good(struct replication *replication, bool counts_readers) {

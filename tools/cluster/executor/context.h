@@ -7,6 +7,7 @@
 
 #include "tools/client/client.h"
 #include "tools/client/profile.h"
+#include "tools/client/tls_options.h"
 #include "tools/client/word_list.h"
 
 /* The options of the command line. Texts are borrowed. */
@@ -42,8 +43,11 @@ struct cluster_options {
     const char *from_user;       /* import: credentials of the source. */
     char *from_password;         /* Owned by the code that parsed the options. */
     bool asks_from_password;
-    int64_t from_db;          /* import: only this database; -1: all. */
-    bool from_plain;          /* import: the source does not use TLS, only the cluster does. */
+    int64_t from_db; /* import: only this database; -1: all. */
+    bool from_plain; /* import: the source does not use TLS, only the cluster does. */
+    struct tls_options
+        from_tls;             /* follow: of the source, if it is wanted. Owned as from_password. */
+    const char *buffer_size;  /* follow: of the stream that is kept for each shard. */
     const char *match;        /* import: only keys of this pattern. */
     const char *restore_mode; /* restore: load or seed. */
     const char *on_conflict;  /* restore, import: fail, skip or replace. */

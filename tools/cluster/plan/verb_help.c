@@ -26,6 +26,16 @@ static const struct entry verbs[] = {
      "with\n"
      "just the named nodes and --cluster-masters shards. Other shards are drained, other members\n"
      "removed, and replicas leave their master's host or zone where they can.\n"},
+    {"follow",
+     "Makes this cluster a standby of --cluster-from: copies all keys, and then follows until it "
+     "is\n"
+     "stopped. Given again, it goes on where it was. It must reach each node of the source.\n"},
+    {"switchover",
+     "Lets this standby take over from its source without losing a write. The source becomes the\n"
+     "standby. The follower must be running.\n"},
+    {"promote", "Lets this standby take writes, and ends its link for good. Says up to which time "
+                "the data is\n"
+                "complete. For a source that is gone.\n"},
     {"prepare",
      "Checks a change before the named nodes restart with it, from the last to the first. Refuses\n"
      "a configuration that does not start or can't roll, too little memory, and the restart of a\n"
@@ -109,9 +119,16 @@ static const struct entry options[] = {
     {"--cluster-from",
      "where from: ids divided by commas, or all; for import an address or a file"},
     {"--cluster-from-askpass", "asks for the password of the source"},
+    {"--cluster-buffer", "of the stream that is kept for each shard; 256mb"},
+    {"--cluster-from-tls", "the source has TLS settings of its own"},
+    {"--cluster-from-cacert", "authority of the source's certificates"},
+    {"--cluster-from-cert", "certificate to show to the source"},
+    {"--cluster-from-key", "private key of that certificate"},
+    {"--cluster-from-sni", "server name to send to the source"},
     {"--cluster-from-db", "only this database of the source"},
     {"--cluster-from-pass", "password of the source"},
-    {"--cluster-from-plain", "with --tls: the source is not encrypted; needs --cluster-copy"},
+    {"--cluster-from-plain",
+     "with --tls: the source is not encrypted; import needs --cluster-copy"},
     {"--cluster-from-user", "user of the source"},
     {"--cluster-grace", "how long what has begun may go on after an interrupt"},
     {"--cluster-ignore-memory", "moves slots also to a node that has no room for their keys"},

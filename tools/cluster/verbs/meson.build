@@ -15,10 +15,11 @@ cluster_verbs_lib = static_library(
   'reshard.c',
   'restore.c',
   'rollout.c',
+  'standby.c',
   'steer.c',
   'tables.c',
   'top.c',
   'verify_backup.c',
-  dependencies: [cluster_executor_dep])
+  dependencies: [cluster_executor_dep, follower_dep])
 cluster_verbs_dep = declare_dependency(
-  link_with: cluster_verbs_lib, dependencies: [cluster_executor_dep])
+  link_with: cluster_verbs_lib, dependencies: [cluster_executor_dep, follower_dep])

@@ -33,3 +33,6 @@ int executor_verify_backup(struct executor *executor, size_t count, const struct
 int executor_top(struct executor *executor, size_t count, const struct bytes *words);
 int executor_map(struct executor *executor, size_t count, const struct bytes *words);
 int executor_help(struct executor *executor, size_t count, const struct bytes *words);
+int executor_follow(struct executor *executor, size_t count, const struct bytes *words);
+int executor_switchover(struct executor *executor, size_t count, const struct bytes *words);
+int executor_promote(struct executor *executor, size_t count, const struct bytes *words);

@@ -1,0 +1,64 @@
+#include "server/cluster/routing/standby_role.h"
+
+#include "server/base/log.h"
+#include "server/cluster/node.h"
+#include "server/cluster/routing/owners.h"
+#include "server/dispatch/session/blocking.h"
+#include "server/journal/journal.h"
+#include "server/keyspace/labels.h"
+#include "server/keyspace/positions.h"
+#include "server/replication/replication.h"
+
+static bool refuse_writer(void *arg UNUSED, struct command_context *context, uint32_t flags,
+                          const struct key *keys UNUSED, uint32_t key_count UNUSED) {
+    if ((flags & COMMAND_WRITE) == 0) return false;
+    reply_error(context->reply, STANDBY_READONLY_ERROR);
+    return true;
+}
+
+static void change_role(struct cluster *cluster, struct dispatch_worker *worker, bool is_standby) {
+    const struct command_modules *modules = cluster->made_of.modules;
+    log_notice(is_standby ? "The cluster is a standby: it refuses writes."
+                          : "The cluster is no standby any more: it takes writes.");
+    dispatcher_set_admission(modules->dispatcher, ADMISSION_IMPORT,
+                             is_standby || modules->settings.types->memory.is_importing);
+    replication_update_admission(modules->replication);
+    if (is_standby) blocking_refuse(worker, refuse_writer, NULL);
+}
+
+/* Invariant 3. An atomic move brings its positions before the slots. */
+static void drop_positions(struct cluster *cluster) {
+    struct databases *databases = cluster->made_of.databases;
+    struct journal *journal = cluster->made_of.modules->journal;
+    struct position *positions = databases_positions(databases);
+    struct slot_set dropped = {0};
+    for (unsigned slot = 0; slot < SLOT_COUNT; slot++) {
+        const struct route *route = databases_slot(databases, (uint16_t)slot)->route;
+        bool is_arriving = databases_label(databases, slot) == SLOT_LABEL_IMPORTING &&
+                           route != NULL && !route->is_open;
+        if (positions[slot].state == POSITION_NONE || is_arriving ||
+            cluster_has_all_keys(cluster, slot))
+            continue;
+        positions[slot] = (struct position){0};
+        slot_set_add(&dropped, slot);
+    }
+    if (slot_set_is_empty(&dropped) || !journal_is_wanted(journal)) return;
+    struct buffer text = {0};
+    struct journal_unit unit = {0};
+    struct journal_mark mark;
+    databases_write_positions(databases, &dropped, &text);
+    const struct bytes argv[] = {POSITIONS_COMMAND, buffer_view(&text)};
+    journal_unit_add(&unit, 0, argv, ARRAY_COUNT(argv));
+    journal_append(journal, &unit, JOURNAL_FOR_ALL, &mark);
+    journal_unit_deinit(&unit);
+    buffer_deinit(&text);
+}
+
+void standby_role_follow(struct cluster *cluster, struct dispatch_worker *worker, uint64_t epoch) {
+    struct databases *databases = cluster->made_of.databases;
+    bool was_standby = databases_are_standby(databases);
+    databases_set_standby_epoch(databases, epoch);
+    bool is_standby = databases_are_standby(databases);
+    if (is_standby != was_standby) change_role(cluster, worker, is_standby);
+    if (is_standby && cluster->is_primary) drop_positions(cluster);
+}

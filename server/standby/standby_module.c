@@ -1,0 +1,307 @@
+/* The descriptors of STANDBY, its subcommands about the node, and the standby's metrics. */
+#include "server/base/clock.h"
+#include "server/base/crc.h"
+#include "server/base/minmax.h"
+#include "server/base/number.h"
+#include "server/dispatch/module.h"
+#include "server/replication/replication.h"
+#include "server/sharing/sharing.h"
+#include "server/standby/standby.h"
+#include "server/standby/standby_internal.h"
+
+static void append_number(struct buffer *out, const char *name, uint64_t value) {
+    buffer_append_format(out, "%s:%llu\r\n", name, (unsigned long long)value);
+}
+
+/* The same for any order of the libraries. */
+static uint64_t digest_functions(const struct command_modules *modules) {
+    const struct libraries *libraries = scripts_libraries(modules->scripts);
+    uint64_t sum = 0;
+    for (uint32_t i = 0; i < libraries_count(libraries); i++)
+        sum += crc64(0, libraries_source_view(libraries, i));
+    return sum;
+}
+
+static void note_link(void *arg, const struct replication_link *link) {
+    uint64_t *least = arg;
+    *least = min_u64(*least, link->ack_offset);
+}
+
+/* The position that a copy of this node's slots would have now. */
+static struct position own_position(const struct command_context *context) {
+    const struct command_modules *modules = context_modules(context);
+    struct replication_facts facts;
+    struct cluster_peer me = {0};
+    replication_facts_read(modules->replication, &facts);
+    cluster_peer_at(modules->cluster, 0, &me);
+    struct position position = {
+        .state = POSITION_WHOLE,
+        .node = crc64(0, bytes_of(me.id.text, NODE_ID_LENGTH)),
+        .history = facts.history.id,
+        .offset = replication_full_offset(modules->replication),
+        .time_ms = (uint64_t)context->now_ms,
+    };
+    DATABASES_EACH (context->databases, db)
+        position.keys += databases_key_count(context->databases, db);
+    return position;
+}
+
+static void status(struct command_context *context) {
+    const struct command_modules *modules = context_modules(context);
+    struct slot_set owned = {0};
+    struct slot_set stable = {0};
+    struct buffer text = {0};
+    uint64_t acknowledged = INT64_MAX;
+    if (!cluster_is_enabled(context)) return;
+    for (uint16_t slot = 0; modules->cluster->is_primary && slot < SLOT_COUNT; slot++) {
+        if (cluster_has_slot(context->databases, slot)) slot_set_add(&owned, slot);
+        if (cluster_has_all_keys(modules->cluster, slot)) slot_set_add(&stable, slot);
+    }
+    replication_list_links(modules->replication, note_link, &acknowledged);
+    append_number(&text, "epoch", databases_standby_epoch(context->databases));
+    append_number(&text, "acknowledged", acknowledged);
+    append_number(&text, "functions", digest_functions(modules));
+    append_number(&text, "shares_state", sharing_is_on(modules->cluster->sharing));
+    buffer_append_format(&text, "cluster_unsharded_databases:%s\r\nown:",
+                         unsharded_format(databases_unsharded(context->databases)).text);
+    const struct position own = own_position(context);
+    position_write(&own, &text);
+    buffer_append_text(&text, "\r\nowned:");
+    slot_set_write(&owned, &text);
+    buffer_append_text(&text, "\r\nstable:");
+    slot_set_write(&stable, &text);
+    buffer_append_text(&text, "\r\npositions:");
+    databases_write_positions(context->databases, &owned, &text);
+    buffer_append_text(&text, "\r\n");
+    reply_bulk(context->reply, buffer_view(&text));
+    buffer_deinit(&text);
+}
+
+static void checkpoint(struct command_context *context) {
+    if (!cluster_is_enabled(context)) return;
+    replication_begin_stream(context_modules(context)->replication);
+    status(context);
+}
+
+static void epoch(struct command_context *context) {
+    uint64_t expected;
+    struct bus_command command = {.type = BUS_COMMAND_STANDBY_EPOCH};
+    if (!cluster_is_enabled(context)) return;
+    if (!number_parse_u64(context->argv[2], &expected) ||
+        !number_parse_u64(context->argv[3], &command.epoch) ||
+        standby_epoch_of(command.epoch).link == 0 || command.epoch > INT64_MAX)
+        return reply_error(context->reply, "ERR Invalid standby epoch");
+    uint64_t own = databases_standby_epoch(context->databases);
+    if (own > expected && own != command.epoch)
+        return reply_error(context->reply, "CONFLICT The cluster has a later standby epoch");
+    cluster_run_command(context, &command);
+}
+
+static void forward(struct command_context *context) {
+    struct session *session = context->session;
+    if (!cluster_is_enabled(context)) return;
+    if (session->kind != SESSION_NORMAL || session->forwarding == FORWARDING_STREAM ||
+        session->subscriptions != NULL || session->tracking != NULL || session->watches != NULL ||
+        session->is_monitor || network_feed_state(session) != NULL)
+        return reply_error(context->reply, "ERR STANDBY FORWARD needs a connection of its own");
+    session->forwarding = FORWARDING_CLIENT;
+    reply_ok(context->reply);
+}
+
+static void help(struct command_context *context) {
+    static const char *const lines[] = {
+        "STANDBY <subcommand> [<arg> ...]. These are for dunlin-cli --cluster follow, switchover "
+        "and promote:",
+        "APPLY <tag> <slots> <expected> <next> KEEP|REPLACE <effects>",
+        "CHECKPOINT [<tag>]",
+        "EPOCH <expected> <epoch> [<tag>]",
+        "FORWARD",
+        "POSITIONS <positions>",
+        "STATUS [<tag>]",
+        "HELP",
+    };
+    reply_array(context->reply, ARRAY_COUNT(lines));
+    for (size_t i = 0; i < ARRAY_COUNT(lines); i++)
+        reply_simple(context->reply, lines[i]);
+}
+
+#define TEXT(argument)                                                                             \
+    { .name = (argument), .kind = ARGUMENT_STRING }
+#define OPTIONAL_TAG                                                                               \
+    { .name = "tag", .kind = ARGUMENT_STRING, .is_optional = true }
+
+static const struct argument apply_arguments[] = {TEXT("tag"),   TEXT("slots"), TEXT("expected"),
+                                                  TEXT("next"),  TEXT("mode"),  TEXT("effects"),
+                                                  {.name = NULL}};
+static const struct argument epoch_arguments[] = {
+    TEXT("expected"), TEXT("epoch"), OPTIONAL_TAG, {.name = NULL}};
+static const struct argument positions_arguments[] = {TEXT("positions"), {.name = NULL}};
+static const struct argument status_arguments[] = {OPTIONAL_TAG, {.name = NULL}};
+
+enum { INTERNAL = COMMAND_ADMIN | COMMAND_NO_SCRIPT | COMMAND_SYSTEM };
+
+/* A tag only routes the command to the owner of its slot. */
+static const struct command subcommands[] = {
+    {
+        .name = "apply",
+        .arity = 8,
+        .group = GROUP_SERVER,
+        .flags = INTERNAL | COMMAND_NO_MULTI | COMMAND_WRITE,
+        .keys = KEYS_AT(2, KEY_NOT_KEY),
+        .databases = DATABASES_ALL,
+        .container = "standby",
+        .handler = standby_command_apply,
+        .since = "8.0.0",
+        .summary = "Applies the source's writes to slots that have the expected position.",
+        .complexity = "O(N) in the slots and effects.",
+        .arguments = apply_arguments,
+    },
+    {
+        .name = "checkpoint",
+        .arity = -2,
+        .group = GROUP_SERVER,
+        .flags = INTERNAL | COMMAND_NO_MULTI | COMMAND_MAY_REPLICATE,
+        .keys = KEYS_AT(2, KEY_NOT_KEY),
+        .container = "standby",
+        .handler = checkpoint,
+        .since = "8.0.0",
+        .summary = "As STANDBY STATUS, and a follower can begin at the node's own position.",
+        .complexity = "O(N) in the slots.",
+        .arguments = status_arguments,
+    },
+    {
+        .name = "epoch",
+        .arity = -4,
+        .group = GROUP_SERVER,
+        .flags = INTERNAL | COMMAND_NO_MULTI | COMMAND_STALE,
+        .keys = KEYS_AT(4, KEY_NOT_KEY),
+        .container = "standby",
+        .handler = epoch,
+        .since = "8.0.0",
+        .summary = "Raises the epoch that makes the cluster a standby, or promotes it.",
+        .complexity = "O(N) in the nodes.",
+        .arguments = epoch_arguments,
+    },
+    {
+        .name = "forward",
+        .arity = 2,
+        .group = GROUP_SERVER,
+        .flags = INTERNAL | COMMAND_NO_MULTI | COMMAND_STALE,
+        .container = "standby",
+        .handler = forward,
+        .since = "8.0.0",
+        .summary = "Treats this connection like one of the forwarding port.",
+        .complexity = "O(1)",
+    },
+    {
+        .name = "help",
+        .arity = 2,
+        .group = GROUP_SERVER,
+        .flags = COMMAND_LOADING | COMMAND_STALE,
+        .container = "standby",
+        .handler = help,
+        .since = "8.0.0",
+        .summary = "Lists the subcommands.",
+        .complexity = "O(1)",
+    },
+    {
+        .name = "positions",
+        .arity = 3,
+        .group = GROUP_SERVER,
+        .flags = INTERNAL | COMMAND_WRITE,
+        .container = "standby",
+        .handler = standby_command_positions,
+        .since = "8.0.0",
+        .summary = "In a stream or a file: sets the positions of slots.",
+        .complexity = "O(N) in the slots.",
+        .arguments = positions_arguments,
+    },
+    {
+        .name = "status",
+        .arity = -2,
+        .group = GROUP_SERVER,
+        .flags = INTERNAL | COMMAND_NO_MULTI | COMMAND_STALE,
+        .keys = KEYS_AT(2, KEY_NOT_KEY),
+        .container = "standby",
+        .handler = status,
+        .since = "8.0.0",
+        .summary = "Returns the standby epoch and the positions of the node's slots.",
+        .complexity = "O(N) in the slots.",
+        .arguments = status_arguments,
+    },
+    COMMAND_END,
+};
+
+static const struct command commands[] = {
+    {
+        .name = "standby",
+        .arity = -2,
+        .group = GROUP_SERVER,
+        .subcommands = subcommands,
+        .since = "8.0.0",
+        .summary = "Internal commands of a standby cluster.",
+        .complexity = "Depends on the subcommand.",
+    },
+    COMMAND_END,
+};
+
+/* -- metrics -- */
+
+struct sample {
+    const char *role;
+    double lag_seconds;
+    uint32_t incomplete_slots;
+};
+
+static void read_standby(void *state, struct metric_samples *out) {
+    static const char *const roles[] = {"", "standby", "taking-over", "handing-over"};
+    struct databases *databases = state;
+    struct standby_epoch current = standby_epoch_of(databases_standby_epoch(databases));
+    if (current.role == STANDBY_ACTIVE) return;
+    struct sample *sample = metric_samples_add(out, NULL);
+    const struct position *positions =
+        databases_have_positions(databases) ? databases_positions(databases) : NULL;
+    uint64_t now_ms = clock_wall_ms();
+    uint64_t oldest_ms = now_ms;
+    for (uint16_t slot = 0; slot < SLOT_COUNT; slot++) {
+        if (!cluster_has_slot(databases, slot)) continue;
+        if (positions != NULL && position_is_complete(&positions[slot], current.link))
+            oldest_ms = min_u64(oldest_ms, positions[slot].time_ms);
+        else
+            sample->incomplete_slots++;
+    }
+    sample->role = roles[current.role];
+    sample->lag_seconds = (double)(now_ms - oldest_ms) / 1000;
+}
+
+static const struct metric rows[] = {
+    {.name = "standby_role",
+     .value = METRIC_VALUE(struct sample, role),
+     .help = "Only in a standby cluster: `standby`, or in a switchover `taking-over` or "
+             "`handing-over`."},
+    {.name = "standby_lag_seconds",
+     .value = METRIC_VALUE(struct sample, lag_seconds),
+     .unit = UNIT_SECONDS,
+     .help =
+         "The age of the shard's oldest complete slot, from the source's last heartbeat in it."},
+    {.name = "standby_incomplete_slots",
+     .value = METRIC_VALUE(struct sample, incomplete_slots),
+     .help = "Slots of the shard that lack a whole copy from the source."},
+    METRIC_END,
+};
+
+static const struct metric_group group = {
+    .section = METRIC_SECTION_REPLICATION,
+    .order = 9,
+    .rows = rows,
+    .sample_size = sizeof(struct sample),
+    .read = read_standby,
+};
+
+static const struct metric_group *const groups[] = {&group, NULL};
+
+const struct module standby_module = {
+    .name = "standby",
+    .commands = (const struct command *const[]){commands, NULL},
+    .metrics = (const struct module_metrics[]){{groups, MODULE_STATE(databases)}, {.groups = NULL}},
+};

@@ -1,0 +1,185 @@
+#!/usr/bin/python3
+"""Faults and reshards on both sides of a standby link and on the link, under writes.
+
+The source has 3 + 3 nodes, and the standby 2 + 2, with a round trip of 50 ms. Each write is a script that changes all keys of a
+slot by a counter, so a state of the source can be recognised. After each round the clusters must be equal. A slot that a promotion
+calls complete must be such a state, and no older than it says. A switchover must keep each acknowledged write.
+"""
+import argparse
+import contextlib
+import json
+import pathlib
+import random
+import sys
+import threading
+import time
+
+sys.path.append(str(pathlib.Path(__file__).resolve().parents[1] / 'system'))
+
+import harness  # noqa: E402
+from harness import wait_for  # noqa: E402
+from resp import Closed, ClusterClient, ReplyError, slot_of  # noqa: E402
+from standby_pair import Pair, make_cluster, move_slot  # noqa: E402
+
+TAGS = [f't{n}' for n in range(12)]
+NAMES = ['n', 'list', 'hash', 'set', 'zset', 'stream', 'timed', 'hll']
+OWN_NAMES = ['json', 'array', 'bloom', 'cms']
+WRITE = """local n = redis.call('INCR', KEYS[1])
+redis.call('RPUSH', KEYS[2], n) redis.call('LTRIM', KEYS[2], -20, -1) redis.call('HINCRBY', KEYS[3], 'sum', n)
+redis.call('SPOP', KEYS[4]) redis.call('SADD', KEYS[4], n) redis.call('ZINCRBY', KEYS[5], 1, 'n')
+redis.call('XADD', KEYS[6], 'MAXLEN', 5, n .. '-1', 'token', ARGV[1]) redis.call('SET', KEYS[7], n, 'EX', 9999)
+redis.call('PFADD', KEYS[8], n % 50)
+if not KEYS[9] then return n end
+if n == 1 then redis.call('JSON.SET', KEYS[9], '$', 0) redis.call('CMS.INITBYDIM', KEYS[12], 9, 2) end
+redis.call('JSON.NUMINCRBY', KEYS[9], '$', 1) redis.call('ARRING', KEYS[10], 5, n) redis.call('BF.ADD', KEYS[11], n % 50)
+redis.call('CMS.INCRBY', KEYS[12], 'n', 1) return n"""
+READ = """return {redis.call('GET', KEYS[1]), redis.call('LRANGE', KEYS[2], 0, -1), redis.call('HGET', KEYS[3], 'sum'),
+redis.call('SMEMBERS', KEYS[4]), redis.call('ZSCORE', KEYS[5], 'n'), redis.call('GET', KEYS[7])}"""
+NO_ANSWER = (OSError, Closed, ReplyError, KeyError)
+
+
+def run_script(client, script, tag, names, *arguments):
+    return client.call('EVAL', script, len(names), *[f'{{{tag}}}{name}' for name in names], *arguments, key=tag)
+
+
+def read_state(client, tag):
+    """The slot's counter. Fails unless its keys are those of that moment."""
+    state = run_script(client, READ, tag, NAMES)
+    n, text = int(state[0]), state[0]
+    assert state[1:] == [[b'%d' % i for i in range(max(1, n - 19), n + 1)], b'%d' % (n * (n + 1) // 2), [text], text, text], state
+    return n
+
+
+def connect(cluster):
+    return contextlib.closing(ClusterClient([random.choice(cluster.running()).port]))
+
+
+class Trial:
+    def __init__(self, pair, rng, is_dunlin):
+        self.pair, self.rng, self.is_dunlin = pair, rng, is_dunlin
+        self.names = NAMES + OWN_NAMES * is_dunlin
+        self.acknowledged, self.wrong = [], []
+
+    def write(self, source, standby, is_over):
+        while not is_over.wait(0.02):
+            with contextlib.suppress(*NO_ANSWER), connect(source) as writer, connect(standby) as reader:
+                while not is_over.wait(0.004):
+                    tag = random.choice(TAGS)
+                    n = run_script(writer, WRITE, tag, self.names, random.random())
+                    self.acknowledged.append((tag, n, time.time()))
+                    try:
+                        with contextlib.suppress(*NO_ANSWER):
+                            read_state(reader, random.choice(TAGS))
+                    except (AssertionError, TypeError) as error:
+                        self.wrong.append(error)
+
+    @contextlib.contextmanager
+    def writing(self):
+        self.acknowledged, is_over = [], threading.Event()
+        thread = threading.Thread(target=self.write, args=(self.pair.source, self.pair.standby, is_over))
+        thread.start()
+        try:
+            time.sleep(0.2)
+            yield
+            time.sleep(0.2)
+        finally:
+            is_over.set()
+            thread.join(120)
+
+    # -- faults of one side --
+
+    def fail_over(self, cluster):
+        replica = cluster.replica_of(self.rng.choice(cluster.primaries()))
+        replica.call('CLUSTER', 'FAILOVER')
+        wait_for(lambda: replica.role() == 'master', 'the replica has taken over')
+
+    def kill_primary(self, cluster):
+        primary = self.rng.choice(cluster.primaries())
+        replica = cluster.replica_of(primary)
+        primary.kill()
+        if len(cluster.nodes) > 4:  # Two shards have no majority without one of them.
+            wait_for(lambda: replica.role() == 'master', 'the replica has taken over', 60)
+        primary.start()
+
+    def restart(self, cluster):
+        node = self.rng.choice(cluster.nodes)
+        node.stop()
+        node.start()
+
+    def move(self, cluster, midway=lambda: None):
+        can_be_atomic = self.is_dunlin or cluster is self.pair.standby
+        move_slot(cluster, slot_of(self.rng.choice(TAGS)), can_be_atomic and self.rng.random() < 0.5, midway)
+
+    # -- rounds --
+
+    def disturb(self):
+        pair = self.pair
+        link, side = self.rng.choice(['up', 'cut', 'killed', 'twice']), self.rng.choice(['source', 'standby'])
+        fault = self.rng.choice([self.fail_over, self.kill_primary, self.restart, self.move, self.move])
+        print(f'  {fault.__name__} at the {side}, link {link}', flush=True)
+        with self.writing():
+            {'up': list, 'cut': pair.cut, 'killed': pair.kill, 'twice': pair.follow}[link]()
+            fault(getattr(pair, side))
+            getattr(pair, side).wait_ok()
+            getattr(pair, side).wait_links()
+            pair.cut(False)
+            if link in ('killed', 'twice'):
+                pair.kill()
+                pair.follow()
+
+    def assert_kept(self, cluster, tags, until):
+        with connect(cluster) as client:
+            for tag in tags:
+                assert read_state(client, tag) >= max([n for t, n, at in self.acknowledged if t == tag and at < until] + [1]), tag
+
+    def switch_over(self):
+        with self.writing():
+            self.pair.switch_over()
+            print(f'  writes paused for {time.time() - self.acknowledged[-1][2]:.2f} s')
+        self.assert_kept(self.pair.source, TAGS, time.time())
+
+    def promote(self):
+        pair, result = self.pair, {}
+        with self.writing():
+            self.move(self.rng.choice([pair.source, pair.standby]),
+                      lambda: result.update(json.loads(pair.run('promote', '--json').stdout.splitlines()[-1])))
+        tags = [tag for tag in TAGS if not any(first <= slot_of(tag) <= last for first, last in result['incomplete_slots'])]
+        assert len(tags) >= len(TAGS) - 1, result
+        self.assert_kept(pair.standby, tags, result['complete_until_ms'] / 1000)
+        assert pair.followers[-1].wait(60) == 0
+        pair.follow('--cluster-replace')
+
+    def run(self, rounds):
+        with connect(self.pair.source) as client:
+            for tag in TAGS:
+                run_script(client, WRITE, tag, self.names, 0)
+        self.pair.follow()
+        self.pair.assert_equal()
+        for number in range(rounds):
+            step = self.rng.choice([self.disturb] * 6 + [self.promote] + [self.switch_over] * self.is_dunlin)
+            print(f'{time.strftime("%T")} round {number}: {step.__name__}', flush=True)
+            step()
+            self.pair.assert_equal()
+            assert not self.wrong, self.wrong[:3]
+        print(f'passed: {rounds} rounds, {self.pair.copied_slots()} slots copied')
+
+
+def main():
+    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
+    parser.add_argument('--rounds', type=int, default=200)
+    parser.add_argument('--seed', type=int, default=random.randrange(1 << 20))
+    parser.add_argument('--source', help='the path of another server for the source')
+    arguments = parser.parse_args()
+    options = {'appendonly': 'yes', 'cluster-node-timeout': 3000, 'shutdown-timeout': 1, 'repl-ping-replica-period': 1,
+               'cluster-allow-replica-migration': 'no'}
+    with contextlib.ExitStack() as stack:
+        lab = harness.Lab(harness.Ports(), 'standby')
+        stack.push(lambda failure, *_: lab.close(failure is not None))
+        print(f'seed {arguments.seed}, logs in {lab.folder}')
+        source = make_cluster(lab, 3, 1, options, binary=arguments.source)
+        pair = stack.enter_context(Pair(lab, source, make_cluster(lab, 2, 1, options, workers=2), 0.025))
+        Trial(pair, random.Random(arguments.seed), arguments.source is None).run(arguments.rounds)
+
+
+if __name__ == '__main__':
+    main()

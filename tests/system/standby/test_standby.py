@@ -1,0 +1,171 @@
+"""A standby cluster follows its source, and takes over. tests/standby/run.py draws the faults."""
+import json
+import random
+import time
+
+import pytest
+
+from harness import REDIS_SERVER, wait_for
+from resp import ReplyError, slot_of
+from standby_pair import Pair, call_all, make_cluster, move_slot, picture
+
+LIBRARY = "#!lua name=l\nredis.register_function{function_name='f', callback=function() return 7 end, flags={'no-writes'}}"
+PATIENT = {'cluster-node-timeout': 60000}
+
+
+def make_pair(lab, source=(1, 0), standby=(1, 0), options=None, **kwargs):
+    options = {**PATIENT, **(options or {})}
+    pair = Pair(lab, make_cluster(lab, *source, options, **kwargs), make_cluster(lab, *standby, options, workers=2))
+    write(pair.source)
+    return pair
+
+
+def write(cluster):
+    call_all(cluster, [words for n in range(30) for words in (
+        ['INCR', f'n{n}'], ['RPUSH', f'l{n}', n], ['SET', f'{{a}}{n}', n, 'EX', 9999], ['XADD', f's{n % 3}', '*', 'n', n])])
+
+
+def test_it_follows_through_moves_and_copies_only_slots_in_doubt(lab):
+    with make_pair(lab, (3, 0), (2, 0)) as pair:
+        pair.follow()
+        pair.assert_equal()
+        for cluster, is_atomic, is_copied in ((pair.standby, True, False), (pair.standby, False, True),
+                                              (pair.source, True, True), (pair.source, False, True)):
+            before = pair.copied_slots()
+            move_slot(cluster, slot_of('a'), is_atomic)
+            write(pair.source)
+            pair.assert_equal()
+            assert is_copied <= pair.copied_slots() - before <= 3 * is_copied
+        pair.source.nodes[0].call('FLUSHALL')
+        pair.assert_equal()
+
+
+@pytest.mark.parametrize('files', [{'save': '3600 1'}, {'appendonly': 'yes', 'aof-use-rdb-preamble': 'no'}])
+def test_restarts_and_a_second_follower_repeat_no_write(lab, files):
+    with make_pair(lab, options=files) as pair:
+        pair.follow()
+        pair.assert_equal()
+        pair.kill()
+        node = pair.standby.nodes[0]
+        if 'appendonly' in files:
+            node.call('BGREWRITEAOF')
+            wait_for(lambda: node.info('persistence')['aof_rewrite_in_progress'] == '0', 'the rewrite has ended')
+        node.stop()
+        node.start()
+        pair.standby.wait_ok()
+        for _ in range(2):
+            pair.follow()
+            write(pair.source)
+        pair.assert_equal()
+        assert pair.copied_slots() == 16384
+
+
+def test_a_standby_changes_nothing_by_itself_and_its_follower_is_no_replica(lab):
+    with make_pair(lab, options={'cluster-databases': 2, 'repl-backlog-size': '16kb'}) as pair:
+        source, standby = pair.source.nodes[0], pair.standby.nodes[0]
+        source.call('FUNCTION', 'LOAD', LIBRARY)
+        standby.call('CONFIG', 'SET', 'maxmemory', 1, 'maxmemory-policy', 'allkeys-lru')
+        with standby.connect() as blocked:
+            blocked.send('BLPOP', 'l1', 0)
+            pair.follow()
+            assert blocked.read().code == 'READONLY'
+        pair.assert_equal()
+        wait_for(lambda: standby.call('FUNCTION', 'LIST'), 'the library has come')
+        for words in (['DEL', 'n1'], ['FLUSHALL'], ['EVAL', "return redis.call('DEL', 'n1')", 1, 'n1'],
+                      ['MIGRATE', '127.0.0.1', source.port, 'n1', 0, 1], ['FUNCTION', 'FLUSH']):
+            with pytest.raises(ReplyError, match='READONLY'):
+                standby.call(*words)
+        assert source.info('replication')['connected_slaves'] == '0'
+        with source.connect() as client:
+            assert client.call('WAIT', 1, 1) == 0
+        source.call('CONFIG', 'SET', 'import-mode', 'yes')  # So that the key expires at no side.
+        source.call('PEXPIRE', 'n1', 1)
+        pair.wait_current()
+        pair.cut()
+        wait_for(lambda: float(standby.info('replication')['standby_lag_seconds']) > 1, 'the lag shows')
+        assert standby.call('GET', 'n1') is None
+        with source.connect() as client:
+            client.call_all([['CLIENT', 'IMPORT-SOURCE', 'ON'], ['PERSIST', 'n1'], ['MOVE', 'n2', 1], ['SELECT', 1],
+                             *[['APPEND', 'long', 'x' * 9999]] * 200])
+        pair.cut(False)
+        pair.assert_equal()
+        assert standby.call('GET', 'n1') == b'1' and pair.copied_slots() == 16384
+
+
+def test_what_a_failover_takes_back_leaves_the_standby(lab):
+    with make_pair(lab, (1, 1), options={'cluster-metadata-log': 'no'}) as pair:
+        primary = pair.source.primaries()[0]
+        replica = pair.source.replica_of(primary)
+        pair.follow()
+        pair.assert_equal()
+        primary.wait_replicated(replica)
+        replica.call('CONFIG', 'SET', 'masteruser', 'nobody', 'masterauth', 'wrong')
+        replica.call('CLIENT', 'KILL', 'TYPE', 'master')
+        primary.call('SET', 'lost', 1)
+        pair.assert_equal()
+        primary.kill()
+        replica.call('CLUSTER', 'FAILOVER', 'TAKEOVER')
+        pair.assert_equal()
+        assert pair.standby.nodes[0].call('GET', 'lost') is None and pair.copied_slots() == 16385
+
+
+def test_an_empty_or_other_source_stops_the_link(lab):
+    with make_pair(lab) as pair:
+        follower = pair.follow()
+        pair.assert_equal()
+        kept, source = picture(pair.standby), pair.source
+        pair.source = make_cluster(lab, 1, 0)
+        assert pair.follow().wait(30) == 1 and 'standby of another cluster' in pair.log.read_text()
+        pair.source = source
+        source.nodes[0].kill()
+        source.nodes[0].start()
+        assert follower.wait(30) == 1 and 'without its data' in pair.log.read_text()
+        write(source)
+        assert pair.follow().wait(30) == 1 and picture(pair.standby) == kept
+        pair.follow('--cluster-replace')
+        pair.assert_equal()
+
+
+def test_a_switchover_needs_no_copy_and_a_promotion_ends_the_link(lab):
+    with make_pair(lab, (2, 0), (1, 1)) as pair:
+        follower = pair.follow()
+        for count in 2, 3:
+            pair.wait_current()
+            write(pair.source)
+            pair.switch_over()
+            assert call_all(pair.source, [['GET', 'n1']]) == [b'%d' % count]
+            with pytest.raises(ReplyError, match='READONLY'):
+                write(pair.standby)
+        began = time.time()
+        pair.assert_equal()
+        result = json.loads(pair.run('promote', '--json').stdout.splitlines()[-1])
+        assert result['complete_until_ms'] >= int(began * 1000) and result['incomplete_slots'] == []
+        assert follower.wait(30) == 0 and pair.copied_slots() == 16384
+        write(pair.standby)
+        assert pair.follow().wait(30) == 1 and 'was promoted, and takes writes' in pair.log.read_text()
+
+
+def test_redis_as_the_source_with_a_slot_that_takes_steps(lab):
+    with make_pair(lab, binary=REDIS_SERVER) as pair:
+        call_all(pair.source, [['SET', f'{{big}}{n}', random.Random(n).randbytes(1 << 20)] for n in range(18)])
+        pair.standby.nodes[0].call('SET', 'other', 1)
+        assert pair.follow().wait(30) == 1 and 'has other data' in pair.log.read_text()
+        pair.follow('--cluster-replace')
+        pair.wait_current()
+        assert pair.run('switchover', check=False).returncode == 1
+        write(pair.source)
+        pair.assert_equal()
+
+
+def test_shared_users_and_functions_follow(lab):
+    with make_pair(lab, (3, 0), (3, 0), options={'cluster-shared-state': 'yes', 'cluster-secret': 's' * 32}) as pair:
+        source, standby = pair.source.nodes[0], pair.standby.nodes[0]
+        for node in source, standby:
+            wait_for(lambda each=node: each.cluster_info()['cluster_shared_state'] == 'on', 'the state is shared')
+        pair.follow()
+        source.call('FUNCTION', 'LOAD', LIBRARY)
+        for words in ['SETUSER', 'app', 'on', '>secret', '~a*', '+get', '(~b* +set)'], ['DELUSER', 'app']:
+            source.call('ACL', *words)
+            wait_for(lambda: standby.call('ACL', 'LIST') == source.call('ACL', 'LIST'), 'the users are equal')
+        wait_for(lambda: standby.call('FUNCTION', 'LIST'), 'the library has come')
+        assert standby.call('FCALL_RO', 'f', 0) == 7

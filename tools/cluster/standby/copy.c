@@ -1,0 +1,294 @@
+/* Copies slots in doubt: fetches a snapshot into a file, sorts its keys by slot, and replaces each slot. */
+#include <stdlib.h>
+#include <sys/socket.h>
+#include <unistd.h>
+
+#include "server/base/clock.h"
+#include "server/base/mem.h"
+#include "server/base/minmax.h"
+#include "server/base/number.h"
+#include "tools/client/rdb_transfer.h"
+#include "tools/cluster/standby/link.h"
+#include "tools/payload/payload.h"
+#include "tools/payload/rdb_keys.h"
+
+enum {
+    BATCH_BYTES = 256 << 10,
+    BATCH_KEYS = 8192, /* Old ones, which a batch deletes. */
+    ROUND_BYTES = 4 << 20,
+    SNAPSHOT_SILENCE_MS = 60000,
+    RETRY_MS = 2000,
+};
+
+/* Its name follows. */
+struct copied_key {
+    struct bytes value; /* In the mapped file. */
+    int64_t expires_at_ms;
+    uint32_t name_len;
+    uint32_t db;
+    unsigned type;
+};
+
+struct copy {
+    struct link *link;
+    pthread_t thread;
+    struct address address;
+    struct slot_set slots;
+    struct position position;
+    uint64_t began_ms;
+    int file;
+    int socket; /* Under the link's lock; -1: none. */
+    uint64_t counted_bytes;
+    struct rdb_keys *snapshot;
+    struct buffer keys[CLUSTER_SLOTS];
+    _Atomic bool is_fetched;
+    bool has_failed;
+    uint64_t valid_from; /* The stream's beat_count that shows the slots after the snapshot. */
+    /* The slot that is being replaced in steps. */
+    unsigned partial_slot;
+    size_t partial_at;
+    struct position partial;
+};
+
+/* -- on the copy's thread -- */
+
+static bool note_progress(void *arg, const struct rdb_transfer *transfer) {
+    struct copy *copy = arg;
+    copy->link->copied_bytes += rdb_transfer_received(transfer) - copy->counted_bytes;
+    copy->counted_bytes = rdb_transfer_received(transfer);
+    return !copy->link->is_ending;
+}
+
+/* Other servers send the whole shard, and Valkey only to a reader that names a version. */
+static bool download(struct copy *copy, struct rdb_transfer *transfer) {
+    const struct bytes psync[] = {BYTES_LITERAL("PSYNC"), BYTES_LITERAL("?"), BYTES_LITERAL("-1")};
+    struct buffer slots = {0};
+    slot_set_write(&copy->slots, &slots);
+    buffer_append_u8(&slots, '\0');
+    enum status status = rdb_transfer_ask(transfer, "follower", (const char *)slots.data);
+    buffer_deinit(&slots);
+    if (status == STATUS_UNSUPPORTED &&
+        rdb_transfer_ask(transfer, "version", "9.1.0") != STATUS_CLOSED &&
+        rdb_transfer_ask(transfer, "capa", "eof") == STATUS_OK)
+        status = rdb_transfer_ask(transfer, "rdb-only", "1");
+    rdb_transfer_write_to(transfer, copy->file);
+    return status == STATUS_OK &&
+           rdb_transfer_start(transfer, ARRAY_COUNT(psync), psync) == STATUS_OK &&
+           rdb_transfer_receive(transfer, note_progress, copy) == STATUS_OK;
+}
+
+static bool read_answer(struct copy *copy, const char *answer) {
+    char id[REPLICATION_ID_CAP];
+    char offset[NUMBER_TEXT_MAX];
+    return sscanf(answer, "+FULLRESYNC %40s %19s", id, offset) == 2 &&
+           site_digest(id) == copy->position.history &&
+           number_parse_u64(bytes_of_text(offset), &copy->position.offset);
+}
+
+static bool sort_keys(struct copy *copy, struct buffer *error) {
+    char path[64];
+    struct rdb_keys_item item = {.kind = RDB_KEYS_KEY};
+    snprintf(path, sizeof(path), "/proc/self/fd/%d", copy->file);
+    if (rdb_keys_open(path, &copy->snapshot, error) != STATUS_OK) return false;
+    while (item.kind != RDB_KEYS_END) {
+        if (copy->link->is_ending || rdb_keys_next(copy->snapshot, &item, error) != STATUS_OK)
+            return false;
+        if (item.kind != RDB_KEYS_KEY || !slot_set_has(&copy->slots, item.slot)) continue;
+        const struct copied_key key = {item.value, item.expires_at_ms, (uint32_t)item.name.len,
+                                       (uint32_t)item.db, item.type};
+        buffer_append(&copy->keys[item.slot], &key, sizeof(key));
+        buffer_append_bytes(&copy->keys[item.slot], item.name);
+    }
+    if (rdb_keys_slots(copy->snapshot) != NULL) copy->slots = *rdb_keys_slots(copy->snapshot);
+    return true;
+}
+
+static void set_socket(struct copy *copy, int socket) {
+    link_lock(copy->link);
+    if (copy->socket >= 0) close(copy->socket);
+    copy->socket = socket;
+    link_unlock(copy->link);
+}
+
+static void *fetch(void *arg) {
+    struct copy *copy = arg;
+    struct buffer error = {0};
+    struct client *client = site_dial(copy->link->source, &copy->address, &error);
+    copy->has_failed = true;
+    if (client != NULL) {
+        struct rdb_transfer *transfer = rdb_transfer_create(client);
+        client_set_io_timeout(client, SNAPSHOT_SILENCE_MS);
+        set_socket(copy, dup(client_socket(client)));
+        if (!download(copy, transfer))
+            buffer_append_text(&error, rdb_transfer_error(transfer));
+        else
+            copy->has_failed =
+                !read_answer(copy, rdb_transfer_answer(transfer)) || !sort_keys(copy, &error);
+        set_socket(copy, -1);
+        rdb_transfer_destroy(transfer);
+    }
+    if (error.len > 0)
+        link_say(copy->link, LINK_WARNING, "No copy from %s:%d: %.*s", copy->address.host,
+                 copy->address.port, BYTES_PRINTED(buffer_view(&error)));
+    client_destroy(client);
+    buffer_deinit(&error);
+    copy->is_fetched = true;
+    return NULL;
+}
+
+/* -- on the main thread -- */
+
+static void cancel(struct copy *copy) {
+    link_lock(copy->link);
+    if (copy->socket >= 0) shutdown(copy->socket, SHUT_RDWR);
+    link_unlock(copy->link);
+}
+
+void copy_destroy(struct copy *copy) {
+    if (copy == NULL) return;
+    cancel(copy);
+    pthread_join(copy->thread, NULL);
+    for (unsigned slot = 0; slot < CLUSTER_SLOTS; slot++)
+        buffer_deinit(&copy->keys[slot]);
+    rdb_keys_close(copy->snapshot);
+    close(copy->file);
+    mem_free(copy);
+}
+
+static void begin(struct reader *reader, struct stream *stream, const struct slot_set *slots) {
+    struct link *link = reader->link;
+    struct copy *copy = mem_alloc_zero(sizeof(*copy));
+    copy->link = link;
+    copy->address = reader->address;
+    copy->slots = stream->copying = *slots;
+    copy->position = follower_position(&link->follower, stream);
+    copy->began_ms = link->follower.now_ms;
+    copy->socket = -1;
+    copy->file = link_open_scratch(link);
+    link_say(link, LINK_NOTICE, "Copying %zu slots from %s:%d", slot_set_count(slots),
+             copy->address.host, copy->address.port);
+    if (copy->file >= 0 && link_start_thread(link, &copy->thread, fetch, copy))
+        reader->copy = copy;
+    else
+        mem_free(copy);
+}
+
+/* Appends RESTOREs from `at` on, until `out` is longer than `max_len`. Returns where to go on. */
+static size_t append_keys(const struct buffer *keys, size_t at, size_t max_len, struct buffer *out,
+                          uint64_t *db) {
+    struct buffer payload = {0};
+    while (at < keys->len && out->len <= max_len) {
+        struct copied_key key;
+        char expiry[NUMBER_TEXT_MAX];
+        memcpy(&key, keys->data + at, sizeof(key));
+        buffer_clear(&payload);
+        payload_append(key.type, key.value, &payload);
+        const struct bytes argv[] = {
+            BYTES_LITERAL("RESTORE"),
+            bytes_of(keys->data + at + sizeof(key), key.name_len),
+            bytes_of(expiry, number_format_i64(key.expires_at_ms, expiry)),
+            buffer_view(&payload),
+            BYTES_LITERAL("ABSTTL"),
+        };
+        effects_select(out, db, key.db);
+        request_append(out, argv, ARRAY_COUNT(argv));
+        at += sizeof(key) + key.name_len;
+    }
+    buffer_deinit(&payload);
+    return at;
+}
+
+/* Sends some whole slots of `left` and removes them, or else the next step of its first one. */
+static void send_batch(struct copy *copy, struct slot_set *left) {
+    struct follower *follower = &copy->link->follower;
+    struct slot_set rest = *left;
+    struct batch batch;
+    struct buffer text = {0};
+    uint64_t db = 0;
+    follower_take_alike(follower, &rest, &batch);
+    const struct slot_set alike = batch.slots;
+    bool goes_on = copy->partial_at > 0 && copy->partial_slot == slot_set_first(left) &&
+                   position_equal(&batch.expected, &copy->partial);
+    const struct site *standby = copy->link->standby;
+    uint64_t old_keys = standby->nodes[standby->owners[slot_set_first(left)]].own.keys *
+                        standby->node_count / CLUSTER_SLOTS;
+    uint64_t count = 0;
+    batch =
+        (struct batch){.expected = batch.expected, .next = copy->position, .replaces = !goes_on};
+    SLOT_SET_FOR_EACH (slot, &alike) {
+        size_t len = text.len;
+        size_t at =
+            append_keys(&copy->keys[slot], goes_on ? copy->partial_at : 0,
+                        count == 0 ? copy->link->step_bytes : 2 * (size_t)BATCH_BYTES, &text, &db);
+        bool is_whole = at == copy->keys[slot].len;
+        if (!is_whole && count > 0) {
+            text.len = len;
+            break;
+        }
+        slot_set_add(&batch.slots, slot);
+        if (!is_whole) {
+            batch.next.state = POSITION_PARTIAL;
+            batch.next.db = copy->partial_at = at; // So that each step has a position of its own.
+            copy->partial = batch.next;
+            copy->partial_slot = slot;
+            break;
+        }
+        slot_set_remove(left, slot);
+        if (goes_on || text.len >= BATCH_BYTES || ++count * old_keys > BATCH_KEYS) break;
+    }
+    batch.effects = buffer_view(&text);
+    follower_send(follower, &batch);
+    buffer_deinit(&text);
+}
+
+/* False: no slot is left. */
+static bool send_slots(struct copy *copy, const struct stream *stream, struct slot_set left) {
+    struct link *link = copy->link;
+    if (copy->position.offset < stream->begin) {
+        link_say(
+            link, LINK_WARNING,
+            "The writes during a copy were more than --cluster-buffer holds. It begins again.");
+        return false;
+    }
+    for (size_t i = 0; i < ARRAY_COUNT(left.words); i++)
+        left.words[i] &= stream->copying.words[i] & copy->slots.words[i];
+    if (slot_set_is_empty(&left)) return false;
+    for (size_t end = link->requests.len + ROUND_BYTES;
+         link->requests.len < end && !slot_set_is_empty(&left);)
+        send_batch(copy, &left);
+    return true;
+}
+
+void copy_advance(struct reader *reader) {
+    struct link *link = reader->link;
+    struct follower *follower = &link->follower;
+    struct stream *stream = follower->streams[reader->index];
+    struct copy *copy = reader->copy;
+    struct slot_set slots;
+    enum copy_verdict verdict = follower_find_doubts(follower, reader->index, &slots);
+    if (verdict == COPY_HALT) {
+        follower_halt(follower, slots);
+        link_say(link, LINK_FAILURE,
+                 "%s:%d has come back without its data, so the link has stopped. The standby keeps "
+                 "its keys: "
+                 "promote it, or overwrite it with --cluster-replace.",
+                 reader->address.host, reader->address.port);
+    } else if (copy == NULL) {
+        if (verdict == COPY_SLOTS && follower->now_ms >= reader->next_copy_ms)
+            begin(reader, stream, &slots);
+    } else if (!copy->is_fetched) {
+        if (slot_set_is_empty(&stream->copying)) cancel(copy);
+    } else if (copy->valid_from == 0) {
+        copy->valid_from = stream->beat_count + 2; // One heartbeat may be on its way.
+        // The source spends at most half of its time on snapshots.
+        reader->next_copy_ms =
+            follower->now_ms +
+            (copy->has_failed ? RETRY_MS
+                              : min_u64(follower->now_ms - copy->began_ms, SNAPSHOT_SILENCE_MS));
+    } else if (copy->has_failed || slot_set_is_empty(&stream->copying) ||
+               (stream->beat_count >= copy->valid_from && !send_slots(copy, stream, slots))) {
+        copy_destroy(copy);
+        reader->copy = NULL;
+        stream->copying = (struct slot_set){0};
+    }
+}

@@ -1,0 +1,144 @@
+/* The decisions of a standby's follower (docs/internals/spec/standby.md). It does no IO: heartbeats of
+ * the source and positions of the standby go in, and batches and wishes for copies come out.
+ *
+ * Words
+ *     stream  the replication stream of one shard of the source, across its failovers
+ *     batch   one STANDBY APPLY
+ *     doubt   a slot is in doubt if no stream can continue from its position
+ */
+#pragma once
+
+#include "server/base/standby.h"
+#include "tools/cluster/plan/slot_set.h"
+#include "tools/cluster/standby/core/effects.h"
+
+enum { STREAMS_MAX = 4096, BRANCHES_MAX = 16, TIMES_MAX = 1024, NO_INDEX = UINT16_MAX };
+#define NO_OFFSET UINT64_MAX
+
+/* What a node of the source says. It gives the time first, then its offset, and then its slots. */
+struct heartbeat {
+    uint64_t node;
+    uint64_t time_ms;
+    uint64_t history;
+    uint64_t offset;
+    uint64_t parent; /* The history from which it has branched off; 0: none. */
+    uint64_t fork;
+    uint64_t backlog_begin; /* The first offset that can be continued, or NO_OFFSET. */
+    uint64_t keys;
+    uint64_t
+        started_empty_ms; /* When it started, if it has had no data but its own writes; else 0. */
+    uint64_t config_epoch;
+    bool is_ok;             /* It serves. */
+    struct slot_set owned;  /* Empty on a replica. */
+    struct slot_set stable; /* Those that are not open. */
+};
+
+struct stream {
+    struct heartbeat beat;
+    uint64_t heard_ms;
+    uint64_t beat_count;
+    uint64_t generation; /* Rises when the reader has to connect again, at `end`. */
+    bool is_open;        /* The source has agreed to send it. */
+    uint64_t begin;      /* The reader has the bytes between these two offsets. */
+    uint64_t end;
+    struct branch {
+        uint64_t history;
+        uint64_t end; /* NO_OFFSET in the first, which is the present one. */
+    } branches[BRANCHES_MAX];
+    struct {
+        uint64_t offset, time_ms;
+    } times[TIMES_MAX]; /* Of the last heartbeats. */
+    struct slot_set
+        copying; /* Stable ever since their copy was asked for. The caller empties it. */
+};
+
+struct batch {
+    struct slot_set slots; /* Of one node of the standby. */
+    struct position expected;
+    struct position next;
+    bool replaces;
+    struct bytes effects;
+};
+
+struct follower_io {
+    /* Valid until the next call. Shorter if it can't be read. */
+    struct bytes (*read)(void *arg, unsigned stream, uint64_t offset, size_t len);
+    void (*send)(void *arg, const struct batch *batch);
+    void *arg;
+};
+
+/* The owner zeroes it, and sets the members up to `effects`. */
+struct follower {
+    struct follower_io io;
+    uint64_t link;
+    uint64_t writer;
+    uint64_t capacity; /* Bytes that the reader keeps of each stream. */
+    uint64_t now_ms;   /* Monotonic. */
+    struct effects effects;
+
+    struct stream *streams[STREAMS_MAX];
+    unsigned stream_count;
+    struct slot_set doubtful; /* For what follows their positions in the stream. */
+    struct followed_slot {
+        struct position position; /* As it is once all batches have succeeded. */
+        uint64_t changed; /* No write to the slot lies between this offset and the position. */
+        uint64_t held_until_ms; /* Another follower is at work, or the standby has refused. */
+        uint16_t target;        /* Its node in the standby; NO_INDEX: it takes no batch now. */
+        uint16_t stream;        /* NO_INDEX: it is stable at no primary. */
+        bool is_known;
+    } slots[CLUSTER_SLOTS];
+};
+
+void follower_deinit(struct follower *follower);
+
+/* -- streams.c: the source -- */
+
+/* Returns the index of the node's stream, or NO_INDEX. */
+unsigned follower_hear(struct follower *follower, const struct heartbeat *beat);
+void follower_receive(const struct follower *follower, struct stream *stream, size_t len);
+/* Whether its node is a primary that answers. */
+bool stream_is_live(const struct follower *follower, const struct stream *stream);
+/* Where the history ends in the stream; 0: it is no part of it. */
+uint64_t stream_find(const struct stream *stream, uint64_t history);
+/* The offset at which the stream continues the slot's position, or NO_OFFSET. */
+uint64_t follower_resume_at(const struct follower *follower, const struct stream *stream,
+                            unsigned slot);
+void follower_find_owners(struct follower *follower);
+
+/* -- batches.c: the standby -- */
+
+/* What the standby says of a slot. `position` NULL: its node has not answered. No batch is on its way. */
+void follower_see(struct follower *follower, unsigned slot, const struct position *position,
+                  unsigned target);
+/* The standby has refused a batch for another reason than a conflict. */
+void follower_note_refusal(struct follower *follower, const struct slot_set *slots,
+                           bool can_repeat);
+bool follower_may_write(const struct follower *follower, unsigned slot);
+/* Sends the next batches of all streams. Call it before the functions below. */
+void follower_advance(struct follower *follower);
+
+enum copy_verdict { COPY_NOTHING, COPY_SLOTS, COPY_HALT /* The source has lost their data. */ };
+enum copy_verdict follower_find_doubts(const struct follower *follower, unsigned stream,
+                                       struct slot_set *out);
+/* The position of the stream's last heartbeat. */
+struct position follower_position(const struct follower *follower, const struct stream *stream);
+/* Moves the first slot of `from` into the batch, and those with the same node and position. */
+void follower_take_alike(const struct follower *follower, struct slot_set *from, struct batch *out);
+void follower_send(struct follower *follower, const struct batch *batch);
+void follower_halt(struct follower *follower, struct slot_set slots);
+
+/* -- roles.c -- */
+
+enum link_step {
+    LINK_FOLLOW,
+    LINK_SWITCH,  /* Follow, and carry out a switchover. */
+    LINK_RELEASE, /* The source takes writes again: its switchover was called off. */
+    LINK_FINISH,  /* The standby has handed over, and now follows. */
+    LINK_REVERSE, /* The two clusters have changed places. */
+    LINK_END,
+};
+
+/* The source's epoch must have been read first. */
+enum link_step link_decide(struct standby_epoch source, struct standby_epoch standby);
+struct standby_epoch epoch_with_role(struct standby_epoch epoch, enum standby_role role,
+                                     uint32_t pair);

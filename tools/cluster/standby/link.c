@@ -1,0 +1,252 @@
+/* The life of a link: the checks at its start, its main loop, and its direction. */
+#include "tools/cluster/standby/link.h"
+
+#include "server/base/clock.h"
+#include "server/base/mem.h"
+#include "server/base/rng.h"
+#include "tools/client/interrupt.h"
+#include "tools/cluster/executor/nodes/connection.h"
+#include "tools/cluster/executor/output/event.h"
+#include "tools/cluster/plan/info_text.h"
+
+enum { STATUS_MS = 500, SHARED_MS = 1000, IDLE_MS = 40, STEP_BYTES = 16 << 20 };
+
+static uint64_t random_number(uint64_t max) {
+    uint64_t number;
+    rng_fill_from_os(&number, sizeof(number));
+    return 1 + number % max;
+}
+
+static void complain(struct link *link, enum link_message kind, const char *name,
+                     const struct site *site) {
+    link_say(link, kind, "Can't use the %s %s:%d: %.*s", name, site->address.host,
+             site->address.port, BYTES_PRINTED(buffer_view(&site->error)));
+}
+
+/* -- the start -- */
+
+static bool is_member(const struct node_list *view, uint64_t node) {
+    for (size_t i = 0; i < view->count; i++)
+        if (site_digest(view->items[i]->id) == node) return true;
+    return false;
+}
+
+/* NULL, or why the target's data must not be overwritten unasked. */
+static const char *find_objection(const struct link *link) {
+    const struct site *standby = link->standby;
+    struct standby_epoch epoch = standby_epoch_of(standby->epoch);
+    if (epoch.role == STANDBY_HANDING_OVER) return "The target was handing over to another cluster";
+    if (epoch.role == STANDBY_ACTIVE) {
+        if (epoch.link != 0) return "The target was promoted, and takes writes";
+        for (unsigned i = 0; i < standby->node_count; i++)
+            if (standby->nodes[i].own.keys > 0 || standby->nodes[i].functions != 0)
+                return "The target has other data";
+        return NULL;
+    }
+    uint64_t node = 0;
+    bool is_same = false;
+    SLOT_SET_FOR_EACH (slot, &standby->known) {
+        const struct position *position = &standby->positions[slot];
+        if (position->link != epoch.link) continue;
+        if (position->state == POSITION_HALTED)
+            return "The link has stopped, since the source came back without its data";
+        is_same =
+            is_same || (position->node != node && is_member(&link->source->view, position->node));
+        node = position->node;
+    }
+    return node == 0 || is_same ? NULL : "The target is the standby of another cluster";
+}
+
+/* Reads the view and the slots of databases, and the standby's commands. */
+static bool meet(struct link *link) {
+    struct site *source = link->source;
+    struct site *standby = link->standby;
+    site_disconnect(source);
+    source->is_direct = true;
+    if (!site_connect(source) || !site_connect(standby)) return false;
+    struct reply *info = executor_ask(source->entry, "CLUSTER INFO");
+    struct reply *commands = executor_ask(standby->entry, "COMMAND");
+    bool has_both = info != NULL && info->kind == REPLY_BULK && commands != NULL &&
+                    commands->kind == REPLY_ARRAY;
+    if (has_both) {
+        link->follower.effects.unsharded = info_unsharded(info->text);
+        link->follower.effects.keys = command_keys_create(commands);
+    } else {
+        buffer_clear(&source->error);
+        buffer_append_text(
+            &source->error,
+            "it needs CLUSTER INFO on an ordinary port of the source, and COMMAND at the standby");
+    }
+    reply_destroy(info);
+    reply_destroy(commands);
+    return has_both;
+}
+
+static void begin(struct link *link, bool may_replace) {
+    struct site *standby = link->standby;
+    struct standby_epoch epoch = standby_epoch_of(standby->epoch);
+    const char *objection = find_objection(link);
+    if (is_member(&link->source->view, standby->nodes[0].own.node))
+        return link_say(link, LINK_FAILURE, "The source and the target are the same cluster.");
+    if (!unsharded_equal(&standby->unsharded, &link->follower.effects.unsharded))
+        return link_say(link, LINK_FAILURE,
+                        "The two clusters differ in cluster-unsharded-databases.");
+    if (objection != NULL && !may_replace)
+        return link_say(link, LINK_FAILURE, "%s. To overwrite it, add --cluster-replace.",
+                        objection);
+    if (objection != NULL || epoch.role == STANDBY_ACTIVE) {
+        if (slot_set_count(&standby->known) < CLUSTER_SLOTS)
+            return link_say(link, LINK_FAILURE, "The target does not serve all slots.");
+        epoch = epoch_with_role(epoch, STANDBY_FOLLOWS, (uint32_t)random_number(STANDBY_PAIR_MAX));
+        if (!site_set_epoch(standby, epoch))
+            return complain(link, LINK_FAILURE, "standby", standby);
+    }
+    link->follower.link = epoch.link;
+    heartbeats_start(link);
+}
+
+/* -- the main loop -- */
+
+/* Brings the source's epoch in line with the standby's. False: a cluster has not answered. */
+static bool settle(struct link *link, enum link_step *out) {
+    struct site *source = link->source;
+    struct site *standby = link->standby;
+    bool has_epoch = site_read(source, "STATUS");
+    *out = LINK_FOLLOW;
+    if (!link_read_standby(link)) return false;
+    struct standby_epoch from = standby_epoch_of(has_epoch ? source->epoch : 0);
+    struct standby_epoch to = standby_epoch_of(standby->epoch);
+    *out = link_decide(from, to);
+    if (*out == LINK_RELEASE)
+        return site_set_epoch(source, epoch_with_role(from, STANDBY_ACTIVE, 0));
+    if (*out == LINK_FINISH)
+        return site_set_epoch(standby, epoch_with_role(to, STANDBY_FOLLOWS, to.pair));
+    return has_epoch || source->is_refused || to.pair == 0;
+}
+
+static void show_progress(struct link *link, bool *is_copying) {
+    uint64_t count = 0;
+    if (!*is_copying) return;
+    link_lock(link);
+    for (unsigned slot = 0; slot < CLUSTER_SLOTS; slot++)
+        count += position_is_complete(&link->follower.slots[slot].position, link->follower.link) &&
+                 slot_set_has(&link->standby->known, slot);
+    executor_progress(link->executor, count, link->copied_bytes);
+    *is_copying = count < CLUSTER_SLOTS;
+    if (!*is_copying) {
+        executor_progress_end(link->executor);
+        link_say(link, LINK_NOTICE, "The standby has all slots, and follows.");
+    }
+    link_unlock(link);
+}
+
+/* Of two followers, the one that writes carries out a switchover. */
+static bool is_writer(const struct link *link) {
+    return link->follower.slots[0].position.writer == link->follower.writer;
+}
+
+/* True: the clusters have changed places. */
+static bool follow(struct link *link) {
+    struct site *standby = link->standby;
+    uint64_t settled = UINT64_MAX;
+    uint64_t status_ms = 0;
+    uint64_t shared_ms = 0;
+    bool is_copying = true;
+    executor_progress_begin(link->executor, "Copying", "slots", CLUSTER_SLOTS);
+    while (!link->is_ending && !interrupt_is_requested()) {
+        if (!link_run_round(link)) link_sleep(link, IDLE_MS);
+        show_progress(link, &is_copying);
+        if (link->is_ending || clock_monotonic_ms() < status_ms) continue;
+        status_ms = clock_monotonic_ms() + STATUS_MS;
+        if (!link_read_standby(link)) continue;
+        if (standby->epoch == settled) {
+            if (clock_monotonic_ms() < shared_ms) continue;
+            link_follow_shared_state(link);
+            shared_ms = clock_monotonic_ms() + SHARED_MS;
+            continue;
+        }
+        enum link_step step;
+        bool is_settled = settle(link, &step);
+        struct standby_epoch epoch = standby_epoch_of(standby->epoch);
+        if (step == LINK_REVERSE) return true;
+        if (is_settled && step == LINK_END && epoch.link > link->follower.link) {
+            link_say(link, LINK_NOTICE, "The standby was promoted. The link has ended.");
+            return false;
+        }
+        if (is_settled && epoch.link != link->follower.link) {
+            link_say(link, LINK_FAILURE, "The target is not this link's standby any more.");
+        } else if (step == LINK_SWITCH && is_writer(link)) {
+            link_switch_over(link);
+            link_read_standby(link);
+            status_ms = 0;
+        } else if (is_settled && step == LINK_FOLLOW) {
+            settled = standby->epoch;
+        }
+    }
+    return false;
+}
+
+/* As follow. A mistake on the command line fails at once, but a link that exists outlasts outages. */
+static bool run(struct link *link, bool is_first) {
+    enum link_step step;
+    while (!settle(link, &step) || (step != LINK_REVERSE && !meet(link))) {
+        bool has_standby = link->standby->node_count > 0;
+        complain(link, is_first ? LINK_FAILURE : LINK_WARNING, has_standby ? "source" : "standby",
+                 has_standby ? link->source : link->standby);
+        link_sleep(link, STATUS_MS);
+        if (link->is_ending || interrupt_is_requested()) return false;
+    }
+    if (step == LINK_REVERSE) return true;
+    begin(link, is_first && link->executor->context->options.replaces_keys);
+    return follow(link);
+}
+
+static struct link *link_create(struct executor *executor, struct site *source,
+                                struct site *standby) {
+    struct link *link = mem_alloc_zero(sizeof(*link));
+    pthread_mutexattr_t attributes;
+    pthread_mutexattr_init(&attributes);
+    pthread_mutexattr_settype(&attributes, PTHREAD_MUTEX_RECURSIVE);
+    pthread_mutex_init(&link->lock, &attributes);
+    pthread_mutexattr_destroy(&attributes);
+    link->executor = executor;
+    link->source = source;
+    link->standby = standby;
+    link->step_bytes = STEP_BYTES;
+    link->follower.io = (struct follower_io){reader_read, link_queue, link};
+    link->follower.writer = random_number(UINT32_MAX);
+    return link;
+}
+
+static void link_destroy(struct link *link) {
+    link->is_ending = true;
+    heartbeats_stop(link);
+    for (unsigned i = 0; i < link->follower.stream_count; i++)
+        reader_destroy(link->readers[i]);
+    executor_progress_end(link->executor);
+    command_keys_destroy(link->follower.effects.keys);
+    follower_deinit(&link->follower);
+    buffer_deinit(&link->piece);
+    buffer_deinit(&link->requests);
+    buffer_deinit(&link->pending);
+    pthread_mutex_destroy(&link->lock);
+    mem_free(link);
+}
+
+int link_run(struct executor *executor, struct site *source, struct site *standby,
+             uint64_t buffer_bytes) {
+    for (unsigned turn = 0;; turn++) {
+        struct link *link = turn % 2 == 0 ? link_create(executor, source, standby)
+                                          : link_create(executor, standby, source);
+        link->follower.capacity = buffer_bytes;
+        bool reverses = run(link, turn == 0) && !interrupt_is_requested();
+        if (reverses)
+            link_say(link, LINK_NOTICE, "After a switchover %s:%d is the standby.",
+                     link->source->address.host, link->source->address.port);
+        link_lock(link);
+        int status = link->has_failed ? CLUSTER_FAILED : CLUSTER_DONE;
+        link_unlock(link);
+        link_destroy(link);
+        if (!reverses) return status;
+    }
+}

@@ -1,0 +1,102 @@
+/* A follower at work: the threads and connections around core/follower.h.
+ *
+ * The main thread talks to the standby. Each node of the source has a thread for its heartbeats, and
+ * each stream one that reads it and at times one that fetches a copy. So they go on while the standby
+ * is out of reach.
+ */
+#pragma once
+
+#include <pthread.h>
+
+#include "tools/cluster/standby/core/follower.h"
+#include "tools/cluster/standby/site.h"
+
+enum { HEARTBEAT_MS = 100, REPLICATION_ID_CAP = 41 };
+
+/* The IO of a stream. */
+struct reader {
+    struct link *link;
+    unsigned index;
+    pthread_t thread;
+    struct address address;
+    char history[REPLICATION_ID_CAP];
+    int file;          /* A ring of the follower's capacity, indexed by offset. */
+    struct copy *copy; /* The main thread's, like the next. */
+    uint64_t next_copy_ms;
+};
+
+struct link {
+    struct executor *executor;
+    struct site *source;
+    struct site *standby;
+    _Atomic bool is_ending;
+    _Atomic uint64_t copied_bytes;
+
+    pthread_mutex_t lock; /* For the members below, and for the executor's report. */
+    struct follower follower;
+    struct reader *readers[STREAMS_MAX];
+    struct watcher *watchers;
+    struct node_list members; /* The source's latest view. */
+    uint64_t heard_ms;        /* From any member. */
+    bool has_failed;
+    struct {
+        uint64_t digest, until_ms;
+    } warnings[16]; /* That are not repeated for a while. */
+
+    /* The main thread's. */
+    struct buffer piece;    /* Of a stream. */
+    struct buffer requests; /* The batches of a round, */
+    struct buffer pending;  /* and a struct pending_batch for each. */
+    size_t step_bytes;      /* A larger slot is replaced in steps. */
+};
+
+/* -- threads.c -- */
+
+void link_lock(struct link *link); /* Also sets the follower's clock. */
+void link_unlock(struct link *link);
+void link_sleep(const struct link *link, unsigned ms); /* Or until the link ends. */
+enum link_message { LINK_NOTICE, LINK_WARNING, LINK_FAILURE /* It ends the link. */ };
+/* Prints a line. The lock may be held. */
+void link_say(struct link *link, enum link_message kind, const char *format, ...) PRINTF_LIKE(3, 4);
+/* A nameless file in $TMPDIR. -1 ends the link, as does false from the next. */
+int link_open_scratch(struct link *link);
+bool link_start_thread(struct link *link, pthread_t *out, void *(*run)(void *arg), void *arg);
+
+/* -- reader.c -- */
+
+struct reader *reader_create(struct link *link, unsigned index); /* NULL: the link ends. */
+void reader_destroy(struct reader *reader); /* The link is ending. NULL is fine. */
+struct bytes reader_read(void *link, unsigned index, uint64_t offset, size_t len);
+
+/* -- heartbeats.c -- */
+
+void heartbeats_start(struct link *link);
+void heartbeats_stop(struct link *link); /* The link is ending. */
+
+/* -- copy.c: the main thread -- */
+
+/* Fetches the stream's slots in doubt, and sends the next of them. The lock is held. */
+void copy_advance(struct reader *reader);
+void copy_destroy(struct copy *copy); /* It is fetched, or the link is ending. NULL is fine. */
+
+/* -- shared_state.c: the main thread, just after site_read -- */
+
+void link_follow_shared_state(struct link *link);
+
+/* -- rounds.c: the main thread -- */
+
+void link_queue(void *link, const struct batch *batch);
+bool link_read_standby(struct link *link);
+/* Sends the batches that are due, and waits for their replies. False: there were none. */
+bool link_run_round(struct link *link);
+
+/* -- switchover.c -- */
+
+/* Returns when the standby takes writes, the switchover was called off, or a cluster is out of reach. */
+void link_switch_over(struct link *link);
+
+/* -- link.c -- */
+
+/* Follows until a signal, a promotion or a failure. Returns an enum cluster_status. */
+int link_run(struct executor *executor, struct site *source, struct site *standby,
+             uint64_t buffer_bytes);

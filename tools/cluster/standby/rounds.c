@@ -1,0 +1,85 @@
+/* A round: the follower plans batches, the standby gets them in a pipeline, and all replies come back. */
+#include "tools/cluster/standby/link.h"
+
+enum { SMALL_STEP_BYTES = 1 << 20 };
+
+struct pending_batch {
+    struct slot_set slots;
+    size_t end; /* In the link's requests. */
+};
+
+void link_queue(void *arg, const struct batch *batch) {
+    struct link *link = arg;
+    site_encode(batch, &link->requests);
+    buffer_append(&link->pending, &(struct pending_batch){batch->slots, link->requests.len},
+                  sizeof(struct pending_batch));
+}
+
+bool link_read_standby(struct link *link) {
+    struct site *site = link->standby;
+    bool has_answered = site_read(site, "STATUS");
+    link_lock(link);
+    for (unsigned slot = 0; slot < CLUSTER_SLOTS; slot++)
+        follower_see(&link->follower, slot,
+                     slot_set_has(&site->stable, slot) ? &site->positions[slot] : NULL,
+                     site->owners[slot]);
+    link_unlock(link);
+    if (slot_set_count(&site->known) < CLUSTER_SLOTS)
+        link_say(link, LINK_WARNING, "The standby does not answer for all slots: %.*s",
+                 BYTES_PRINTED(buffer_view(&site->error)));
+    return has_answered;
+}
+
+/* Any failure has the same remedy: the follower reads the positions again. */
+static void receive_replies(struct link *link, const struct pending_batch *batches, size_t count) {
+    struct site *site = link->standby;
+    struct slot_set refused = {0};
+    struct slot_set delayed = {0};
+    bool has_failed = false;
+    for (size_t i = 0; i < count; i++) {
+        buffer_clear(&site->error);
+        struct reply *reply =
+            site_receive(site, site_route(site, slot_set_first(&batches[i].slots)));
+        struct bytes error = buffer_view(&site->error);
+        has_failed |= reply == NULL;
+        reply_destroy(reply);
+        if (error.len == 0 || bytes_start_with(error, "CONFLICT") ||
+            bytes_start_with(error, "MOVED") || bytes_start_with(error, "ASK"))
+            continue;
+        link_say(link, LINK_WARNING, "The standby has not taken a batch: %.*s",
+                 BYTES_PRINTED(error));
+        if (bytes_start_with(error, "OOM")) link->step_bytes = SMALL_STEP_BYTES;
+        if (site->is_refused || bytes_start_with(error, "OOM") ||
+            bytes_start_with(error, "PARTIAL"))
+            slot_set_add_all(bytes_start_with(error, "ERR") ? &refused : &delayed,
+                             &batches[i].slots);
+    }
+    if (!has_failed) return;
+    link_sleep(link, HEARTBEAT_MS);
+    link_read_standby(link);
+    link_lock(link);
+    follower_note_refusal(&link->follower, &refused, false);
+    follower_note_refusal(&link->follower, &delayed, true);
+    link_unlock(link);
+}
+
+bool link_run_round(struct link *link) {
+    buffer_clear(&link->requests);
+    buffer_clear(&link->pending);
+    link_lock(link);
+    if (!link->is_ending) follower_advance(&link->follower);
+    for (unsigned i = 0; i < link->follower.stream_count && !link->is_ending; i++)
+        copy_advance(link->readers[i]);
+    link_unlock(link);
+    const struct pending_batch *batches = (const void *)link->pending.data;
+    size_t count = link->pending.len / sizeof(*batches);
+    for (size_t i = 0, begin = 0; i < count; begin = batches[i++].end) {
+        struct client *client = site_route(link->standby, slot_set_first(&batches[i].slots));
+        if (client != NULL &&
+            client_send_raw(
+                client, bytes_of(link->requests.data + begin, batches[i].end - begin)) != STATUS_OK)
+            client_disconnect(client);
+    }
+    receive_replies(link, batches, count);
+    return count > 0;
+}

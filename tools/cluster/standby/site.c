@@ -1,0 +1,319 @@
+#include "tools/cluster/standby/site.h"
+
+#include <sys/socket.h>
+#include <sys/time.h>
+
+#include "server/base/mem.h"
+#include "server/base/minmax.h"
+#include "server/base/number.h"
+#include "tools/cluster/executor/nodes/connect.h"
+#include "tools/cluster/executor/nodes/connection.h"
+#include "tools/cluster/plan/info_text.h"
+#include "tools/cluster/standby/core/follower.h"
+
+enum { CONNECT_MS = 2000, SILENCE_MS = 10000, FAILURES_MAX = 8 };
+
+struct site *site_create(const struct executor *executor, const struct address *address,
+                         bool is_source) {
+    const struct cluster_options *options = &executor->context->options;
+    struct site *site = mem_alloc_zero(sizeof(*site));
+    site->address = *address;
+    site->context = *executor->context;
+    site->context.connect_timeout_ms = CONNECT_MS;
+    site->executor.context = &site->context;
+    site->executor.address_map = executor->address_map;
+    site->is_direct = is_source;
+    if (!is_source) return site;
+    site->context.user = options->from_user;
+    site->context.password = options->from_password;
+    if (options->from_plain || options->from_tls.is_wanted)
+        site->context.tls = tls_options_client(&options->from_tls);
+    return site;
+}
+
+void site_disconnect(struct site *site) {
+    for (size_t i = 0; site->clients != NULL && i < site->view.count; i++)
+        client_destroy(site->clients[i]);
+    mem_free(site->clients);
+    client_destroy(site->entry);
+    site->clients = NULL;
+    site->entry = NULL;
+}
+
+void site_destroy(struct site *site) {
+    site_disconnect(site);
+    node_list_deinit(&site->view);
+    buffer_deinit(&site->error);
+    mem_free(site->nodes);
+    mem_free(site);
+}
+
+uint64_t site_digest(const char *id) {
+    return crc64(0, bytes_of_text(id));
+}
+
+/* -- connections -- */
+
+struct client *site_dial(const struct site *site, const struct address *address,
+                         struct buffer *error) {
+    const struct timeval limit = {.tv_sec = SILENCE_MS / 1000};
+    buffer_clear(error);
+    struct client *client = executor_try_connect(&site->executor, address, error);
+    if (client == NULL) return NULL;
+    client_set_io_timeout(client, SILENCE_MS);
+    setsockopt(client_socket(client), SOL_SOCKET, SO_SNDTIMEO, &limit, sizeof(limit));
+    return client;
+}
+
+struct address site_address_of(const struct cluster_node *node, const struct address *asked) {
+    struct address address = {.port = node->port};
+    memcpy(address.host, node->host[0] != '\0' ? node->host : asked->host, sizeof(address.host));
+    return address;
+}
+
+static void set_error(struct site *site, struct bytes text) {
+    buffer_clear(&site->error);
+    buffer_append_bytes(&site->error, text);
+    site->is_refused = bytes_start_with(text, "NOAUTH") || bytes_start_with(text, "NOPERM") ||
+                       (bytes_start_with(text, "ERR") && !bytes_start_with(text, "ERR The owner"));
+}
+
+struct reply *site_receive(struct site *site, struct client *client) {
+    struct reply *reply = NULL;
+    site->is_refused = false;
+    if (client == NULL || !client_is_connected(client)) return NULL;
+    if (client_read(client, &reply) != STATUS_OK) {
+        set_error(site, bytes_of_text(client_error(client)));
+        return NULL;
+    }
+    if (reply->kind != REPLY_ERROR) return reply;
+    set_error(site, reply->text);
+    reply_destroy(reply);
+    return NULL;
+}
+
+static bool receive_ok(struct site *site, struct client *client) {
+    struct reply *reply = site_receive(site, client);
+    bool is_ok = reply != NULL;
+    reply_destroy(reply);
+    return is_ok;
+}
+
+static void send_text(struct site *site, struct client *client, struct bytes text) {
+    if (client != NULL && client_send_raw(client, text) != STATUS_OK)
+        set_error(site, bytes_of_text(client_error(client)));
+}
+
+/* In another network a member's address may be that of any server. */
+static struct client *dial_member(struct site *site, const struct cluster_node *node) {
+    struct address address = site_address_of(node, &site->address);
+    struct client *client = site_dial(site, &address, &site->error);
+    send_text(site, client, BYTES_LITERAL("CLUSTER MYID\r\n"));
+    struct reply *id = site_receive(site, client);
+    bool is_member = id != NULL && bytes_equal_text(id->text, node->id);
+    if (id != NULL && !is_member)
+        set_error(site, BYTES_LITERAL("another node has a member's address"));
+    reply_destroy(id);
+    if (!is_member) client_destroy(client);
+    return is_member ? client : NULL;
+}
+
+/* A forwarding port shows no view. A node that was removed shows none of the slots. */
+static bool enter(struct site *site, struct client *client) {
+    struct node_list view = {0};
+    if (client == NULL) return false;
+    bool has_view = executor_read_view(client, &view);
+    bool is_member = client_is_connected(client) && (!has_view || node_list_is_cluster(&view));
+    if (!is_member) {
+        set_error(site,
+                  bytes_of_text(has_view ? "the node is in no cluster" : client_error(client)));
+        node_list_deinit(&view);
+        client_destroy(client);
+        return false;
+    }
+    if (has_view) {
+        node_list_deinit(&site->view);
+        site->view = view;
+    }
+    site->is_direct &= has_view;
+    site->entry = client;
+    site->clients = mem_alloc_zero((site->view.count + 1) * sizeof(struct client *));
+    if (site->is_direct) return true;
+    send_text(site, client, BYTES_LITERAL("STANDBY FORWARD\r\n"));
+    if (receive_ok(site, client)) return true;
+    site_disconnect(site);
+    return false;
+}
+
+bool site_connect(struct site *site) {
+    site->is_refused = false;
+    if (site->entry != NULL || enter(site, site_dial(site, &site->address, &site->error)))
+        return true;
+    for (size_t i = 0; i < site->view.count && i < FAILURES_MAX && !site->is_refused; i++)
+        if (enter(site, dial_member(site, site->view.items[i]))) return true;
+    return false;
+}
+
+static size_t find_owner(const struct site *site, unsigned slot) {
+    size_t index = 0;
+    while (index < site->view.count && !slot_set_has(&site->view.items[index]->slots, slot))
+        index++;
+    return index;
+}
+
+struct client *site_route(struct site *site, unsigned slot) {
+    if (site->entry == NULL || !site->is_direct) return site->entry;
+    size_t index = find_owner(site, slot);
+    if (index == site->view.count || site->view.items[index]->is_myself) return site->entry;
+    if (site->clients[index] == NULL)
+        site->clients[index] = dial_member(site, site->view.items[index]);
+    if (site->clients[index] == NULL)
+        site->clients[index] = client_create(); // It is not tried again.
+    return site->clients[index];
+}
+
+/* Without a tag the node answers even while its cluster is down. */
+static void send_to_owner(struct site *site, unsigned slot, const char *words) {
+    char tag[SLOT_TAG_LENGTH + 1] = "";
+    char line[128];
+    if (!site->is_direct) slot_tag_write((uint16_t)slot, tag);
+    snprintf(line, sizeof(line), "STANDBY %s %s\r\n", words, tag);
+    struct client *client = site_route(site, slot);
+    if (client != NULL && client_is_connected(client)) send_text(site, client, bytes_of_text(line));
+}
+
+/* -- status -- */
+
+static struct bytes field(struct bytes text, const char *name) {
+    struct bytes value;
+    return info_find(text, name, &value) ? value : BYTES_LITERAL("");
+}
+
+static bool take_status(struct site *site, struct bytes text) {
+    struct site_node node = {.acknowledged = info_number(text, "acknowledged")};
+    struct slot_set owned;
+    struct slot_set stable;
+    struct slot_set listed;
+    if (!number_parse_u64(field(text, "epoch"), &node.epoch) ||
+        !number_parse_u64(field(text, "functions"), &node.functions) ||
+        !position_read(field(text, "own"), &node.own) ||
+        !slot_set_read(field(text, "owned"), &owned) ||
+        !slot_set_read(field(text, "stable"), &stable) || slot_set_contains(&site->known, &owned) ||
+        !positions_read(field(text, "positions"), site->positions, &listed))
+        return false;
+    SLOT_SET_FOR_EACH (slot, &owned) {
+        site->owners[slot] = (uint16_t)site->node_count;
+        if (!slot_set_has(&listed, slot)) site->positions[slot] = (struct position){0};
+    }
+    node.slot = slot_set_first(slot_set_is_empty(&stable) ? &owned : &stable);
+    site->epoch = max_u64(site->node_count == 0 ? 0 : site->epoch, node.epoch);
+    site->shares_state = info_number(text, "shares_state") != 0;
+    site->unsharded = info_unsharded(text);
+    site->nodes = mem_realloc(site->nodes, (site->node_count + 1) * sizeof(node));
+    site->nodes[site->node_count++] = node;
+    slot_set_add_all(&site->known, &owned);
+    slot_set_add_all(&site->stable, &stable);
+    return true;
+}
+
+/* Asks the owners of these slots at once, and adds what need not be asked for again to `done`. */
+static void ask_owners(struct site *site, const char *subcommand, const struct slot_set *slots,
+                       struct slot_set *done) {
+    SLOT_SET_FOR_EACH (slot, slots)
+        send_to_owner(site, slot, subcommand);
+    SLOT_SET_FOR_EACH (slot, slots) {
+        struct reply *reply = site_receive(site, site_route(site, slot));
+        size_t owner = find_owner(site, slot);
+        if (reply == NULL && owner < site->view.count)
+            slot_set_add_all(done, &site->view.items[owner]->slots);
+        if (reply != NULL && !take_status(site, reply->text))
+            set_error(site, BYTES_LITERAL("slots are changing their owner"));
+        slot_set_add(done, slot);
+        reply_destroy(reply);
+    }
+    slot_set_add_all(done, &site->known);
+}
+
+static bool read_once(struct site *site, const char *subcommand, struct slot_set asked) {
+    struct slot_set done = {0};
+    if (!site_connect(site)) return false;
+    for (unsigned round = 0; round < site->node_count + FAILURES_MAX; round++) {
+        ask_owners(site, subcommand, &asked, &done);
+        unsigned next = slot_bits_next((const uint8_t *)&done, 0, false);
+        if (next == CLUSTER_SLOTS) break;
+        asked = (struct slot_set){0};
+        slot_set_add(&asked, next);
+    }
+    return slot_set_count(&site->known) == CLUSTER_SLOTS;
+}
+
+bool site_read(struct site *site, const char *subcommand) {
+    struct slot_set asked = {0};
+    for (unsigned i = 0; i < site->node_count; i++)
+        slot_set_add(&asked, site->nodes[i].slot);
+    site->node_count = 0;
+    site->known = site->stable = (struct slot_set){0};
+    if (!read_once(site, subcommand, asked) && !site->is_refused) {
+        site_disconnect(site);
+        site->is_direct = !site->is_direct;
+        read_once(site, subcommand, asked);
+    }
+    return site->node_count > 0;
+}
+
+bool site_agrees(const struct site *site, uint64_t epoch) {
+    for (unsigned i = 0; i < site->node_count; i++)
+        if (site->nodes[i].epoch != epoch) return false;
+    return slot_set_count(&site->known) == CLUSTER_SLOTS;
+}
+
+/* The owner of the lowest slot decides between two tools. The others would also hear of it on the bus. */
+bool site_set_epoch(struct site *site, struct standby_epoch epoch) {
+    char words[64];
+    uint64_t number = standby_epoch_number(epoch);
+    if (site->node_count == 0 || !site_connect(site)) return false;
+    unsigned first = site->nodes[site->owners[slot_set_first(&site->known)]].slot;
+    snprintf(words, sizeof(words), "EPOCH %llu %llu", (unsigned long long)site->epoch,
+             (unsigned long long)number);
+    send_to_owner(site, first, words);
+    if (!receive_ok(site, site_route(site, first))) return false;
+    site->epoch = number;
+    for (unsigned i = 0; i < site->node_count; i++)
+        send_to_owner(site, site->nodes[i].slot, words);
+    for (unsigned i = 0; i < site->node_count; i++)
+        if (receive_ok(site, site_route(site, site->nodes[i].slot))) site->nodes[i].epoch = number;
+    return true;
+}
+
+/* -- batches -- */
+
+void site_encode(const struct batch *batch, struct buffer *out) {
+    char tag[SLOT_TAG_LENGTH + 1];
+    struct buffer texts[3] = {0};
+    slot_tag_write((uint16_t)slot_set_first(&batch->slots), tag);
+    slot_set_write(&batch->slots, &texts[0]);
+    position_write(&batch->expected, &texts[1]);
+    position_write(&batch->next, &texts[2]);
+    const struct bytes argv[] = {
+        BYTES_LITERAL("STANDBY"),
+        BYTES_LITERAL("APPLY"),
+        bytes_of_text(tag),
+        buffer_view(&texts[0]),
+        buffer_view(&texts[1]),
+        buffer_view(&texts[2]),
+        bytes_of_text(batch->replaces ? "REPLACE" : "KEEP"),
+        batch->effects,
+    };
+    request_append(out, argv, ARRAY_COUNT(argv));
+    for (size_t i = 0; i < ARRAY_COUNT(texts); i++)
+        buffer_deinit(&texts[i]);
+}
+
+bool site_apply(struct site *site, const struct batch *batch) {
+    struct buffer request = {0};
+    struct client *client = site_route(site, slot_set_first(&batch->slots));
+    site_encode(batch, &request);
+    send_text(site, client, buffer_view(&request));
+    buffer_deinit(&request);
+    return receive_ok(site, client);
+}

@@ -1,0 +1,73 @@
+/* A cluster of Dunlin that gets STANDBY commands: the standby, or the source in a switchover.
+ *
+ * One address is enough, since the node there forwards them. If that fails, the tool tries the nodes'
+ * own addresses, and so on in turn. Functions that return false have set `error`.
+ */
+#pragma once
+
+#include "server/base/standby.h"
+#include "server/base/unsharded.h"
+#include "tools/cluster/executor/executor.h"
+
+struct site_node {
+    uint64_t epoch;
+    struct position own;
+    uint64_t acknowledged; /* By all its replicas. */
+    uint64_t functions;    /* A digest. */
+    unsigned slot;         /* One that leads to it. */
+};
+
+struct site {
+    struct cluster_context context; /* With this cluster's credentials. */
+    struct executor executor;       /* Only for connections; other threads may use it. */
+    struct address address;
+    struct buffer error;
+    bool is_refused; /* The last error was the server's, and would come again. */
+
+    struct node_list view;
+    struct client *entry;
+    struct client **clients; /* One for each node of the view. */
+    bool is_direct;
+
+    /* From the last site_read. */
+    uint64_t epoch; /* The highest. */
+    bool shares_state;
+    struct unsharded unsharded;
+    struct site_node *nodes;
+    unsigned node_count;
+    struct slot_set known;
+    struct slot_set stable;
+    uint16_t owners[CLUSTER_SLOTS];
+    struct position positions[CLUSTER_SLOTS];
+};
+
+/* `executor` outlives the site. A source gets the credentials of --cluster-from. */
+struct site *site_create(const struct executor *executor, const struct address *address,
+                         bool is_source);
+void site_destroy(struct site *site);
+
+uint64_t site_digest(const char *id); /* Of a node id or a replication id. */
+/* A connection that gives up on a silent peer. Any thread. */
+struct client *site_dial(const struct site *site, const struct address *address,
+                         struct buffer *error);
+struct address site_address_of(const struct cluster_node *node, const struct address *asked);
+
+bool site_connect(struct site *site);
+/* The connection for a slot's commands; NULL: there is none. */
+struct client *site_route(struct site *site, unsigned slot);
+/* Waits for a reply. NULL: the connection has failed, or the reply is an error. */
+struct reply *site_receive(struct site *site, struct client *client);
+/* After a failure, when no reply is due: the next command connects again. */
+void site_disconnect(struct site *site);
+
+/* Asks all primaries with STATUS or CHECKPOINT. False: none has answered. */
+bool site_read(struct site *site, const char *subcommand);
+/* Whether the owners of all slots have answered, and have this epoch. */
+bool site_agrees(const struct site *site, uint64_t epoch);
+/* Changes the epoch, unless it has changed since site_read. */
+bool site_set_epoch(struct site *site, struct standby_epoch epoch);
+
+struct batch;
+/* Appends the command. */
+void site_encode(const struct batch *batch, struct buffer *out);
+bool site_apply(struct site *site, const struct batch *batch);
