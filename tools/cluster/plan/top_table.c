@@ -1,5 +1,6 @@
 #include "tools/cluster/plan/top_table.h"
 
+#include <inttypes.h>
 #include <math.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -18,6 +19,7 @@
 #define ZONE_WIDTH_MIN 10
 #define LOG_WIDTH 7
 #define SET_WIDTH 9
+#define SECONDS_AN_HOUR 3600
 
 /* ---- taking a sample ---- */
 
@@ -92,11 +94,27 @@ static void read_commands(struct top_node *node, struct bytes text) {
     }
 }
 
-static uint64_t kilobytes(struct bytes info, const char *name) {
+static double real_of(struct bytes info, const char *name) {
     struct bytes text;
     double value = 0;
     if (!info_find(info, name, &text) || !number_parse_double(text, &value) || value < 0) return 0;
-    return (uint64_t)(value * 1024);
+    return isfinite(value) ? value : 0;
+}
+
+static uint64_t kilobytes(struct bytes info, const char *name) {
+    return (uint64_t)(real_of(info, name) * 1024);
+}
+
+static void read_standby(struct top_node *node, struct bytes info) {
+    struct bytes role;
+    if (!info_find(info, "standby_role", &role)) return;
+    bytes_to_text(role, node->standby_role, sizeof(node->standby_role));
+    node->standby_lag_s = real_of(info, "standby_lag_seconds");
+    node->standby_incomplete_slots = info_number(info, "standby_incomplete_slots");
+}
+
+static bool is_standby_primary(const struct top_node *node) {
+    return !node->is_replica && node->standby_role[0] != '\0';
 }
 
 void top_node_read(struct top_node *node, struct bytes info, struct bytes commands) {
@@ -116,6 +134,7 @@ void top_node_read(struct top_node *node, struct bytes info, struct bytes comman
     node->time_us = info_number(info, "server_time_usec");
     node->uptime_s = info_number(info, "uptime_in_seconds");
     read_commands(node, commands);
+    read_standby(node, info);
     struct bytes zone;
     if (node->zone[0] == 0 && info_find(info, "availability_zone", &zone))
         bytes_to_text(zone, node->zone, sizeof(node->zone));
@@ -380,6 +399,14 @@ static void append_real(double value, struct buffer *out) {
 }
 
 /* Appends nothing if the node has no such figure. */
+static void append_lag(double seconds, struct buffer *out) {
+    if (seconds < SECONDS_AN_HOUR) {
+        buffer_append_format(out, "%.1fs", seconds);
+    } else {
+        buffer_append_format(out, "%.1fh", seconds / SECONDS_AN_HOUR);
+    }
+}
+
 static void append_figure(const struct top_node *node, enum figure figure, struct buffer *out) {
     switch (figure) {
     case FIGURE_SLOTS:
@@ -411,6 +438,7 @@ static void append_figure(const struct top_node *node, enum figure figure, struc
         break;
     case FIGURE_LAG:
         if (node->lag_bytes >= 0) figures_append_size((uint64_t)node->lag_bytes, out);
+        if (is_standby_primary(node)) append_lag(node->standby_lag_s, out);
         break;
     case FIGURE_IN:
         figures_append_size(node->in_bytes, out);
@@ -460,6 +488,26 @@ static void end_line(struct buffer *out, size_t start, unsigned columns) {
     buffer_append_u8(out, '\n');
 }
 
+/* The worst lag has a line of its own, since a narrow table leaves the column LAG out. */
+static void append_standby(const struct top_sample *sample, const struct top_look *look,
+                           struct buffer *out) {
+    const struct top_node *slowest = NULL;
+    uint64_t incomplete = 0;
+    for (size_t i = 0; i < sample->count; i++) {
+        const struct top_node *node = &sample->nodes[i];
+        if (!is_standby_primary(node)) continue;
+        if (slowest == NULL || node->standby_lag_s > slowest->standby_lag_s) slowest = node;
+        incomplete += node->standby_incomplete_slots;
+    }
+    if (slowest == NULL) return;
+    size_t start = out->len;
+    append_short(out, slowest->standby_role);
+    buffer_append_text(out, "  lag ");
+    append_lag(slowest->standby_lag_s, out);
+    if (incomplete > 0) buffer_append_format(out, "  %" PRIu64 " slots INCOMPLETE", incomplete);
+    end_line(out, start, look->columns);
+}
+
 static void append_head(const struct top_sample *sample, const struct top_look *look,
                         const struct layout *layout, struct buffer *out) {
     size_t primaries = 0;
@@ -496,6 +544,7 @@ static void append_head(const struct top_sample *sample, const struct top_look *
     buffer_append_bytes(out, buffer_view(&totals));
     buffer_deinit(&totals);
     end_line(out, start, look->columns);
+    append_standby(sample, look, out);
     start = out->len;
     buffer_append_text(out, "NODE");
     pad(out, start, layout->node + 1 + ID_SHOWN);
@@ -614,6 +663,11 @@ void top_sample_write_json(const struct top_sample *sample, struct json *json) {
         if (node->hit_percent >= 0) json_real(json, "hit_percent", node->hit_percent, 1);
         if (node->latency_us >= 0) json_real(json, "latency_us", node->latency_us, 1);
         if (node->lag_bytes >= 0) json_number(json, "lag_bytes", node->lag_bytes);
+        if (node->standby_role[0] != '\0') {
+            json_text(json, "standby_role", bytes_of_text(node->standby_role));
+            json_real(json, "standby_lag_seconds", node->standby_lag_s, 3);
+            json_number(json, "standby_incomplete_slots", (int64_t)node->standby_incomplete_slots);
+        }
         json_end(json);
     }
     json_end(json);

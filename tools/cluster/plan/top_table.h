@@ -40,6 +40,10 @@ struct top_node {
     uint64_t clients;
     uint64_t offset; /* Of the replication stream. */
 
+    char standby_role[16]; /* Empty unless the cluster is a standby. */
+    double standby_lag_s;  /* Behind the source cluster. */
+    uint64_t standby_incomplete_slots;
+
     /* Totals since the node started, and the rates computed from them. */
     uint64_t hits;
     uint64_t misses;

@@ -250,3 +250,29 @@ Test(top_table, rates_are_those_since_the_last_sample) {
     top_sample_deinit(&restarted);
     node_list_deinit(&nodes);
 }
+
+#define STANDBY(lag)                                                                               \
+    BYTES_LITERAL("standby_role:standby\r\nstandby_incomplete_slots:2\r\nstandby_lag_seconds:" lag \
+                  "\r\n")
+
+Test(top_table, a_standby_shows_the_lag_of_its_primaries) {
+    struct node_list nodes =
+        parse(A " 10.0.0.1:7000@17000 myself,master - 0 0 1 connected 0-5460\n" B
+                " 10.0.0.2:7000@17000 master - 0 0 2 connected 5461-16383\n" C
+                " 10.0.0.3:7000@17000 slave " A " 0 0 1 connected\n");
+    struct top_sample sample;
+    top_sample_init(&sample, &nodes);
+    top_node_read(&sample.nodes[0], STANDBY("0.312"), BYTES_LITERAL(COMMANDS));
+    top_node_read(&sample.nodes[1], STANDBY("5400"), BYTES_LITERAL(COMMANDS));
+    top_node_read(&sample.nodes[2], STANDBY("9000"), BYTES_LITERAL(COMMANDS));
+    top_sample_finish(&sample, &(struct top_sample){0});
+    struct buffer out = {0};
+    top_sample_draw(&sample, &(struct top_look){.clock = ""}, &out);
+    buffer_append_u8(&out, 0);
+    cr_assert_not_null(strstr((char *)out.data, "\nstandby  lag 1.5h  4 slots INCOMPLETE\nNODE"));
+    cr_assert_not_null(strstr((char *)out.data, " 0.3s "));
+    cr_assert_null(strstr((char *)out.data, "2.5h"));
+    buffer_deinit(&out);
+    top_sample_deinit(&sample);
+    node_list_deinit(&nodes);
+}
