@@ -309,10 +309,49 @@ With *--plan* a subcommand shows what it would do, and with *--json* it writes o
 
 *--cluster help* lists all subcommands and options, and *--cluster help* _subcommand_ explains one.
 
+# STANDBY CLUSTER
+
+_standby_ and _source_ are each a _host:port_. *-a*, *--user* and the TLS options are the standby's. The guide is
+_docs/guides/standby.md_.
+
+*--cluster follow* _standby_ --cluster-from _source_
+	Copy the source cluster into the standby, then apply its writes until stopped. It must reach every node of the source,
+	and one address of the standby. The status is 0 after a promotion, and 1 when it refuses the target or halts.
+
+*--cluster switchover* _standby_ [--cluster-wait _seconds_]
+	Exchange the roles of the two clusters without losing a write. A follower must be running.
+
+*--cluster promote* _standby_
+	End the link for good, and let the standby take writes. Say up to which time its data is complete, and name the slots
+	that are not.
+
+The options of *follow*:
+
+*--cluster-buffer* _size_
+	The stream that is kept for each shard of the source; 256mb unless given.
+
+*--cluster-replace*
+	Overwrite a target that has other data, was promoted, or whose link has halted. Give it once by hand, never in a service.
+
+*--cluster-keep-users*
+	Leave the standby's users as they are.
+
+*--cluster-from-user* _name_, *--cluster-from-pass* _password_
+	The login at the source.
+
+*--cluster-from-tls*, *--cluster-from-plain*
+	Reach the source by TLS with settings of its own, or without TLS. With neither, it gets the standby's settings.
+
+*--cluster-from-cacert* _file_, *--cluster-from-cert* _file_, *--cluster-from-key* _file_, *--cluster-from-sni* _name_
+	The settings for *--cluster-from-tls*.
+
 # ENVIRONMENT
 
 *DUNLINCLI_AUTH*, *DUNLINCLI_USER*
 	Password, and the user whom it belongs to.
+
+*DUNLINCLI_FROM_AUTH*
+	As *--cluster-from-pass*.
 
 *DUNLINCLI_TIMEOUT*
 	As *-t*.
@@ -324,6 +363,9 @@ With *--plan* a subcommand shows what it would do, and with *--json* it writes o
 	With 1, *--cluster* asks no questions.
 
 Where one of these is not set, VALKEYCLI\_... and REDISCLI\_... are read.
+
+*TMPDIR*
+	Where *--cluster follow* keeps a buffer and a snapshot for each shard of the source.
 
 # FILES
 

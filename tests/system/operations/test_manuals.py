@@ -36,6 +36,15 @@ def test_the_manual_of_a_tool_has_every_option(program):
     assert len(options) > 30 and options <= explained, options - explained
 
 
+def test_the_verbs_of_a_standby_are_completed_and_explained(lab):
+    assert {'follow', 'switchover', 'promote'} <= set(complete(lab, 'dunlin-cli --cluster '))
+    options = {'--cluster-buffer', '--cluster-keep-users',
+               *('--cluster-from-' + name for name in ('tls', 'cacert', 'cert', 'key', 'sni'))}
+    with open(os.path.join(ROOT, 'docs', 'man', 'dunlin-cli.1.scd')) as page:
+        assert options <= set(re.findall(r'--[\w-]+', page.read()))
+    assert options <= set(complete(lab, 'dunlin-cli --cluster follow --cluster-'))
+
+
 def test_a_line_is_completed(lab):
     assert '--maxmemory-policy' in complete(lab, 'dunlin-server --maxm')
     assert complete(lab, 'dunlin-cli --quoted-i') == ['--quoted-input']
