@@ -505,3 +505,35 @@ tests:
             exp_annotations:
               summary: "a refuses commands of 10.0.0.7/Redisson on keys of several slots."
               runbook: docs/operations/alerts.md#refused-across-slots
+  - interval: 1m
+    input_series:
+      - {series: 'dunlin_standby_lag_seconds{job="bad",instance="a"}', values: 0+60x40}
+      - {series: 'dunlin_role_info{job="bad",instance="a",value="master"}', values: 1x40}
+      - {series: 'dunlin_standby_lag_seconds{job="good",instance="a"}', values: 0.5x33 90x6}
+      - {series: 'dunlin_role_info{job="good",instance="a",value="master"}', values: 1x40}
+      - {series: 'dunlin_standby_lag_seconds{job="good",instance="b"}', values: 0+60x40}
+      - {series: 'dunlin_role_info{job="good",instance="b",value="slave"}', values: 1x40}
+    alert_rule_test:
+      - alertname: DunlinStandbyLagging
+        eval_time: 35m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: bad}
+            exp_annotations:
+              summary: "The standby bad is more than a minute behind its source."
+              runbook: docs/operations/alerts.md#a-standby-falls-behind
+  - interval: 1m
+    input_series:
+      - {series: 'dunlin_standby_incomplete_slots{job="bad",instance="a"}', values: 3x40}
+      - {series: 'dunlin_role_info{job="bad",instance="a",value="master"}', values: 1x40}
+      - {series: 'dunlin_standby_incomplete_slots{job="good",instance="a"}', values: 0x20 3x19}
+      - {series: 'dunlin_role_info{job="good",instance="a",value="master"}', values: 1x40}
+      - {series: 'dunlin_standby_incomplete_slots{job="good",instance="b"}', values: 3x40}
+      - {series: 'dunlin_role_info{job="good",instance="b",value="slave"}', values: 1x40}
+    alert_rule_test:
+      - alertname: DunlinStandbyIncomplete
+        eval_time: 35m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: bad}
+            exp_annotations:
+              summary: "The standby bad has slots without a complete copy."
+              runbook: docs/operations/alerts.md#a-standby-falls-behind

@@ -143,6 +143,10 @@ def operation_panels() -> list[Panel]:
                for name in ('retries', 'timeouts', 'uncertain_writes')}),
         Panel('Backup age', 'Time since the last complete --cluster backup. Empty before the first.', 's',
               {'age': f'time() - {backup}'}),
+        Panel('Standby: lag', 'How far the oldest slot is behind the source. Empty unless the cluster is a standby.', 's',
+              {'{{shard}}': by_shard('max', of_primaries(gauge('standby_lag_seconds')))}),
+        Panel('Standby: incomplete slots', 'Slots without a complete copy. Empty unless the cluster is a standby.', 'none',
+              {'{{shard}}': by_shard('max', of_primaries(gauge('standby_incomplete_slots')))}),
     ]
 
 

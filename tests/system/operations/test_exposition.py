@@ -130,6 +130,22 @@ def test_dashboard_and_alerts_use_only_metrics_that_exist():
     assert {name.removesuffix('_bucket') for name in used} - known == {'dunlin_ready', 'dunlin_metrics_age_seconds'}
 
 
+def test_only_a_standby_has_the_figures_that_alerts_and_top_read(lab):
+    node = lab.cluster_node()
+    node.call('CLUSTER', 'ADDSLOTSRANGE', 0, 16383)
+    used = set(re.findall(r'dunlin_standby_\w+', (MONITORING / 'alerts.yaml').read_text()))
+
+    def exposed():
+        return used & set(re.findall(r'^\w+', node.call('INFO', 'prometheus').decode(), re.M))
+
+    def top():
+        return run(DUNLIN_CLI, '--cluster', 'top', node.address, '--cluster-top-count', 1).stdout
+
+    assert len(used) == 2 and not exposed() and 'standby' not in top()
+    node.call('STANDBY', 'EPOCH', 0, 4398046511105)
+    assert exposed() == used and '\nstandby  lag ' in top()
+
+
 def test_each_alert_has_a_runbook_and_a_test():
     for rule in yaml.safe_load((MONITORING / 'alerts.yaml').read_text())['groups'][0]['rules']:
         page, anchor = rule['annotations']['runbook'].split('#')

@@ -151,6 +151,9 @@ def test_every_panel_shows_data_and_alerts_notice_a_dead_primary(cluster, promet
         return len(found) == wanted if wanted else bool(found)
 
     for title, target in targets:
+        if title.startswith('Standby'):  # test_a_standby_fills_its_panels has their lines.
+            assert not series(target)
+            continue
         wait_for(lambda: is_complete(title, target), f'{title} has all its lines', timeout=60, every=0.3)
         if '{{instance}}' in target['legendFormat']:
             wait_for(lambda: {one['metric']['instance'][:-1] for one in series(target, namespace='shop')} == {'dunlin-'},
@@ -171,3 +174,16 @@ def test_every_panel_shows_data_and_alerts_notice_a_dead_primary(cluster, promet
     wanted = {'DunlinDown', 'DunlinNodeFailed', 'DunlinFailover', 'DunlinPrimaryWithoutReplica'}
     wait_for(lambda: alerts(prometheus) == wanted, 'the alerts are pending', timeout=90, every=0.5)
     assert len(series(dict(targets)['Keys by shard'], shard=shard)) == 1
+
+
+def test_a_standby_fills_its_panels(cluster, prometheus):
+    for node in cluster.primaries():
+        node.call('STANDBY', 'EPOCH', 0, 4398046511105)
+    panels = json.loads((MONITORING / 'dashboard.json').read_text())['panels']
+    queries = [filled_in(target['expr']) for panel in panels if panel['title'].startswith('Standby')
+               for target in panel['targets']]
+    assert len(queries) == 2
+    for query in queries:
+        wait_for(lambda: len({one['metric']['shard'] for one in api(prometheus, 'query', query=query)['result']}) == 3,
+                 'each shard has a line', timeout=60, every=0.3)
+    wait_for(lambda: 'DunlinStandbyIncomplete' in alerts(prometheus), 'slots that were never copied raise the alert', timeout=60)

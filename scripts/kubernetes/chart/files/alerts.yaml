@@ -158,6 +158,24 @@ groups:
         annotations:
           summary: "A replica of {{ $labels.instance }} is more than 64 MiB behind."
           runbook: docs/operations/alerts.md#a-replica-does-not-keep-up
+      - alert: DunlinStandbyLagging
+        expr: |
+          max by (namespace, job) (
+            dunlin_standby_lag_seconds and on (namespace, job, instance) dunlin_role_info{value="master"}) > 60
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "The standby {{ $labels.job }} is more than a minute behind its source."
+          runbook: docs/operations/alerts.md#a-standby-falls-behind
+      - alert: DunlinStandbyIncomplete
+        expr: |
+          max by (namespace, job) (
+            dunlin_standby_incomplete_slots and on (namespace, job, instance) dunlin_role_info{value="master"}) > 0
+        for: 30m
+        labels: {severity: warning}
+        annotations:
+          summary: "The standby {{ $labels.job }} has slots without a complete copy."
+          runbook: docs/operations/alerts.md#a-standby-falls-behind
       - alert: DunlinDiskFailing
         expr: dunlin_rdb_last_bgsave_status == 0 or dunlin_aof_last_write_status == 0 or dunlin_aof_last_bgrewrite_status == 0
         for: 1m
