@@ -1600,4 +1600,4 @@ spec:
               configMap: {name: dunlin, defaultMode: 0555}
             - name: auth
               secret: {secretName: "dunlin", defaultMode: 0440, optional: false}
-# sha256 511e8a3b7cd8fa7b567dada3e6ce362e5e9b158d1763eb969a0ad98c1d8a3a32
+# sha256 c3d1ba07421b4afa99dd6b8bece7e5d042fa54bf6a0f7dc7b3f02d60ddf97db6

@@ -30,7 +30,8 @@ def test_without_config_set_every_option_restarts_the_pods():
 
 def test_all_resources_get_the_common_labels_and_annotations():
     resources = render(BUCKET, EXTERNAL, ISSUER, 'externalAccess.domain=a.test,forwarding.enabled=true,networkPolicy.egress=true',
-                       'monitoring.rules=true,monitoring.serviceMonitor=true,commonLabels.a=b,commonAnnotations.c=d')
+                       'monitoring.rules=true,monitoring.serviceMonitor=true,commonLabels.a=b,commonAnnotations.c=d',
+                       'standby.address=standby.test:6379')
     for one in *resources, find(resources, 'StatefulSet')['dunlin']['spec']['template']:
         assert (one['metadata']['labels']['a'], one['metadata']['annotations']['c']) == ('b', 'd')
 

@@ -161,6 +161,31 @@ restore:
   # Restores the rest of a backup that lacks slots.
   partial: false
 
+# Runs a follower that keeps another cluster as the standby of this one (docs/guides/standby.md).
+standby:
+  # HOST:PORT of the standby, such as its Service NAME-forwarding. Empty: no follower.
+  address: ""
+  auth:
+    # A Secret in this namespace with the standby's password. Empty: it has none.
+    existingSecret: ""
+    passwordKey: password
+    # Empty: default.
+    user: ""
+  tls:
+    enabled: false
+    # A Secret with the standby's ca.crt, and with tls.crt and tls.key if it asks clients for a certificate.
+    existingSecret: ""
+    # For SNI. Empty: the host of the address.
+    serverName: ""
+  # The stream that is kept for each shard while the standby is out of reach.
+  buffer: 256Mi
+  # Leaves the standby's shared users as they are.
+  keepUsers: false
+  # Holds a buffer and a snapshot for each shard: a pod's volume without its name. Empty: an emptyDir.
+  scratchVolume: {}
+  # Empty: those of a server.
+  resources: {}
+
 reshape:
   # Slots are balanced after an upgrade if a shard is further than this from its share, unless that would undo a balance by memory.
   thresholdPercent: 2

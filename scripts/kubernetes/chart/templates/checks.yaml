@@ -25,6 +25,19 @@
 {{- fail "backup.serviceAccount.annotations are for the chart's account: annotate the one in backup.serviceAccount.name yourself" }}
 {{- end }}
 
+{{- if (.Values.standby).address }}
+{{- $standby := .Values.standby }}
+{{- if gt (splitList ":" $standby.address | last | int) 65535 }}
+{{- fail "The port of standby.address must be at most 65535" }}
+{{- end }}
+{{- if ne (empty ($standby.tls).enabled) (empty ($standby.tls).existingSecret) }}
+{{- fail "Set both or neither of standby.tls.enabled and standby.tls.existingSecret, a Secret with the standby's ca.crt" }}
+{{- end }}
+{{- if and ($standby.auth).user (not ($standby.auth).existingSecret) }}
+{{- fail "standby.auth.user needs a password: name its Secret in standby.auth.existingSecret" }}
+{{- end }}
+{{- end }}
+
 {{- if and (eq (toString .Values.sharedState) "true") (not .Values.tls.enabled) (eq (include "dunlin.hasClusterSecret" .) "false") }}
 {{- fail "sharedState needs auth.clusterSecret or tls.enabled" }}
 {{- end }}

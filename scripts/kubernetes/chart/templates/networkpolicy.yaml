@@ -18,6 +18,10 @@ spec:
       from:
         - podSelector:
             matchLabels: {app: {{ $name }}-job}
+        {{- if (.Values.standby).address }}
+        - podSelector:
+            matchLabels: {app: {{ $name }}-follower}
+        {{- end }}
         {{- with .Values.networkPolicy.clients }}{{ toYaml . | nindent 8 }}{{ end }}
     {{- if include "dunlin.externalType" . }}
     - ports: [{port: 6381}]
@@ -57,5 +61,24 @@ spec:
         - {port: {{ . }}}
         {{- end }}
     {{- with .Values.networkPolicy.extraEgress }}{{ toYaml . | nindent 4 }}{{ end }}
+{{- if (.Values.standby).address }}
+---
+apiVersion: networking.k8s.io/v1
+kind: NetworkPolicy
+metadata:
+  name: {{ $name }}-follower
+  {{- include "dunlin.metadata" (dict "root" .) | nindent 2 }}
+spec:
+  podSelector:
+    matchLabels: {app: {{ $name }}-follower}
+  policyTypes: [Egress]
+  egress:
+    - ports: [{port: 6379}]
+      to:
+        - podSelector:
+            matchLabels: {app: {{ $name }}}
+    - ports: [{port: 53, protocol: UDP}, {port: 53}, {port: {{ splitList ":" .Values.standby.address | last }}}]
+    {{- with .Values.networkPolicy.extraEgress }}{{ toYaml . | nindent 4 }}{{ end }}
+{{- end }}
 {{- end }}
 {{- end }}
