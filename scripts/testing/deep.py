@@ -63,6 +63,11 @@ def together(stage: Stage) -> None:
         stage.check(sys.executable, 'tests/together/run.py', '--seconds', seconds, DUNLIN_BUILD=PLAIN.folder)
 
 
+def standby(stage: Stage) -> None:
+    if stage.build(PLAIN, *PROGRAMS):
+        stage.check(sys.executable, 'tests/standby/run.py', DUNLIN_BUILD=PLAIN.folder)
+
+
 def stress(stage: Stage) -> None:
     if stage.build(ASAN, *PROGRAMS):
         stage.check(sys.executable, 'tests/random/stress.py', '--seconds', str(STRESS_SECONDS), DUNLIN_BUILD=ASAN.folder)
@@ -245,7 +250,7 @@ def clang(stage: Stage) -> None:
 
 
 STAGES: dict[str, Callable[[Stage], None]] = {
-    'sanitize': sanitize, 'together': together, 'timing': timing, 'ring': ring,
+    'sanitize': sanitize, 'together': together, 'standby': standby, 'timing': timing, 'ring': ring,
     'stress': stress, 'keys': keys, 'fuzz': fuzz, 'sim': sim, 'model': model, 'faults': faults, 'memory': memory,
     'system': system, 'forwarding': forwarding, 'tls': tls, 'compression': compression, 'tsan': tsan,
     'packages': packages, 'monitoring': monitoring, 'kubernetes': kubernetes, 'peers': peers, 'arm': arm,

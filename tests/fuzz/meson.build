@@ -17,3 +17,4 @@ executable('tls_fuzz', 'tls_fuzz.c', dependencies: tls_dep, c_args: fuzz_args, l
 executable(
   'sentinel_fuzz', '../../server/sentinel/core/peers_fuzz.c', '../../server/sentinel/core/fixture.c',
   dependencies: sentinel_core_dep, c_args: fuzz_args + '-DDUNLIN_LIBFUZZER', link_args: fuzz_args)
+executable('effects_fuzz', 'effects_fuzz.c', dependencies: standby_core_dep, c_args: fuzz_args, link_args: fuzz_args)

@@ -24,6 +24,7 @@ MODELS = {
     'votes': ('votes.pml',),
     'elections': ('elections.pml',),
     'operator': ('operator.pml',),
+    'standby': ('standby.pml',),
 }
 MEMORY_MB = 3500
 DEPTH = 100000

@@ -38,7 +38,7 @@ WHOLE = {'start': 0, 'stop': -1, 'end': -1, 'min': '-inf', 'max': '+inf', 'longi
 # They dial other servers, end the process or the connection, or stop the round. Actions and scenarios send them.
 DISRUPTIVE = ('migrate', 'replicaof', 'slaveof', 'failover', 'cluster', 'sentinel', 'sync', 'psync', 'replconf', 'shutdown',
               'debug', 'quit', 'multi', 'wait', 'flush', 'client kill', 'client pause', 'client reply', 'script debug',
-              'forwardlink')
+              'forwardlink', 'standby')
 
 
 class Lines(Batches):

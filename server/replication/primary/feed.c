@@ -370,6 +370,10 @@ void replication_begin_stream(struct replication *replication) {
     if (atomic_load(&replication->is_replica)) return;
     replication->downstream->last_replica_ms = clock_monotonic_ms();
     open_backlog(replication);
+    // The position must not lie before an earlier GETACK, which the backlog may lack.
+    pthread_mutex_lock(&replication->lock);
+    replication->downstream->has_asked = false;
+    pthread_mutex_unlock(&replication->lock);
     journal_forget_database(replication->journal);
     replication_ask_acks(replication);
 }

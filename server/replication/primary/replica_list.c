@@ -21,6 +21,7 @@ const char *replica_ip(const struct replica *replica) {
 struct replica_name replica_name(const struct replica *replica) {
     struct replica_name name;
     char port[] = "<unknown-replica-port>";
+    if (replica->purpose == PURPOSE_FOLLOWER) snprintf(port, sizeof(port), "<follower>");
     if (replica->peer.port != 0) snprintf(port, sizeof(port), "%u", replica->peer.port);
     snprintf(name.text, sizeof(name.text), "%.200s:%s", replica_ip(replica), port);
     return name;

@@ -8,6 +8,7 @@ import os
 import pathlib
 import re
 import shutil
+import signal
 import time
 
 import pytest
@@ -116,6 +117,25 @@ def scripts(reader):
     reader.read(until='Numbers')
     reader.paste('dunlin-cli HSET prices 0.10000000000000001 a')
     reader.paste(reader.take(), 'prices: 0.10000000000000001')
+
+
+@scene('docs/guides/standby.md')
+def standby(reader):
+    reader.start_cluster([1, 2, 3])
+    reader.start_cluster([4, 5, 6])
+    reader.paste(FILL)
+    followers = pathlib.Path(reader.folder, 'followers')
+    followers.touch()
+    reader.definitions += "trap 'jobs -p >> followers' EXIT\n"
+    try:
+        reader.read()
+        expect_filled(reader, '10.0.0.4')
+        reader.wait('dunlin-cli INFO replication', 'standby_incomplete_slots:0')
+    finally:
+        for pid in followers.read_text().split():
+            with contextlib.suppress(OSError):
+                if os.path.samefile(f'/proc/{pid}/cwd', reader.folder):
+                    os.kill(int(pid), signal.SIGKILL)
 
 
 @scene('docs/guides/security.md', is_deep=True)

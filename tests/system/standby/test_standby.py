@@ -38,6 +38,10 @@ def test_it_follows_through_moves_and_copies_only_slots_in_doubt(lab):
             assert is_copied <= pair.copied_slots() - before <= 3 * is_copied
         pair.source.nodes[0].call('FLUSHALL')
         pair.assert_equal()
+        before = pair.copied_slots()
+        pair.switch_over()
+        pair.assert_equal()
+        assert pair.copied_slots() == before
 
 
 @pytest.mark.parametrize('files', [{'save': '3600 1'}, {'appendonly': 'yes', 'aof-use-rdb-preamble': 'no'}])
@@ -132,6 +136,8 @@ def test_a_switchover_needs_no_copy_and_a_promotion_ends_the_link(lab):
         for count in 2, 3:
             pair.wait_current()
             write(pair.source)
+            if len(pair.standby.primaries()) > 1:
+                move_slot(pair.standby, slot_of('a'), True)
             pair.switch_over()
             assert call_all(pair.source, [['GET', 'n1']]) == [b'%d' % count]
             with pytest.raises(ReplyError, match='READONLY'):

@@ -73,9 +73,9 @@ static bool meet(struct link *link) {
         link->follower.effects.keys = command_keys_create(commands);
     } else {
         buffer_clear(&source->error);
-        buffer_append_text(
-            &source->error,
-            "it needs CLUSTER INFO on an ordinary port of the source, and COMMAND at the standby");
+        buffer_append_text(&source->error,
+                           "this is a forwarding port, or a user lacks rights. A follower must "
+                           "reach the ordinary port of each node of its source");
     }
     reply_destroy(info);
     reply_destroy(commands);
@@ -130,7 +130,8 @@ static void show_progress(struct link *link, bool *is_copying) {
     link_lock(link);
     for (unsigned slot = 0; slot < CLUSTER_SLOTS; slot++)
         count += position_is_complete(&link->follower.slots[slot].position, link->follower.link) &&
-                 slot_set_has(&link->standby->known, slot);
+                 slot_set_has(&link->standby->known, slot) &&
+                 link->follower.slots[slot].stream != NO_INDEX;
     executor_progress(link->executor, count, link->copied_bytes);
     *is_copying = count < CLUSTER_SLOTS;
     if (!*is_copying) {
@@ -241,7 +242,9 @@ int link_run(struct executor *executor, struct site *source, struct site *standb
         link->follower.capacity = buffer_bytes;
         bool reverses = run(link, turn == 0) && !interrupt_is_requested();
         if (reverses)
-            link_say(link, LINK_NOTICE, "After a switchover %s:%d is the standby.",
+            link_say(link, LINK_NOTICE,
+                     "After a switchover the cluster given as %s:%d is the standby. A follower "
+                     "must now reach every node of the other one.",
                      link->source->address.host, link->source->address.port);
         link_lock(link);
         int status = link->has_failed ? CLUSTER_FAILED : CLUSTER_DONE;

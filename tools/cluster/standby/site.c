@@ -191,27 +191,27 @@ static struct bytes field(struct bytes text, const char *name) {
 
 static bool take_status(struct site *site, struct bytes text) {
     struct site_node node = {.acknowledged = info_number(text, "acknowledged")};
-    struct slot_set owned;
     struct slot_set stable;
     struct slot_set listed;
     if (!number_parse_u64(field(text, "epoch"), &node.epoch) ||
         !number_parse_u64(field(text, "functions"), &node.functions) ||
         !position_read(field(text, "own"), &node.own) ||
-        !slot_set_read(field(text, "owned"), &owned) ||
-        !slot_set_read(field(text, "stable"), &stable) || slot_set_contains(&site->known, &owned) ||
+        !slot_set_read(field(text, "owned"), &node.owned) ||
+        !slot_set_read(field(text, "stable"), &stable) ||
+        slot_set_contains(&site->known, &node.owned) ||
         !positions_read(field(text, "positions"), site->positions, &listed))
         return false;
-    SLOT_SET_FOR_EACH (slot, &owned) {
+    SLOT_SET_FOR_EACH (slot, &node.owned) {
         site->owners[slot] = (uint16_t)site->node_count;
         if (!slot_set_has(&listed, slot)) site->positions[slot] = (struct position){0};
     }
-    node.slot = slot_set_first(slot_set_is_empty(&stable) ? &owned : &stable);
+    node.slot = slot_set_first(slot_set_is_empty(&stable) ? &node.owned : &stable);
     site->epoch = max_u64(site->node_count == 0 ? 0 : site->epoch, node.epoch);
     site->shares_state = info_number(text, "shares_state") != 0;
     site->unsharded = info_unsharded(text);
     site->nodes = mem_realloc(site->nodes, (site->node_count + 1) * sizeof(node));
     site->nodes[site->node_count++] = node;
-    slot_set_add_all(&site->known, &owned);
+    slot_set_add_all(&site->known, &node.owned);
     slot_set_add_all(&site->stable, &stable);
     return true;
 }
@@ -247,6 +247,18 @@ static bool read_once(struct site *site, const char *subcommand, struct slot_set
     return slot_set_count(&site->known) == CLUSTER_SLOTS;
 }
 
+/* Slots move between the nodes of the view while the connections stay. */
+static void update_view(struct site *site) {
+    for (size_t i = 0; i < site->view.count; i++) {
+        struct cluster_node *member = site->view.items[i];
+        uint64_t id = site_digest(member->id);
+        slot_set_remove_all(&member->slots, &site->known);
+        for (unsigned n = 0; n < site->node_count; n++)
+            if (site->nodes[n].own.node == id)
+                slot_set_add_all(&member->slots, &site->nodes[n].owned);
+    }
+}
+
 bool site_read(struct site *site, const char *subcommand) {
     struct slot_set asked = {0};
     for (unsigned i = 0; i < site->node_count; i++)
@@ -258,6 +270,7 @@ bool site_read(struct site *site, const char *subcommand) {
         site->is_direct = !site->is_direct;
         read_once(site, subcommand, asked);
     }
+    update_view(site);
     return site->node_count > 0;
 }
 

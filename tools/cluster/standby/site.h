@@ -10,6 +10,7 @@
 #include "tools/cluster/executor/executor.h"
 
 struct site_node {
+    struct slot_set owned;
     uint64_t epoch;
     struct position own;
     uint64_t acknowledged; /* By all its replicas. */

@@ -93,8 +93,17 @@ static bool is_current(struct site *site) {
     return false;
 }
 
+/* A former source becomes a standby a moment after its successor takes writes. */
+static void await_last_switchover(struct site *site) {
+    uint64_t end_ms = clock_monotonic_ms() + CURRENT_MS;
+    while (standby_epoch_of(site->epoch).role == STANDBY_HANDING_OVER &&
+           clock_monotonic_ms() < end_ms && site_read(site, "STATUS"))
+        usleep(POLL_US);
+}
+
 static int switch_over(struct executor *executor, struct site *site) {
     int64_t seconds = executor->context->options.wait_seconds;
+    await_last_switchover(site);
     struct standby_epoch epoch = standby_epoch_of(site->epoch);
     if (epoch.role != STANDBY_FOLLOWS && epoch.role != STANDBY_TAKING_OVER)
         return fail(executor, "This cluster is no standby.", NULL);
@@ -168,7 +177,8 @@ static int promote(struct executor *executor, struct site *site) {
     struct slot_set incomplete;
     if (epoch.link == 0) return fail(executor, "This cluster is no standby.", NULL);
     if (epoch.role == STANDBY_ACTIVE) {
-        report_ok(&executor->report, "[OK] This cluster takes writes already.\n");
+        report_ok(&executor->report,
+                  "[OK] This cluster is no standby, and takes writes. Nothing has changed.\n");
         return CLUSTER_DONE;
     }
     if (!site_set_epoch(site, epoch_with_role(epoch, STANDBY_ACTIVE, 0)))

@@ -3,8 +3,8 @@
 #include "tools/cluster/standby/core/follower.h"
 
 enum {
-    BATCH_BYTES =
-        256 << 10, /* Of the stream. A node of the standby stands still while it applies one. */
+    /* Of the stream. A node of the standby stands still while it applies a batch. */
+    BATCH_BYTES = 256 << 10,
     BATCHES_AHEAD = 16,
     IDLE_MS = 250, /* Without writes, the time of a position advances in such steps. */
     HOLD_MS = 2000,

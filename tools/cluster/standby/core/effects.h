@@ -20,8 +20,8 @@ struct effects {
 
     struct buffer text;
     struct buffer list; /* Of struct effect. */
-    struct slot_set
-        doubtful; /* Slots that the effects do not describe: they move, or depend on others. */
+    /* Slots that the effects do not describe: they move, or depend on others. */
+    struct slot_set doubtful;
     uint32_t db;
     struct request request;
 };

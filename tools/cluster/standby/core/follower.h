@@ -25,8 +25,8 @@ struct heartbeat {
     uint64_t fork;
     uint64_t backlog_begin; /* The first offset that can be continued, or NO_OFFSET. */
     uint64_t keys;
-    uint64_t
-        started_empty_ms; /* When it started, if it has had no data but its own writes; else 0. */
+    /* When it started, if it has had no data but its own writes; else 0. */
+    uint64_t started_empty_ms;
     uint64_t config_epoch;
     bool is_ok;             /* It serves. */
     struct slot_set owned;  /* Empty on a replica. */
@@ -48,8 +48,8 @@ struct stream {
     struct {
         uint64_t offset, time_ms;
     } times[TIMES_MAX]; /* Of the last heartbeats. */
-    struct slot_set
-        copying; /* Stable ever since their copy was asked for. The caller empties it. */
+    /* Stable ever since their copy was asked for. The caller empties it. */
+    struct slot_set copying;
 };
 
 struct batch {

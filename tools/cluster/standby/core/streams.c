@@ -103,7 +103,8 @@ static void place_reader(const struct follower *follower, struct stream *stream)
         stream->is_open || (stream->begin < stream->end && stream->end >= beat->backlog_begin);
     if (can_go_on && (wanted >= stream->begin || wanted == beat->offset)) return;
     // A reader that is connecting keeps its offset as long as that will do.
-    if (!can_go_on && stream->end <= wanted && stream->end >= first) return;
+    if (!can_go_on && stream->beat_count > 1 && stream->end <= wanted && stream->end >= first)
+        return;
     if (!can_go_on && stream->begin == wanted && stream->end == wanted) return;
     stream->begin = stream->end = wanted;
     reconnect(stream);
