@@ -96,6 +96,9 @@ static uint32_t adjust_for_sharing(const struct command_context *context, uint32
         !dispatcher->hooks.is_shared(dispatcher->modules->cluster, context->command))
         return checks;
     if (context->session->transaction != NULL) checks |= ADMISSION_IN_MULTI;
+    // A standby's libraries come from its follower.
+    if (databases_are_standby(context->databases) && !context->session->is_import_source)
+        return checks;
     return checks & ~(uint32_t)NO_WRITES_HERE;
 }
 
@@ -275,8 +278,8 @@ static COLD enum outcome check_read_only(struct command_context *context, const 
         ((row->flags & COMMAND_ASKING) != 0 || is_named(row, "migrate")) && plan->key_count > 0 &&
         !dispatcher->hooks.has_all_keys(dispatcher->modules->cluster, plan->keys[0].slot);
     if (!moves_keys) return refuse(context, STANDBY_READONLY_ERROR);
-    context->is_primary =
-        true; // Or an expired key would never leave. The slot is copied again anyway.
+    // Or an expired key would never leave. The slot is copied again anyway.
+    context->is_primary = true;
     return OUTCOME_RUN;
 }
 

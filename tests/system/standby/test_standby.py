@@ -148,7 +148,7 @@ def test_a_switchover_needs_no_copy_and_a_promotion_ends_the_link(lab):
         assert result['complete_until_ms'] >= int(began * 1000) and result['incomplete_slots'] == []
         assert follower.wait(30) == 0 and pair.copied_slots() == 16384
         write(pair.standby)
-        assert pair.follow().wait(30) == 1 and 'was promoted, and takes writes' in pair.log.read_text()
+        assert pair.follow().wait(30) == 1 and 'takes writes since a promotion' in pair.log.read_text()
 
 
 def test_redis_as_the_source_with_a_slot_that_takes_steps(lab):
@@ -175,3 +175,5 @@ def test_shared_users_and_functions_follow(lab):
             wait_for(lambda: standby.call('ACL', 'LIST') == source.call('ACL', 'LIST'), 'the users are equal')
         wait_for(lambda: standby.call('FUNCTION', 'LIST'), 'the library has come')
         assert standby.call('FCALL_RO', 'f', 0) == 7
+        with pytest.raises(ReplyError, match='READONLY'):
+            standby.call('FUNCTION', 'FLUSH')

@@ -3,6 +3,7 @@
 
 #include "server/base/clock.h"
 #include "server/base/mem.h"
+#include "server/base/number.h"
 #include "server/base/rng.h"
 #include "tools/client/interrupt.h"
 #include "tools/cluster/executor/nodes/connection.h"
@@ -37,7 +38,7 @@ static const char *find_objection(const struct link *link) {
     struct standby_epoch epoch = standby_epoch_of(standby->epoch);
     if (epoch.role == STANDBY_HANDING_OVER) return "The target was handing over to another cluster";
     if (epoch.role == STANDBY_ACTIVE) {
-        if (epoch.link != 0) return "The target was promoted, and takes writes";
+        if (epoch.link != 0) return "The target takes writes since a promotion or switchover";
         for (unsigned i = 0; i < standby->node_count; i++)
             if (standby->nodes[i].own.keys > 0 || standby->nodes[i].functions != 0)
                 return "The target has other data";
@@ -49,7 +50,8 @@ static const char *find_objection(const struct link *link) {
         const struct position *position = &standby->positions[slot];
         if (position->link != epoch.link) continue;
         if (position->state == POSITION_HALTED)
-            return "The link has stopped, since the source came back without its data";
+            return "The link has stopped, since the source came back without its data. To keep the "
+                   "target's, promote it";
         is_same =
             is_same || (position->node != node && is_member(&link->source->view, position->node));
         node = position->node;
@@ -82,6 +84,24 @@ static bool meet(struct link *link) {
     return has_both;
 }
 
+/* Two followers that start together both try to make the target a standby. */
+static bool has_rival_begun(struct link *link, struct standby_epoch wanted) {
+    if (!link_read_standby(link)) return false;
+    struct standby_epoch epoch = standby_epoch_of(link->standby->epoch);
+    return epoch.role == STANDBY_FOLLOWS && epoch.link == wanted.link &&
+           find_objection(link) == NULL;
+}
+
+/* 0: the cluster does not say. */
+static uint64_t count_databases(const struct site *site) {
+    struct reply *reply = executor_ask(site->entry, "CONFIG GET cluster-databases");
+    uint64_t count;
+    if (reply == NULL || reply->count != 2 || !number_parse_u64(reply->items[1].text, &count))
+        count = 0;
+    reply_destroy(reply);
+    return count;
+}
+
 static void begin(struct link *link, bool may_replace) {
     struct site *standby = link->standby;
     struct standby_epoch epoch = standby_epoch_of(standby->epoch);
@@ -92,13 +112,18 @@ static void begin(struct link *link, bool may_replace) {
         return link_say(link, LINK_FAILURE,
                         "The two clusters differ in cluster-unsharded-databases.");
     if (objection != NULL && !may_replace)
-        return link_say(link, LINK_FAILURE, "%s. To overwrite it, add --cluster-replace.",
-                        objection);
+        return link_say(link, LINK_FAILURE,
+                        "%s. To overwrite the target's data, add --cluster-replace.", objection);
+    uint64_t databases = count_databases(standby);
+    if (databases != 0 && databases < count_databases(link->source))
+        link_say(link, LINK_WARNING,
+                 "The standby has fewer cluster-databases than the source. A key in one that it "
+                 "lacks holds up its shard.");
     if (objection != NULL || epoch.role == STANDBY_ACTIVE) {
         if (slot_set_count(&standby->known) < CLUSTER_SLOTS)
             return link_say(link, LINK_FAILURE, "The target does not serve all slots.");
         epoch = epoch_with_role(epoch, STANDBY_FOLLOWS, (uint32_t)random_number(STANDBY_PAIR_MAX));
-        if (!site_set_epoch(standby, epoch))
+        if (!site_set_epoch(standby, epoch) && !has_rival_begun(link, epoch))
             return complain(link, LINK_FAILURE, "standby", standby);
     }
     link->follower.link = epoch.link;

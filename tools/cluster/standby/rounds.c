@@ -75,10 +75,16 @@ bool link_run_round(struct link *link) {
     size_t count = link->pending.len / sizeof(*batches);
     for (size_t i = 0, begin = 0; i < count; begin = batches[i++].end) {
         struct client *client = site_route(link->standby, slot_set_first(&batches[i].slots));
-        if (client != NULL &&
-            client_send_raw(
-                client, bytes_of(link->requests.data + begin, batches[i].end - begin)) != STATUS_OK)
-            client_disconnect(client);
+        struct bytes request = bytes_of(link->requests.data + begin, batches[i].end - begin);
+        if (client == NULL || !client_is_connected(client) ||
+            client_send_raw(client, request) == STATUS_OK)
+            continue;
+        client_disconnect(client);
+        if (request.len < SMALL_STEP_BYTES) continue;
+        link_say(link, LINK_WARNING,
+                 "The connection to the standby broke during a batch of %zu MB. If that repeats, "
+                 "raise its proto-max-bulk-len and client-query-buffer-limit.",
+                 request.len >> 20);
     }
     receive_replies(link, batches, count);
     return count > 0;

@@ -34,9 +34,13 @@ static void restore_functions(struct link *link, const struct site_node *node, s
     struct site *standby = link->standby;
     const struct bytes argv[] = {BYTES_LITERAL("FUNCTION"), BYTES_LITERAL("RESTORE"), dump,
                                  BYTES_LITERAL("FLUSH")};
-    if (standby->shares_state)
-        return expect_ok(link, executor_ask_with(standby->entry, ARRAY_COUNT(argv), argv),
-                         "Functions");
+    if (standby->shares_state) {
+        struct reply *ok = ask(link, standby->entry, "CLIENT IMPORT-SOURCE ON", REPLY_SIMPLE);
+        if (ok != NULL)
+            expect_ok(link, executor_ask_with(standby->entry, ARRAY_COUNT(argv), argv),
+                      "Functions");
+        return reply_destroy(ok);
+    }
     struct buffer text = {0};
     request_append(&text, argv, ARRAY_COUNT(argv));
     struct batch batch = {.expected = standby->positions[node->slot],

@@ -173,6 +173,7 @@ static void report_promotion(struct executor *executor, uint64_t time_ms,
 }
 
 static int promote(struct executor *executor, struct site *site) {
+    await_last_switchover(site);
     struct standby_epoch epoch = standby_epoch_of(site->epoch);
     struct slot_set incomplete;
     if (epoch.link == 0) return fail(executor, "This cluster is no standby.", NULL);
@@ -181,6 +182,8 @@ static int promote(struct executor *executor, struct site *site) {
                   "[OK] This cluster is no standby, and takes writes. Nothing has changed.\n");
         return CLUSTER_DONE;
     }
+    // It overrides any step that a follower has taken in this link meanwhile.
+    site->epoch = standby_epoch_number((struct standby_epoch){.link = epoch.link + 1}) - 1;
     if (!site_set_epoch(site, epoch_with_role(epoch, STANDBY_ACTIVE, 0)))
         return fail(executor, "The promotion was not confirmed. Run it again. ", site);
     report_ok(&executor->report,
