@@ -46,6 +46,26 @@ static struct position own_position(const struct command_context *context) {
     return position;
 }
 
+/* A forwarded command for one of these slots would wait, and hold up those behind it. */
+static void append_unserved(struct cluster *cluster, struct buffer *out) {
+    struct slot_set unserved = {0};
+    struct cluster_peer peer;
+    const struct node_id *last = NULL;
+    bool is_served = false;
+    for (uint16_t slot = 0; slot < SLOT_COUNT; slot++) {
+        const struct node_id *owner = cluster_slot_owner(cluster, slot);
+        if (owner != last)
+            is_served = owner != NULL && cluster_find_peer(cluster, owner, &peer) &&
+                        (peer.is_me || peer.is_reachable);
+        last = owner;
+        if (!is_served) slot_set_add(&unserved, slot);
+    }
+    append_number(out, "is_down", !cluster_is_ok_at(cluster, clock_monotonic_ms()));
+    buffer_append_text(out, "unserved:");
+    slot_set_write(&unserved, out);
+    buffer_append_text(out, "\r\n");
+}
+
 static void status(struct command_context *context) {
     const struct command_modules *modules = context_modules(context);
     struct slot_set owned = {0};
@@ -58,6 +78,7 @@ static void status(struct command_context *context) {
         if (cluster_has_all_keys(modules->cluster, slot)) slot_set_add(&stable, slot);
     }
     replication_list_links(modules->replication, note_link, &acknowledged);
+    append_unserved(modules->cluster, &text);
     append_number(&text, "epoch", databases_standby_epoch(context->databases));
     append_number(&text, "acknowledged", acknowledged);
     append_number(&text, "functions", digest_functions(modules));

@@ -26,7 +26,7 @@ NAMES = ['n', 'list', 'hash', 'set', 'zset', 'stream', 'timed', 'hll']
 OWN_NAMES = ['json', 'array', 'bloom', 'cms']
 WRITE = """local n = redis.call('INCR', KEYS[1])
 redis.call('RPUSH', KEYS[2], n) redis.call('LTRIM', KEYS[2], -20, -1) redis.call('HINCRBY', KEYS[3], 'sum', n)
-redis.call('SPOP', KEYS[4]) redis.call('SADD', KEYS[4], n) redis.call('ZINCRBY', KEYS[5], 1, 'n')
+redis.call('SADD', KEYS[4], n) redis.call('SREM', KEYS[4], n - 1) redis.call('ZINCRBY', KEYS[5], 1, 'n')
 redis.call('XADD', KEYS[6], 'MAXLEN', 5, n .. '-1', 'token', ARGV[1]) redis.call('SET', KEYS[7], n, 'EX', 9999)
 redis.call('PFADD', KEYS[8], n % 50)
 if not KEYS[9] then return n end

@@ -177,3 +177,17 @@ def test_shared_users_and_functions_follow(lab):
         assert standby.call('FCALL_RO', 'f', 0) == 7
         with pytest.raises(ReplyError, match='READONLY'):
             standby.call('FUNCTION', 'FLUSH')
+
+
+def test_a_failed_shard_of_the_standby_holds_up_no_other(lab):
+    with make_pair(lab, standby=(3, 0), options={'cluster-require-full-coverage': 'no', 'cluster-node-timeout': 5000}) as pair:
+        pair.follow()
+        pair.assert_equal()
+        owner = pair.standby.owner_of(slot_of('b'))
+        pair.standby.owner_of(16383).kill()
+        wait_for(lambda: 'no node serves the slots' in pair.log.read_text(), 'the follower has noticed', 60)
+        pair.source.nodes[0].call('SET', 'b', 1)
+        wait_for(lambda: owner.call('GET', 'b'), 'the write has come')
+        done = pair.run('promote', check=False)
+        assert done.returncode == 1 and 'promoted, but lacks nodes' in done.stdout
+        assert owner.call('INCR', 'b') == 2

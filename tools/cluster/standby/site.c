@@ -234,9 +234,25 @@ static void ask_owners(struct site *site, const char *subcommand, const struct s
     slot_set_add_all(done, &site->known);
 }
 
+/* Asks the entry node which owners have failed. A cluster that is down forwards nothing. */
+static void find_unserved(struct site *site) {
+    send_text(site, site->entry, BYTES_LITERAL("STANDBY STATUS\r\n"));
+    struct reply *reply = site_receive(site, site->entry);
+    if (reply == NULL || !slot_set_read(field(reply->text, "unserved"), &site->unserved))
+        site->unserved = (struct slot_set){0};
+    site->is_direct |=
+        reply != NULL && site->view.count > 0 && info_number(reply->text, "is_down") != 0;
+    reply_destroy(reply);
+}
+
+/* False: an owner that should answer has not. */
 static bool read_once(struct site *site, const char *subcommand, struct slot_set asked) {
-    struct slot_set done = {0};
+    bool was_whole = site->entry != NULL && slot_set_is_empty(&site->unserved) && !site->has_failed;
     if (!site_connect(site)) return false;
+    if (!was_whole) find_unserved(site);
+    struct slot_set done = site->unserved;
+    slot_set_add_all(&done, &site->known);
+    slot_set_remove_all(&asked, &done);
     for (unsigned round = 0; round < site->node_count + FAILURES_MAX; round++) {
         ask_owners(site, subcommand, &asked, &done);
         unsigned next = slot_bits_next((const uint8_t *)&done, 0, false);
@@ -244,7 +260,14 @@ static bool read_once(struct site *site, const char *subcommand, struct slot_set
         asked = (struct slot_set){0};
         slot_set_add(&asked, next);
     }
-    return slot_set_count(&site->known) == CLUSTER_SLOTS;
+    slot_set_remove_all(&site->unserved, &site->known);
+    site->has_failed =
+        slot_set_count(&site->known) + slot_set_count(&site->unserved) < CLUSTER_SLOTS;
+    if (!site->has_failed && !slot_set_is_empty(&site->unserved)) {
+        set_error(site, BYTES_LITERAL("no node serves the slots "));
+        slot_set_append_runs(&site->unserved, false, &site->error);
+    }
+    return !site->has_failed;
 }
 
 /* Slots move between the nodes of the view while the connections stay. */

@@ -32,10 +32,12 @@ struct site {
 
     /* From the last site_read. */
     uint64_t epoch; /* The highest. */
+    bool has_failed;
     bool shares_state;
     struct unsharded unsharded;
     struct site_node *nodes;
     unsigned node_count;
+    struct slot_set unserved; /* Their owners have failed, so nobody was asked. */
     struct slot_set known;
     struct slot_set stable;
     uint16_t owners[CLUSTER_SLOTS];

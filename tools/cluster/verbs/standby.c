@@ -108,6 +108,8 @@ static int switch_over(struct executor *executor, struct site *site) {
     if (epoch.role != STANDBY_FOLLOWS && epoch.role != STANDBY_TAKING_OVER)
         return fail(executor, "This cluster is no standby.", NULL);
     if (epoch.role == STANDBY_FOLLOWS) {
+        if (!slot_set_is_empty(&site->unserved))
+            return fail(executor, "The standby can't take over: ", site);
         if (!is_current(site))
             return fail(executor,
                         "Not all slots of the standby follow the source. Is the follower running? "
@@ -145,7 +147,7 @@ int executor_switchover(struct executor *executor, size_t count, const struct by
 
 /* -- promote -- */
 
-static void report_promotion(struct executor *executor, uint64_t time_ms,
+static void report_promotion(struct executor *executor, int status, uint64_t time_ms,
                              const struct slot_set *incomplete) {
     struct buffer slots = {0};
     struct tm parts = {0};
@@ -164,8 +166,8 @@ static void report_promotion(struct executor *executor, uint64_t time_ms,
     buffer_deinit(&slots);
     struct json *json = executor_event(executor, "result");
     if (json == NULL) return;
-    json_bool(json, "ok", true);
-    json_number(json, "status", CLUSTER_DONE);
+    json_bool(json, "ok", status == CLUSTER_DONE);
+    json_number(json, "status", status);
     json_number(json, "complete_until_ms", (int64_t)time_ms);
     slot_set_write_json(incomplete, "incomplete_slots", json);
     executor_event_end(executor);
@@ -186,12 +188,19 @@ static int promote(struct executor *executor, struct site *site) {
     site->epoch = standby_epoch_number((struct standby_epoch){.link = epoch.link + 1}) - 1;
     if (!site_set_epoch(site, epoch_with_role(epoch, STANDBY_ACTIVE, 0)))
         return fail(executor, "The promotion was not confirmed. Run it again. ", site);
-    report_ok(&executor->report,
-              "[OK] This cluster takes writes, and no follower can change it.\n");
-    if (epoch.role == STANDBY_HANDING_OVER) return CLUSTER_DONE; // It has its own data.
+    int status = CLUSTER_DONE;
     site_read(site, "STATUS");
-    report_promotion(executor, find_complete(site, epoch.link, &incomplete), &incomplete);
-    return CLUSTER_DONE;
+    if (slot_set_is_empty(&site->unserved))
+        report_ok(&executor->report,
+                  "[OK] This cluster takes writes, and no follower can change it.\n");
+    else
+        status = fail(
+            executor,
+            "The cluster is promoted, but lacks nodes. Start those that --cluster check names: ",
+            site);
+    if (epoch.role == STANDBY_HANDING_OVER) return status; // It has its own data.
+    report_promotion(executor, status, find_complete(site, epoch.link, &incomplete), &incomplete);
+    return status;
 }
 
 int executor_promote(struct executor *executor, size_t count, const struct bytes *words) {
