@@ -2,8 +2,8 @@
 """Faults and reshards on both sides of a standby link and on the link, under writes.
 
 The source has 3 + 3 nodes, and the standby 2 + 2, with a round trip of 50 ms. Each write is a script that changes all keys of a
-slot by a counter, so a state of the source can be recognised. After each round the clusters must be equal. A slot that a promotion
-calls complete must be such a state, and no older than it says. A switchover must keep each acknowledged write.
+slot by a counter, so a state of the source can be recognised. After each round the clusters must be equal. A slot that a
+promotion calls complete must be such a state, and no older than it says. A switchover must keep each acknowledged write.
 """
 import argparse
 import contextlib
