@@ -191,3 +191,17 @@ def test_a_failed_shard_of_the_standby_holds_up_no_other(lab):
         done = pair.run('promote', check=False)
         assert done.returncode == 1 and 'promoted, but lacks nodes' in done.stdout
         assert owner.call('INCR', 'b') == 2
+
+
+def test_the_buffer_wraps_and_what_exceeds_it_is_copied(lab):
+    with make_pair(lab) as pair:
+        pair.follow('--cluster-buffer', '1mb')
+        pair.assert_equal()
+        for count, size, exceeds in (60, 9999, False), (60, 9999, False), (200, 9999, True), (1, 2 << 20, True):
+            before = pair.copied_slots()
+            pair.cut()
+            call_all(pair.source, [['APPEND', f'long{n}', 'x' * size] for n in range(count)])
+            pair.cut(False)
+            pair.assert_equal()
+            assert exceeds or pair.copied_slots() == before
+        assert pair.copied_slots() > 16384
