@@ -29,7 +29,7 @@ ln -s "${CNI_PATH:-/usr/lib/cni}"/* "$here/mesh.py" plugins
 echo 'nameserver 10.244.0.1' >resolv.conf
 mount --bind resolv.conf /etc/resolv.conf
 
-# Only this host has a kube-proxy, for the tests' clients. Pods use the headless service, and reach the API server directly.
+# Only this host has a kube-proxy, for clients and followers. Other pods use the headless service, and reach the API server directly.
 ip addr add 10.96.0.1/32 dev lo
 ip link add br0 address 02:00:00:00:00:01 type bridge
 ip addr add 10.244.0.1/24 dev br0

@@ -15,6 +15,8 @@ on)
     ip netns add "$name"
     ip link add "$name" type veth peer name eth0 address "02:00:00:00:00:1$number" netns "$name"
     ip link set "$name" master br0 up
+    # A pod's packets to a Service go back to the machine that they came from.
+    [ "$number" != 4 ] || ip link set "$name" type bridge_slave hairpin on
     ip route replace "10.244.$number.0/24" via "$address"
     setsid "$0" enter "$state" "$number" >>"$folder/machine.log" 2>&1 </dev/null &
     exit
