@@ -30,16 +30,16 @@ bool position_read(struct bytes text, struct position *out) {
 
 void positions_write(const struct position *positions, const struct slot_set *slots,
                      struct buffer *out) {
-    const struct position *written = NULL;
+    unsigned written = HASH_SLOT_COUNT;
     SLOT_SET_FOR_EACH (slot, slots) {
-        if (written == NULL || !position_equal(written, &positions[slot])) {
-            if (written != NULL) buffer_append_u8(out, ' ');
-            written = &positions[slot];
-            position_write(written, out);
+        if (written == HASH_SLOT_COUNT || !position_equal(&positions[written], &positions[slot])) {
+            if (written != HASH_SLOT_COUNT) buffer_append_u8(out, ' ');
+            written = slot;
+            position_write(&positions[slot], out);
         }
         unsigned first = slot;
         while (slot + 1 < HASH_SLOT_COUNT && slot_set_has(slots, slot + 1) &&
-               position_equal(written, &positions[slot + 1]))
+               position_equal(&positions[written], &positions[slot + 1]))
             slot++;
         buffer_append_format(out, " %u-%u", first, slot);
     }

@@ -131,8 +131,7 @@ static void forward(struct command_context *context) {
 
 static void help(struct command_context *context) {
     static const char *const lines[] = {
-        "STANDBY <subcommand> [<arg> ...]. These are for dunlin-cli --cluster follow, switchover "
-        "and promote:",
+        "STANDBY <subcommand> [<arg> ...]. These are for dunlin-cli --cluster:",
         "APPLY <tag> <slots> <expected> <next> KEEP|REPLACE <effects>",
         "CHECKPOINT [<tag>]",
         "EPOCH <expected> <epoch> [<tag>]",

@@ -52,7 +52,8 @@ void link_say(struct link *link, enum link_message kind, const char *format, ...
         report_warning(report, "*** %s\n", text);
     if (kind == LINK_FAILURE) {
         report_error(report, "[ERR] %s\n", text);
-        link->has_failed = link->is_ending = true;
+        link->has_failed = true;
+        link->is_ending = true;
     }
     executor_flush(link->executor);
     link_unlock(link);

@@ -40,10 +40,10 @@ struct world {
     } processes[FOLLOWERS];
 };
 
-#define EACH_KEY(key, world)                                                                       \
-    struct key *key = (world)->keys;                                                               \
-    key < (world)->keys + KEYS;                                                                    \
-    key++
+#define EACH_KEY(name, world)                                                                      \
+    struct key *(name) = (world)->keys;                                                            \
+    (name) < (world)->keys + KEYS;                                                                 \
+    (name)++
 
 /* -- the source -- */
 
