@@ -62,7 +62,9 @@ static bool run_told(struct session *client, const struct told_command *command)
 static void on_told(struct session *client, void *arg, bool is_told) {
     struct told_command *command = arg;
     bool is_answered = true;
-    if (is_told || (client != NULL && !command->cluster->is_primary)) {
+    // An import claims nothing yet, so a silent replica only delays it.
+    bool is_import = command->argc > 3 && bytes_equal_text_nocase(command->argv[3], "IMPORTING");
+    if (is_told || (client != NULL && (is_import || !command->cluster->is_primary))) {
         is_answered = run_told(client, command);
     } else if (client != NULL && command->late_reply != NULL) {
         reply_raw(&client->reply, bytes_of_text(command->late_reply));
