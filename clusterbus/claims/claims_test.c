@@ -169,7 +169,7 @@ static void claim_settled(struct fixture *f, char sender, char like, uint64_t ep
                           uint64_t settled) {
     struct wire_header header;
     static const uint8_t no_slots[BUS_SLOT_BYTES];
-    fixture_header(f, like ? like : sender, WIRE_PONG, &header);
+    fixture_header(f, (char)(like ? like : sender), WIRE_PONG, &header);
     header.sender = fixture_id(sender);
     header.config_epoch = header.current_epoch = epoch;
     header.epoch_span = (uint32_t)(epoch - settled + 1);
