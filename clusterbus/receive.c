@@ -291,6 +291,7 @@ static void on_gossip_message(struct bus *bus, struct link *link, struct node *s
                 on_meet_of_friend(bus, sender, link);
             if (link->is_closed) return; /* The link's node has moved, as the gossip says. */
         }
+        if (sender != NULL && !i_am_bound(bus)) claims_name_successor(bus, link, sender, header);
         answer_ping(bus, link, header);
     }
     if (sender != NULL) node_drop_flags(sender, BUS_NODE_MEET);
@@ -314,7 +315,10 @@ static void on_gossip_message(struct bus *bus, struct link *link, struct node *s
             sender->out_link != link)
             take_address(bus, sender, link, header);
     }
-    if (link->is_outbound && header->type == WIRE_PONG) on_pong(bus, link->node);
+    if (link->is_outbound && header->type == WIRE_PONG) {
+        on_pong(bus, link->node);
+        if (header->epoch_span != 0) link->node->answered_epoch = header->current_epoch;
+    }
     if (sender == NULL || sender == bus->myself) return;
     agreement_note_status(bus, sender, message);
     if (!i_am_bound(bus)) on_claims(bus, sender, message);

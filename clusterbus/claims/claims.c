@@ -357,6 +357,17 @@ static void correct_stale_claim(struct bus *bus, struct node *sender, uint64_t e
     }
 }
 
+void claims_name_successor(struct bus *bus, struct link *link, const struct node *sender,
+                           const struct wire_header *header) {
+    if (!node_id_is_zero(&header->replica_of) || header->epoch_span == 0) return;
+    const struct node *successor = epoch_find_successor(bus, sender);
+    if (successor == NULL) return;
+    const uint8_t *owned = slot_map_bitmap_view(bus->slots, successor->member);
+    for (uint32_t i = 0; i < SLOT_WORDS; i++)
+        if (slot_bits_word(header->slots, i) & slot_bits_word(owned, i))
+            return message_send_update(bus, link, successor);
+}
+
 /* A replica that was away when its primary got a new epoch can't learn it when that primary has
  * died since. Without it no node would vote for the replica. */
 static void correct_stale_replica(struct bus *bus, const struct node *sender, uint64_t epoch) {

@@ -15,6 +15,10 @@ void claims_on_update(struct bus *bus, const struct node *sender,
 /* Takes a primary's higher epoch from a header of any type. Slots that the header does not claim
  * become unclaimed: under the new epoch they would outrank their real owner. */
 void claims_on_new_epoch(struct bus *bus, struct node *sender, const struct wire_header *header);
+/* Tells a replaced primary of its successor on the link of its ping, ahead of the pong, which would
+ * otherwise settle its epoch. */
+void claims_name_successor(struct bus *bus, struct link *link, const struct node *sender,
+                           const struct wire_header *header);
 /* Applies what a header says about its sender's role. */
 void claims_on_role(struct bus *bus, struct node *sender, const struct wire_header *header);
 /* Gives slots of this node to another one. Their keys are deleted, or kept as strays. */

@@ -681,6 +681,30 @@ Test(claims, an_election_beats_an_equal_epoch_that_is_not_settled) {
     cr_assert_not(yields_to_winner(FIXTURE_NT, "bed"), "c goes by config epochs");
 }
 
+/* 'd' has won epoch 9 and died unheard. */
+static char owner_after_import(uint64_t answered_epoch) {
+    struct fixture f;
+    struct wire_header header;
+    fixture_start(&f, fixture_three_primaries);
+    fixture_live(&f, 3000, "");
+    for (const char *node = "bce"; *node != 0; node++) {
+        fixture_header(&f, *node, WIRE_PONG, &header);
+        header.epoch_span = 1;
+        header.current_epoch = *node == 'e' ? 9 : answered_epoch;
+        fixture_say(&f, BUS_LINK_NONE, &header, nothing);
+    }
+    fixture_command(&f, (struct bus_command){.type = BUS_COMMAND_BUMPEPOCH});
+    claim_settled(&f, 'd', 'a', 9, 9);
+    char owner = fixture_owner(&f, 0);
+    fixture_end(&f);
+    return owner;
+}
+
+Test(claims, an_unheard_winner_does_not_depose_a_primary_that_a_majority_has_kept) {
+    cr_assert_eq(owner_after_import(9), 'a');
+    cr_assert_eq(owner_after_import(8), 'd', "the majority has not answered since the election");
+}
+
 Test(claims, other_primaries_hear_of_a_bumped_epoch_at_once) {
     struct fixture f;
     fixture_start(&f, fixture_three_primaries);

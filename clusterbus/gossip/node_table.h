@@ -99,6 +99,7 @@ struct node {
     uint32_t replica_cap;
     uint64_t config_epoch;     /* Change it with node_set_epoch, since the slot map has it, too. */
     uint64_t settled_epoch;    /* At most config_epoch: slots/epochs.c. node_set_epoch sets both. */
+    uint64_t answered_epoch;   /* The current epoch in its last answer to a ping. */
     bool lacks_settled_epochs; /* It is another server, or an earlier release. */
     bool is_replaced;          /* It has a successor, though it may keep slots that this lacks. */
     uint64_t created_ms;

@@ -2,8 +2,8 @@
  *
  * A primary that is cut off can raise its epoch above that of the replica that replaces it. So the
  * primaries of one shard are ordered by their settled epochs. The epoch of a promotion is settled at
- * once. Any other is settled when the primary has served under it for longer than it could without
- * a majority.
+ * once. Any other is settled as far as a majority has known it and named no successor. Their pongs
+ * show that, and so does serving for longer than a primary could without them.
  */
 #include "clusterbus/slots/slots.h"
 
@@ -27,10 +27,35 @@ void epoch_settle(struct bus *bus) {
     raise_settled(bus, bus->myself, bus->myself->config_epoch);
 }
 
+/* The lowest epoch above my settled one that a majority has reached in its pongs; 0: none. */
+static uint64_t next_confirmed(const struct bus *bus) {
+    const struct node *me = bus->myself;
+    uint64_t epoch = me->config_epoch;
+    uint32_t count = 0;
+    for (uint32_t i = 0; i < bus->table->count; i++) {
+        const struct node *node = bus->table->nodes[i];
+        if (node == me || !node_is_voting(bus, node)) continue;
+        if (node_same_shard(node, me)) return 0;
+        if (node->answered_epoch <= me->settled_epoch) continue;
+        count++;
+        if (node->answered_epoch < epoch) epoch = node->answered_epoch;
+    }
+    return count > 0 && count + 1 >= bus_quorum(bus) ? epoch : 0;
+}
+
+static void settle_confirmed(struct bus *bus) {
+    struct node *me = bus->myself;
+    if (!node_is_voting(bus, me) || !bus->gossip->state.is_ok) return;
+    for (uint64_t epoch;
+         me->settled_epoch < me->config_epoch && (epoch = next_confirmed(bus)) != 0;)
+        raise_settled(bus, me, epoch);
+}
+
 void epoch_take(struct bus *bus, uint64_t epoch) {
     bus->gossip->current_epoch = epoch;
     set_unsettled(bus, bus->myself, epoch);
     if (!node_is_voting(bus, bus->myself) || bus->myself->replica_count == 0) epoch_settle(bus);
+    settle_confirmed(bus);
     bus_save_durably(bus);
 }
 
@@ -66,6 +91,7 @@ void epoch_learn(struct bus *bus, struct node *node, uint64_t epoch, uint32_t sp
 void epoch_tick(struct bus *bus) {
     struct slot_state *state = bus->slot_state;
     bool is_serving = i_am_primary(bus) && bus->gossip->state.is_ok;
+    settle_confirmed(bus);
     if (is_serving && state->settling_epoch > bus->myself->settled_epoch) {
         if (bus->now_ms - state->settling_ms <= bus->config.node_timeout_ms * SETTLE_TIMEOUTS)
             return;
