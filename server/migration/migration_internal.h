@@ -216,12 +216,17 @@ void requests_destroy(struct slot_moves *moves);
 
 /* -- replicas_first.c -- */
 
+/* What happens if the replicas don't answer in time. By default the client gets NOREPLICAS. */
+struct replica_timeout {
+    uint64_t ms;
+    bool runs_anyway;
+    const char *reply; /* Encoded, and not counted as an error. */
+};
+
 /* The command has put into the stream what replicas are to know before it takes effect here. When
- * they know, it is run again as the server's own (SESSION_INTERNAL) and its client gets the reply;
- * if they don't in time, the client gets NOREPLICAS, or `late_reply` (encoded, and not counted as an
- * error). Blocks the session. */
-void cluster_run_when_told(struct command_context *context, uint64_t timeout_ms,
-                           const char *late_reply);
+ * they know, it is run again as the server's own (SESSION_INTERNAL) and its client gets the reply.
+ * Blocks the session. */
+void cluster_run_when_told(struct command_context *context, struct replica_timeout timeout);
 /* The same, but it runs again when an export ends or is overdue. Everything is parked. */
 void moves_postpone(struct slot_moves *moves, struct command_context *context);
 void moves_end_postponed(struct slot_moves *moves, bool should_retry);

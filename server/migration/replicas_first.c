@@ -10,7 +10,7 @@ struct told_command {
     struct command_modules const *modules;
     const struct cluster *cluster;
     uint64_t session_id;
-    const char *late_reply; /* Encoded; NULL: NOREPLICAS. */
+    struct replica_timeout timeout;
     uint32_t argc;
     struct bytes argv[]; /* The words follow this struct. */
 };
@@ -24,7 +24,7 @@ static struct told_command *copy_command(const struct command_context *context) 
     command->modules = context_modules(context);
     command->cluster = context_modules(context)->cluster;
     command->session_id = context->session->id;
-    command->late_reply = NULL;
+    command->timeout = (struct replica_timeout){0};
     command->argc = context->argc;
     uint8_t *at = (uint8_t *)command + size;
     for (uint32_t i = 0; i < context->argc; i++) {
@@ -62,12 +62,11 @@ static bool run_told(struct session *client, const struct told_command *command)
 static void on_told(struct session *client, void *arg, bool is_told) {
     struct told_command *command = arg;
     bool is_answered = true;
-    // An import claims nothing yet, so a silent replica only delays it.
-    bool is_import = command->argc > 3 && bytes_equal_text_nocase(command->argv[3], "IMPORTING");
-    if (is_told || (client != NULL && (is_import || !command->cluster->is_primary))) {
+    if (is_told ||
+        (client != NULL && (command->timeout.runs_anyway || !command->cluster->is_primary))) {
         is_answered = run_told(client, command);
-    } else if (client != NULL && command->late_reply != NULL) {
-        reply_raw(&client->reply, bytes_of_text(command->late_reply));
+    } else if (client != NULL && command->timeout.reply != NULL) {
+        reply_raw(&client->reply, bytes_of_text(command->timeout.reply));
     } else if (client != NULL) {
         reply_error(&client->reply, "NOREPLICAS Not enough good replicas to write.");
     }
@@ -75,12 +74,11 @@ static void on_told(struct session *client, void *arg, bool is_told) {
     mem_free(command);
 }
 
-void cluster_run_when_told(struct command_context *context, uint64_t timeout_ms,
-                           const char *late_reply) {
+void cluster_run_when_told(struct command_context *context, struct replica_timeout timeout) {
     struct told_command *command = copy_command(context);
-    command->late_reply = late_reply;
+    command->timeout = timeout;
     context->session->block = SESSION_BLOCKED_WAIT;
-    replication_tell_first(context_modules(context)->replication, context->session, timeout_ms,
+    replication_tell_first(context_modules(context)->replication, context->session, timeout.ms,
                            on_told, command);
 }
 

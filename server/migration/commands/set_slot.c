@@ -186,7 +186,10 @@ static void set_slot(struct command_context *context, struct bus_command *comman
     // being told.
     if (command->type == BUS_COMMAND_SETSLOT_NODE)
         nodes_file_hurry(cluster->nodes_file, atomic_load(&cluster->mark_promise));
-    cluster_run_when_told(context, (uint64_t)timeout_ms, NULL);
+    // An import claims nothing yet, so a silent replica only delays it.
+    bool is_import = command->type == BUS_COMMAND_SETSLOT_IMPORTING;
+    cluster_run_when_told(
+        context, (struct replica_timeout){.ms = (uint64_t)timeout_ms, .runs_anyway = is_import});
 }
 
 void cluster_command_setslot(struct command_context *context) {

@@ -123,7 +123,7 @@ static bool await_replicas(struct command_context *context, uint64_t offset, uin
     cluster_note_failed_replicas(modules->cluster);
     if (!replication_can_tell_slots(modules->replication)) return false;
     context->session->write_offset = offset;
-    cluster_run_when_told(context, timeout_ms, late_reply);
+    cluster_run_when_told(context, (struct replica_timeout){.ms = timeout_ms, .reply = late_reply});
     return true;
 }
 
