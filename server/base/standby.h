@@ -34,7 +34,7 @@ static inline uint64_t standby_epoch_number(struct standby_epoch epoch) {
 enum position_state {
     POSITION_NONE,
     POSITION_WHOLE,
-    POSITION_PARTIAL, /* Its copy is arriving in steps, or a write has failed. */
+    POSITION_PARTIAL, /* Its keys are being replaced in steps, or a write has failed. */
     POSITION_HALTED,  /* Whole, but the source has lost its data. */
 };
 

@@ -13,6 +13,7 @@
 #include "server/cluster/io/link_auth.h"
 #include "server/cluster/routing/applied_view.h"
 #include "server/cluster/routing/notifications.h"
+#include "server/cluster/routing/standby_role.h"
 #include "server/cluster/routing/transfers.h"
 #include "server/keyspace/keyspace.h"
 #include "server/net/io/link.h"
@@ -228,6 +229,7 @@ struct cluster {
     _Atomic uint64_t key_moves;              /* Counts MIGRATE and RESTORE-ASKING. */
     _Atomic uint64_t moves_delayed_until_ms; /* Monotonic. See cluster_delay_key_moves. */
     _Atomic uint64_t mark_promise;           /* The last slot that SETSLOT opened. */
+    struct standby_state standby;
     _Atomic bool is_taking_over;   /* bus_is_taking_over, until the promotion has been applied. */
     _Atomic bool awaits_sync;      /* A replica that could not take over yet. */
     _Atomic bool is_needed_spare;  /* It has no shard yet, and some shard lacks a node. */

@@ -1,172 +1,104 @@
 /* STANDBY APPLY: runs the source's writes on some slots and advances their positions, in one unit. */
-#include "server/base/mem.h"
 #include "server/base/number.h"
-#include "server/command/entry.h"
 #include "server/dispatch/execution/command_room.h"
-#include "server/dispatch/execution/foreign_effect.h"
-#include "server/resp/request.h"
 #include "server/standby/standby_internal.h"
 #include "server/upkeep/deletion.h"
 
-enum { SLOTS = 3, EXPECTED, NEXT, MODE, EFFECTS }; /* Arguments. */
+enum { SLOTS = 3, EXPECTED, NEXT, MODE, EFFECTS, STAGE_ID, STAGE_OFFSET }; /* Arguments. */
+enum { DELETION_BYTES = 128 }; /* An old key takes about as long as so much of a copy. */
 
-struct batch {
-    struct command_context *context;
-    struct slot_set slots;
-    struct position expected;
-    struct position next;
-    struct request parsed;
-    struct session session;
-    struct buffer error;
-};
-
-/* The slot that has all keys of the effect, or SLOT_COUNT. */
-static unsigned find_slot(const struct batch *batch, const struct command_request *effect) {
-    enum { FEW = 8 };
-    uint32_t few[FEW];
-    int count = command_keys(effect->entry->row, effect->argv, effect->argc, few, NULL, FEW);
-    uint32_t *keys = count > FEW ? mem_alloc((size_t)count * sizeof(*keys)) : few;
-    if (keys != few)
-        command_keys(effect->entry->row, effect->argv, effect->argc, keys, NULL, (uint32_t)count);
-    unsigned slot = SLOT_COUNT;
-    for (int i = 0; i < count; i++) {
-        unsigned other =
-            databases_key_slot(batch->context->databases, batch->session.db, effect->argv[keys[i]]);
-        slot = i == 0 || other == slot ? other : SLOT_COUNT;
-    }
-    if (keys != few) mem_free(keys);
-    return slot;
-}
-
-static bool loads_functions(const struct command *row) {
-    return row->group == GROUP_SCRIPTING && strcmp(row->name, "restore") == 0;
-}
-
-/* NULL, or why the effect can't run. */
-static const char *check_effect(struct batch *batch, const struct command_request *effect) {
-    if (effect->entry == NULL) return "the standby does not know it";
-    const struct command *row = effect->entry->row;
-    if (!command_arity_fits(row, effect->argv, effect->argc)) return "wrong number of arguments";
-    if (loads_functions(row)) return NULL;
-    if ((row->flags & (COMMAND_WRITE | COMMAND_MAY_REPLICATE)) == 0 ||
-        (row->flags & (COMMAND_PUBSUB | COMMAND_ADMIN)) != 0 || row->group == GROUP_SCRIPTING ||
-        strcmp(row->name, "migrate") == 0)
-        return "it is no write to keys";
-    unsigned slot = find_slot(batch, effect);
-    return slot < SLOT_COUNT && slot_set_has(&batch->slots, slot)
-               ? NULL
-               : "its keys are not in one of the slots";
-}
-
-/* A write that fails leaves its slot incomplete. The other slots go on. */
-static const char *run_effect(struct batch *batch, const struct command_request *effect) {
-    uint32_t errors = batch->session.reply.error_count;
-    dispatch_run_foreign(batch->context, &batch->session, effect);
-    if (UNLIKELY(batch->session.reply.error_count != errors) &&
-        !loads_functions(effect->entry->row))
-        databases_positions(batch->context->databases)[find_slot(batch, effect)].state =
-            POSITION_PARTIAL;
-    return NULL;
-}
-
-/* False after an error reply. */
-static bool visit_effects(struct batch *batch,
-                          const char *(*visit)(struct batch *, const struct command_request *)) {
-    static const struct request_limits limits = {UINT64_MAX / 4, true};
-    struct command_context *context = batch->context;
-    struct bytes rest = context->argv[EFFECTS];
-    batch->session.db = 0;
-    for (size_t len, need; rest.len > 0; rest = bytes_from(rest, len)) {
-        if (rest.data[0] != '*' ||
-            request_parse(&batch->parsed, rest, &limits, &len, &need) != REQUEST_COMPLETE ||
-            batch->parsed.argc == 0) {
-            reply_error(context->reply, "ERR The effects are not a list of whole commands");
-            return false;
-        }
-        struct command_request effect = {.argv = batch->parsed.argv,
-                                         .argc = batch->parsed.argc,
-                                         .wire = bytes_of(rest.data, len)};
-        uint64_t db;
-        const char *problem = NULL;
-        if (effect.argc != 2 || !bytes_equal_text(effect.argv[0], "SELECT")) {
-            effect.entry = command_table_resolve_logged(
-                context_modules(context)->commands, effect.argv, effect.argc, &effect.container);
-            problem = visit(batch, &effect);
-        } else if (number_parse_u64(effect.argv[1], &db) && db < context_database_count(context)) {
-            batch->session.db = (uint32_t)db;
-        } else {
-            problem = "the standby lacks this database: see cluster-databases";
-        }
-        if (problem == NULL) continue;
-        char name[64];
-        reply_error_format(context->reply, "ERR Can't apply '%s': %s",
-                           bytes_to_text(effect.argv[0], name, sizeof(name)), problem);
-        return false;
-    }
-    return true;
-}
-
-/* Invariants 2 and 5. */
-static const char *find_conflict(const struct batch *batch) {
-    struct databases *databases = batch->context->databases;
-    const struct cluster *cluster = context_modules(batch->context)->cluster;
-    struct standby_epoch epoch = standby_epoch_of(databases_standby_epoch(databases));
-    if (epoch.role == STANDBY_ACTIVE || epoch.link != batch->next.link)
-        return "CONFLICT This cluster is no standby of that link";
-    const struct position *positions = databases_positions(databases);
-    SLOT_SET_FOR_EACH (slot, &batch->slots) {
+/* Invariant 2. */
+const char *advance_find_conflict(const struct command_context *context,
+                                  const struct advance *advance) {
+    const struct cluster *cluster = context_modules(context)->cluster;
+    const struct position *positions = databases_positions(context->databases);
+    SLOT_SET_FOR_EACH (slot, &advance->slots) {
         if (!cluster_has_all_keys(cluster, slot) ||
             cluster->migration->is_handing_over(cluster->moves, slot))
             return "CONFLICT A slot is moving, or has another owner";
-        if (!position_equal(&positions[slot], &batch->expected))
+        if (!position_equal(&positions[slot], &advance->expected))
             return "CONFLICT A slot has another position";
     }
     return NULL;
 }
 
-static void commit(struct batch *batch) {
-    struct command_context *context = batch->context;
+static const char *find_refusal(const struct command_context *context,
+                                const struct advance *advance) {
+    struct standby_epoch epoch = standby_epoch_of(databases_standby_epoch(context->databases));
+    if (epoch.role == STANDBY_ACTIVE || epoch.link != advance->next.link) // Invariant 5.
+        return "CONFLICT This cluster is no standby of that link";
+    SLOT_SET_FOR_EACH (slot, &context_modules(context)->cluster->standby.installing)
+        if (slot_set_has(&advance->slots, slot)) return "CONFLICT A slot's copy is being installed";
+    return advance_find_conflict(context, advance);
+}
+
+void standby_set_positions(struct command_context *context, const struct slot_set *slots,
+                           struct position position) {
     struct position *positions = databases_positions(context->databases);
+    SLOT_SET_FOR_EACH (slot, slots)
+        positions[slot] = position;
+}
+
+void standby_propagate_positions(struct command_context *context, const struct slot_set *slots) {
     struct buffer text = {0};
-    bool replaces = context_argument_is(context, MODE, "REPLACE");
-    context->sees_expired = true;
-    SLOT_SET_FOR_EACH (slot, &batch->slots) {
-        if (replaces) upkeep_delete_slot(context->worker, context, (uint16_t)slot, UINT32_MAX);
-        positions[slot] = batch->next;
-    }
-    visit_effects(batch, run_effect);
-    positions_write(positions, &batch->slots, &text);
+    if (context->is_journaled) databases_write_positions(context->databases, slots, &text);
     const struct bytes argv[] = {POSITIONS_COMMAND, buffer_view(&text)};
     context_propagate(context, argv, ARRAY_COUNT(argv));
     buffer_deinit(&text);
-    if (batch->session.reply.error_count == 0) return reply_ok(context->reply);
-    reply_error_format(context->reply, "PARTIAL A write has failed: %.*s",
-                       BYTES_PRINTED(bytes_trim(buffer_view(&batch->error))));
+}
+
+static void commit(struct command_context *context, const struct advance *advance, bool replaces,
+                   struct bytes effects) {
+    uint32_t db = 0;
+    if (!command_room_admit_writes(context)) return reply_error(context->reply, NO_ROOM_ERROR);
+    if (!effects_check(context, &advance->slots, effects, db)) return;
+    context->sees_expired = true;
+    if (replaces)
+        SLOT_SET_FOR_EACH (slot, &advance->slots)
+            upkeep_delete_slot(context->worker, context, (uint16_t)slot, UINT32_MAX);
+    standby_set_positions(context, &advance->slots, advance->next);
+    if (effects_run(context, effects, &db)) reply_ok(context->reply);
+    standby_propagate_positions(context, &advance->slots);
+}
+
+static bool needs_steps(const struct command_context *context, const struct slot_set *slots,
+                        uint64_t bytes) {
+    SLOT_SET_FOR_EACH (slot, slots)
+        bytes += (uint64_t)databases_slot_keys(context->databases, (uint16_t)slot) * DELETION_BYTES;
+    return bytes > stage_step_bytes();
 }
 
 void standby_command_apply(struct command_context *context) {
-    struct batch batch = {.context = context};
-    struct buffer replies = {0};
+    const struct bytes *argv = context->argv;
+    struct advance advance;
+    uint64_t id = 0;
+    uint64_t staged = 0;
+    bool replaces = context_argument_is(context, MODE, "REPLACE");
     if (!cluster_is_enabled(context)) return;
-    if (!slot_set_read(context->argv[SLOTS], &batch.slots) ||
-        !position_read(context->argv[EXPECTED], &batch.expected) ||
-        !position_read(context->argv[NEXT], &batch.next) ||
-        !(context_argument_is(context, MODE, "KEEP") ||
-          context_argument_is(context, MODE, "REPLACE")))
+    if (!slot_set_read(argv[SLOTS], &advance.slots) ||
+        !position_read(argv[EXPECTED], &advance.expected) ||
+        !position_read(argv[NEXT], &advance.next) ||
+        !(replaces || context_argument_is(context, MODE, "KEEP")))
         return reply_syntax_error(context->reply);
-    const char *refusal = find_conflict(&batch);
-    if (refusal == NULL && !command_room_admit_writes(context)) refusal = NO_ROOM_ERROR;
-    if (refusal != NULL) return reply_error(context->reply, refusal);
-    session_init(&batch.session, 0, &replies);
-    session_trust(&batch.session);
-    batch.session.kind = SESSION_IMPORTER;
-    batch.session.reply.is_muted = true;
-    batch.session.reply.muted_error = &batch.error;
-    if (visit_effects(&batch, check_effect)) commit(&batch);
-    session_deinit(&batch.session);
-    request_deinit(&batch.parsed);
-    buffer_deinit(&batch.error);
-    buffer_deinit(&replies);
+    if (context->argc > STAGE_ID &&
+        (context->argc != STAGE_OFFSET + 1 || !number_parse_u64(argv[STAGE_ID], &id) ||
+         !number_parse_u64(argv[STAGE_OFFSET], &staged)))
+        return reply_syntax_error(context->reply);
+    const char *refusal = find_refusal(context, &advance);
+    bool has_steps = refusal == NULL && replaces &&
+                     needs_steps(context, &advance.slots, staged + argv[EFFECTS].len);
+    struct stage *stage = NULL;
+    if ((staged > 0 || has_steps) &&
+        (stage = stage_append(context, id, staged, argv[EFFECTS])) == NULL)
+        return;
+    if (has_steps) return install_begin(context, stage, &advance);
+    if (refusal != NULL)
+        reply_error(context->reply, refusal);
+    else if (stage == NULL)
+        commit(context, &advance, replaces, argv[EFFECTS]);
+    else if (stage_take(context, stage, stage->len))
+        commit(context, &advance, replaces, buffer_view(&stage->taken));
+    if (stage != NULL) stage_remove(context_modules(context)->cluster, stage);
 }
 
 void standby_command_positions(struct command_context *context) {

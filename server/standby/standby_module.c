@@ -77,10 +77,13 @@ static void status(struct command_context *context) {
         if (cluster_has_slot(context->databases, slot)) slot_set_add(&owned, slot);
         if (cluster_has_all_keys(modules->cluster, slot)) slot_set_add(&stable, slot);
     }
+    slot_set_remove_all(&stable, &modules->cluster->standby.installing);
     replication_list_links(modules->replication, note_link, &acknowledged);
     append_unserved(modules->cluster, &text);
     append_number(&text, "epoch", databases_standby_epoch(context->databases));
     append_number(&text, "acknowledged", acknowledged);
+    append_number(&text, "is_installing",
+                  !slot_set_is_empty(&modules->cluster->standby.installing));
     append_number(&text, "functions", digest_functions(modules));
     append_number(&text, "shares_state", sharing_is_on(modules->cluster->sharing));
     buffer_append_format(&text, "cluster_unsharded_databases:%s\r\nown:",
@@ -132,11 +135,13 @@ static void forward(struct command_context *context) {
 static void help(struct command_context *context) {
     static const char *const lines[] = {
         "STANDBY <subcommand> [<arg> ...]. These are for dunlin-cli --cluster:",
-        "APPLY <tag> <slots> <expected> <next> KEEP|REPLACE <effects>",
+        "APPLY <tag> <slots> <expected> <next> KEEP|REPLACE <effects> [<stage> <offset>]",
         "CHECKPOINT [<tag>]",
         "EPOCH <expected> <epoch> [<tag>]",
         "FORWARD",
+        "INSTALL",
         "POSITIONS <positions>",
+        "STAGE <tag> <stage> <offset> <bytes>",
         "STATUS [<tag>]",
         "HELP",
     };
@@ -147,16 +152,18 @@ static void help(struct command_context *context) {
 
 #define TEXT(argument)                                                                             \
     { .name = (argument), .kind = ARGUMENT_STRING }
-#define OPTIONAL_TAG                                                                               \
-    { .name = "tag", .kind = ARGUMENT_STRING, .is_optional = true }
+#define OPTIONAL(argument)                                                                         \
+    { .name = (argument), .kind = ARGUMENT_STRING, .is_optional = true }
 
-static const struct argument apply_arguments[] = {TEXT("tag"),   TEXT("slots"), TEXT("expected"),
-                                                  TEXT("next"),  TEXT("mode"),  TEXT("effects"),
-                                                  {.name = NULL}};
+static const struct argument apply_arguments[] = {
+    TEXT("tag"),     TEXT("slots"),     TEXT("expected"),   TEXT("next"),  TEXT("mode"),
+    TEXT("effects"), OPTIONAL("stage"), OPTIONAL("offset"), {.name = NULL}};
+static const struct argument stage_arguments[] = {
+    TEXT("tag"), TEXT("stage"), TEXT("offset"), TEXT("bytes"), {.name = NULL}};
 static const struct argument epoch_arguments[] = {
-    TEXT("expected"), TEXT("epoch"), OPTIONAL_TAG, {.name = NULL}};
+    TEXT("expected"), TEXT("epoch"), OPTIONAL("tag"), {.name = NULL}};
 static const struct argument positions_arguments[] = {TEXT("positions"), {.name = NULL}};
-static const struct argument status_arguments[] = {OPTIONAL_TAG, {.name = NULL}};
+static const struct argument status_arguments[] = {OPTIONAL("tag"), {.name = NULL}};
 
 enum { INTERNAL = COMMAND_ADMIN | COMMAND_NO_SCRIPT | COMMAND_SYSTEM };
 
@@ -164,7 +171,7 @@ enum { INTERNAL = COMMAND_ADMIN | COMMAND_NO_SCRIPT | COMMAND_SYSTEM };
 static const struct command subcommands[] = {
     {
         .name = "apply",
-        .arity = 8,
+        .arity = -8,
         .group = GROUP_SERVER,
         .flags = INTERNAL | COMMAND_NO_MULTI | COMMAND_WRITE,
         .keys = KEYS_AT(2, KEY_NOT_KEY),
@@ -225,6 +232,19 @@ static const struct command subcommands[] = {
         .complexity = "O(1)",
     },
     {
+        .name = "install",
+        .arity = 2,
+        .group = GROUP_SERVER,
+        .flags = INTERNAL | COMMAND_NO_MULTI | COMMAND_WRITE,
+        .databases = DATABASES_ALL,
+        .container = "standby",
+        .handler = standby_command_install,
+        .since = "8.0.0",
+        .summary =
+            "For the server itself: replaces some keys of a slot by those of its staged copy.",
+        .complexity = "O(N) in the size of a key.",
+    },
+    {
         .name = "positions",
         .arity = 3,
         .group = GROUP_SERVER,
@@ -235,6 +255,19 @@ static const struct command subcommands[] = {
         .summary = "In a stream or a file: sets the positions of slots.",
         .complexity = "O(N) in the slots.",
         .arguments = positions_arguments,
+    },
+    {
+        .name = "stage",
+        .arity = 6,
+        .group = GROUP_SERVER,
+        .flags = INTERNAL | COMMAND_NO_MULTI,
+        .keys = KEYS_AT(2, KEY_NOT_KEY),
+        .container = "standby",
+        .handler = standby_command_stage,
+        .since = "8.0.0",
+        .summary = "Keeps a part of the effects of a later STANDBY APPLY.",
+        .complexity = "O(N) in the bytes.",
+        .arguments = stage_arguments,
     },
     {
         .name = "status",
@@ -275,14 +308,15 @@ struct sample {
 
 static void read_standby(void *state, struct metric_samples *out) {
     static const char *const roles[] = {"", "standby", "taking-over", "handing-over"};
-    struct databases *databases = state;
+    const struct cluster *cluster = state;
+    struct databases *databases = cluster->made_of.databases;
     struct standby_epoch current = standby_epoch_of(databases_standby_epoch(databases));
     if (current.role == STANDBY_ACTIVE) return;
     struct sample *sample = metric_samples_add(out, NULL);
     const struct position *positions =
         databases_have_positions(databases) ? databases_positions(databases) : NULL;
     uint64_t now_ms = clock_wall_ms();
-    uint64_t oldest_ms = now_ms;
+    uint64_t oldest_ms = UINT64_MAX;
     for (uint16_t slot = 0; slot < SLOT_COUNT; slot++) {
         if (!cluster_has_slot(databases, slot)) continue;
         if (positions != NULL && position_is_complete(&positions[slot], current.link))
@@ -290,8 +324,10 @@ static void read_standby(void *state, struct metric_samples *out) {
         else
             sample->incomplete_slots++;
     }
+    if (oldest_ms == UINT64_MAX && sample->incomplete_slots > 0)
+        oldest_ms = cluster->standby.since_ms;
     sample->role = roles[current.role];
-    sample->lag_seconds = (double)(now_ms - oldest_ms) / 1000;
+    sample->lag_seconds = (double)sub_or_zero(now_ms, oldest_ms) / 1000;
 }
 
 static const struct metric rows[] = {
@@ -302,8 +338,8 @@ static const struct metric rows[] = {
     {.name = "standby_lag_seconds",
      .value = METRIC_VALUE(struct sample, lag_seconds),
      .unit = UNIT_SECONDS,
-     .help =
-         "The age of the shard's oldest complete slot, from the source's last heartbeat in it."},
+     .help = "The age of the shard's oldest complete slot, from the source's last heartbeat in it. "
+             "Without one, for how long the node has been a standby."},
     {.name = "standby_incomplete_slots",
      .value = METRIC_VALUE(struct sample, incomplete_slots),
      .help = "Slots of the shard that lack a whole copy from the source."},
@@ -320,8 +356,15 @@ static const struct metric_group group = {
 
 static const struct metric_group *const groups[] = {&group, NULL};
 
+static void destroy(struct command_modules *modules) {
+    while (modules->cluster != NULL && modules->cluster->standby.stages != NULL)
+        stage_remove(modules->cluster, modules->cluster->standby.stages);
+}
+
 const struct module standby_module = {
     .name = "standby",
     .commands = (const struct command *const[]){commands, NULL},
-    .metrics = (const struct module_metrics[]){{groups, MODULE_STATE(databases)}, {.groups = NULL}},
+    .metrics = (const struct module_metrics[]){{groups, MODULE_STATE(cluster)}, {.groups = NULL}},
+    .tasks = (const struct module_task[]){{.run = install_continue}, {.run = NULL}},
+    .destroy = destroy,
 };

@@ -320,8 +320,8 @@ static void lock_when_durable(struct cluster *cluster) {
 /* Closed slots share the route of their owner, so one comparison finds out if a slot is served here. */
 static void tell_home(struct cluster *cluster, const struct node_id *my_id) {
     const struct route_node *me = route_find_node(cluster, my_id);
-    const struct route *home = me != NULL && cluster->is_ok ? &me->route : NULL;
-    dispatcher_set_home(cluster->made_of.modules->dispatcher, home, &cluster->certain_until_ms);
+    cluster->standby.home = me != NULL && cluster->is_ok ? &me->route : NULL;
+    standby_role_update_guard(cluster);
 }
 
 void cluster_apply(struct cluster *cluster, struct dispatch_worker *worker) {

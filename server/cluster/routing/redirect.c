@@ -238,6 +238,8 @@ bool cluster_is_arriving(const struct cluster *cluster, const struct command_con
                          uint32_t flags, uint16_t slot) {
     bool is_asking = context->session->is_asking || (flags & COMMAND_ASKING) != 0;
     if (is_asking && cluster->migration->holds_asking(cluster->moves, context, slot)) return true;
+    if (UNLIKELY(cluster->standby.guards_slots) && standby_role_holds(cluster, context, slot))
+        return true;
     if (LIKELY(!atomic_load(&cluster->is_taking_over))) return false;
     const struct route *route = databases_slot(context->databases, slot)->route;
     bool is_replica_read = context->session->is_readonly && (flags & COMMAND_WRITE) == 0;
@@ -249,6 +251,9 @@ bool cluster_redirect(struct cluster *cluster, struct command_context *context, 
                       const struct key *keys, uint32_t key_count) {
     bool is_down = !cluster_is_ok_at(cluster, dispatch_batch_now_ms(context->worker));
     if (is_sent_away(cluster, context, flags, keys, key_count, is_down)) return true;
+    if (UNLIKELY(cluster->standby.guards_slots) &&
+        standby_role_refuses(cluster, context, keys, key_count))
+        return true;
     if (LIKELY((flags & COMMAND_ASKING) == 0)) return false;
     atomic_fetch_add(&cluster->key_moves, 1);
     // RESTORE-ASKING: a key that had left may be coming back.

@@ -1,7 +1,25 @@
-/* Follows the cluster's standby epoch (docs/internals/spec/standby.md). Everything is parked. */
+/* Follows the cluster's standby epoch (docs/internals/spec/standby.md). */
 #pragma once
 
+#include "server/base/slot_set.h"
 #include "server/dispatch/dispatch.h"
+
+/* Changes only while everything is parked. */
+struct standby_state {
+    uint64_t since_ms;          /* When this process became part of a standby, as a Unix time. */
+    struct slot_set installing; /* Slots whose keys are being replaced in steps. */
+    bool guards_slots;          /* Commands must check for incomplete slots: invariant 8. */
+    const void *home;           /* For dispatcher_set_home. */
+    struct stage *stages;       /* Of server/standby. */
+};
 
 /* After the routes: refuses or allows writes, and drops the positions of slots that are not all here. */
 void standby_role_follow(struct cluster *cluster, struct dispatch_worker *worker, uint64_t epoch);
+/* After a change of `installing` or `home`. */
+void standby_role_update_guard(struct cluster *cluster);
+
+/* With `guards_slots`, as cluster_is_arriving and cluster_redirect. */
+bool standby_role_holds(const struct cluster *cluster, const struct command_context *context,
+                        uint16_t slot);
+bool standby_role_refuses(const struct cluster *cluster, struct command_context *context,
+                          const struct key *keys, uint32_t key_count);

@@ -6,7 +6,7 @@ import time
 import pytest
 
 from harness import REDIS_SERVER, wait_for
-from resp import ReplyError, slot_of
+from resp import ReplyError, encode, slot_of
 from standby_pair import Pair, call_all, make_cluster, move_slot, picture
 
 LIBRARY = "#!lua name=l\nredis.register_function{function_name='f', callback=function() return 7 end, flags={'no-writes'}}"
@@ -23,6 +23,16 @@ def make_pair(lab, source=(1, 0), standby=(1, 0), options=None, **kwargs):
 def write(cluster):
     call_all(cluster, [words for n in range(30) for words in (
         ['INCR', f'n{n}'], ['RPUSH', f'l{n}', n], ['SET', f'{{a}}{n}', n, 'EX', 9999], ['XADD', f's{n % 3}', '*', 'n', n])])
+
+
+def position_of(node, slot):
+    position = None
+    for word in node.call('STANDBY', 'STATUS').split(b'positions:')[1].split():
+        if word.startswith(b':'):
+            position = word
+        elif int(word.split(b'-')[1]) >= slot:
+            break
+    return position
 
 
 def test_it_follows_through_moves_and_copies_only_slots_in_doubt(lab):
@@ -205,3 +215,76 @@ def test_the_buffer_wraps_and_what_exceeds_it_is_copied(lab):
             pair.assert_equal()
             assert exceeds or pair.copied_slots() == before
         assert pair.copied_slots() > 16384
+
+
+def fill_large_slot(pair, seed):
+    """A key above the standby's limit for an argument, and more than one step takes."""
+    draw = random.Random(seed)
+    call_all(pair.source, [['SET', f'{{big}}{n}', draw.randbytes(size)] for n, size in enumerate([3 << 20] + [99999] * 170)])
+
+
+def test_readers_see_a_large_slot_whole_while_it_is_copied_again(lab):
+    with make_pair(lab, standby=(1, 1), options={'repl-backlog-size': '16kb'}) as pair:
+        source, standby = pair.source.nodes[0], pair.standby.primaries()[0]
+        replica = pair.standby.replica_of(standby)
+        standby.call('CONFIG', 'SET', 'proto-max-bulk-len', '1mb', 'client-query-buffer-limit', '1mb')
+        pair.follow()
+        pair.wait_current()
+        fill_large_slot(pair, 1)
+        pair.assert_equal()
+        standby.wait_replicated(replica)
+        pair.kill()
+        fill_large_slot(pair, 2)
+        source.call('DEL', '{big}1')
+        pair.follow()
+        with standby.connect() as first, replica.connect() as second:
+            second.call('READONLY')
+            seen = set()
+
+            def count_keys():
+                for client in first, second:
+                    client.send('EXISTS', *[f'{{big}}{n}' for n in range(171)])
+                    reply = client.read()
+                    seen.add(getattr(reply, 'code', reply))
+                return reply == 170
+            wait_for(count_keys, 'the replica has the new copy', 40, 0.005)
+        assert seen <= {170, 171, 'MOVED'}
+        pair.assert_equal()
+        assert 'cmdstat_standby|install' in standby.info('commandstats')
+
+
+def test_a_staged_copy_changes_nothing_until_it_is_whole_and_then_needs_no_follower(lab):
+    with make_pair(lab) as pair:
+        pair.follow()
+        pair.assert_equal()
+        pair.kill()
+        node, slot = pair.standby.nodes[0], slot_of('a')
+        node.call('CLIENT', 'KILL', 'TYPE', 'normal')
+        position = position_of(node, slot)
+        apply = ['STANDBY', 'APPLY', 'a', f'{slot}-{slot}', position, position, 'REPLACE']
+        effects = encode('SET', '{a}new', bytes(999999)) * 18
+        node.call('STANDBY', 'STAGE', 'a', 7, 0, effects[:-9])
+        with pytest.raises(ReplyError, match='earlier parts'):
+            node.call(*apply, effects[-8:], 7, len(effects) - 8)
+        assert node.call('CLUSTER', 'COUNTKEYSINSLOT', slot) == 30
+        with node.connect() as client:
+            client.call_all([[*apply, effects[-9:], 7, len(effects) - 9], ['CLIENT', 'PAUSE', 300, 'WRITE']])
+        assert json.loads(pair.run('promote', '--json').stdout.splitlines()[-1])['incomplete_slots'] == []
+        assert node.call('CLUSTER', 'GETKEYSINSLOT', slot, 99) == [b'{a}new']
+
+
+def test_a_slot_whose_write_has_failed_is_not_served_until_its_next_copy(lab):
+    with make_pair(lab) as pair:
+        pair.follow()
+        pair.assert_equal()
+        pair.kill()
+        node, slot = pair.standby.nodes[0], slot_of('a')
+        node.call('CLIENT', 'KILL', 'TYPE', 'normal')
+        position = position_of(node, slot)
+        with pytest.raises(ReplyError, match='PARTIAL.*WRONGTYPE'):
+            node.call('STANDBY', 'APPLY', 'a', f'{slot}-{slot}', position, position, 'KEEP', encode('RPUSH', '{a}1', 1))
+        with pytest.raises(ReplyError, match='LOADING'):
+            node.call('GET', '{a}2')
+        assert node.call('GET', 'n1') == b'1'
+        pair.follow()
+        pair.assert_equal()

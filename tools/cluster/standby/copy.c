@@ -41,13 +41,18 @@ struct copy {
     uint64_t counted_bytes;
     struct rdb_keys *snapshot;
     struct buffer keys[CLUSTER_SLOTS];
+    uint64_t sizes[CLUSTER_SLOTS];
     _Atomic bool is_fetched;
     bool has_failed;
     uint64_t valid_from; /* The stream's beat_count that shows the slots after the snapshot. */
-    /* The slot that is being replaced in steps. */
-    unsigned partial_slot;
-    size_t partial_at;
-    struct position partial;
+    struct upload {      /* A slot that takes several rounds. */
+        unsigned slot;
+        uint64_t sent; /* 0: there is none. */
+        size_t key_at;
+        uint64_t db;
+        struct buffer text;
+        size_t text_at;
+    } upload;
 };
 
 /* -- on the copy's thread -- */
@@ -98,6 +103,7 @@ static bool sort_keys(struct copy *copy, struct buffer *error) {
                                        (uint32_t)item.db, item.type};
         buffer_append(&copy->keys[item.slot], &key, sizeof(key));
         buffer_append_bytes(&copy->keys[item.slot], item.name);
+        copy->sizes[item.slot] += sizeof(key) + item.name.len + item.value.len;
     }
     if (rdb_keys_slots(copy->snapshot) != NULL) copy->slots = *rdb_keys_slots(copy->snapshot);
     return true;
@@ -150,6 +156,7 @@ void copy_destroy(struct copy *copy) {
     pthread_join(copy->thread, NULL);
     for (unsigned slot = 0; slot < CLUSTER_SLOTS; slot++)
         buffer_deinit(&copy->keys[slot]);
+    buffer_deinit(&copy->upload.text);
     rdb_keys_close(copy->snapshot);
     close(copy->file);
     mem_free(copy);
@@ -198,7 +205,39 @@ static size_t append_keys(const struct buffer *keys, size_t at, size_t max_len, 
     return at;
 }
 
-/* Sends some whole slots of `left` and removes them, or else the next step of its first one. */
+static void end_upload(struct upload *upload) {
+    buffer_deinit(&upload->text);
+    *upload = (struct upload){0};
+}
+
+/* Sends the next part of a large slot, and removes it from `left` after the last. */
+static void send_part(struct copy *copy, struct slot_set *left) {
+    struct follower *follower = &copy->link->follower;
+    struct upload *upload = &copy->upload;
+    const struct buffer *keys = &copy->keys[upload->slot];
+    if (upload->text_at == upload->text.len) {
+        upload->text_at = upload->text.len = 0;
+        upload->key_at = append_keys(keys, upload->key_at, BATCH_BYTES, &upload->text, &upload->db);
+    }
+    struct batch batch = {
+        .expected = follower->slots[upload->slot].position,
+        .next = copy->position,
+        .replaces = true,
+        .effects = bytes_of(upload->text.data + upload->text_at,
+                            min_u64(upload->text.len - upload->text_at, ROUND_BYTES)),
+        .staged = upload->sent,
+    };
+    slot_set_add(&batch.slots, upload->slot);
+    upload->sent += batch.effects.len;
+    upload->text_at += batch.effects.len;
+    batch.has_more = upload->key_at < keys->len || upload->text_at < upload->text.len;
+    if (batch.has_more) return link_queue(copy->link, &batch);
+    follower_send(follower, &batch);
+    slot_set_remove(left, upload->slot);
+    end_upload(upload);
+}
+
+/* Sends some small slots of `left`, and removes them. */
 static void send_batch(struct copy *copy, struct slot_set *left) {
     struct follower *follower = &copy->link->follower;
     struct slot_set rest = *left;
@@ -207,34 +246,17 @@ static void send_batch(struct copy *copy, struct slot_set *left) {
     uint64_t db = 0;
     follower_take_alike(follower, &rest, &batch);
     const struct slot_set alike = batch.slots;
-    bool goes_on = copy->partial_at > 0 && copy->partial_slot == slot_set_first(left) &&
-                   position_equal(&batch.expected, &copy->partial);
     const struct site *standby = copy->link->standby;
     uint64_t old_keys = standby->nodes[standby->owners[slot_set_first(left)]].own.keys *
                         standby->node_count / CLUSTER_SLOTS;
     uint64_t count = 0;
-    batch =
-        (struct batch){.expected = batch.expected, .next = copy->position, .replaces = !goes_on};
+    batch = (struct batch){.expected = batch.expected, .next = copy->position, .replaces = true};
     SLOT_SET_FOR_EACH (slot, &alike) {
-        size_t len = text.len;
-        size_t at =
-            append_keys(&copy->keys[slot], goes_on ? copy->partial_at : 0,
-                        count == 0 ? copy->link->step_bytes : 2 * (size_t)BATCH_BYTES, &text, &db);
-        bool is_whole = at == copy->keys[slot].len;
-        if (!is_whole && count > 0) {
-            text.len = len;
-            break;
-        }
+        if (copy->sizes[slot] > BATCH_BYTES) break;
+        append_keys(&copy->keys[slot], 0, SIZE_MAX, &text, &db);
         slot_set_add(&batch.slots, slot);
-        if (!is_whole) {
-            batch.next.state = POSITION_PARTIAL;
-            batch.next.db = copy->partial_at = at; // So that each step has a position of its own.
-            copy->partial = batch.next;
-            copy->partial_slot = slot;
-            break;
-        }
         slot_set_remove(left, slot);
-        if (goes_on || text.len >= BATCH_BYTES || ++count * old_keys > BATCH_KEYS) break;
+        if (text.len >= BATCH_BYTES || ++count * old_keys > BATCH_KEYS) break;
     }
     batch.effects = buffer_view(&text);
     follower_send(follower, &batch);
@@ -253,9 +275,17 @@ static bool send_slots(struct copy *copy, const struct stream *stream, struct sl
     for (size_t i = 0; i < ARRAY_COUNT(left.words); i++)
         left.words[i] &= stream->copying.words[i] & copy->slots.words[i];
     if (slot_set_is_empty(&left)) return false;
+    struct upload *upload = &copy->upload;
+    if (!slot_set_has(&left, upload->slot) || slot_set_has(&link->failed, upload->slot))
+        end_upload(upload);
     for (size_t end = link->requests.len + ROUND_BYTES;
-         link->requests.len < end && !slot_set_is_empty(&left);)
-        send_batch(copy, &left);
+         link->requests.len < end && !slot_set_is_empty(&left);) {
+        if (upload->sent == 0) upload->slot = slot_set_first(&left);
+        if (copy->sizes[upload->slot] > BATCH_BYTES)
+            send_part(copy, &left);
+        else
+            send_batch(copy, &left);
+    }
     return true;
 }
 

@@ -10,7 +10,7 @@
 #include "tools/cluster/executor/output/event.h"
 #include "tools/cluster/plan/info_text.h"
 
-enum { STATUS_MS = 500, SHARED_MS = 1000, IDLE_MS = 40, STEP_BYTES = 16 << 20 };
+enum { STATUS_MS = 500, SHARED_MS = 1000, IDLE_MS = 40 };
 
 static uint64_t random_number(uint64_t max) {
     uint64_t number;
@@ -155,7 +155,7 @@ static void show_progress(struct link *link, bool *is_copying) {
     link_lock(link);
     for (unsigned slot = 0; slot < CLUSTER_SLOTS; slot++)
         count += position_is_complete(&link->follower.slots[slot].position, link->follower.link) &&
-                 slot_set_has(&link->standby->known, slot) &&
+                 slot_set_has(&link->standby->stable, slot) &&
                  link->follower.slots[slot].stream != NO_INDEX;
     executor_progress(link->executor, count, link->copied_bytes);
     *is_copying = count < CLUSTER_SLOTS;
@@ -169,6 +169,11 @@ static void show_progress(struct link *link, bool *is_copying) {
 /* Of two followers, the one that writes carries out a switchover. */
 static bool is_writer(const struct link *link) {
     return link->follower.slots[0].position.writer == link->follower.writer;
+}
+
+static bool end_by_promotion(struct link *link) {
+    link_say(link, LINK_NOTICE, "The standby was promoted. The link has ended.");
+    return false;
 }
 
 /* True: the clusters have changed places. */
@@ -195,10 +200,8 @@ static bool follow(struct link *link) {
         bool is_settled = settle(link, &step);
         struct standby_epoch epoch = standby_epoch_of(standby->epoch);
         if (step == LINK_REVERSE) return true;
-        if (is_settled && step == LINK_END && epoch.link > link->follower.link) {
-            link_say(link, LINK_NOTICE, "The standby was promoted. The link has ended.");
-            return false;
-        }
+        if (is_settled && step == LINK_END && epoch.link > link->follower.link)
+            return end_by_promotion(link);
         if (is_settled && epoch.link != link->follower.link) {
             link_say(link, LINK_FAILURE, "The target is not this link's standby any more.");
         } else if (step == LINK_SWITCH && is_writer(link)) {
@@ -217,6 +220,8 @@ static bool run(struct link *link, bool is_first) {
     enum link_step step;
     while (!settle(link, &step) || (step != LINK_REVERSE && !meet(link))) {
         bool has_standby = link->standby->node_count > 0;
+        if (!is_first && step == LINK_END && standby_epoch_of(link->standby->epoch).pair == 0)
+            return end_by_promotion(link);
         complain(link, is_first ? LINK_FAILURE : LINK_WARNING, has_standby ? "source" : "standby",
                  has_standby ? link->source : link->standby);
         link_sleep(link, STATUS_MS);
@@ -238,7 +243,6 @@ static struct link *link_create(struct executor *executor, struct site *source,
     link->executor = executor;
     link->source = source;
     link->standby = standby;
-    link->step_bytes = STEP_BYTES;
     link->follower.io = (struct follower_io){reader_read, link_queue, link};
     link->follower.writer = random_number(UINT32_MAX);
     return link;

@@ -47,7 +47,7 @@ struct link {
     struct buffer piece;    /* Of a stream. */
     struct buffer requests; /* The batches of a round, */
     struct buffer pending;  /* and a struct pending_batch for each. */
-    size_t step_bytes;      /* A larger slot is replaced in steps. */
+    struct slot_set failed; /* Slots whose batches the last round has lost. */
 };
 
 /* -- threads.c -- */

@@ -1,8 +1,7 @@
 /* A round: the follower plans batches, the standby gets them in a pipeline, and all replies come back. */
 #include "tools/cluster/standby/link.h"
 
-enum { SMALL_STEP_BYTES = 1 << 20 };
-
+/* One for each reply. */
 struct pending_batch {
     struct slot_set slots;
     size_t end; /* In the link's requests. */
@@ -10,9 +9,9 @@ struct pending_batch {
 
 void link_queue(void *arg, const struct batch *batch) {
     struct link *link = arg;
-    site_encode(batch, &link->requests);
-    buffer_append(&link->pending, &(struct pending_batch){batch->slots, link->requests.len},
-                  sizeof(struct pending_batch));
+    for (unsigned count = site_encode(batch, &link->requests); count > 0; count--)
+        buffer_append(&link->pending, &(struct pending_batch){batch->slots, link->requests.len},
+                      sizeof(struct pending_batch));
 }
 
 bool link_read_standby(struct link *link) {
@@ -24,6 +23,13 @@ bool link_read_standby(struct link *link) {
                      slot_set_has(&site->stable, slot) ? &site->positions[slot] : NULL,
                      site->owners[slot]);
     link_unlock(link);
+    SLOT_SET_FOR_EACH (slot, &site->stable) {
+        if (site->positions[slot].state != POSITION_PARTIAL) continue;
+        link_say(link, LINK_WARNING,
+                 "Slot %u is incomplete at the standby. If that lasts, see the log of its node.",
+                 slot);
+        break;
+    }
     if (slot_set_count(&site->known) < CLUSTER_SLOTS)
         link_say(link, LINK_WARNING, "The standby does not answer for all slots: %.*s",
                  BYTES_PRINTED(buffer_view(&site->error)));
@@ -35,27 +41,29 @@ static void receive_replies(struct link *link, const struct pending_batch *batch
     struct site *site = link->standby;
     struct slot_set refused = {0};
     struct slot_set delayed = {0};
-    bool has_failed = false;
+    bool is_installing = false;
+    link->failed = (struct slot_set){0};
     for (size_t i = 0; i < count; i++) {
         buffer_clear(&site->error);
         struct reply *reply =
             site_receive(site, site_route(site, slot_set_first(&batches[i].slots)));
         struct bytes error = buffer_view(&site->error);
-        has_failed |= reply == NULL;
+        if (reply == NULL) slot_set_add_all(&link->failed, &batches[i].slots);
+        is_installing |= reply != NULL && bytes_equal_text(reply->text, "INSTALLING");
         reply_destroy(reply);
         if (error.len == 0 || bytes_start_with(error, "CONFLICT") ||
             bytes_start_with(error, "MOVED") || bytes_start_with(error, "ASK"))
             continue;
         link_say(link, LINK_WARNING, "The standby has not taken a batch: %.*s",
                  BYTES_PRINTED(error));
-        if (bytes_start_with(error, "OOM")) link->step_bytes = SMALL_STEP_BYTES;
         if (site->is_refused || bytes_start_with(error, "OOM") ||
             bytes_start_with(error, "PARTIAL"))
             slot_set_add_all(bytes_start_with(error, "ERR") ? &refused : &delayed,
                              &batches[i].slots);
     }
-    if (!has_failed) return;
-    link_sleep(link, HEARTBEAT_MS);
+    bool has_failed = !slot_set_is_empty(&link->failed);
+    if (!has_failed && !is_installing) return;
+    if (has_failed) link_sleep(link, HEARTBEAT_MS);
     link_read_standby(link);
     link_lock(link);
     follower_note_refusal(&link->follower, &refused, false);
@@ -76,15 +84,9 @@ bool link_run_round(struct link *link) {
     for (size_t i = 0, begin = 0; i < count; begin = batches[i++].end) {
         struct client *client = site_route(link->standby, slot_set_first(&batches[i].slots));
         struct bytes request = bytes_of(link->requests.data + begin, batches[i].end - begin);
-        if (client == NULL || !client_is_connected(client) ||
-            client_send_raw(client, request) == STATUS_OK)
-            continue;
-        client_disconnect(client);
-        if (request.len < SMALL_STEP_BYTES) continue;
-        link_say(link, LINK_WARNING,
-                 "The connection to the standby broke during a batch of %zu MB. If that repeats, "
-                 "raise its proto-max-bulk-len and client-query-buffer-limit.",
-                 request.len >> 20);
+        if (request.len > 0 && client != NULL && client_is_connected(client) &&
+            client_send_raw(client, request) != STATUS_OK)
+            client_disconnect(client);
     }
     receive_replies(link, batches, count);
     return count > 0;

@@ -34,6 +34,7 @@ struct site {
     uint64_t epoch; /* The highest. */
     bool has_failed;
     bool shares_state;
+    bool is_installing; /* A node is replacing a slot's keys by itself. */
     struct unsharded unsharded;
     struct site_node *nodes;
     unsigned node_count;
@@ -71,6 +72,6 @@ bool site_agrees(const struct site *site, uint64_t epoch);
 bool site_set_epoch(struct site *site, struct standby_epoch epoch);
 
 struct batch;
-/* Appends the command. */
-void site_encode(const struct batch *batch, struct buffer *out);
+/* Appends the commands, and returns their number. */
+unsigned site_encode(const struct batch *batch, struct buffer *out);
 bool site_apply(struct site *site, const struct batch *batch);

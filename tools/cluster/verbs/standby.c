@@ -35,6 +35,11 @@ static int with_standby(struct executor *executor, size_t count, const struct by
     return status;
 }
 
+static uint64_t deadline_ms(const struct executor *executor) {
+    int64_t seconds = executor->context->options.wait_seconds;
+    return seconds > 0 ? clock_monotonic_ms() + (uint64_t)seconds * 1000 : UINT64_MAX;
+}
+
 /* The time of the oldest complete slot; 0: there is none. */
 static uint64_t find_complete(const struct site *site, uint64_t link,
                               struct slot_set *out_incomplete) {
@@ -102,7 +107,6 @@ static void await_last_switchover(struct site *site) {
 }
 
 static int switch_over(struct executor *executor, struct site *site) {
-    int64_t seconds = executor->context->options.wait_seconds;
     await_last_switchover(site);
     struct standby_epoch epoch = standby_epoch_of(site->epoch);
     if (epoch.role != STANDBY_FOLLOWS && epoch.role != STANDBY_TAKING_OVER)
@@ -120,7 +124,7 @@ static int switch_over(struct executor *executor, struct site *site) {
             return fail(executor, "The standby has not confirmed the request: ", site);
     }
     uint64_t asked = site->epoch;
-    uint64_t end_ms = seconds > 0 ? clock_monotonic_ms() + (uint64_t)seconds * 1000 : UINT64_MAX;
+    uint64_t end_ms = deadline_ms(executor);
     while (!(site_read(site, "STATUS") && site->epoch > asked && site_agrees(site, site->epoch)) &&
            clock_monotonic_ms() < end_ms && !interrupt_is_requested())
         usleep(POLL_US);
@@ -189,7 +193,10 @@ static int promote(struct executor *executor, struct site *site) {
     if (!site_set_epoch(site, epoch_with_role(epoch, STANDBY_ACTIVE, 0)))
         return fail(executor, "The promotion was not confirmed. Run it again. ", site);
     int status = CLUSTER_DONE;
-    site_read(site, "STATUS");
+    uint64_t end_ms = deadline_ms(executor);
+    while (site_read(site, "STATUS") && site->is_installing && clock_monotonic_ms() < end_ms &&
+           !interrupt_is_requested())
+        usleep(POLL_US);
     if (slot_set_is_empty(&site->unserved))
         report_ok(&executor->report,
                   "[OK] This cluster takes writes, and no follower can change it.\n");

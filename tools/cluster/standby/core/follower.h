@@ -58,6 +58,8 @@ struct batch {
     struct position next;
     bool replaces;
     struct bytes effects;
+    uint64_t staged; /* Bytes of effects that came ahead of these. */
+    bool has_more;   /* These come ahead, too, and change nothing yet. */
 };
 
 struct follower_io {

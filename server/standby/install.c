@@ -1,0 +1,122 @@
+/* Replaces the keys of a large slot by its staged copy, in steps between which other slots are served.
+ * It needs no follower, and outlasts a promotion. The slot's clients wait: invariant 8. */
+#include "server/base/clock.h"
+#include "server/base/log.h"
+#include "server/base/minmax.h"
+#include "server/base/pressure/pressure.h"
+#include "server/dispatch/execution/own_commands.h"
+#include "server/resp/request.h"
+#include "server/standby/standby_internal.h"
+#include "server/upkeep/deletion.h"
+#include "server/waiting/session_host.h"
+
+enum { STEP_BYTES = 256 << 10, STEP_KEYS = 4096, ABANDONED_MS = 60000, BRAKED_MS = 20 };
+
+void install_begin(struct command_context *context, struct stage *stage,
+                   const struct advance *advance) {
+    stage->is_installing = stage->has_old_keys = true;
+    stage->advance = *advance;
+    stage->advance.expected = advance->next;
+    stage->advance.expected.state = POSITION_PARTIAL;
+    slot_set_add_all(&context_modules(context)->cluster->standby.installing, &advance->slots);
+    standby_set_positions(context, &advance->slots, stage->advance.expected);
+    standby_propagate_positions(context, &advance->slots);
+    reply_simple(context->reply, "INSTALLING");
+}
+
+/* False: there were none. */
+static bool delete_old_keys(struct command_context *context, const struct slot_set *slots) {
+    SLOT_SET_FOR_EACH (slot, slots) {
+        if (databases_slot_keys(context->databases, (uint16_t)slot) == 0) continue;
+        upkeep_delete_slot(context->worker, context, (uint16_t)slot, STEP_KEYS);
+        return true;
+    }
+    return false;
+}
+
+/* Returns the length of the whole commands at the beginning, and what the next one needs. */
+static size_t measure_commands(struct bytes text, size_t *out_need) {
+    static const struct request_limits limits = {UINT64_MAX / 4, true};
+    struct request parsed = {0};
+    size_t at = 0;
+    for (size_t len; at < text.len && request_parse(&parsed, bytes_from(text, at), &limits, &len,
+                                                    out_need) == REQUEST_COMPLETE;)
+        at += len;
+    request_deinit(&parsed);
+    return at;
+}
+
+/* False after an error reply. */
+static bool add_new_keys(struct command_context *context, struct stage *stage) {
+    size_t need = 0;
+    measure_commands(buffer_view(&stage->taken), &need);
+    if (!stage_take(context, stage, sub_or_zero(need, stage->taken.len) + STEP_BYTES)) return false;
+    struct bytes text = buffer_view(&stage->taken);
+    if (!spool_is_empty(&stage->spool)) text.len = measure_commands(text, &need);
+    if (!effects_check(context, &stage->advance.slots, text, stage->db) ||
+        !effects_run(context, text, &stage->db))
+        return false;
+    struct buffer rest = {0};
+    if (text.len < stage->taken.len)
+        buffer_append(&rest, text.data + text.len, stage->taken.len - text.len);
+    buffer_deinit(&stage->taken);
+    stage->taken = rest;
+    return true;
+}
+
+/* Replies. False: it was the last step. */
+static bool take_step(struct command_context *context, struct stage *stage) {
+    const struct advance *advance = &stage->advance;
+    const char *conflict = advance_find_conflict(context, advance);
+    if (conflict != NULL) {
+        reply_error(context->reply, conflict);
+        return false;
+    }
+    context->sees_expired = true;
+    stage->has_old_keys = stage->has_old_keys && delete_old_keys(context, &advance->slots);
+    if (!stage->has_old_keys && !add_new_keys(context, stage)) return false;
+    reply_ok(context->reply);
+    if (stage->has_old_keys || !spool_is_empty(&stage->spool)) return true;
+    standby_set_positions(context, &advance->slots, advance->next);
+    standby_propagate_positions(context, &advance->slots);
+    return false;
+}
+
+static struct stage *find_due(const struct cluster *cluster) {
+    struct stage *stage = cluster->standby.stages;
+    while (stage != NULL && !stage->is_installing &&
+           clock_monotonic_ms() < stage->used_ms + ABANDONED_MS)
+        stage = stage->next;
+    return stage;
+}
+
+void standby_command_install(struct command_context *context) {
+    const struct command_modules *modules = context_modules(context);
+    if (context->session->kind != SESSION_INTERNAL)
+        return reply_error(context->reply, "ERR STANDBY INSTALL is only for the server itself");
+    struct stage *stage = find_due(modules->cluster);
+    if (stage == NULL || !stage->is_installing) {
+        if (stage != NULL) stage_remove(modules->cluster, stage);
+        return reply_ok(context->reply);
+    }
+    if (dispatcher_writes_paused(modules->dispatcher)) return reply_ok(context->reply);
+    if (take_step(context, stage)) return;
+    slot_set_remove_all(&modules->cluster->standby.installing, &stage->advance.slots);
+    stage_remove(modules->cluster, stage);
+    standby_role_update_guard(modules->cluster);
+    session_host_retry_paused(modules->host);
+}
+
+uint64_t install_continue(struct command_modules *modules) {
+    const struct stage *stage = modules->cluster == NULL ? NULL : find_due(modules->cluster);
+    if (stage == NULL || dispatcher_writes_paused(modules->dispatcher)) return 0;
+    unsigned slot = slot_set_next(&stage->advance.slots, 0);
+    const struct bytes argv[] = {BYTES_LITERAL("STANDBY"), BYTES_LITERAL("INSTALL")};
+    struct buffer reply = {0};
+    dispatch_run_own(modules->node_worker, argv, ARRAY_COUNT(argv), &reply);
+    if (bytes_start_with(buffer_view(&reply), "-"))
+        log_warning("The standby's copy of slot %u stays incomplete: %.*s", slot,
+                    BYTES_PRINTED(bytes_trim(bytes_from(buffer_view(&reply), 1))));
+    buffer_deinit(&reply);
+    return pressure_write_rate(true) < BRAKE_FULL_RATE ? BRAKED_MS : 1;
+}
