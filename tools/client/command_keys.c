@@ -21,14 +21,14 @@ struct spec {
 
 /* A command or sub-command ("xgroup|create"). */
 struct row {
-    char name[NAME_MAX_BYTES]; /* Lower case. */
+    char name[NAME_MAX_BYTES]; /* Lower case. It is first, so a row compares as its name. */
     struct spec specs[SPECS_MAX];
     size_t spec_count;
     bool has_keys;
 };
 
 struct command_keys {
-    struct row *rows; /* Sorted by name. */
+    struct row *rows; /* Sorted by compare_rows. */
     size_t count;
     size_t cap;
 };
@@ -119,7 +119,12 @@ static void read_command(struct command_keys *keys, const struct reply *command)
 }
 
 static int compare_rows(const void *a, const void *b) {
-    return strcmp(((const struct row *)a)->name, ((const struct row *)b)->name);
+    // Names are padded with zeros, and most differ in their first word.
+    uint64_t first[2];
+    memcpy(&first[0], a, sizeof(first[0]));
+    memcpy(&first[1], b, sizeof(first[1]));
+    if (first[0] != first[1]) return first[0] < first[1] ? -1 : 1;
+    return strcmp(a, b);
 }
 
 struct command_keys *command_keys_create(const struct reply *reply) {
@@ -138,12 +143,11 @@ void command_keys_destroy(struct command_keys *keys) {
 
 /* ---- finding ---- */
 
-static const struct row *find_row(const struct command_keys *keys, const char *name) {
-    struct row wanted;
-    strcpy(wanted.name, name);
+static const struct row *find_row(const struct command_keys *keys,
+                                  const char name[NAME_MAX_BYTES]) {
     return keys->count == 0
                ? NULL
-               : bsearch(&wanted, keys->rows, keys->count, sizeof(*keys->rows), compare_rows);
+               : bsearch(name, keys->rows, keys->count, sizeof(*keys->rows), compare_rows);
 }
 
 /* The sub-command's row where there is one, else the command's. */

@@ -326,7 +326,7 @@ bool site_set_epoch(struct site *site, struct standby_epoch epoch) {
 /* -- batches -- */
 
 unsigned site_encode(const struct batch *batch, struct buffer *out) {
-    enum { PART_BYTES = 512 << 10 }; /* Below any server's limits for a request. */
+    enum { PART_BYTES = 800 << 10 }; /* Below any server's limits for a request. */
     char tag[SLOT_TAG_LENGTH + 1];
     char numbers[2][NUMBER_TEXT_MAX];
     struct buffer texts[3] = {0};

@@ -3,9 +3,10 @@
 #include "tools/cluster/standby/core/follower.h"
 
 enum {
-    /* Of the stream. A node of the standby stands still while it applies a batch. */
-    BATCH_BYTES = 256 << 10,
-    BATCHES_AHEAD = 16,
+    /* Of the stream. A node of the standby stands still while it applies a batch, but each
+     * batch also costs time for every slot. */
+    BATCH_BYTES = 768 << 10,
+    BATCHES_AHEAD = 8,
     IDLE_MS = 250, /* Without writes, the time of a position advances in such steps. */
     HOLD_MS = 2000,
 };

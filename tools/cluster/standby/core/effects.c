@@ -8,7 +8,8 @@ struct line {
     struct effects *effects;
     const struct bytes *argv;
     uint32_t argc;
-    unsigned slot; /* Of the first key. */
+    struct bytes wire; /* The encoding of just these words, or empty. */
+    unsigned slot;     /* Of the first key. */
     bool has_several_slots;
 };
 
@@ -39,9 +40,14 @@ static void doubt_number(const struct line *line, uint32_t index) {
         slot_set_add(&line->effects->doubtful, (unsigned)slot);
 }
 
-static void add(struct effects *effects, unsigned slot, const struct bytes *argv, uint32_t argc) {
-    struct effect effect = {.begin = effects->text.len, .db = effects->db, .slot = (uint16_t)slot};
-    request_append(&effects->text, argv, argc);
+static void add(const struct line *line) {
+    struct effects *effects = line->effects;
+    struct effect effect = {
+        .begin = effects->text.len, .db = effects->db, .slot = (uint16_t)line->slot};
+    if (line->wire.len > 0 && line->wire.data[0] == '*')
+        buffer_append_bytes(&effects->text, line->wire);
+    else
+        request_append(&effects->text, line->argv, line->argc);
     effect.len = effects->text.len - effect.begin;
     buffer_append(&effects->list, &effect, sizeof(effect));
 }
@@ -54,7 +60,8 @@ static bool split(const struct line *line) {
     for (uint32_t i = 1; step > 0 && i + step <= line->argc; i += step) {
         const struct bytes argv[] = {step == 1 ? line->argv[0] : BYTES_LITERAL("SET"),
                                      line->argv[i], line->argv[i + step - 1]};
-        add(line->effects, slot_at(line, i), argv, 1 + step);
+        add(&(struct line){
+            .effects = line->effects, .argv = argv, .argc = 1 + step, .slot = slot_at(line, i)});
     }
     return step > 0;
 }
@@ -108,6 +115,7 @@ static void read_command(struct line *line) {
     if (line->argc > PRIVATE_PREFIX && is(line, 0, "REPLCONF") && is(line, 3, "DUNLIN")) {
         line->argv += PRIVATE_PREFIX;
         line->argc -= PRIVATE_PREFIX;
+        line->wire.len = 0;
     }
     if (!command_keys_visit(effects->keys, line->argc, line->argv, note_key, line))
         return read_keyless(line);
@@ -119,7 +127,7 @@ static void read_command(struct line *line) {
         is(line, 0, "EVAL"))
         command_keys_visit(effects->keys, line->argc, line->argv, doubt_key, line);
     else
-        add(effects, line->slot, line->argv, line->argc);
+        add(line);
 }
 
 size_t effects_read(struct effects *effects, struct bytes stream, uint32_t db) {
@@ -136,7 +144,11 @@ size_t effects_read(struct effects *effects, struct bytes stream, uint32_t db) {
             request_parse(&effects->request, bytes_from(stream, at), &limits, &len, &need);
         if (result == REQUEST_INVALID) slot_set_fill(&effects->doubtful);
         if (result != REQUEST_COMPLETE) break;
-        struct line line = {effects, effects->request.argv, effects->request.argc, CLUSTER_SLOTS,
+        struct line line = {effects,
+                            effects->request.argv,
+                            effects->request.argc,
+                            bytes_of(stream.data + at, len),
+                            CLUSTER_SLOTS,
                             false};
         if (is(&line, 0, "MULTI") || is(&line, 0, "EXEC"))
             is_in_transaction = is(&line, 0, "MULTI");
