@@ -14,6 +14,7 @@
 #include "server/cluster/routing/owners.h"
 #include "server/command/entry.h"
 #include "server/dispatch/session/transaction.h"
+#include "server/keyspace/positions.h"
 
 static bool is_ipv6(const struct session *session) {
     const char *first = strchr(session->local, ':');
@@ -232,13 +233,35 @@ static inline bool is_sent_away(struct cluster *cluster, struct command_context 
     return route_send_to(cluster, context, "MOVED", number, owner);
 }
 
+static bool uses_keys(const struct command_context *context) {
+    return context->session->kind != SESSION_IMPORTER &&
+           (context->command->flags & (COMMAND_ADMIN | COMMAND_PUBSUB)) == 0;
+}
+
+/* Invariant 8 of the standby. */
+static bool refuse_incomplete(const struct cluster *cluster, struct command_context *context,
+                              const struct key *keys, uint32_t key_count) {
+    struct databases *databases = context->databases;
+    if (!databases_have_positions(databases) || !uses_keys(context)) return false;
+    for (uint32_t i = 0; i < key_count; i++) {
+        uint16_t slot = keys[i].slot;
+        if (databases_positions(databases)[slot].state != POSITION_PARTIAL) continue;
+        const struct route *route = databases_slot(databases, slot)->route;
+        if (route->owner->is_my_primary)
+            return route_send_to(cluster, context, "MOVED", slot, route->owner);
+        return route_refuse(context, "LOADING The standby's copy of this slot is incomplete");
+    }
+    return false;
+}
+
 /* This node or another may show it as the primary already. A client that acts on that must get
  * neither MOVED nor CLUSTERDOWN. */
 bool cluster_is_arriving(const struct cluster *cluster, const struct command_context *context,
                          uint32_t flags, uint16_t slot) {
     bool is_asking = context->session->is_asking || (flags & COMMAND_ASKING) != 0;
     if (is_asking && cluster->migration->holds_asking(cluster->moves, context, slot)) return true;
-    if (UNLIKELY(cluster->standby.guards_slots) && standby_role_holds(cluster, context, slot))
+    if (UNLIKELY(cluster->standby.guards_slots) &&
+        slot_set_has(&cluster->standby.installing, slot) && uses_keys(context))
         return true;
     if (LIKELY(!atomic_load(&cluster->is_taking_over))) return false;
     const struct route *route = databases_slot(context->databases, slot)->route;
@@ -252,7 +275,7 @@ bool cluster_redirect(struct cluster *cluster, struct command_context *context, 
     bool is_down = !cluster_is_ok_at(cluster, dispatch_batch_now_ms(context->worker));
     if (is_sent_away(cluster, context, flags, keys, key_count, is_down)) return true;
     if (UNLIKELY(cluster->standby.guards_slots) &&
-        standby_role_refuses(cluster, context, keys, key_count))
+        refuse_incomplete(cluster, context, keys, key_count))
         return true;
     if (LIKELY((flags & COMMAND_ASKING) == 0)) return false;
     atomic_fetch_add(&cluster->key_moves, 1);

@@ -66,8 +66,6 @@ void standby_role_follow(struct cluster *cluster, struct dispatch_worker *worker
     if (is_standby && cluster->is_primary) drop_positions(cluster);
 }
 
-/* -- invariant 8 -- */
-
 void standby_role_update_guard(struct cluster *cluster) {
     static const _Atomic uint64_t never = 0;
     struct standby_state *state = &cluster->standby;
@@ -75,29 +73,4 @@ void standby_role_update_guard(struct cluster *cluster) {
         databases_are_standby(cluster->made_of.databases) || !slot_set_is_empty(&state->installing);
     dispatcher_set_home(cluster->made_of.modules->dispatcher, state->home,
                         state->guards_slots ? &never : &cluster->certain_until_ms);
-}
-
-static bool uses_keys(const struct command_context *context) {
-    return context->session->kind != SESSION_IMPORTER &&
-           (context->command->flags & (COMMAND_ADMIN | COMMAND_PUBSUB)) == 0;
-}
-
-bool standby_role_holds(const struct cluster *cluster, const struct command_context *context,
-                        uint16_t slot) {
-    return slot_set_has(&cluster->standby.installing, slot) && uses_keys(context);
-}
-
-bool standby_role_refuses(const struct cluster *cluster, struct command_context *context,
-                          const struct key *keys, uint32_t key_count) {
-    struct databases *databases = context->databases;
-    if (!databases_have_positions(databases) || !uses_keys(context)) return false;
-    for (uint32_t i = 0; i < key_count; i++) {
-        uint16_t slot = keys[i].slot;
-        if (databases_positions(databases)[slot].state != POSITION_PARTIAL) continue;
-        const struct route *route = databases_slot(databases, slot)->route;
-        if (route->owner->is_my_primary)
-            return route_send_to(cluster, context, "MOVED", slot, route->owner);
-        return route_refuse(context, "LOADING The standby's copy of this slot is incomplete");
-    }
-    return false;
 }

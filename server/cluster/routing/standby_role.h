@@ -17,9 +17,3 @@ struct standby_state {
 void standby_role_follow(struct cluster *cluster, struct dispatch_worker *worker, uint64_t epoch);
 /* After a change of `installing` or `home`. */
 void standby_role_update_guard(struct cluster *cluster);
-
-/* With `guards_slots`, as cluster_is_arriving and cluster_redirect. */
-bool standby_role_holds(const struct cluster *cluster, const struct command_context *context,
-                        uint16_t slot);
-bool standby_role_refuses(const struct cluster *cluster, struct command_context *context,
-                          const struct key *keys, uint32_t key_count);
