@@ -12,6 +12,7 @@
 #include "server/base/clock.h"
 #include "server/base/log.h"
 #include "server/base/mem.h"
+#include "server/cluster/routing/standby_role.h"
 #include "server/lifecycle/lifecycle_internal.h"
 #include "server/lifecycle/title.h"
 #include "server/net/network.h"
@@ -244,6 +245,7 @@ static bool finish(struct lifecycle *lifecycle) {
 }
 
 static bool caught_up(const struct lifecycle *lifecycle) {
+    if (standby_is_installing(lifecycle->modules->cluster)) return false;
     if (has_word(lifecycle, END_HANDS_OVER) && lifecycle->hooks.owes_replies != NULL &&
         lifecycle->hooks.owes_replies(lifecycle->hooks.state,
                                       clock_monotonic_ms() - lifecycle->began_ms))

@@ -1,6 +1,5 @@
 /* STANDBY APPLY: runs the source's writes on some slots and advances their positions, in one unit. */
 #include "server/base/number.h"
-#include "server/dispatch/execution/command_room.h"
 #include "server/standby/standby_internal.h"
 #include "server/upkeep/deletion.h"
 
@@ -47,11 +46,20 @@ void standby_propagate_positions(struct command_context *context, const struct s
     buffer_deinit(&text);
 }
 
+static uint64_t count_keys(const struct command_context *context, const struct slot_set *slots) {
+    uint64_t count = 0;
+    SLOT_SET_FOR_EACH (slot, slots)
+        count += databases_slot_keys(context->databases, (uint16_t)slot);
+    return count;
+}
+
 static void commit(struct command_context *context, const struct advance *advance, bool replaces,
                    struct bytes effects) {
     uint32_t db = 0;
-    if (!command_room_admit_writes(context)) return reply_error(context->reply, NO_ROOM_ERROR);
-    if (!effects_check(context, &advance->slots, effects, db)) return;
+    size_t count;
+    if (!effects_check(context, &advance->slots, effects, db, &count)) return;
+    bool may_grow = count > 0 && (!replaces || count >= count_keys(context, &advance->slots));
+    if (may_grow && !standby_admit_growth(context)) return;
     context->sees_expired = true;
     if (replaces)
         SLOT_SET_FOR_EACH (slot, &advance->slots)
@@ -63,9 +71,14 @@ static void commit(struct command_context *context, const struct advance *advanc
 
 static bool needs_steps(const struct command_context *context, const struct slot_set *slots,
                         uint64_t bytes) {
+    return bytes + count_keys(context, slots) * DELETION_BYTES >
+           stage_step_bytes(context_modules(context));
+}
+
+static bool is_exporting(const struct cluster *cluster, const struct slot_set *slots) {
     SLOT_SET_FOR_EACH (slot, slots)
-        bytes += (uint64_t)databases_slot_keys(context->databases, (uint16_t)slot) * DELETION_BYTES;
-    return bytes > stage_step_bytes();
+        if (cluster->migration->is_exporting(cluster->moves, slot)) return true;
+    return false;
 }
 
 void standby_command_apply(struct command_context *context) {
@@ -87,11 +100,13 @@ void standby_command_apply(struct command_context *context) {
     const char *refusal = find_refusal(context, &advance);
     bool has_steps = refusal == NULL && replaces &&
                      needs_steps(context, &advance.slots, staged + argv[EFFECTS].len);
+    if (has_steps && is_exporting(context_modules(context)->cluster, &advance.slots))
+        refusal = "CONFLICT A slot is moving";
     struct stage *stage = NULL;
     if ((staged > 0 || has_steps) &&
         (stage = stage_append(context, id, staged, argv[EFFECTS])) == NULL)
         return;
-    if (has_steps) return install_begin(context, stage, &advance);
+    if (has_steps && refusal == NULL) return install_begin(context, stage, &advance);
     if (refusal != NULL)
         reply_error(context->reply, refusal);
     else if (stage == NULL)

@@ -66,8 +66,9 @@ static const char *find_problem(const struct command_context *context, const str
 }
 
 bool effects_check(struct command_context *context, const struct slot_set *slots, struct bytes text,
-                   uint32_t db) {
+                   uint32_t db, size_t *out_count) {
     struct request parsed = {0};
+    *out_count = 0;
     for (size_t len, need; text.len > 0; text = bytes_from(text, len)) {
         if (text.data[0] != '*' ||
             request_parse(&parsed, text, &limits, &len, &need) != REQUEST_COMPLETE ||
@@ -77,6 +78,7 @@ bool effects_check(struct command_context *context, const struct slot_set *slots
         }
         struct command_request effect = {.argv = parsed.argv, .argc = parsed.argc};
         const char *problem = find_problem(context, slots, &effect, &db);
+        *out_count += effect.entry != NULL;
         if (problem == NULL) continue;
         char name[64];
         reply_error_format(context->reply, "ERR Can't apply '%s': %s",

@@ -1,5 +1,6 @@
 /* Replaces the keys of a large slot by its staged copy, in steps between which other slots are served.
- * It needs no follower, and outlasts a promotion. The slot's clients wait: invariant 8. */
+ * It needs no follower, and outlasts a promotion. The slot's clients wait (invariant 8), and so do
+ * planned changes. They pause writes meanwhile, so the steps go on during such a pause. */
 #include "server/base/clock.h"
 #include "server/base/log.h"
 #include "server/base/minmax.h"
@@ -50,10 +51,13 @@ static size_t measure_commands(struct bytes text, size_t *out_need) {
 static bool add_new_keys(struct command_context *context, struct stage *stage) {
     size_t need = 0;
     measure_commands(buffer_view(&stage->taken), &need);
-    if (!stage_take(context, stage, sub_or_zero(need, stage->taken.len) + STEP_BYTES)) return false;
+    if (!standby_admit_growth(context) ||
+        !stage_take(context, stage, sub_or_zero(need, stage->taken.len) + STEP_BYTES))
+        return false;
     struct bytes text = buffer_view(&stage->taken);
     if (!spool_is_empty(&stage->spool)) text.len = measure_commands(text, &need);
-    if (!effects_check(context, &stage->advance.slots, text, stage->db) ||
+    size_t count;
+    if (!effects_check(context, &stage->advance.slots, text, stage->db, &count) ||
         !effects_run(context, text, &stage->db))
         return false;
     struct buffer rest = {0};
@@ -82,6 +86,10 @@ static bool take_step(struct command_context *context, struct stage *stage) {
     return false;
 }
 
+static bool is_stopped(const struct command_modules *modules) {
+    return (dispatcher_admission(modules->dispatcher) & ADMISSION_PAUSE_ALL) != 0;
+}
+
 static struct stage *find_due(const struct cluster *cluster) {
     struct stage *stage = cluster->standby.stages;
     while (stage != NULL && !stage->is_installing &&
@@ -99,7 +107,7 @@ void standby_command_install(struct command_context *context) {
         if (stage != NULL) stage_remove(modules->cluster, stage);
         return reply_ok(context->reply);
     }
-    if (dispatcher_writes_paused(modules->dispatcher)) return reply_ok(context->reply);
+    if (is_stopped(modules)) return reply_ok(context->reply);
     if (take_step(context, stage)) return;
     slot_set_remove_all(&modules->cluster->standby.installing, &stage->advance.slots);
     stage_remove(modules->cluster, stage);
@@ -109,7 +117,7 @@ void standby_command_install(struct command_context *context) {
 
 uint64_t install_continue(struct command_modules *modules) {
     const struct stage *stage = modules->cluster == NULL ? NULL : find_due(modules->cluster);
-    if (stage == NULL || dispatcher_writes_paused(modules->dispatcher)) return 0;
+    if (stage == NULL || is_stopped(modules)) return 0;
     unsigned slot = slot_set_next(&stage->advance.slots, 0);
     const struct bytes argv[] = {BYTES_LITERAL("STANDBY"), BYTES_LITERAL("INSTALL")};
     struct buffer reply = {0};

@@ -4,15 +4,35 @@
 
 #include "server/base/clock.h"
 #include "server/base/mem.h"
+#include "server/base/minmax.h"
 #include "server/base/number.h"
 #include "server/base/pressure/pressure.h"
 #include "server/dispatch/execution/command_room.h"
+#include "server/net/network.h"
 #include "server/standby/standby_internal.h"
 
-enum { STAGES_MAX = 256, STEP_BYTES = 16 << 20, STEP_COPIES = 4 };
+enum {
+    STAGES_MAX = 256,
+    STEP_BYTES = 128 << 20,
+    STEP_COPIES = 4,
+    SPOOL_BYTES = 4 << 20, /* In memory, of the oldest stage. */
+    SPARE_BYTES = 8 << 20,
+};
 
-uint64_t stage_step_bytes(void) {
-    return pressure_cap(SHARE_SYNC_BUFFER, (uint64_t)STEP_BYTES * STEP_COPIES) / STEP_COPIES;
+uint64_t stage_step_bytes(const struct command_modules *modules) {
+    uint64_t bytes =
+        pressure_cap(SHARE_SYNC_BUFFER, (uint64_t)STEP_BYTES * STEP_COPIES) / STEP_COPIES;
+    uint64_t replica_bytes = modules->settings.network->output_limits[1].hard_bytes;
+    return replica_bytes == 0 ? bytes : min_u64(bytes, replica_bytes / 2);
+}
+
+bool standby_admit_growth(struct command_context *context) {
+    if (pressure_level() == PRESSURE_NORMAL || pressure_fits(PRESSURE_FINISH, SPARE_BYTES))
+        return true;
+    pressure_note_refusal("a batch of the standby's follower");
+    reply_error(context->reply,
+                "OOM The source's data does not fit into the standby's memory limit");
+    return false;
 }
 
 void stage_remove(struct cluster *cluster, struct stage *stage) {
@@ -49,11 +69,12 @@ struct stage *stage_append(struct command_context *context, uint64_t id, uint64_
     struct stage *stage = *place;
     if (offset == 0) spool_clear(&stage->spool);
     // Without a disk it uses the memory that there is.
-    if (!pressure_fits(PRESSURE_RETAIN, bytes.len)) {
+    if (stage->spool.file_error != 0 && !pressure_fits(PRESSURE_RETAIN, bytes.len)) {
         stage_remove(cluster, stage);
         return refuse(context, NO_ROOM_ERROR);
     }
-    spool_write(&stage->spool, bytes, rank == 1 ? stage_step_bytes() : 0);
+    spool_write(&stage->spool, bytes,
+                rank == 1 && pressure_level() == PRESSURE_NORMAL ? SPOOL_BYTES : 0);
     stage->id = id;
     stage->len = offset + bytes.len;
     stage->used_ms = clock_monotonic_ms();

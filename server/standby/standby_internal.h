@@ -16,7 +16,7 @@ struct advance {
 
 /* False after an error reply: they are not whole commands, or one can't run. */
 bool effects_check(struct command_context *context, const struct slot_set *slots, struct bytes text,
-                   uint32_t db);
+                   uint32_t db, size_t *out_count);
 /* Runs checked effects. A write that fails leaves its slot incomplete, and the others go on. False
  * after the reply that says so. */
 bool effects_run(struct command_context *context, struct bytes text, uint32_t *db);
@@ -50,7 +50,10 @@ struct stage {
 };
 
 /* The most that a copy may take in one step, which stops the node. */
-uint64_t stage_step_bytes(void);
+uint64_t stage_step_bytes(const struct command_modules *modules);
+/* Data stops growing while there is still memory for the copies that would shrink it. False after an
+ * error reply. */
+bool standby_admit_growth(struct command_context *context);
 /* Appends bytes at the end of a stage; the offset 0 begins one. NULL after an error reply. */
 struct stage *stage_append(struct command_context *context, uint64_t id, uint64_t offset,
                            struct bytes bytes);

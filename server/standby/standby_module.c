@@ -82,8 +82,7 @@ static void status(struct command_context *context) {
     append_unserved(modules->cluster, &text);
     append_number(&text, "epoch", databases_standby_epoch(context->databases));
     append_number(&text, "acknowledged", acknowledged);
-    append_number(&text, "is_installing",
-                  !slot_set_is_empty(&modules->cluster->standby.installing));
+    append_number(&text, "is_installing", standby_is_installing(modules->cluster));
     append_number(&text, "functions", digest_functions(modules));
     append_number(&text, "shares_state", sharing_is_on(modules->cluster->sharing));
     buffer_append_format(&text, "cluster_unsharded_databases:%s\r\nown:",

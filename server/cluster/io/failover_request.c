@@ -7,6 +7,7 @@
 
 #include "server/base/clock.h"
 #include "server/base/ledger.h"
+#include "server/base/log.h"
 #include "server/cluster/node.h"
 #include "server/replication/replication.h"
 
@@ -35,7 +36,8 @@ static bool may_wait(const struct failover_request *request) {
                          node_id_equal(&sender.primary_id, &cluster->applied.nodes[0].view.id);
     cluster_unlock(cluster);
     uint64_t waited_ms = clock_monotonic_ms() - request->came_ms;
-    return is_my_replica && waited_ms < REPLICATION_DRAIN_MAX_MS &&
+    return is_my_replica &&
+           (waited_ms < REPLICATION_DRAIN_MAX_MS || standby_is_installing(cluster)) &&
            waited_ms < cluster->options->manual_failover_timeout_ms / 2;
 }
 
@@ -54,10 +56,15 @@ static void advance(void *arg) {
     dispatch_exclusive_begin(worker);
     cluster_apply(cluster, worker);
     replication_before_pause(modules->replication);
-    if (replication_owes_replies(modules->replication) && may_wait(request)) {
+    bool is_installing = standby_is_installing(cluster);
+    if ((is_installing || replication_owes_replies(modules->replication)) && may_wait(request)) {
         dispatcher_pause(modules->dispatcher, PAUSE_BY_FAILOVER, false,
                          clock_monotonic_ms() + PAUSE_MS);
         loop_timer_start(request->timer, POLL_MS, 0);
+    } else if (is_installing) {
+        log_warning(
+            "Manual failover declined: this standby is installing the copy of a large slot.");
+        failover_request_drop(cluster);
     } else {
         cluster_lock(cluster);
         cluster_step(cluster, &(struct bus_input){.type = BUS_INPUT_PACKET,

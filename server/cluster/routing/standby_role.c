@@ -74,3 +74,7 @@ void standby_role_update_guard(struct cluster *cluster) {
     dispatcher_set_home(cluster->made_of.modules->dispatcher, state->home,
                         state->guards_slots ? &never : &cluster->certain_until_ms);
 }
+
+bool standby_is_installing(const struct cluster *cluster) {
+    return cluster != NULL && !slot_set_is_empty(&cluster->standby.installing);
+}

@@ -15,5 +15,6 @@ struct standby_state {
 
 /* After the routes: refuses or allows writes, and drops the positions of slots that are not all here. */
 void standby_role_follow(struct cluster *cluster, struct dispatch_worker *worker, uint64_t epoch);
+bool standby_is_installing(const struct cluster *cluster); /* In a turn. NULL is fine. */
 /* After a change of `installing` or `home`. */
 void standby_role_update_guard(struct cluster *cluster);

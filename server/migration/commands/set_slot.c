@@ -114,6 +114,8 @@ static const char *make_way(struct command_context *context, const struct bus_co
     if (exports_have(moves, slot)) return "ERR Slot export in progress.";
     if (imports_have(moves, slot) || requests_have(moves, slot))
         return "ERR Slot import in progress.";
+    if (slot_set_has(&moves->cluster->standby.installing, slot))
+        return "TRYAGAIN The standby is installing a copy of the slot";
     strays_before_set_slot(moves, context->worker, command);
     return discard_before_opening(moves, context->worker, slot) ? NULL : MOVES_COPY_REMAINS;
 }

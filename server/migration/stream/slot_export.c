@@ -526,6 +526,8 @@ static bool copy(struct slot_export *export) {
     pace_writers(export);
     if (is_over(export)) return false;
     if (export->move->state != MOVE_STREAM || !is_caught_up(export)) return has_more;
+    SLOT_SET_FOR_EACH (slot, &export->moves->cluster->standby.installing)
+        if (slot_set_has(&export->core.slots, slot)) return false;
     // A replica that took over without the label would keep the old keys as strays.
     if (export->core.phase == EXPORT_COPYING &&
         cluster_confirmation_has_reached(export->moves->cluster->confirmation,

@@ -10,6 +10,7 @@ from resp import ReplyError, encode, slot_of
 from standby_pair import Pair, call_all, make_cluster, move_slot, picture
 
 LIBRARY = "#!lua name=l\nredis.register_function{function_name='f', callback=function() return 7 end, flags={'no-writes'}}"
+SMALL_STEPS = 'client-output-buffer-limit', 'replica 32mb 0 0'
 PATIENT = {'cluster-node-timeout': 60000}
 
 
@@ -161,7 +162,7 @@ def test_a_switchover_needs_no_copy_and_a_promotion_ends_the_link(lab):
         assert pair.follow().wait(30) == 1 and 'takes writes since a promotion' in pair.log.read_text()
 
 
-def test_redis_as_the_source_with_a_slot_that_takes_steps(lab):
+def test_redis_as_the_source_with_a_large_slot(lab):
     with make_pair(lab, binary=REDIS_SERVER) as pair:
         call_all(pair.source, [['SET', f'{{big}}{n}', random.Random(n).randbytes(1 << 20)] for n in range(18)])
         pair.standby.nodes[0].call('SET', 'other', 1)
@@ -227,7 +228,7 @@ def test_readers_see_a_large_slot_whole_while_it_is_copied_again(lab):
     with make_pair(lab, standby=(1, 1), options={'repl-backlog-size': '16kb'}) as pair:
         source, standby = pair.source.nodes[0], pair.standby.primaries()[0]
         replica = pair.standby.replica_of(standby)
-        standby.call('CONFIG', 'SET', 'proto-max-bulk-len', '1mb', 'client-query-buffer-limit', '1mb')
+        standby.call('CONFIG', 'SET', 'proto-max-bulk-len', '1mb', 'client-query-buffer-limit', '1mb', *SMALL_STEPS)
         pair.follow()
         pair.wait_current()
         fill_large_slot(pair, 1)
@@ -253,24 +254,37 @@ def test_readers_see_a_large_slot_whole_while_it_is_copied_again(lab):
         assert 'cmdstat_standby|install' in standby.info('commandstats')
 
 
-def test_a_staged_copy_changes_nothing_until_it_is_whole_and_then_needs_no_follower(lab):
-    with make_pair(lab) as pair:
+@pytest.mark.parametrize('change', ['promotion', 'failover', 'restart', 'move'])
+def test_a_staged_copy_changes_nothing_until_it_is_whole_and_then_outlasts_a_planned_change(lab, change):
+    shape = {'failover': (1, 1), 'move': (2, 0)}.get(change, (1, 0))
+    with make_pair(lab, standby=shape, options={'shutdown-timeout': 60, 'cluster-manual-failover-timeout': 60000}) as pair:
         pair.follow()
         pair.assert_equal()
         pair.kill()
-        node, slot = pair.standby.nodes[0], slot_of('a')
+        slot = slot_of('a')
+        node = pair.standby.owner_of(slot)
+        node.call('CONFIG', 'SET', 'save', '3600 1', *SMALL_STEPS)
         node.call('CLIENT', 'KILL', 'TYPE', 'normal')
         position = position_of(node, slot)
         apply = ['STANDBY', 'APPLY', 'a', f'{slot}-{slot}', position, position, 'REPLACE']
-        effects = encode('SET', '{a}new', bytes(999999)) * 18
+        effects = b''.join(encode('SET', f'{{a}}new{n}', bytes(999999)) for n in range(18))
         node.call('STANDBY', 'STAGE', 'a', 7, 0, effects[:-9])
         with pytest.raises(ReplyError, match='earlier parts'):
             node.call(*apply, effects[-8:], 7, len(effects) - 8)
         assert node.call('CLUSTER', 'COUNTKEYSINSLOT', slot) == 30
-        with node.connect() as client:
-            client.call_all([[*apply, effects[-9:], 7, len(effects) - 9], ['CLIENT', 'PAUSE', 300, 'WRITE']])
+        assert node.call(*apply, effects[-9:], 7, len(effects) - 9) == b'INSTALLING'
+        if change == 'failover':
+            node = pair.standby.replica_of(node)
+            node.call('CLUSTER', 'FAILOVER')
+            wait_for(lambda: pair.standby.primaries() == [node], 'the replica has taken over')
+        elif change == 'restart':
+            node.stop()
+            node.start()
+        elif change == 'move':
+            move_slot(pair.standby, slot, True)
+        pair.standby.wait_ok()
         assert json.loads(pair.run('promote', '--json').stdout.splitlines()[-1])['incomplete_slots'] == []
-        assert node.call('CLUSTER', 'GETKEYSINSLOT', slot, 99) == [b'{a}new']
+        assert pair.standby.owner_of(slot).call('CLUSTER', 'COUNTKEYSINSLOT', slot) == 18
 
 
 def test_a_slot_whose_write_has_failed_is_not_served_until_its_next_copy(lab):

@@ -154,9 +154,7 @@ static void show_progress(struct link *link, bool *is_copying) {
     if (!*is_copying) return;
     link_lock(link);
     for (unsigned slot = 0; slot < CLUSTER_SLOTS; slot++)
-        count += position_is_complete(&link->follower.slots[slot].position, link->follower.link) &&
-                 slot_set_has(&link->standby->stable, slot) &&
-                 link->follower.slots[slot].stream != NO_INDEX;
+        count += follower_continues(&link->follower, slot);
     executor_progress(link->executor, count, link->copied_bytes);
     *is_copying = count < CLUSTER_SLOTS;
     if (!*is_copying) {

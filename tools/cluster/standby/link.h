@@ -47,6 +47,8 @@ struct link {
     struct buffer piece;    /* Of a stream. */
     struct buffer requests; /* The batches of a round, */
     struct buffer pending;  /* and a struct pending_batch for each. */
+    uint64_t full_since_ms; /* The standby has lacked memory between these times. */
+    uint64_t full_until_ms;
     struct slot_set failed; /* Slots whose batches the last round has lost. */
 };
 

@@ -1,4 +1,5 @@
 /* A round: the follower plans batches, the standby gets them in a pipeline, and all replies come back. */
+#include "server/base/clock.h"
 #include "tools/cluster/standby/link.h"
 
 /* One for each reply. */
@@ -36,6 +37,15 @@ bool link_read_standby(struct link *link) {
     return has_answered;
 }
 
+/* The stream can't pass a write that does not fit, but the source may have shrunk since: a copy would. */
+static bool stays_full(struct link *link) {
+    enum { PATIENCE_MS = 10000 };
+    uint64_t now_ms = clock_monotonic_ms();
+    if (now_ms > link->full_until_ms + PATIENCE_MS) link->full_since_ms = now_ms;
+    link->full_until_ms = now_ms;
+    return now_ms > link->full_since_ms + PATIENCE_MS;
+}
+
 /* Any failure has the same remedy: the follower reads the positions again. */
 static void receive_replies(struct link *link, const struct pending_batch *batches, size_t count) {
     struct site *site = link->standby;
@@ -56,10 +66,10 @@ static void receive_replies(struct link *link, const struct pending_batch *batch
             continue;
         link_say(link, LINK_WARNING, "The standby has not taken a batch: %.*s",
                  BYTES_PRINTED(error));
-        if (site->is_refused || bytes_start_with(error, "OOM") ||
-            bytes_start_with(error, "PARTIAL"))
-            slot_set_add_all(bytes_start_with(error, "ERR") ? &refused : &delayed,
-                             &batches[i].slots);
+        bool is_full = bytes_start_with(error, "OOM");
+        bool needs_copy = bytes_start_with(error, "ERR") || (is_full && stays_full(link));
+        if (site->is_refused || is_full || bytes_start_with(error, "PARTIAL"))
+            slot_set_add_all(needs_copy ? &refused : &delayed, &batches[i].slots);
     }
     bool has_failed = !slot_set_is_empty(&link->failed);
     if (!has_failed && !is_installing) return;

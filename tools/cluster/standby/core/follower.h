@@ -105,6 +105,8 @@ uint64_t stream_find(const struct stream *stream, uint64_t history);
 /* The offset at which the stream continues the slot's position, or NO_OFFSET. */
 uint64_t follower_resume_at(const struct follower *follower, const struct stream *stream,
                             unsigned slot);
+/* Whether the standby has the slot, and a stream goes on from there. */
+bool follower_continues(const struct follower *follower, unsigned slot);
 void follower_find_owners(struct follower *follower);
 
 /* -- batches.c: the standby -- */

@@ -33,6 +33,14 @@ uint64_t follower_resume_at(const struct follower *follower, const struct stream
     return min_u64(position->offset, end);
 }
 
+bool follower_continues(const struct follower *follower, unsigned slot) {
+    const struct followed_slot *followed = &follower->slots[slot];
+    if (followed->target == NO_INDEX || followed->stream >= follower->stream_count) return false;
+    const struct stream *stream = follower->streams[followed->stream];
+    uint64_t offset = follower_resume_at(follower, stream, slot);
+    return offset != NO_OFFSET && offset >= stream->begin;
+}
+
 void follower_receive(const struct follower *follower, struct stream *stream, size_t len) {
     stream->end += len;
     stream->begin = max_u64(stream->begin, sub_or_zero(stream->end, follower->capacity));
