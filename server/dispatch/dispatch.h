@@ -183,7 +183,7 @@ struct dispatch_hooks {
                                       struct dispatch_worker *worker, const struct command *row,
                                       const struct bytes *argv, uint32_t argc);
     /* All databases have been emptied. Everything parked. */
-    void (*flushed)(void *state);
+    void (*flushed)(void *state, struct command_context *command);
     void *flushed_state;
     /* A command cost as much as dispatcher_watch_costs says. Nothing is locked, or only slots. The
      * words are borrowed. */
@@ -239,7 +239,7 @@ void dispatcher_note_event(const struct dispatcher *dispatcher, const char *even
                            uint64_t duration_us);
 
 /* For FLUSHALL: calls the hook. Everything is parked. */
-void dispatcher_note_flushed(const struct dispatcher *dispatcher);
+void dispatcher_note_flushed(const struct dispatcher *dispatcher, struct command_context *command);
 
 /* The error that clients get while data is being loaded. */
 #define DISPATCH_LOADING_ERROR "LOADING Redis is loading the dataset in memory"

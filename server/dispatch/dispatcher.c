@@ -64,10 +64,10 @@ uint32_t dispatcher_admission(const struct dispatcher *dispatcher) {
     return atomic_load_explicit(&dispatcher->admission, memory_order_relaxed);
 }
 
-void dispatcher_note_flushed(const struct dispatcher *dispatcher) {
+void dispatcher_note_flushed(const struct dispatcher *dispatcher, struct command_context *command) {
     ASSERT_PARKED();
     if (dispatcher->hooks.flushed != NULL)
-        dispatcher->hooks.flushed(dispatcher->hooks.flushed_state);
+        dispatcher->hooks.flushed(dispatcher->hooks.flushed_state, command);
 }
 
 const char *dispatch_disk_error(const struct dispatcher *dispatcher) {

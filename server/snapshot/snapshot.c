@@ -77,11 +77,21 @@ bool snapshot_wants_save(const struct snapshotter *snapshotter) {
     return snapshotter->options.options->save_points.count > 0;
 }
 
-void snapshot_note_flushed(struct snapshotter *snapshotter) {
+void snapshot_note_flushed(struct snapshotter *snapshotter, struct command_context *command) {
     ASSERT_PARKED();
     if (!snapshot_wants_save(snapshotter)) return;
     if (dispatcher_is_loading(snapshotter->options.modules->dispatcher)) return; // Far in the past.
     snapshotter->is_save_scheduled = true;
+    if (command == NULL || command->in_transaction || command->session->kind != SESSION_NORMAL ||
+        snapshotter->is_saving)
+        return;
+    // A save after the reply would overwrite a backup that the operator puts in place next.
+    context_propagate(command, command->argv, command->argc);
+    context_commit(command); // The dump's offset must include it.
+    if (snapshot_save_now(snapshotter) != STATUS_OK) return;
+    snapshotter->is_save_scheduled = false;
+    snapshotter->changes_at_save += command->changes;
+    snapshotter->saves++;
 }
 
 void snapshot_forget_changes(struct snapshotter *snapshotter) {

@@ -254,9 +254,9 @@ struct snapshot_reload {
 bool snapshot_reload(struct snapshotter *snapshotter, const struct snapshot_reload *how,
                      char *error, size_t cap);
 
-/* Called when all databases were emptied. Where there are save points it starts a save, so that a
- * restart does not bring the old data back. Everything is parked. */
-void snapshot_note_flushed(struct snapshotter *snapshotter);
+/* Called when all databases were emptied, by `command` unless that is NULL. Where there are save
+ * points it saves, so that a restart does not bring the old data back. Everything is parked. */
+void snapshot_note_flushed(struct snapshotter *snapshotter, struct command_context *command);
 
 /* key-load-delay: slows a load down for tests. Call it for each loaded key or command. Releases
  * `turn` while it sleeps; NULL: the caller holds none. */

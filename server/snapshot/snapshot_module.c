@@ -3,8 +3,8 @@
 #include "server/snapshot/snapshot.h"
 #include "server/snapshot/snapshot_internal.h"
 
-static void flushed(void *snapshotter) {
-    snapshot_note_flushed(snapshotter);
+static void flushed(void *snapshotter, struct command_context *command) {
+    snapshot_note_flushed(snapshotter, command);
 }
 
 static void measure_server(const struct command_modules *modules) {

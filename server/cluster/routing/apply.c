@@ -242,7 +242,7 @@ static void flush_dataset(struct cluster *cluster, struct dispatch_worker *worke
         databases_flush(databases, db, true);
     replication_drop_history(cluster->made_of.modules->replication);
     blocking_note_all(worker);
-    dispatcher_note_flushed(cluster->made_of.modules->dispatcher);
+    dispatcher_note_flushed(cluster->made_of.modules->dispatcher, NULL);
 }
 
 /* A hard reset may have changed it. */

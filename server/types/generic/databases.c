@@ -55,8 +55,8 @@ void generic_flushall(struct command_context *context) {
     recent_changes_forget(transaction_recent_changes(context_modules(context)->dispatcher));
     DATABASES_EACH (context->databases, db)
         context->changes += databases_flush(context->databases, db, is_lazy);
-    dispatcher_note_flushed(context_modules(context)->dispatcher);
     finish_flush(context);
+    dispatcher_note_flushed(context_modules(context)->dispatcher, context);
 }
 
 /* Reads an index of SWAPDB, whose error texts say which one is wrong. */

@@ -152,8 +152,8 @@ def test_what_was_flushed_does_not_come_back(lab, workers):
     node.call('SAVE')
     node.call('FLUSHALL')
     dump = os.path.join(node.folder, 'dump.rdb')
-    wait_for(lambda: os.path.getsize(dump) < 200, 'the dump has nothing of it')
-    wait_for(lambda: persistence(node, 'rdb_bgsave_in_progress') == '0', 'the save is over')
+    assert os.path.getsize(dump) < 200  # A later save would overwrite a backup that is restored now.
+    assert persistence(node, 'rdb_bgsave_in_progress') == '0'
     assert persistence(node, 'rdb_changes_since_last_save') == '0'
     node.call('CONFIG', 'SET', 'save', '')
     node.call('DEBUG', 'POPULATE', 1000)
