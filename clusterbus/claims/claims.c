@@ -65,6 +65,7 @@ static bool outranks_owner(const struct bus *bus, const struct claim *claim, uin
     const struct node *owner = node_of_member(bus, slot_map_owner(bus->slots, slot));
     if (claim->node->is_replaced && epoch_succeeds(owner, claim->node)) return false;
     if (claim->may_succeed && epoch_succeeds(claim->node, owner)) return true;
+    if (owner->primary == claim->node && claim->epoch == owner->config_epoch) return true;
     return !slot_map_claim_is_stale(bus->slots, slot, claim->node->member, claim->epoch);
 }
 

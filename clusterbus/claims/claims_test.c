@@ -1,9 +1,11 @@
 /* Epochs, roles, slot ownership (specification 5). */
+#include <stdio.h>
 #include <string.h>
 
 #include <criterion/criterion.h>
 
 #include "clusterbus/core/slot_map.h"
+#include "clusterbus/gossip/node_table.h"
 #include "clusterbus/nodes_conf.h"
 #include "clusterbus/test_fixture.h"
 
@@ -703,6 +705,36 @@ static char owner_after_import(uint64_t answered_epoch) {
 Test(claims, an_unheard_winner_does_not_depose_a_primary_that_a_majority_has_kept) {
     cr_assert_eq(owner_after_import(9), 'a');
     cr_assert_eq(owner_after_import(8), 'd', "the majority has not answered since the election");
+}
+
+/* Diverged copies of the metadata log can give both the same epoch. */
+Test(claims, an_unchanged_successor_yields_to_its_restored_predecessor) {
+    for (const char *former = "de"; *former != 0; former++) {
+        struct fixture f;
+        struct node_id id = fixture_id(*former);
+        char conf[2048];
+        snprintf(conf, sizeof(conf), "%.*s takenOver 1 takenFrom %llu\n",
+                 (int)strlen(fixture_three_primaries) - 1, fixture_three_primaries,
+                 (unsigned long long)node_id_hash(&id));
+        fixture_start(&f, conf);
+        claim_settled(&f, 'd', 'a', 1, 1);
+        cr_assert_eq(fixture_owner(&f, 0), *former == 'd' ? 'd' : 'a');
+        fixture_end(&f);
+    }
+}
+
+Test(claims, an_equal_epoch_takes_the_slots_of_a_node_that_follows_the_claimant) {
+    struct fixture f;
+    struct wire_header header;
+    fixture_start(&f, fixture_three_primaries);
+    claim_settled(&f, 'e', 'b', 2, 2);
+    cr_assert_eq(fixture_owner(&f, 6000), 'b');
+    fixture_header(&f, 'b', WIRE_PONG, &header);
+    header.replica_of = fixture_id('e');
+    fixture_say(&f, BUS_LINK_NONE, &header, nothing);
+    claim_range(&f, 'e', 5461, 10922, 2);
+    cr_assert_eq(fixture_owner(&f, 6000), 'e');
+    fixture_end(&f);
 }
 
 Test(claims, other_primaries_hear_of_a_bumped_epoch_at_once) {

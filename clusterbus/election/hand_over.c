@@ -106,7 +106,11 @@ static void note_return(struct bus *bus, const struct node *former, uint64_t epo
 }
 
 void hand_over_note_claim(struct bus *bus, const struct node *sender) {
-    if (sender->data.flags & WIRE_DATA_HANDED_OVER) note_return(bus, sender, sender->config_epoch);
+    /* One whose whole folder was restored does not know that it has handed over. */
+    bool is_predecessor = data_flags(bus) & WIRE_DATA_IS_UNCHANGED &&
+                          bus->gossip->data.predecessor == node_id_hash(&sender->id);
+    if (is_predecessor || sender->data.flags & WIRE_DATA_HANDED_OVER)
+        note_return(bus, sender, sender->config_epoch);
 }
 
 void hand_over_note_update(struct bus *bus, const struct wire_message *message) {
