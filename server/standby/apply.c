@@ -106,13 +106,15 @@ void standby_command_apply(struct command_context *context) {
     if ((staged > 0 || has_steps) &&
         (stage = stage_append(context, id, staged, argv[EFFECTS])) == NULL)
         return;
-    if (has_steps && refusal == NULL) return install_begin(context, stage, &advance);
-    if (refusal != NULL)
+    if (refusal != NULL) {
         reply_error(context->reply, refusal);
-    else if (stage == NULL)
+    } else if (stage == NULL) {
         commit(context, &advance, replaces, argv[EFFECTS]);
-    else if (stage_take(context, stage, stage->len))
+    } else if (has_steps) {
+        if (install_begin(context, stage, &advance)) return;
+    } else if (stage_take(context, stage, stage->len)) {
         commit(context, &advance, replaces, buffer_view(&stage->taken));
+    }
     if (stage != NULL) stage_remove(context_modules(context)->cluster, stage);
 }
 

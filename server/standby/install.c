@@ -13,8 +13,12 @@
 
 enum { STEP_BYTES = 256 << 10, STEP_KEYS = 4096, ABANDONED_MS = 60000, BRAKED_MS = 20 };
 
-void install_begin(struct command_context *context, struct stage *stage,
+bool install_begin(struct command_context *context, struct stage *stage,
                    const struct advance *advance) {
+    // A full node gives up a complete slot only if the source has shrunk.
+    bool may_help = stage->len == 0 || advance->next.keys < advance->expected.keys ||
+                    !position_is_complete(&advance->expected, advance->next.link);
+    if (!may_help && !standby_admit_growth(context)) return false;
     stage->is_installing = stage->has_old_keys = true;
     stage->advance = *advance;
     stage->advance.expected = advance->next;
@@ -23,6 +27,7 @@ void install_begin(struct command_context *context, struct stage *stage,
     standby_set_positions(context, &advance->slots, stage->advance.expected);
     standby_propagate_positions(context, &advance->slots);
     reply_simple(context->reply, "INSTALLING");
+    return true;
 }
 
 /* False: there were none. */
@@ -50,6 +55,7 @@ static size_t measure_commands(struct bytes text, size_t *out_need) {
 /* False after an error reply. */
 static bool add_new_keys(struct command_context *context, struct stage *stage) {
     size_t need = 0;
+    if (stage->len == 0) return true;
     measure_commands(buffer_view(&stage->taken), &need);
     if (!standby_admit_growth(context) ||
         !stage_take(context, stage, sub_or_zero(need, stage->taken.len) + STEP_BYTES))

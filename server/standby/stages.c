@@ -14,6 +14,7 @@
 enum {
     STAGES_MAX = 256,
     STEP_BYTES = 128 << 20,
+    STEP_MIN_BYTES = 2 << 20,
     STEP_COPIES = 4,
     SPOOL_BYTES = 4 << 20, /* In memory, of the oldest stage. */
     SPARE_BYTES = 8 << 20,
@@ -23,11 +24,12 @@ uint64_t stage_step_bytes(const struct command_modules *modules) {
     uint64_t bytes =
         pressure_cap(SHARE_SYNC_BUFFER, (uint64_t)STEP_BYTES * STEP_COPIES) / STEP_COPIES;
     uint64_t replica_bytes = modules->settings.network->output_limits[1].hard_bytes;
-    return replica_bytes == 0 ? bytes : min_u64(bytes, replica_bytes / 2);
+    if (replica_bytes != 0) bytes = min_u64(bytes, replica_bytes / 2);
+    return max_u64(bytes, STEP_MIN_BYTES);
 }
 
 bool standby_admit_growth(struct command_context *context) {
-    if (pressure_level() == PRESSURE_NORMAL || pressure_fits(PRESSURE_FINISH, SPARE_BYTES))
+    if (pressure_level() == PRESSURE_NORMAL || pressure_fits(PRESSURE_WORK, SPARE_BYTES))
         return true;
     pressure_note_refusal("a batch of the standby's follower");
     reply_error(context->reply,

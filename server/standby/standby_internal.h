@@ -64,7 +64,8 @@ void standby_command_stage(struct command_context *context);
 
 /* -- install.c -- */
 
-void install_begin(struct command_context *context, struct stage *stage,
+/* Replies. True: it has taken the stage. */
+bool install_begin(struct command_context *context, struct stage *stage,
                    const struct advance *advance);
 uint64_t install_continue(struct command_modules *modules); /* A module_task. */
 void standby_command_install(struct command_context *context);

@@ -5,9 +5,10 @@ import time
 
 import pytest
 
-from harness import REDIS_SERVER, wait_for
+from harness import REDIS_SERVER, Cluster, wait_for
 from resp import ReplyError, encode, slot_of
 from standby_pair import Pair, call_all, make_cluster, move_slot, picture
+from test_memory_limit import Container
 
 LIBRARY = "#!lua name=l\nredis.register_function{function_name='f', callback=function() return 7 end, flags={'no-writes'}}"
 SMALL_STEPS = 'client-output-buffer-limit', 'replica 32mb 0 0'
@@ -301,4 +302,19 @@ def test_a_slot_whose_write_has_failed_is_not_served_until_its_next_copy(lab):
             node.call('GET', '{a}2')
         assert node.call('GET', 'n1') == b'1'
         pair.follow()
+        pair.assert_equal()
+
+
+@pytest.mark.deep
+@pytest.mark.parametrize('tag', ['', '{big}'])
+def test_a_full_standby_recovers_when_its_source_shrinks(lab, tag):
+    node = Container(lab).node(100 << 20, {'cluster-enabled': 'yes'})
+    node.call('CLUSTER', 'ADDSLOTSRANGE', 0, 16383)
+    with Pair(lab, make_cluster(lab, 1, 0), Cluster([node])) as pair:
+        pair.standby.wait_ok()
+        pair.follow()
+        pair.wait_current()
+        call_all(pair.source, [['SET', f'{tag}{n}', random.Random(n).randbytes(30000)] for n in range(4000)])
+        wait_for(lambda: 'OOM' in pair.log.read_text(), 'the standby is full')
+        call_all(pair.source, [['DEL', f'{tag}{n}'] for n in range(3000)])
         pair.assert_equal()

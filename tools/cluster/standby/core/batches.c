@@ -29,6 +29,8 @@ void follower_see(struct follower *follower, unsigned slot, const struct positio
 void follower_note_refusal(struct follower *follower, const struct slot_set *slots,
                            bool can_repeat) {
     if (!can_repeat) slot_set_add_all(&follower->doubtful, slots);
+    for (unsigned i = 0; i < follower->stream_count && !can_repeat; i++)
+        slot_set_remove_all(&follower->streams[i]->copying, slots);
     SLOT_SET_FOR_EACH (slot, slots)
         follower->slots[slot].held_until_ms = follower->now_ms + HOLD_MS;
 }
