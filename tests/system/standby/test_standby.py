@@ -1,6 +1,7 @@
 """A standby cluster follows its source, and takes over. tests/standby/run.py draws the faults."""
 import json
 import random
+import tempfile
 import time
 
 import pytest
@@ -305,10 +306,17 @@ def test_a_slot_whose_write_has_failed_is_not_served_until_its_next_copy(lab):
         pair.assert_equal()
 
 
+@pytest.fixture
+def disk():
+    """A tmpfs would count as the server's memory."""
+    with tempfile.TemporaryDirectory(dir='/var/tmp', ignore_cleanup_errors=True) as folder:
+        yield folder
+
+
 @pytest.mark.deep
 @pytest.mark.parametrize('tag', ['', '{big}'])
-def test_a_full_standby_recovers_when_its_source_shrinks(lab, tag):
-    node = Container(lab).node(100 << 20, {'cluster-enabled': 'yes'})
+def test_a_full_standby_recovers_when_its_source_shrinks(disk, lab, tag):
+    node = Container(lab).node(100 << 20, {'cluster-enabled': 'yes', 'dir': disk})
     node.call('CLUSTER', 'ADDSLOTSRANGE', 0, 16383)
     with Pair(lab, make_cluster(lab, 1, 0), Cluster([node])) as pair:
         pair.standby.wait_ok()
