@@ -164,6 +164,8 @@ static void check_continuations(struct sim *sim, uint32_t node) {
             replica->memory.values[HOME_VALUE].write <= loaded->values[HOME_VALUE].write ||
             other->started_ms > machine->started_ms)
             continue;
+        /* A replica can't show a write that is still on its way from the dead process. */
+        if (machine->writes_at_start[i] <= loaded->values[HOME_VALUE].write) continue;
         if (waited_ms < timeout_ms || machine->has_answered_in_time[i])
             sim_fail(sim, "node %u serves its files, whose history node %u continues", node, i);
     }

@@ -323,6 +323,8 @@ void sim_start(struct sim *sim, uint32_t node) {
     machine->had_clean_stop = machine->has_stop_record;
     machine->has_stop_record = false;
     memset(machine->has_answered_in_time, 0, sizeof(machine->has_answered_in_time));
+    for (uint32_t i = 0; i < sim->options.node_count; i++)
+        machine->writes_at_start[i] = sim->machines[i].server.memory.values[HOME_VALUE].write;
     machine->out_count = machine->answer_count = 0;
     machine->paused_until_ms = machine->due_mono_ms = 0;
     memset(machine->answers, 0, sizeof(machine->answers));

@@ -259,6 +259,7 @@ struct machine {
     uint64_t started_ms;
     bool has_stop_record, had_clean_stop;     /* On its disk; found there at its start. */
     bool has_answered_in_time[SIM_NODES_MAX]; /* Well within the node timeout after its start. */
+    uint32_t writes_at_start[SIM_NODES_MAX];  /* Each node's last write at that start. */
     uint64_t started_term;                    /* Of its shard, when its process began. */
     bool is_new;                              /* It has lost its folder, and has no job yet. */
     /* What it has told other nodes. */
