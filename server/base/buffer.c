@@ -26,6 +26,9 @@ uint8_t *buffer_grow(struct buffer *buffer, size_t extra) {
     size_t cap = buffer->cap < FIRST_CAP ? FIRST_CAP : buffer->cap;
     while (cap < need)
         cap += cap < DOUBLING_LIMIT ? cap : cap / 8;
+    // A large block is filled before it moves, since the move would make its unused end resident.
+    size_t usable = cap > DOUBLING_LIMIT ? mem_usable_size(buffer->data) : 0;
+    if (need <= usable && usable < cap) cap = usable;
     buffer_set_cap(buffer, cap);
     return buffer->data + buffer->len;
 }
