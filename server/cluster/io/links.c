@@ -9,6 +9,7 @@
 #include "server/base/ledger.h"
 #include "server/base/log.h"
 #include "server/base/mem.h"
+#include "server/base/minmax.h"
 #include "server/base/pressure/pressure.h"
 #include "server/base/words.h"
 #include "server/cluster/node.h"
@@ -36,6 +37,7 @@ enum {
     ANSWERS_MAX = 16 << 20,
     /* For unfinished packets of all senders that are not members. */
     STRANGERS_BYTES_MAX = 64 << 20,
+    UNASKED_FRAME_BYTES = 1 << 20, /* A shorter packet fits into the margin of a memory limit. */
 };
 
 /* A connection by the number that the bus knows it by. */
@@ -286,6 +288,12 @@ static size_t on_received(void *arg, struct link *link, struct bytes bytes) {
     }
     if (!may_hold(bus_link, bytes.len - used, len)) {
         log_verbose("Bus: who is no node of the cluster sends too much, its link is closed");
+        close_broken(cluster, id);
+        return bytes.len;
+    }
+    if (len > UNASKED_FRAME_BYTES && used < bytes.len &&
+        !pressure_fits(PRESSURE_FINISH, sub_or_zero(len, bytes.len - used))) {
+        pressure_note_refusal("a packet of the cluster bus, and closed its link");
         close_broken(cluster, id);
         return bytes.len;
     }
