@@ -146,6 +146,7 @@ WRITABLE = {
     ('base', 'process'): 'the memory limit and what is known of its use: like the ledger, there is one a process',
     ('base', 'pressure_word'): 'the level of that memory, which each command reads',
     ('base', 'watch'): 'what the command of the calling thread has asked for, for assertions',
+    ('base', 'diversion'): 'who takes over the long copies of the calling thread, which happen deep inside the structures',
     ('base', 'bounds'): 'the bounds of the accounts: like the allocator, the ledger is one a process',
     ('base', 'own_bytes'): 'counters of the calling thread, where the allocator has none',
     ('base', 'crc16_table'): 'filled once, before its first use',

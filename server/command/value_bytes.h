@@ -44,7 +44,7 @@ static inline size_t command_value_bytes(const struct command *row, const struct
         bytes += command_stored_bytes(row, argv, i);
         if (argv[i].len > argv[longest].len) longest = i;
     }
-    bool is_key = longest == 1 || (row->keys[0].step == 2 && longest % 2 == 1);
+    bool is_key = (longest == 1 && argc > 2) || (row->keys[0].step == 2 && longest % 2 == 1);
     bool is_adopted =
         (row->flags & COMMAND_ADOPTS_VALUE) != 0 && !is_key && argv[longest].len >= adopted_min;
     return is_adopted ? bytes - argv[longest].len : bytes;

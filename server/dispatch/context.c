@@ -6,6 +6,7 @@
 #include "server/base/check.h"
 #include "server/base/mem.h"
 #include "server/base/number.h"
+#include "server/base/pressure/pressure.h"
 #include "server/dispatch/execution/commit_internal.h"
 #include "server/dispatch/execution/effects_internal.h"
 #include "server/keyspace/access.h"
@@ -75,12 +76,20 @@ static COLD void delete_expired(struct command_context *context, const struct ke
     context->worker->stats.expired_keys++;
 }
 
+/* The effect of a deletion repeats the name. The expiry cycle can evict for that, but a read can't. */
+static COLD bool leaves_to_cycle(const struct command_context *context, const struct key *key) {
+    enum { UNASKED_BYTES = 256 << 10, COPIES_MAX = 3 };
+    return key->name.len >= UNASKED_BYTES && context->is_journaled &&
+           (context->command->flags & COMMAND_READONLY) != 0 &&
+           !pressure_fits(PRESSURE_WORK, COPIES_MAX * key->name.len);
+}
+
 /* Returns the record of a key that exists, or NULL; deletes an expired one. */
 static inline struct record *find_living(struct command_context *context, const struct key *key) {
     if (context->is_shared) return context->worker->guard.shared_record;
     struct record *record = keyspace_find(context->keyspace, key);
     if (record == NULL || LIKELY(!is_expired(context, record))) return record;
-    if (context->is_primary) {
+    if (context->is_primary && !leaves_to_cycle(context, key)) {
         struct table_entry entry = keyspace_find_entry(context->keyspace, key);
         delete_expired(context, key, &entry);
     }

@@ -100,11 +100,11 @@ struct worker_room {
 /* See execution/consume.h. */
 struct consumed_request {
     const struct command_request *request; /* NULL: the running request stays whole. */
-    uint32_t next;                         /* The first argument that has not been consumed. */
-    uint32_t next_key;
-    uint8_t *kept_end; /* NULL until the first one is. */
-    uint8_t *dropped_end;
-    size_t dropped_bytes;
+    struct blob_offer *input;
+    const uint8_t *from;  /* The next byte to give back; NULL until consumption begins. */
+    uint32_t next;        /* The first logged argument whose head has not been passed. */
+    struct bytes storing; /* The arguments that the handler is storing, */
+    size_t moved_bytes;   /* and how much of them has gone back already. */
 };
 
 struct pressure_claim;

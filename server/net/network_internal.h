@@ -85,6 +85,7 @@ struct client_room {
     struct client **link; /* NULL: it is not queued. */
     uint64_t since_ms;
     size_t wanted_bytes;
+    size_t complete_bytes;    /* Its request that has arrived whole, until that has run. */
     size_t queued_bytes;      /* Its part of GAUGE_QUEUED_BYTES. */
     size_t reply_bytes;       /* What the reply of its next command has lacked. */
     size_t queue_bytes;       /* Its transaction may grow to this size without asking. */

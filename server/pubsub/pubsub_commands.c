@@ -1,6 +1,7 @@
 #include "server/base/glob.h"
 #include "server/base/mem.h"
 #include "server/base/processor.h"
+#include "server/dispatch/execution/command_room.h"
 #include "server/dispatch/execution/held_messages.h"
 #include "server/dispatch/execution/scripted.h"
 #include "server/pubsub/pubsub_internal.h"
@@ -122,7 +123,7 @@ static uint64_t send_from_here(struct command_context *context, struct bytes cha
     struct pubsub *pubsub = context_modules(context)->pubsub;
     struct cluster *cluster = context_modules(context)->cluster;
     bool is_forwarded = cluster != NULL ? !context->is_from_primary : context->is_journaled;
-    struct push_batch batch = {.host = pubsub->host};
+    struct push_batch batch = {.host = pubsub->host, .offer = context->session->input};
     if (is_forwarded) lock_order(pubsub);
     uint64_t receivers = pubsub_enqueue(pubsub, &batch, channel, message, is_shard,
                                         is_shard ? MESSAGE_ORIGINAL : MESSAGE_EVERYWHERE);
@@ -159,6 +160,10 @@ static void send_held(struct command_context *context, const struct held_message
 static void publish(struct command_context *context, bool is_shard) {
     struct bytes channel = context->argv[1];
     struct bytes message = context->argv[2];
+    // The cluster bus copies the message. Subscribers pay for their own copies.
+    if (context_modules(context)->cluster != NULL &&
+        !command_room_require(context, channel.len + message.len))
+        return;
     struct held_messages *held = held_messages_of(context);
     uint64_t receivers;
     if (held == NULL) {

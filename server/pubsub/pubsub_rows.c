@@ -153,8 +153,8 @@ const struct command pubsub_commands[] = {
         .arity = 3,
         .group = GROUP_PUBSUB,
         .class = COMMAND_CLASS_CLIENT,
-        .flags =
-            COMMAND_MAY_REPLICATE | COMMAND_FAST | COMMAND_LOADING | COMMAND_PUBSUB | COMMAND_STALE,
+        .flags = COMMAND_MAY_REPLICATE | COMMAND_FAST | COMMAND_LOADING | COMMAND_PUBSUB |
+                 COMMAND_STALE | COMMAND_ADOPTS_VALUE,
         .channels = CHANNELS_FIRST,
         .forwarding = {.way = WAY_PUBLISH, .merge = MERGE_SUM, .counts_receivers = true},
         .handler = pubsub_command_publish,
@@ -190,8 +190,8 @@ const struct command pubsub_commands[] = {
         .arity = 3,
         .group = GROUP_PUBSUB,
         .class = COMMAND_CLASS_KEYS,
-        .flags =
-            COMMAND_MAY_REPLICATE | COMMAND_FAST | COMMAND_LOADING | COMMAND_PUBSUB | COMMAND_STALE,
+        .flags = COMMAND_MAY_REPLICATE | COMMAND_FAST | COMMAND_LOADING | COMMAND_PUBSUB |
+                 COMMAND_STALE | COMMAND_ADOPTS_VALUE,
         .keys = {{.begin = KEY_BEGIN_INDEX, .index = 1, .step = 1, .flags = KEY_NOT_KEY}},
         .channels = CHANNELS_FIRST,
         .forwarding = {.way = WAY_OWNER, .merge = MERGE_SUM, .counts_receivers = true},

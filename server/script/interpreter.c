@@ -8,6 +8,7 @@
 #include "server/base/log.h"
 #include "server/base/rng.h"
 #include "server/dispatch/dispatch.h"
+#include "server/dispatch/execution/consume.h"
 #include "server/script/debugger.h"
 
 /* The clock is checked after this many instructions; more often when instructions are slow, since
@@ -187,12 +188,16 @@ static void reply_failure(const struct script_run *run) {
 
 /* -- running -- */
 
-static void push_words(lua_State *lua, const struct bytes *words, uint32_t count) {
+/* `consumer` is NULL for keys, which the command still needs. */
+static void push_words(lua_State *lua, const struct bytes *words, uint32_t count,
+                       const struct command_context *consumer) {
     lua_createtable(lua, (int)count, 0);
     for (uint32_t i = 0; i < count; i++) {
+        if (consumer != NULL) consume_arguments(consumer, words + i, 1);
         lua_pushlstring(lua, (const char *)words[i].data, words[i].len);
         lua_rawseti(lua, -2, (int)i + 1);
     }
+    if (consumer != NULL && count > 0) consume_rest(consumer);
 }
 
 /* Pushes keys and arguments: parameters for a function, globals for a script. Returns how many were
@@ -202,15 +207,15 @@ static int hand_over_words(lua_State *lua, const struct command_context *context
     const struct bytes *keys = context->argv + 3;
     uint32_t argument_count = context->argc - 3 - call->key_count;
     if (call->is_function) {
-        push_words(lua, keys, call->key_count);
-        push_words(lua, keys + call->key_count, argument_count);
+        push_words(lua, keys, call->key_count, NULL);
+        push_words(lua, keys + call->key_count, argument_count, context);
         return 2;
     }
     push_kept(lua, REF_KEYS_NAME);
-    push_words(lua, keys, call->key_count);
+    push_words(lua, keys, call->key_count, NULL);
     lua_tables_set_protected(lua, LUA_GLOBALSINDEX);
     push_kept(lua, REF_ARGV_NAME);
-    push_words(lua, keys + call->key_count, argument_count);
+    push_words(lua, keys + call->key_count, argument_count, context);
     lua_tables_set_protected(lua, LUA_GLOBALSINDEX);
     return 0;
 }

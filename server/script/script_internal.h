@@ -376,7 +376,7 @@ void script_run_admitted(struct command_context *context, const struct script_ca
 
 #define SCRIPT_COMMAND_FLAGS                                                                       \
     (COMMAND_MOVABLE_KEYS | COMMAND_NO_MANDATORY_KEYS | COMMAND_NO_SCRIPT | COMMAND_SKIP_MONITOR | \
-     COMMAND_STALE)
+     COMMAND_STALE | COMMAND_CONSUMES_VALUES)
 
 /* -- library.c -- */
 

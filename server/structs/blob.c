@@ -2,6 +2,7 @@
 
 #include "server/base/ledger.h"
 #include "server/base/mem.h"
+#include "server/base/mem_copy.h"
 
 #define DOUBLING_MAX ((size_t)1 << 20)
 #define ONE_BORROWER (UINT64_C(1) << 32)
@@ -39,7 +40,7 @@ struct blob *blob_try_create(size_t cap) {
 
 struct blob *blob_create_copy(struct bytes bytes) {
     struct blob *blob = blob_create(bytes.len);
-    if (bytes.len > 0) memcpy(blob->data, bytes.data, bytes.len);
+    mem_copy_last_use(blob->data, bytes);
     blob->len = bytes.len;
     return blob;
 }
@@ -60,8 +61,7 @@ static struct blob *create_borrowed(struct bytes bytes) {
     return blob;
 }
 
-/* The offer's adopter, if it has these bytes or can be made of them; otherwise NULL. */
-static struct blob *adopter_of(struct blob_offer *offer, struct bytes bytes) {
+struct blob *blob_adopter_of(struct blob_offer *offer, struct bytes bytes) {
     enum { WASTE_MAX = 1024 };
     struct blob *blob = offer->adopter;
     if (blob != NULL) return blob->data == bytes.data && blob->len == bytes.len ? blob : NULL;
@@ -81,14 +81,14 @@ static struct blob *adopter_of(struct blob_offer *offer, struct bytes bytes) {
 }
 
 struct blob *blob_adopt(struct blob_offer *offer, struct bytes bytes) {
-    struct blob *blob = adopter_of(offer, bytes);
+    struct blob *blob = blob_adopter_of(offer, bytes);
     if (blob == NULL || atomic_load(&blob->refs) % ONE_BORROWER != 0) return NULL;
     ledger_move(LEDGER_CLIENTS, LEDGER_DATA, blob_memory_used(blob));
     return blob_retain(blob);
 }
 
 struct blob *blob_borrow_bytes(struct blob_offer *offer, struct bytes bytes) {
-    struct blob *blob = offer == NULL ? NULL : adopter_of(offer, bytes);
+    struct blob *blob = offer == NULL ? NULL : blob_adopter_of(offer, bytes);
     return blob == NULL ? create_borrowed(bytes) : blob_borrow(blob);
 }
 

@@ -47,6 +47,9 @@ struct blob_offer {
         is_needed; /* A copy may not fit, so the block is adopted even if a copy would be smaller. */
 };
 
+/* The offer's adopter, if it has these bytes or can be made of them; otherwise NULL. */
+struct blob *blob_adopter_of(struct blob_offer *offer, struct bytes bytes);
+
 /* A blob of these bytes without a copy. NULL: they are not in the offered block, the block is taken,
  * or a copy would need less memory. */
 MUST_USE struct blob *blob_adopt(struct blob_offer *offer, struct bytes bytes);

@@ -4,6 +4,7 @@
 
 #include "server/base/check.h"
 #include "server/base/mem.h"
+#include "server/base/mem_copy.h"
 
 enum {
     END = 0xff,
@@ -185,7 +186,7 @@ static inline void write_entry(uint8_t *at, const struct encoded *entry) {
     }
     memcpy(at, entry->head, entry->head_len);
     at += entry->head_len;
-    if (entry->body.len > 0) memcpy(at, entry->body.data, entry->body.len);
+    mem_copy_last_use(at, entry->body);
     write_backlen(at + entry->body.len, entry->head_len + entry->body.len);
 }
 

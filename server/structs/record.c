@@ -2,6 +2,7 @@
 
 #include "server/base/check.h"
 #include "server/base/mem.h"
+#include "server/base/mem_copy.h"
 
 /* True when a record that is not wide can hold the deadline. */
 static bool is_near(int64_t deadline_ms) {
@@ -38,7 +39,7 @@ struct record *record_create(const struct record_spec *spec) {
     }
     if (spec->has_deadline) write_deadline(record, spec->deadline_ms);
     uint8_t *at = (uint8_t *)record + head;
-    if (spec->key.len > 0) memcpy(at, spec->key.data, spec->key.len);
+    mem_copy_last_use(at, spec->key);
     at += spec->key.len;
     if (spec->payload.data != NULL && spec->payload.len > 0)
         memcpy(at, spec->payload.data, spec->payload.len);

@@ -2,6 +2,7 @@
 
 #include "server/base/mem.h"
 #include "server/dispatch/execution/between_commands.h"
+#include "server/dispatch/execution/command_room.h"
 #include "server/keyspace/key.h"
 #include "server/keyspace/positions.h"
 
@@ -15,6 +16,7 @@ static void drop(struct dispatch_worker *worker, struct keyspace *keyspace,
     struct key key;
     key_init(&key, databases_of(worker), session.db, record_key(record));
     struct table_entry entry = keyspace_find_entry(keyspace, &key);
+    (void)command_room_for_deletion(worker, key.name.len, true); // It must go in any case.
     dispatch_drop_key(worker, &session, &key, &entry, true, 0, NULL);
 }
 
@@ -77,6 +79,7 @@ bool upkeep_delete_key(struct dispatch_worker *worker, uint32_t db, struct bytes
     if (entry.record == NULL) return false;
     if (databases_have_positions(databases))
         databases_positions(databases)[key.slot] = (struct position){0};
+    (void)command_room_for_deletion(worker, key.name.len, true); // It must go in any case.
     dispatch_drop_key(worker, &session, &key, &entry, false, 0, NULL);
     dispatch_end_changes(worker);
     dispatch_worker_stats(worker)->changes++;

@@ -5,6 +5,7 @@
 #include "server/base/clock.h"
 #include "server/base/mem.h"
 #include "server/dispatch/execution/between_commands.h"
+#include "server/dispatch/execution/command_room.h"
 #include "server/keyspace/key.h"
 #include "server/waiting/session_host.h"
 
@@ -128,6 +129,7 @@ static uint32_t expire_slot(const struct cycle *cycle, struct session *session, 
     uint32_t earliest = 0;
     uint32_t found = 0;
     uint32_t deleted = 0;
+    uint32_t postponed = 0;
     bool has_parts_left = false;
     if (LIKELY(table != NULL)) {
         found = table_collect_due(table, now_ms, BUCKETS_AT_ONCE, &walk->cursor, due, DUE_AT_ONCE,
@@ -145,6 +147,14 @@ static uint32_t expire_slot(const struct cycle *cycle, struct session *session, 
         struct table_entry entry = keyspace_find_entry(keyspace, &key);
         unsigned own = is_own ? record_marks(due[i]) : 0;
         key.name = record_key(entry.record); // The old name may be freed below.
+        if (UNLIKELY(!command_room_for_deletion(cycle->worker, name.len, true))) {
+            // The search has taken it out of the bounds. A later cycle tries again.
+            struct table_entry due_entry = keyspace_find_entry(deadlines, &key);
+            table_note_deadline(table, &due_entry, now_ms);
+            keyspace_set_earliest(deadlines, slot, table_earliest(table));
+            postponed++;
+            continue;
+        }
         uint32_t count = is_own ? expire_own(cycle, session, keyspace, &key, &entry, own, now_ms)
                                 : expire_record(cycle, session, &key, &entry, now_ms);
         if (count == DATA_TYPE_EXPIRE_MAX) has_parts_left = true;
@@ -152,8 +162,9 @@ static uint32_t expire_slot(const struct cycle *cycle, struct session *session, 
     }
     // Deletions may shrink the table under the cursor, so a walk in several steps is repeated.
     bool is_long_walk = walk->has_found;
-    *out_more = walk->cursor != 0 || found == DUE_AT_ONCE || has_parts_left || is_long_walk;
-    walk->has_found = walk->cursor != 0 && (found > 0 || is_long_walk);
+    *out_more =
+        walk->cursor != 0 || found - postponed == DUE_AT_ONCE || has_parts_left || is_long_walk;
+    walk->has_found = walk->cursor != 0 && (found > postponed || is_long_walk);
     dispatch_unlock_and_serve(cycle->worker);
     dispatch_end_changes(cycle->worker);
     return deleted;

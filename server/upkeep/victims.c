@@ -3,6 +3,7 @@
 #include "server/base/clock.h"
 #include "server/base/mem.h"
 #include "server/dispatch/execution/between_commands.h"
+#include "server/dispatch/execution/command_room.h"
 #include "server/keyspace/access.h"
 #include "server/keyspace/draw.h"
 #include "server/keyspace/key.h"
@@ -49,13 +50,14 @@ static struct keyspace *lock_slot(struct search *search, unsigned db, uint16_t s
     return databases_keyspace_if_any(search->databases, db, slot);
 }
 
-/* Deletes the key with its slot locked. False: it is on its way to another node. */
+/* Deletes the key with its slot locked. False: it is on its way to another node, or its effect does not fit. */
 static bool evict(const struct search *search, struct keyspace *keyspace, const struct key *key,
                   struct table_entry *entry) {
     unsigned db = keyspace_database(keyspace);
     if ((dispatcher_admission(search->dispatcher) & ADMISSION_HOLD) != 0 &&
         holds_block(dispatcher_holds(search->dispatcher), db, key, 1, NULL))
         return false;
+    if (!command_room_for_deletion(search->worker, key->name.len, false)) return false;
     struct session session = {.kind = SESSION_NORMAL, .db = db};
     dispatch_drop_key(search->worker, &session, key, entry, search->limits->is_lazy, EVENT_EVICTED,
                       "evicted");

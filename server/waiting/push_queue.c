@@ -168,10 +168,12 @@ static inline bool is_shared(struct bytes part) {
            (part.len >= LOAN_MIN_BYTES || pressure_is_limited());
 }
 
-/* The copy of this part that the batch's last push has, or NULL. */
+/* The copy of this part that the batch's last push has, or else its place in the request, or NULL. */
 static struct blob *find_shared(const struct push_batch *batch, struct bytes part) {
     struct blob *blob = batch->last == NULL ? NULL : batch->last->shared;
-    return blob != NULL && bytes_equal(blob_view(blob), part) ? blob : NULL;
+    if (blob != NULL && bytes_equal(blob_view(blob), part)) return blob;
+    return batch->offer == NULL || part.len < STEP_BYTES ? NULL
+                                                         : blob_adopter_of(batch->offer, part);
 }
 
 static struct push *push_create(struct push_batch *batch, const struct push_content *content,

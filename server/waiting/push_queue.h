@@ -78,6 +78,7 @@ struct push_queue *push_queue_of(const struct session_host *host, uint64_t sessi
 /* Pushes that take their places in the order together. Begin with {.host = host}. */
 struct push_batch {
     struct session_host *host;
+    struct blob_offer *offer; /* The request in which a long second part may stay, or NULL. */
     struct push *first;
     struct push *last;
     uint64_t to_wake; /* A bit for each worker. */

@@ -179,7 +179,8 @@ def many_writers(run):
 @scenario
 def large_requests(run):
     run.start_full()
-    for words in (['SET', 'large', PAGE * 120], ['HSET', 'page', 'large', PAGE * 60], ['HMGET', 'page', *['html'] * 120]):
+    for words in (['SET', 'large', PAGE * 120], ['HSET', 'page', 'large', PAGE * 90], ['SETRANGE', 'large', 1, PAGE * 60],
+                  ['HMGET', 'page', *['html'] * 120]):
         run.client.send(*words)
         reply = run.client.read()
         assert isinstance(reply, ReplyError) and reply.code == 'OOM' and run.evicted_mb() < 1
@@ -190,8 +191,21 @@ def large_requests(run):
 
 
 @scenario
+def write_that_exceeds_maxmemory_evicts_nothing(run):
+    run.start_full({'maxmemory': '50%'})
+    assert not run.is_served('SET', 'large', PAGE * 70) and run.evicted_mb() < 1
+
+
+@scenario
+def long_command_in_a_transaction(run):
+    run.start_full()
+    expect([4600], ['MULTI'], ['RPUSH', 'k', *[PAGE[:10000]] * 4600], ['EXEC'], times=1)(run.client)
+
+
+@scenario
 def requests_that_almost_fit(run):
-    for words, sizes in ((['SET', 'large'], range(84, 60, -1)), (['HSET', 'large', 'field'], range(44, 30, -1))):
+    for words, sizes in ((['SET', 'large'], range(84, 60, -1)), (['HSET', 'large', 'field'], range(84, 60, -1)),
+                         (['SETRANGE', 'large', 1], range(56, 44, -1))):
         run.start_full()
         for size in sizes:
             run.client.send(*words, PAGE * size)
@@ -233,6 +247,65 @@ def requests_of_half_the_limit(run):
         run.start_full()
         assert run.is_served(*words), words[0]
         run.node.kill()
+
+
+@scenario
+def requests_are_in_memory_once(run):
+    debug = {'enable-debug-command': 'yes', 'rdbcompression': 'no', 'list-compress-depth': 1}
+    unlimited = run.connect(run.lab.node(debug))
+    parts = [PAGE[n:n + 10000] for n in range(7000)]
+    pairs = [word for pair in enumerate(parts) for word in pair]
+    huge = PAGE * 70
+    for words in (['XADD', 'k', 1, *pairs], ['HSETEX', 'k', 'FIELDS', 7000, *pairs, 'KEEPTTL'], ['HSET', 'k', *pairs[::-1]],
+                  ['GEOADD', 'k', *[word for part in parts for word in (1, 2, part)]], ['MSET', *pairs[::-1], 'k', 1],
+                  ['EVAL', "redis.call('SET', KEYS[1], ARGV[9] .. ARGV[#ARGV])", 1, 'k', *parts], ['ECHO', huge],
+                  ['PUBLISH', 'k', huge], ['XADD', 'k', 1, 'f', huge, 'g', 1], ['HSET', 'k', 'f', huge, 'g', 1],
+                  ['RPUSH', 'k', 1, huge, 2], ['LPUSH', 'k', 1, huge, 2], ['SADD', 'k', 1, huge, 2], ['ZADD', 'k', 1, huge, 2, 2],
+                  ['ARSET', 'k', 0, 1, huge, 2]):
+        run.start_full(debug)
+        assert run.client.call(*words) == unlimited.call_all([['FLUSHALL'], words])[1], words[0]
+        assert run.client.call('SAVE') == b'OK'
+        run.node.kill()
+        run.start(debug, folder=run.node.folder)
+        digest = 'DEBUG', 'DIGEST-VALUE', 'k', parts[99]
+        assert run.client.call(*digest) == unlimited.call(*digest), words[0]
+        run.node.kill()
+
+
+@scenario
+def long_messages_reach_their_subscriber(run):
+    run.start_full()
+    subscriber = run.connect()
+    subscriber.call('SUBSCRIBE', 'news')
+    for megabytes in 8, 18, 30:
+        assert run.client.call('PUBLISH', 'news', PAGE * megabytes) == 1 and subscriber.read()[2] == PAGE * megabytes
+
+
+@scenario
+def long_names_expire_and_are_evicted_with_their_effects(run):
+    options = {'appendonly': 'yes', 'auto-aof-rewrite-percentage': 0, 'enable-debug-command': 'yes'}
+    name = PAGE * 17
+    for policy, words, is_gone in (('volatile-lru', ['SET', name, 1, 'PX', 1], True),
+                                   ('volatile-lru', ['HSETEX', 'k', 'PX', 1, 'FIELDS', 1, name, 1], True),
+                                   ('volatile-random', ['SET', name, 1, 'EX', 999], False)):
+        run.start({**options, 'repl-diskless-sync-delay': 0, 'maxmemory-policy': policy})
+        run.client.call_all([['DEBUG', 'SET-ACTIVE-EXPIRE', 0], ['SELECT', 1], words, ['SELECT', 0]])
+        replica = run.lab.node()
+        replica.follow(run.node, PATIENCE_S)
+        repeat(run.client, "'SET', n, ARGV[2], 'EX', 9999", 36000 if is_gone else 200000, PAGE[:2000])
+        run.client.call('DEBUG', 'SET-ACTIVE-EXPIRE', 1)
+        if is_gone:
+            wait_for(lambda: 'db1' not in run.node.info('keyspace'), 'it has expired', PATIENCE_S)
+        run.node.kill()
+        replica.kill()
+
+
+@scenario
+def write_that_grows_leaves_memory_for_its_effect(run):
+    source = run.connect(run.lab.node())
+    payload = source.call_all([*[['RPUSH', 'k', PAGE[:2000] + bytes(5000)]] * 10500, ['DUMP', 'k']])[-1]
+    run.start({'appendonly': 'yes'})
+    run.is_served('RESTORE', 'k', 0, payload)
 
 
 @scenario
@@ -524,6 +597,19 @@ def replica_of_a_larger_primary(run):
     run.node.follow(primary, PATIENCE_S)
     repeat(run.connect(primary), "'SET', n, ARGV[2]", 75000, PAGE[:2000])
     wait_for(lambda: run.node.info('memory')['mem_refusals'] != '0', 'it refuses the stream', PATIENCE_S)
+
+
+@scenario
+def message_of_another_node_does_not_fit(run):
+    run.start({'cluster-enabled': 'yes'})
+    run.client.call('CLUSTER', 'ADDSLOTSRANGE', 0, 16383)
+    other = run.lab.node({'cluster-enabled': 'yes'})
+    other.call('CLUSTER', 'MEET', '127.0.0.1', run.node.port)
+    wait_for(lambda: all(b'state:ok' in node.call('CLUSTER', 'INFO') for node in (other, run.node)), 'it has joined', PATIENCE_S)
+    repeat(run.client, "'SET', n, ARGV[2], 'EX', 9999", 52000, PAGE[:2000])
+    other.call('PUBLISH', 'news', PAGE * 45)
+    wait_for(lambda: run.client.call('INFO', 'memory').count(b'mem_refusals:1'), 'it refuses the packet', PATIENCE_S)
+    assert run.is_served('PUBLISH', 'news', PAGE * 30)
 
 
 @scenario

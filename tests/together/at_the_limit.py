@@ -167,6 +167,7 @@ class Round:
 
     def run(self, lab, table):
         options = {'maxmemory': self.maxmemory, 'maxmemory-policy': self.policy, 'repl-diskless-sync-delay': 0,
+                   'client-output-buffer-limit': 'pubsub 0 0 0',  # Long patterns would pass the default.
                    'shutdown-timeout': 0, 'busy-reply-threshold': PATIENCE_S * 1000, **FILES[self.file]}
         with contextlib.ExitStack() as stack:
             groups = [stack.enter_context(Cgroup(name, self.limit)) for name in ('primary', 'replica')[:1 + self.has_replica]]

@@ -57,6 +57,7 @@ static struct pressure_facts read_facts(void) {
         .result_bytes = pressure_get(GAUGE_RESULT_BYTES),
         .overdraft_bytes =
             sub_or_zero(pressure_get(GAUGE_OVERDRAFT_BYTES), pressure_get(GAUGE_CONSUMED_BYTES)),
+        .complete_bytes = pressure_get(GAUGE_COMPLETE_BYTES),
         .queued_bytes = pressure_get(GAUGE_QUEUED_BYTES),
         .request_bytes = process.request_bytes,
         .claimed_bytes = process.claimed_bytes,

@@ -45,6 +45,7 @@ enum pressure_gauge {
     GAUGE_CONNECTION_BYTES,
     GAUGE_RESULT_BYTES,
     GAUGE_OVERDRAFT_BYTES,
+    GAUGE_COMPLETE_BYTES,
     GAUGE_UNTOUCHED_BYTES, /* The allocator's rounding of the overdraft's input: never resident. */
     GAUGE_CONSUMED_BYTES,  /* Input that running commands have given back. */
     GAUGE_QUEUED_BYTES,

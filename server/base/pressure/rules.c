@@ -10,6 +10,7 @@
 enum {
     MB = 1 << 20,
     RUNNING_BYTES = 6 * MB, /* Headroom for commands that have begun. */
+    STACK_BYTES = 4 * MB,   /* Waste of any process: stacks and the allocator's own tables. */
     BURST_PATIENCE_MS = 500,
     STREAM_PATIENCE_MS = 5000,       /* Stalled clients and snapshots end sooner. */
     YIELD_ALL_US = 20 * 1000 * 1000, /* The bound of data would fall to 0 in this time. */
@@ -39,6 +40,7 @@ static const struct fraction {
     [SHARE_UNASKED] = {OF_LIMIT, 1, 48, 4 * MB},
     [SHARE_PURGE] = {OF_LIMIT, 1, 256, 0},
     [SHARE_DATA_MIN] = {OF_LIMIT, 1, 4, 0},
+    [SHARE_DATA_LAST] = {OF_LIMIT, 1, 16, 8 * MB},
     [SHARE_SCRIPT_DATA_MIN] = {OF_MAXMEMORY, 3, 4, 0},
     [SHARE_DATA_SLACK] = {LEDGER_DATA, 1, 128, 0},
     [SHARE_FREEING] = {OF_MAXMEMORY, 1, 16, MB},
@@ -71,7 +73,7 @@ static const struct fraction {
     [WASTE] = {OF_ARGUMENT, 1, 2, 0},        // Of what data leaves.
     [GAPS] = {OF_ARGUMENT, 1, 16, 0},        // Of the allocated memory.
     [FULL_GAPS] = {OF_ARGUMENT, 1, 32, 0},
-    [ARRIVED] = {OF_ARGUMENT, 1, 32, 0},  // Of a request so far; see could_fit.
+    [ARRIVED] = {OF_ARGUMENT, 1, 20, 0},  // Of a request so far; see could_fit.
     [SLOW_RATE] = {OF_ARGUMENT, 1, 4, 0}, // Of the writers' full rate.
 };
 
@@ -141,6 +143,13 @@ enum pressure_level rules_level(const struct pressure_facts *facts) {
 
 /* -- the plan -- */
 
+/* A request that has arrived whole is about to become data, so it counts as data here. */
+static uint64_t data_min(const struct pressure_facts *facts, uint64_t complete_bytes) {
+    uint64_t most = rules_share(facts, SHARE_DATA_MIN);
+    return max_u64(sub_or_zero(most, complete_bytes),
+                   min_u64(most, rules_share(facts, SHARE_DATA_LAST)));
+}
+
 uint64_t rules_data_floor(const struct pressure_facts *facts, const struct pressure_claim *claim) {
     // The smallest pool has room for a margin's worth of queued requests, and of connections.
     uint64_t margin = rules_share(facts, SHARE_MARGIN);
@@ -148,9 +157,12 @@ uint64_t rules_data_floor(const struct pressure_facts *facts, const struct press
     uint64_t most = sub_or_zero(facts->max_bytes, sub_or_zero(fixed_bytes(facts), margin));
     // With a higher maxmemory, data still leaves the margin, the smallest pool and some waste.
     uint64_t full = sub_or_zero(facts->limit_bytes, 3 * margin + fixed_bytes(facts));
-    return max_u64(
-        sub_or_zero(min_u64(most, full), size),
-        rules_share(facts, claim->may_be_endless ? SHARE_SCRIPT_DATA_MIN : SHARE_DATA_MIN));
+    uint64_t least = data_min(facts, facts->complete_bytes);
+    if (claim->may_be_endless)
+        least = max_u64(
+            least, sub_or_zero(rules_share(facts, SHARE_SCRIPT_DATA_MIN), facts->complete_bytes));
+    if (claim->kind == PRESSURE_WORK) size += facts->complete_bytes;
+    return max_u64(sub_or_zero(min_u64(most, full), size), least);
 }
 
 static uint64_t plan_data(const struct pressure_facts *facts, uint64_t pool_min) {
@@ -165,6 +177,7 @@ static uint64_t plan_data(const struct pressure_facts *facts, uint64_t pool_min)
         bound =
             max_u64(bound, min_u64(most, sub_or_zero(facts->bounds[LEDGER_DATA], (uint64_t)step)));
     }
+    bound = max_u64(bound, rules_share(facts, SHARE_DATA_MIN));
     if (facts->claimed_bytes > 0) {
         uint64_t beside = sub_or_zero(usable, facts->claimed_bytes + part(REQUEST_POOL, pool_min) +
                                                   lasting_waste);
@@ -172,7 +185,7 @@ static uint64_t plan_data(const struct pressure_facts *facts, uint64_t pool_min)
             rules_data_floor(facts, &(struct pressure_claim){.bytes = facts->request_bytes});
         bound = min_u64(bound, max_u64(beside, floor));
     }
-    return min_u64(facts->max_bytes, max_u64(bound, rules_share(facts, SHARE_DATA_MIN)));
+    return min_u64(facts->max_bytes, bound);
 }
 
 /* Writers are slowed below twice `stop_bytes` of headroom, and stopped at `stop_bytes`. */
@@ -225,7 +238,7 @@ struct pressure_plan rules_plan(const struct pressure_facts *facts) {
         held[LEDGER_FREEING] > pool_min)
         plan.snapshot_rate = plan_rate(facts, margin);
     INVARIANT(2, plan.bounds[LEDGER_DATA] >=
-                     min_u64(facts->max_bytes, rules_share(facts, SHARE_DATA_MIN)));
+                     min_u64(facts->max_bytes, data_min(facts, facts->complete_bytes)));
     return plan;
 }
 
@@ -238,14 +251,23 @@ static uint64_t claimed_bytes(const struct pressure_facts *facts,
 
 /* Whether the pool could be `pool_bytes` once all remedies have worked. */
 static bool could_fit(const struct pressure_facts *facts, const struct pressure_claim *claim,
-                      uint64_t pool_bytes) {
+                      uint64_t pool_bytes, uint64_t complete_bytes) {
     uint64_t margin = rules_share(facts, SHARE_MARGIN);
     uint64_t staying = facts->totals.bytes[LEDGER_DATA] + min_u64(waste_bytes(facts), margin);
     // Evictions leave gaps. Less is set aside for them as a request arrives, so that a small change
     // elsewhere does not refuse it halfway.
-    uint64_t gaps = sub_or_zero(margin, part(ARRIVED, claim->held_bytes));
-    if (claim->may_evict) staying = min_u64(staying, rules_share(facts, SHARE_DATA_MIN) + gaps);
+    uint64_t gaps = sub_or_zero(margin + min_u64(part(FULL_GAPS, facts->limit_bytes), STACK_BYTES),
+                                part(ARRIVED, claim->held_bytes));
+    if (claim->may_evict) staying = min_u64(staying, data_min(facts, complete_bytes) + gaps);
     return staying + pool_bytes + margin <= facts->limit_bytes;
+}
+
+/* Whether a request could arrive, and then run. */
+static bool could_finish(const struct pressure_facts *facts, const struct pressure_claim *claim) {
+    uint64_t pool = claimed_bytes(facts, claim) + claim->later_bytes;
+    return could_fit(facts, claim, pool, facts->complete_bytes) &&
+           could_fit(facts, claim, pool + claim->copy_bytes,
+                     claim->held_bytes + claim->bytes + claim->later_bytes);
 }
 
 void rules_reserve(struct pressure_facts *facts, const struct pressure_claim *claim) {
@@ -258,7 +280,7 @@ void rules_reserve(struct pressure_facts *facts, const struct pressure_claim *cl
 enum pressure_verdict rules_judge(const struct pressure_facts *facts,
                                   const struct pressure_claim *claim) {
     uint64_t headroom = rules_headroom(facts, claim->kind);
-    uint64_t bytes = claim->bytes + claim->later_bytes;
+    uint64_t bytes = rules_claim_bytes(claim);
     bool is_small = bytes <= rules_share(facts, SHARE_SMALL_BUFFER);
     switch (claim->kind) {
     case PRESSURE_BUFFER:
@@ -273,13 +295,12 @@ enum pressure_verdict rules_judge(const struct pressure_facts *facts,
         return is_due && bytes + MB <= headroom ? PRESSURE_GO : PRESSURE_WAIT;
     }
     case PRESSURE_OVERDRAFT:
-        if (bytes > 0 && !could_fit(facts, claim, claimed_bytes(facts, claim) + claim->later_bytes))
-            return PRESSURE_REFUSE;
+        if (bytes > 0 && !could_finish(facts, claim)) return PRESSURE_REFUSE;
         return claim->bytes <= headroom ? PRESSURE_GO : PRESSURE_WAIT;
     case PRESSURE_CONNECTION:
         // The first connections fit into the margin, so an operator can reach any server.
         if (facts->connection_bytes < MB / 2) return PRESSURE_GO;
-        if (!could_fit(facts, claim, fixed_bytes(facts) + bytes + MB) ||
+        if (!could_fit(facts, claim, fixed_bytes(facts) + bytes + MB, 0) ||
             (!claim->may_evict && rules_headroom(facts, PRESSURE_FINISH) == 0))
             return PRESSURE_REFUSE;
         return bytes <= headroom ? PRESSURE_GO : PRESSURE_WAIT;

@@ -23,10 +23,11 @@ enum pressure_level {
 enum pressure_share {
     /* An enum ledger_account stands for the account's whole bound. */
     SHARE_MARGIN = LEDGER_ACCOUNT_COUNT,
-    SHARE_LAST_MARGIN,     /* The part of the margin that nothing may take. */
-    SHARE_UNASKED,         /* A command may grow by this much without asking. */
-    SHARE_PURGE,           /* Fewer free pages are not worth a purge. */
-    SHARE_DATA_MIN,        /* Nothing evicts data below this. */
+    SHARE_LAST_MARGIN, /* The part of the margin that nothing may take. */
+    SHARE_UNASKED,     /* A command may grow by this much without asking. */
+    SHARE_PURGE,       /* Fewer free pages are not worth a purge. */
+    SHARE_DATA_MIN, /* Evictions leave this much data, counting a request that has arrived whole, */
+    SHARE_DATA_LAST,       /* and this much in any case. */
     SHARE_SCRIPT_DATA_MIN, /* A script that may never end evicts no data below this. */
     SHARE_DATA_SLACK,      /* Writes may exceed the bound of data by this much. */
     SHARE_FREEING,
@@ -72,6 +73,7 @@ struct pressure_facts {
     uint64_t connection_bytes; /* what idle connections need, */
     uint64_t result_bytes;     /* unsent replies of writes, */
     uint64_t overdraft_bytes;  /* and the buffers of the one client that has the overdraft. */
+    uint64_t complete_bytes;   /* Its request, once that has arrived whole. */
     uint64_t request_bytes;    /* overdraft_bytes with that client's last claim. */
     uint64_t claimed_bytes;    /* The whole pool with that claim; 0: the claim evicts nothing. */
 };
@@ -98,12 +100,17 @@ enum pressure_kind {
 struct pressure_claim {
     enum pressure_kind kind;
     uint64_t bytes;       /* Needed now. */
-    uint64_t later_bytes; /* Needed afterwards, as far as that is known. */
+    uint64_t later_bytes; /* The rest of a request, as far as it is announced. */
+    uint64_t copy_bytes;  /* Needed when that request runs. */
     uint64_t held_bytes;  /* Already taken. */
     uint64_t waited_ms;
     bool may_evict;
     bool may_be_endless; /* A script that has not written. */
 };
+
+static inline uint64_t rules_claim_bytes(const struct pressure_claim *claim) {
+    return claim->bytes + claim->later_bytes + claim->copy_bytes;
+}
 
 enum pressure_verdict {
     PRESSURE_GO,

@@ -69,6 +69,22 @@ Test(rules, a_request_evicts_what_it_lacks_and_never_more_than_its_size) {
     cr_expect_eq(data_bound(&facts), facts.max_bytes);
 }
 
+Test(rules, only_a_request_that_has_arrived_evicts_below_a_quarter) {
+    struct pressure_facts facts = full_cache(0);
+    struct pressure_claim claim = {
+        .kind = PRESSURE_OVERDRAFT, .bytes = MB(400), .later_bytes = MB(400), .may_evict = true};
+    cr_expect_eq(rules_judge(&facts, &claim), PRESSURE_REFUSE);
+    claim.later_bytes = 0;
+    claim.copy_bytes = MB(400);
+    cr_expect_eq(rules_judge(&facts, &claim), PRESSURE_WAIT);
+    facts.request_bytes = facts.claimed_bytes = MB(1000);
+    cr_expect_eq(data_bound(&facts), MB(256));
+    facts.complete_bytes = MB(100);
+    cr_expect_eq(data_bound(&facts), MB(156));
+    facts.complete_bytes = MB(400);
+    cr_expect_eq(data_bound(&facts), MB(64));
+}
+
 Test(rules, memory_of_the_kernel_comes_out_of_the_pool) {
     struct pressure_facts facts = full_cache(0);
     uint64_t before = rules_plan(&facts).bounds[LEDGER_CLIENTS];

@@ -125,14 +125,15 @@ void command_room_stop_evictor(struct dispatcher *dispatcher) {
 }
 
 struct job {
-    const struct command_context *context;
+    struct dispatcher *dispatcher;
+    const struct command_context *context; /* NULL: between commands. */
     struct pressure_claim claim;
 };
 
 /* The command sleeps with its turn, so no other thread stops the world. The job waits for no slot. */
 static void run_job(void *arg) {
     const struct job *job = arg;
-    struct dispatcher *dispatcher = job->context->worker->dispatcher;
+    struct dispatcher *dispatcher = job->dispatcher;
     uint8_t spared_slots[SLOT_COUNT / 8] = {0};
     struct dispatch_worker *worker = mem_alloc_aligned_zero(sizeof(*worker), CACHE_LINE);
     worker->dispatcher = dispatcher;
@@ -140,7 +141,7 @@ static void run_job(void *arg) {
     rng_seed_from_os(&worker->rng);
     worker->clock.ticks = clock_ticks();
     worker_read_system_clocks(&worker->clock);
-    if (job->context->worker->guard.kind == GUARD_WORLD)
+    if (job->context != NULL && job->context->worker->guard.kind == GUARD_WORLD)
         find_slots(worker, job->context, spared_slots);
     dispatcher->room.evict(dispatcher->room.evict_state, worker, &job->claim);
     journal_unit_deinit(&worker->unit);
@@ -222,7 +223,8 @@ static bool evict_for(const struct command_context *context, size_t bytes) {
     if (verdict == PRESSURE_REFUSE && context->is_from_primary) verdict = PRESSURE_WAIT;
     if (verdict != PRESSURE_WAIT) return verdict == PRESSURE_GO;
     claim.may_evict = !context->is_from_primary; // History only defragments.
-    background_call(worker->dispatcher->room.evictor, run_job, &(struct job){context, claim});
+    background_call(worker->dispatcher->room.evictor, run_job,
+                    &(struct job){worker->dispatcher, context, claim});
     return pressure_fits(PRESSURE_WORK, bytes);
 }
 
@@ -255,7 +257,21 @@ static bool fits_last_margin(const struct command_context *context, size_t bytes
 
 /* The reader of history has asked for its effects. */
 static size_t effect_bytes(const struct command_context *context, size_t len) {
-    return context->is_from_primary ? 0 : command_room_effect_bytes(context_modules(context), len);
+    return context->is_from_primary
+               ? 0
+               : command_room_effect_bytes(context->worker->dispatcher->modules, len);
+}
+
+/* A write's own effect is made after its handler, which must leave the memory for it. */
+static size_t own_effect_bytes(const struct command_context *context) {
+    if (!context->is_journaled || context->has_effects ||
+        (context->command->flags & COMMAND_WRITE) == 0)
+        return 0;
+    size_t len = context->request->wire.len;
+    for (uint32_t i = 0; context->request->wire.len == 0 && i < context->argc; i++)
+        len += context->argv[i].len;
+    bool is_consumed = context->worker->consumed.request != NULL && !context->in_transaction;
+    return sub_or_zero(effect_bytes(context, len), is_consumed ? len - context->argv[1].len : 0);
 }
 
 static bool make_room(const struct command_context *context, size_t bytes) {
@@ -263,6 +279,7 @@ static bool make_room(const struct command_context *context, size_t bytes) {
     if (context == NULL) return pressure_fits(PRESSURE_WORK, bytes);
     size_t effects = context->worker->unit.bytes.len; // The commit will copy them.
     bytes += sub_or_zero(effect_bytes(context, effects), effects);
+    bytes += own_effect_bytes(context);
     if (!evict_for(context, bytes) && !fits_last_margin(context, bytes)) return false;
     if (context->worker->room.is_metered) ledger_reserve(bytes);
     return true;
@@ -292,6 +309,21 @@ void command_room_make_for_heap(size_t bytes) {
 
 bool command_room_make(size_t bytes) {
     return make_room(running_command(), bytes);
+}
+
+bool command_room_for_deletion(struct dispatch_worker *worker, size_t name_len, bool may_evict) {
+    struct dispatcher *dispatcher = worker->dispatcher;
+    if (LIKELY(name_len < COMMAND_ROOM_STEP / 4)) return true;
+    size_t bytes = command_room_effect_bytes(dispatcher->modules, name_len);
+    if (bytes == 0) return true;
+    if (running_command() != NULL) return command_room_make(bytes);
+    struct job job = {dispatcher, NULL, {.kind = PRESSURE_WORK, .bytes = bytes, .may_evict = true}};
+    if (may_evict && dispatcher->room.evictor != NULL && !exclusive_is_mine() &&
+        pressure_ask(job.claim) == PRESSURE_WAIT)
+        background_call(dispatcher->room.evictor, run_job, &job);
+    if (pressure_fits(PRESSURE_FINISH, bytes)) return true;
+    if (may_evict) pressure_note_refusal("the deletion of a long name");
+    return false;
 }
 
 /* Deleted keys, running commands and clients above their bound soon give their memory back. */

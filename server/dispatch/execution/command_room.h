@@ -39,6 +39,10 @@ bool command_room_keep_ahead(size_t bytes);
 /* The memory that an effect of `len` bytes takes on its way to replicas and the append-only file. */
 size_t command_room_effect_bytes(const struct command_modules *modules, size_t len);
 
+/* Before the server deletes keys or fields by itself, with their slot locked: the effect repeats their names.
+ * False: it does not fit now. A running command may always evict. */
+bool command_room_for_deletion(struct dispatch_worker *worker, size_t name_len, bool may_evict);
+
 /* For a command that names keys in its reply: they must stay until its script or transaction ends. */
 void command_room_spare_slot(const struct command_context *context, uint16_t slot);
 

@@ -1,26 +1,39 @@
-/* Lets a long request give its pages back while its arguments become values, so that it is in memory only
- * once. This concerns commands with COMMAND_CONSUMES_VALUES that have no room for a copy.
+/* Lets a long request give its pages back to the kernel as its arguments are stored, so that it is in memory
+ * only once. This happens only if a copy does not fit. Consumed bytes are undefined; those that the command
+ * logs show are kept.
  *
- * Keys, field names and what the command logs show move to the front of the request, and `argv` follows
- * them. The other bytes of a consumed value are undefined.
+ * The effect of a journaled write is made from all arguments. Such a request is consumed after its handler,
+ * before the journal copies the effect.
  */
 #pragma once
 
 #include "server/dispatch/context.h"
 
-void consume_values_slowly(const struct command_context *context, uint32_t end);
+void consume_arguments_slowly(const struct command_context *context, const uint8_t *needed,
+                              const struct bytes *first, uint32_t count);
 
-/* For a handler: it has stored the values before argument `end`. If it names its own effects, it has done
- * that for these values, too. It must not have replaced `context->argv`. */
-static inline void consume_values(const struct command_context *context, uint32_t end) {
-    // The command's own effect needs all arguments, so invoke_add_own_effect consumes them.
-    if (UNLIKELY(context->session->input != NULL) &&
-        (!context->is_journaled || context->has_effects))
-        consume_values_slowly(context, end);
+/* For a handler with COMMAND_CONSUMES_VALUES, before it stores these adjacent arguments. It reads none of
+ * them after mem_copy_last_use has, and nothing between the arguments of its first call and these. */
+static inline void consume_arguments(const struct command_context *context,
+                                     const struct bytes *first, uint32_t count) {
+    if (UNLIKELY(context->session->input != NULL))
+        consume_arguments_slowly(context, first->data, first, count);
 }
+
+/* The same for a key and the value behind it. The key can be read until the next call. */
+static inline void consume_value_of_key(const struct command_context *context,
+                                        const struct bytes *key) {
+    if (UNLIKELY(context->session->input != NULL))
+        consume_arguments_slowly(context, key->data, key + 1, 1);
+}
+
+/* The command will read no further argument, and will not run again. */
+void consume_rest(const struct command_context *context);
 
 /* -- for the owner of a session, whose `input` has the request -- */
 
-/* Lets the request's next run consume it. Returns by how much memory grows at most in that run. */
-size_t consume_begin(struct dispatch_worker *worker, const struct command_request *request);
+/* Lets the request's next run consume it, if its command allows that. Returns by how much memory grows at
+ * most in that run, or else `copied_bytes`. */
+size_t consume_begin(struct dispatch_worker *worker, const struct session *session,
+                     const struct command_request *request, size_t copied_bytes);
 void consume_end(struct dispatch_worker *worker);

@@ -3,6 +3,7 @@
 #include "server/dispatch/execution/acquire_internal.h"
 #include "server/dispatch/execution/admit_internal.h"
 #include "server/dispatch/execution/commit_internal.h"
+#include "server/dispatch/execution/consume.h"
 #include "server/dispatch/execution/forward_internal.h"
 #include "server/dispatch/execution/invoke_internal.h"
 #include "server/dispatch/execution/keys_internal.h"
@@ -54,6 +55,9 @@ static inline enum outcome run_guarded(struct dispatch_worker *worker, struct se
             session->errors_when_blocked = session->reply.error_count;
             outcome = OUTCOME_BLOCKED;
         }
+        if (UNLIKELY(worker->consumed.request != NULL) && outcome == OUTCOME_RUN &&
+            worker->unit.count > 0)
+            consume_rest(&context);
         commit_command(&context);
         if (UNLIKELY(worker->noted_count > 0) && !context.is_shared) blocking_serve_locked(worker);
     }

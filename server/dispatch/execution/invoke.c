@@ -1,6 +1,5 @@
 #include "server/dispatch/execution/clock_internal.h"
 #include "server/dispatch/execution/command_room.h"
-#include "server/dispatch/execution/consume.h"
 #include "server/dispatch/execution/invoke_internal.h"
 #include "server/dispatch/execution/keys_internal.h"
 #include "server/dispatch/stats/account_internal.h"
@@ -11,8 +10,6 @@ NOINLINE void invoke_add_own_effect(const struct command_context *context) {
     if (!journal_unit_add_request(context->unit, db, context->request->wire, context->argv,
                                   context->argc))
         journal_unit_add(context->unit, db, context->argv, context->argc);
-    if (UNLIKELY(context->worker->consumed.request != NULL))
-        consume_values_slowly(context, context->argc);
 }
 
 COLD void invoke_count_failure(const struct command_context *context, bool has_inner_errors) {

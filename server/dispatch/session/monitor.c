@@ -85,8 +85,7 @@ void monitor_show(struct dispatch_worker *worker, const struct command_context *
         size_t most = line.len + 4 * context->argv[i].len;
         bool must_ask = most > asked_len + STEP_BYTES;
         if (must_ask) asked_len = most;
-        bool is_consumed =
-            i > 1 && worker->consumed.request != NULL && worker->consumed.kept_end != NULL;
+        bool is_consumed = i > 1 && worker->consumed.from != NULL && !context->in_script;
         if (is_consumed || (must_ask && !pressure_fits(PRESSURE_WORK, 3 * most))) {
             buffer_append_text(&line, " \"(the rest does not fit into the memory limit)\"");
             break;

@@ -226,7 +226,9 @@ NOINLINE void key_usage_note(struct dispatch_worker *worker, const struct sessio
     bool is_sampled = reach_sample(worker);
     if (entry->has_keys && uses_keys(session, row)) {
         note_slot(worker->usage, (uint16_t)slot, is_write);
-        if (is_sampled || is_in_session(worker)) {
+        bool has_names =
+            worker->consumed.from == NULL || (request->has_key && row->keys[0].index == 1);
+        if ((is_sampled || is_in_session(worker)) && has_names) {
             struct use use = {
                 .keys = &request->key,
                 .key_count = 1,

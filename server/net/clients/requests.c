@@ -83,6 +83,7 @@ static NOINLINE enum dispatch_result ask_and_execute(struct client *client,
     } else {
         client->wait = WAIT_MEMORY;
     }
+    if (result != DISPATCH_PAUSED) client->room.complete_bytes = 0;
     consume_end(dispatch);
     session->reply.may_repeat = false;
     return result;

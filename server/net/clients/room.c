@@ -84,6 +84,7 @@ static size_t held_bytes(const struct client *client) {
 void room_count_overdraft(const struct client *client) {
     if (!client->room.has_overdraft) return;
     pressure_set(GAUGE_OVERDRAFT_BYTES, held_bytes(client));
+    pressure_set(GAUGE_COMPLETE_BYTES, client->room.complete_bytes);
     pressure_set(GAUGE_UNTOUCHED_BYTES,
                  sub_or_zero(mem_usable_size(client->in.data), client->in.cap));
 }
@@ -117,6 +118,7 @@ void room_release(struct client *client) {
     if (!client->room.has_overdraft) return;
     client->room.has_overdraft = client->room.uses_overdraft = false;
     pressure_set(GAUGE_OVERDRAFT_BYTES, 0);
+    pressure_set(GAUGE_COMPLETE_BYTES, 0);
     pressure_set(GAUGE_UNTOUCHED_BYTES, 0);
     pressure_ask((struct pressure_claim){.kind = PRESSURE_OVERDRAFT});
     atomic_store(&client->worker->network->room.is_overdrawn, false);
@@ -144,7 +146,7 @@ static uint64_t patience_ms(void) {
 
 static enum pressure_verdict ask(struct client *client, struct pressure_claim claim) {
     const struct client_room *room = &client->room;
-    if (!room->has_overdraft && pressure_fits(PRESSURE_BUFFER, claim.bytes + claim.later_bytes))
+    if (!room->has_overdraft && pressure_fits(PRESSURE_BUFFER, rules_claim_bytes(&claim)))
         return PRESSURE_GO;
     if (!claim.may_evict &&
         !pressure_fits(PRESSURE_WORK, claim.bytes + pressure_share(SHARE_UNREAD_OUTPUT)))
@@ -167,7 +169,7 @@ static enum pressure_verdict ask(struct client *client, struct pressure_claim cl
 enum pressure_verdict room_claim(struct client *client, struct pressure_claim claim) {
     enum pressure_verdict verdict = ask(client, claim);
     if (verdict == PRESSURE_WAIT || client->is_dying) {
-        room_wait(client, claim.bytes + claim.later_bytes);
+        room_wait(client, rules_claim_bytes(&claim));
         return PRESSURE_WAIT;
     }
     room_end_wait(client);
@@ -176,8 +178,7 @@ enum pressure_verdict room_claim(struct client *client, struct pressure_claim cl
 }
 
 bool room_claim_now(struct client *client, struct pressure_claim claim) {
-    if (!client->room.has_overdraft &&
-        pressure_fits(PRESSURE_BUFFER, claim.bytes + claim.later_bytes))
+    if (!client->room.has_overdraft && pressure_fits(PRESSURE_BUFFER, rules_claim_bytes(&claim)))
         return true;
     if (!take_overdraft(client)) return pressure_fits(PRESSURE_WORK, claim.bytes);
     uint64_t end_ms = clock_monotonic_ms() + ROOM_STALLED_MS;

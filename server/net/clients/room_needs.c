@@ -9,6 +9,7 @@
 #include "server/dispatch/execution/consume.h"
 #include "server/dispatch/execution/running.h"
 #include "server/dispatch/session/transaction.h"
+#include "server/keyspace/memory_options.h"
 #include "server/net/clients/client_internal.h"
 #include "server/structs/blob.h"
 
@@ -72,14 +73,27 @@ static struct pressure_claim claim_of_long_request(const struct client *client, 
         .may_evict = input_may_evict(client),
     };
     if (whole <= ROOM_LARGE_BYTES || row == NULL) return claim;
-    size_t copied = copies_arguments(row) ? whole : 0;
+    // The fewest copies that the command can do with. claim_copies knows all arguments.
+    bool is_consumed =
+        client->session.transaction == NULL && client->session.forwarding != FORWARDING_CLIENT;
+    uint32_t in_place = COMMAND_ADOPTS_VALUE | (is_consumed ? COMMAND_CONSUMES_VALUES : 0);
+    size_t value = copies_arguments(row) && (row->flags & in_place) == 0 ? whole : 0;
+    size_t effect = (row->flags & COMMAND_WRITE) != 0 ? whole : 0;
+    claim.copy_bytes = is_consumed ? max_u64(value, copy_bytes(client, effect, 0))
+                                   : copy_bytes(client, whole, value);
+    // maxmemory will refuse this write, so no key may be evicted for it.
+    const struct memory_options *limits = &client->worker->network->types->memory;
+    if ((row->flags & COMMAND_DENY_OOM) != 0 && limits->max_bytes > 0 &&
+        sub_or_zero(client->in_need, client->in.len) > limits->max_bytes &&
+        !pressure_fits(PRESSURE_BURST, claim.bytes + claim.later_bytes))
+        claim.copy_bytes = limits->max.whole_bytes;
+    // Lua copies the argument that is arriving in one piece.
+    if (row->class == COMMAND_CLASS_SCRIPT)
+        claim.copy_bytes += sub_or_zero(client->in_need, client->in.len);
     // As data, the buffer will count with its whole size class.
-    if ((row->flags & COMMAND_ADOPTS_VALUE) != 0)
-        copied = sub_or_zero(mem_good_size(whole), max_u64(whole, cap));
-    // Only the argument that is arriving is sure to be in memory twice.
-    if ((row->flags & COMMAND_CONSUMES_VALUES) != 0 && client->session.transaction == NULL)
-        copied = min_u64(copied, sub_or_zero(client->in_need, client->in.len));
-    claim.later_bytes += copy_bytes(client, whole, copied);
+    if ((row->flags & (COMMAND_ADOPTS_VALUE | COMMAND_WRITE)) ==
+        (COMMAND_ADOPTS_VALUE | COMMAND_WRITE))
+        claim.copy_bytes += sub_or_zero(mem_good_size(whole), max_u64(whole, cap));
     return claim;
 }
 
@@ -245,10 +259,16 @@ static enum pressure_verdict claim_queue(struct client *client, size_t len) {
     struct pressure_claim claim = {.bytes = step, .may_evict = true};
     // It is refused once it is clear that EXEC would find no room for the copies.
     if (client->room.has_overdraft)
-        claim.later_bytes = copy_bytes(client, transaction_write_bytes(&client->session),
-                                       transaction_value_bytes(&client->session));
+        claim.copy_bytes = copy_bytes(client, transaction_write_bytes(&client->session),
+                                      transaction_value_bytes(&client->session));
     enum pressure_verdict verdict = room_claim(client, claim);
-    if (verdict == PRESSURE_GO) client->room.queue_bytes = queued + step;
+    if (verdict != PRESSURE_GO) return verdict;
+    client->room.queue_bytes = queued + step;
+    // Or the command would be larger than the bound of data that its own claim has left.
+    if (len >= pressure_share(LEDGER_DATA) / 2) {
+        ledger_reserve(len);
+        room_hand_over(client);
+    }
     return verdict;
 }
 
@@ -256,6 +276,7 @@ static size_t request_copy_bytes(struct client *client, const struct command_req
     const struct command *row = request->entry->row;
     size_t len = request->wire.len;
     bool runs_here = client->session.forwarding != FORWARDING_CLIENT;
+    if (runs_here && row->group == GROUP_CONNECTION) len = 0; // It has no effect.
     if (runs_here && !copies_arguments(row)) {
         size_t key_bytes =
             (row->flags & COMMAND_DENY_OOM) != 0 && request->argc > 1 ? request->argv[1].len : 0;
@@ -274,26 +295,34 @@ static size_t request_copy_bytes(struct client *client, const struct command_req
         input->is_needed = lacks_room;
         return bytes;
     }
-    return lacks_room && runs_here && (row->flags & COMMAND_CONSUMES_VALUES) != 0
-               ? consume_begin(client->worker->dispatch, request)
+    // These may grow while they run, and MONITOR has seen them before they are consumed.
+    lacks_room |= len > pressure_share(SHARE_UNASKED) &&
+                  (row->class == COMMAND_CLASS_SCRIPT || copy_bytes(client, len, 0) > 0);
+    return lacks_room && runs_here
+               ? consume_begin(client->worker->dispatch, &client->session, request, copied)
                : copied;
 }
 
 /* For arguments that the server keeps outside the keyspace, beyond request_copy_bytes. */
-static size_t name_bytes(const struct session *session, const struct command_request *request) {
+static size_t name_bytes(const struct client *client, const struct command_request *request) {
     const struct command *row = request->entry->row;
     // An option's value is checked, applied, and kept for a rollback.
-    if ((row->flags & COMMAND_ADMIN) != 0 && row->group == GROUP_SERVER)
+    if ((row->flags & (COMMAND_ADMIN | COMMAND_WRITE | COMMAND_MAY_REPLICATE)) == COMMAND_ADMIN &&
+        row->group == GROUP_SERVER)
         return 3 * request->wire.len;
     size_t listeners = (size_t)request->argc * LISTENER_BYTES;
     // A blocked client keeps its command. A subscription is in two tables, and in its reply.
     const uint32_t subscribes = COMMAND_PUBSUB | COMMAND_NO_SCRIPT;
     if ((row->flags & COMMAND_BLOCKING) != 0 || (row->flags & subscribes) == subscribes)
         return listeners + ((row->flags & COMMAND_WRITE) != 0 ? 1 : 2) * request->wire.len;
-    if (only_reads(row) && session->tracking != NULL && request->entry->has_keys &&
+    if (only_reads(row) && client->session.tracking != NULL && request->entry->has_keys &&
         request->argc > 1)
         return request->has_key ? request->argv[1].len : listeners + request->wire.len;
-    return (row->flags & (COMMAND_PUBSUB | COMMAND_TRANSACTION)) != 0 ? listeners : 0;
+    if ((row->flags & COMMAND_PUBSUB) == 0)
+        return (row->flags & COMMAND_TRANSACTION) != 0 ? listeners : 0;
+    // The cluster bus copies a message. Its subscribers would be closed if it left no headroom.
+    return listeners + pressure_cap(SHARE_MARGIN, request->wire.len) +
+           (client->worker->network->modules->is_cluster ? request->wire.len : 0);
 }
 
 static enum pressure_verdict claim_copies(struct client *client,
@@ -311,18 +340,20 @@ static enum pressure_verdict claim_copies(struct client *client,
         bytes = request_copy_bytes(client, request);
         if (request->entry->has_keys && !request->has_key)
             bytes += request->argc / max_u64((uint64_t)row->keys[0].step, 1) * sizeof(struct key);
-        // Handlers such as HDEL's and XADD's rearrange the arguments in a vector of their own.
-        if (request->has_key &&
-            (row->flags & (COMMAND_WRITE | COMMAND_CONSUMES_VALUES)) == COMMAND_WRITE)
+        // Handlers such as HDEL's, and those with options such as XADD's, rearrange the arguments in a vector of their own.
+        if (request->has_key && (row->flags & COMMAND_WRITE) != 0 &&
+            ((row->flags & COMMAND_CONSUMES_VALUES) == 0 || row->arity < -4))
             bytes += request->argc * sizeof(struct bytes);
-        bytes += name_bytes(session, request);
+        bytes += name_bytes(client, request);
     }
     enum pressure_verdict verdict =
         bytes < ROOM_FREE_BYTES
             ? PRESSURE_GO
             : room_claim(client, (struct pressure_claim){.bytes = bytes, .may_evict = true});
     if (verdict == PRESSURE_GO) ledger_reserve(bytes);
-    if (verdict == PRESSURE_GO && (row->flags & COMMAND_DENY_OOM) != 0) room_hand_over(client);
+    if (verdict == PRESSURE_GO &&
+        ((row->flags & COMMAND_DENY_OOM) != 0 || row->class == COMMAND_CLASS_SCRIPT))
+        room_hand_over(client);
     return verdict;
 }
 
@@ -406,6 +437,9 @@ enum pressure_verdict room_for_command(struct client *client,
     struct session *session = &client->session;
     if (UNLIKELY(request->entry == NULL)) return PRESSURE_GO;
     const struct command *row = request->entry->row;
+    client->room.complete_bytes =
+        request->wire.len + (command_is_exec(row) ? transaction_bytes(session) : 0);
+    room_count_overdraft(client);
     if (pressure_level() != PRESSURE_NORMAL && must_wait_for_readers(client, row))
         return PRESSURE_WAIT;
     if (overfills_session(session, request))

@@ -11,6 +11,22 @@
 #include "server/net/commands/connection_internal.h"
 #include "server/net/network_internal.h"
 #include "server/pubsub/pubsub.h"
+#include "server/structs/blob.h"
+
+static void give_back_blob(void *blob) {
+    blob_give_back(blob);
+}
+
+/* If a copy may not fit, the reply is sent from the request's buffer, and data yields to it. */
+static void reply_argument(struct command_context *context) {
+    struct blob_offer *input = context->session->input;
+    if (LIKELY(input == NULL || !(input->is_needed || context->in_transaction) ||
+               context->argv[1].len < LOAN_MIN_BYTES))
+        return reply_bulk(context->reply, context->argv[1]);
+    struct blob *blob = blob_borrow_bytes(input, context->argv[1]);
+    context->reply->uses_headroom |= input->is_needed;
+    reply_bulk_take(context->reply, blob_view(blob), give_back_blob, blob);
+}
 
 void connection_ping(struct command_context *context) {
     if (context->argc > 2) {
@@ -19,16 +35,17 @@ void connection_ping(struct command_context *context) {
         // For subscribers the reply has the form of a message, as everything that they get.
         reply_array(context->reply, 2);
         reply_bulk_text(context->reply, "pong");
-        reply_bulk(context->reply, context->argc == 2 ? context->argv[1] : BYTES_LITERAL(""));
+        if (context->argc == 2) return reply_argument(context);
+        reply_bulk_text(context->reply, "");
     } else if (context->argc == 2) {
-        reply_bulk(context->reply, context->argv[1]);
+        reply_argument(context);
     } else {
         reply_raw(context->reply, BYTES_LITERAL("+PONG\r\n"));
     }
 }
 
 void connection_echo(struct command_context *context) {
-    reply_bulk(context->reply, context->argv[1]);
+    reply_argument(context);
 }
 
 void connection_select(struct command_context *context) {

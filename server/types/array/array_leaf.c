@@ -5,6 +5,7 @@
 
 #include "server/base/check.h"
 #include "server/base/mem.h"
+#include "server/base/mem_copy.h"
 
 enum { OFFSET_BYTES = 2 };
 
@@ -85,7 +86,7 @@ static void write_entry(struct array_leaf *leaf, uint32_t at, struct entry entry
 }
 
 static void write_value(struct array_leaf *leaf, uint64_t offset, struct bytes value) {
-    if (value.len > 0) memcpy(leaf->data + offset, value.data, value.len);
+    mem_copy_last_use(leaf->data + offset, value);
 }
 
 static struct array_leaf *reserve(struct array_leaf *leaf, size_t bytes) {

@@ -42,9 +42,8 @@ static bool has_room(uint64_t first, uint64_t count) {
 /* Stores an argument. True: the index had no value. */
 static bool store(struct command_context *context, struct array *array, uint64_t index,
                   uint32_t argument) {
-    bool is_new = array_set(array, index, context->argv[argument]);
-    consume_values(context, argument + 1);
-    return is_new;
+    consume_arguments(context, context->argv + argument, 1);
+    return array_set(array, index, context->argv[argument]);
 }
 
 void array_arset(struct command_context *context) {

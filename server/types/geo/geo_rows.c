@@ -224,7 +224,7 @@ const struct command geo_commands[] = {
         .arity = -5,
         .group = GROUP_GEO,
         .class = COMMAND_CLASS_KEYS,
-        .flags = COMMAND_DENY_OOM | COMMAND_WRITE,
+        .flags = COMMAND_DENY_OOM | COMMAND_WRITE | COMMAND_CONSUMES_VALUES,
         .categories = CATEGORY_GEO,
         .keys = {{.begin = KEY_BEGIN_INDEX, .index = 1, .step = 1, .flags = KEY_RW | KEY_UPDATE}},
         .handler = geo_geoadd,

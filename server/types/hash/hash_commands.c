@@ -167,8 +167,8 @@ static bool set_pairs(struct command_context *context, int64_t *out_new_count) {
     if (pair_count >= DISTINCT_WORDS_MIN) hash_expect_pairs(&write, context->argv + 2, pair_count);
     *out_new_count = 0;
     for (uint32_t i = 2; i < context->argc; i += 2) {
+        consume_arguments(context, context->argv + i, 2);
         *out_new_count += hash_write_field(context, &write, context->argv[i], context->argv[i + 1]);
-        consume_values(context, i + 2);
     }
     // A command may name a field many times.
     if (was_small && UNLIKELY(hash_table_of(write.record) != NULL) &&

@@ -1,6 +1,7 @@
 /* Values and deadlines in one command: HSETEX, HGETEX, HGETDEL. */
 #include "server/base/mem.h"
 #include "server/base/number.h"
+#include "server/dispatch/execution/consume.h"
 #include "server/types/distinct_words.h"
 #include "server/types/hash/hash_write_internal.h"
 
@@ -190,6 +191,7 @@ static void propagate_ends(struct command_context *context, const struct hash_wr
 
 static void set_value(struct command_context *context, struct hash_write *write,
                       const struct ex_options *options, uint32_t at, int64_t deadline_ms) {
+    consume_arguments(context, context->argv + at, 2);
     struct bytes field = context->argv[at];
     if ((options->options & OPTION_KEEPTTL) != 0 && write->times != HASH_TIMES_NONE)
         (void)hash_get_deadline(write->record, field, context_hidden_until_ms(context),

@@ -1,5 +1,6 @@
 /* Deadlines of fields: their expiry, and HEXPIRE, HTTL, HPERSIST and related commands. */
 #include "server/base/mem.h"
+#include "server/dispatch/execution/command_room.h"
 #include "server/types/deadline.h"
 #include "server/types/hash/hash_write_internal.h"
 
@@ -14,6 +15,25 @@ static void report_end(struct command_context *context, const struct key *key,
     context_propagate(context, words, 2 + count);
     context_changed(context, key, EVENT_EXPIRED, "hexpired");
     context_subkey_event(context, key, EVENT_HASH, "hexpired", words + 2, count);
+}
+
+/* Returns how many of the fields have the memory for their effect. The others stay due. */
+static uint32_t postpone_excess(const struct command_context *context, const struct key *key,
+                                struct hash_table *hash, struct record *const *fields,
+                                uint32_t count) {
+    size_t len = key->name.len;
+    uint32_t taken = 0;
+    while (taken < count && (taken == 0 || len - key->name.len < COMMAND_ROOM_STEP))
+        len += record_key(fields[taken++]).len;
+    if (!command_room_for_deletion(context->worker, len, true)) taken = 0;
+    struct table_hasher hasher = hash_hasher(hash);
+    for (uint32_t i = taken; i < count; i++) {
+        struct bytes name = record_key(fields[i]);
+        struct table_entry entry =
+            table_find_entry(&hash->table, name, hasher.order(hasher.state, name));
+        table_note_deadline(&hash->table, &entry, record_deadline_ms(fields[i]));
+    }
+    return taken;
 }
 
 /* About when the next field is due; 0: no field has a deadline. */
@@ -34,6 +54,7 @@ uint32_t hash_expire_parts(struct command_context *context, const struct key *ke
     keyspace_before_change(context->keyspace, key, record);
     uint32_t found = table_collect_due(table, context->now_ms, UINT32_MAX, &cursor, due,
                                        DATA_TYPE_EXPIRE_MAX, &earliest);
+    found = postpone_excess(context, key, hash_table_of(record), due, found);
     if (found > 0) {
         report_end(context, key, due, found);
         for (uint32_t i = 0; i < found; i++)

@@ -271,7 +271,8 @@ const struct command hash_timed_commands[] = {
         .arity = -6,
         .group = GROUP_HASH,
         .class = COMMAND_CLASS_KEYS,
-        .flags = COMMAND_WRITE | COMMAND_DENY_OOM | COMMAND_FAST | COMMAND_USES_CLOCK,
+        .flags = COMMAND_WRITE | COMMAND_DENY_OOM | COMMAND_FAST | COMMAND_USES_CLOCK |
+                 COMMAND_CONSUMES_VALUES,
         .categories = CATEGORY_HASH,
         .keys = KEYS_AT(1, KEY_RW | KEY_INSERT),
         .replicas = {.kinds = IN_REDIS_8_0 | IN_VALKEY | IN_DUNLIN_0_1,

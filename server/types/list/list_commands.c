@@ -57,8 +57,8 @@ static void push_many(const struct command_context *context, struct record *reco
     for (uint32_t from = 2, end = 2; from < context->argc; from = end) {
         for (size_t len = 0; end < context->argc && len < PIECE_BYTES; end++)
             len += context->argv[end].len;
+        consume_arguments(context, context->argv + from, end - from);
         list_push_all(record, context->argv + from, end - from, at_head, context->types);
-        consume_values(context, end);
     }
 }
 
@@ -76,6 +76,7 @@ static ALWAYS_INLINE void push(struct command_context *context, bool at_head, bo
     }
     if (record == NULL) record = list_record_create(key.name);
     if (LIKELY(context->argc == 3)) {
+        consume_arguments(context, context->argv + 2, 1);
         list_push(record, context->argv[2], at_head, context->types);
     } else {
         push_many(context, record, at_head);

@@ -1,6 +1,8 @@
 /* The structure of a list: one listpack, or a tree of them. */
 #include "server/base/check.h"
 #include "server/base/mem.h"
+#include "server/base/pressure/pressure.h"
+#include "server/dispatch/execution/command_room.h"
 #include "server/keyspace/recoder.h"
 #include "server/rdb/rdb_lzf.h"
 #include "server/types/list/list_internal.h"
@@ -63,6 +65,7 @@ static size_t plain_bytes(const void *leaf) {
 static NOINLINE uint8_t *plain_copy(const void *leaf) {
     if (form_of(leaf) == LEAF_RECODED) return compressed_block_expand(leaf);
     const struct compressed_leaf *compressed = memory_of(leaf);
+    if (UNLIKELY(compressed->len >= COMMAND_ROOM_STEP)) command_room_keep_ahead(compressed->len);
     uint8_t *block = mem_alloc(compressed->len);
     ASSERT(
         rdb_lzf_decompress(bytes_of(compressed->data, compressed->size), block, compressed->len));
@@ -108,6 +111,10 @@ static void compress_leaf(struct leaf_place *place) {
     uint8_t *block = open_leaf(place);
     size_t len = listpack_bytes(block);
     if (len < COMPRESS_FROM || len > UINT32_MAX) return;
+    // Decompression can't fail, so under a memory limit a very long leaf stays as it is.
+    if (UNLIKELY(len >= COMMAND_ROOM_STEP) && pressure_is_limited() &&
+        (len > pressure_share(SHARE_REQUEST) || !pressure_fits(PRESSURE_WORK, len)))
+        return;
     struct compressed_leaf *compressed = mem_alloc(sizeof(*compressed) + len);
     // Compression that saves nothing is not used.
     uint32_t size =

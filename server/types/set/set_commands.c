@@ -89,8 +89,8 @@ void set_sadd(struct command_context *context) {
     if (outgrows_listpack(context, record)) set_make_large(record, context->argc - 2, policy.seed);
     int64_t added = 0;
     for (uint32_t i = 2; i < context->argc; i++) {
+        consume_arguments(context, context->argv + i, 1);
         added += set_add(record, context->argv[i], &policy);
-        consume_values(context, i + 1);
     }
     if (entry.record == NULL) context_insert_take(context, &key, record);
     if (added > 0) {

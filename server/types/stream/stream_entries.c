@@ -3,6 +3,8 @@
  */
 #include "server/base/check.h"
 #include "server/base/mem.h"
+#include "server/dispatch/execution/consume.h"
+#include "server/dispatch/execution/running.h"
 #include "server/rdb/rdb_stream_node.h"
 #include "server/types/stream/stream_internal.h"
 
@@ -156,7 +158,9 @@ static void append_entry(uint8_t **block, bool is_same, struct stream_id differe
     const int64_t head[] = {is_same ? RDB_STREAM_ENTRY_SAME_FIELDS : 0, (int64_t)difference.ms,
                             (int64_t)difference.seq, pair_count};
     listpack_append_numbers(block, head, is_same ? 3 : 4);
+    const struct command_context *context = running_command();
     for (uint32_t i = 0; i < pair_count; i++) {
+        if (context != NULL) consume_arguments(context, pairs + (size_t)i * 2, 2);
         if (!is_same) listpack_append(block, pairs[i * 2]);
         listpack_append(block, pairs[i * 2 + 1]);
     }

@@ -547,7 +547,7 @@ const struct command stream_commands[] = {
         .arity = -5,
         .group = GROUP_STREAM,
         .class = COMMAND_CLASS_KEYS,
-        .flags = COMMAND_DENY_OOM | COMMAND_FAST | COMMAND_WRITE,
+        .flags = COMMAND_DENY_OOM | COMMAND_FAST | COMMAND_WRITE | COMMAND_CONSUMES_VALUES,
         .categories = CATEGORY_STREAM,
         .keys = {{.begin = KEY_BEGIN_INDEX,
                   .index = 1,

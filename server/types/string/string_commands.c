@@ -502,9 +502,9 @@ static void store_pairs(struct command_context *context) {
         struct key key = context_key(context, i);
         struct table_entry entry;
         (void)context_find_for_write(context, &key, &entry);
+        consume_value_of_key(context, &context->argv[2 * i + 1]);
         string_store(context, &key, &entry, context->argv[2 * i + 2], 0);
         context_changed(context, &key, EVENT_STRING, "set");
-        consume_values(context, 2 * i + 3);
     }
 }
 
@@ -533,6 +533,7 @@ static void store_pair_with(struct command_context *context, uint32_t index,
                             const struct set_options *set, int64_t deadline_ms) {
     struct key key = context_key(context, index);
     struct bytes value = context->argv[2 * index + 3];
+    consume_value_of_key(context, &context->argv[2 * index + 2]);
     bool keeps = (set->options & OPTION_KEEPTTL) != 0;
     struct table_entry entry;
     bool exists = context_find_for_write(context, &key, &entry);
@@ -545,7 +546,6 @@ static void store_pair_with(struct command_context *context, uint32_t index,
     } else {
         propagate_set(context, key.name, value, keeps ? "KEEPTTL" : NULL, 0);
     }
-    consume_values(context, 2 * index + 4);
 }
 
 /* True when all keys meet the condition: none exists (NX), or all do (XX). */

@@ -1,6 +1,7 @@
 /* String records, without a keyspace. */
 #include "server/base/check.h"
 #include "server/base/mem.h"
+#include "server/base/mem_copy.h"
 #include "server/base/number.h"
 #include "server/types/string/string_internal.h"
 
@@ -102,7 +103,7 @@ struct record *string_record_create_text(struct bytes key, struct bytes value, b
         });
     }
     struct blob *blob = blob_create(value.len);
-    if (value.data != NULL) memcpy(blob->data, value.data, value.len);
+    if (value.data != NULL) mem_copy_last_use(blob->data, value);
     blob->len = value.len;
     return string_record_create_blob(key, blob, has_deadline, deadline_ms);
 }
@@ -188,7 +189,7 @@ static bool overwrite_blob(const struct record *record, struct bytes value) {
     struct blob *blob = record_pointer(record);
     if (blob_is_shared(blob) || value.len > blob->cap || value.len < blob->cap / 2) return false;
     cow_before_end(&blob->readers);
-    memcpy(blob->data, value.data, value.len);
+    mem_copy_last_use(blob->data, value);
     blob->len = value.len;
     return true;
 }

@@ -176,8 +176,8 @@ static struct record *build(struct command_context *context, struct bytes key,
     for (uint32_t i = first_score; i < context->argc; i += 2) {
         double score = 0;
         number_parse_double(context->argv[i], &score);
+        consume_arguments(context, context->argv + i + 1, 1);
         struct record *known = zset_builder_add(&builder, context->argv[i + 1], score);
-        consume_values(context, i + 2);
         if (known == NULL || options->only_new || score == zset_record_score(known) ||
             is_wrong_way(options, zset_record_score(known), score))
             continue;
@@ -211,8 +211,8 @@ static void add(struct command_context *context, const struct add_options *optio
         for (uint32_t i = first_score; is_number && i < context->argc; i += 2) {
             if (first_score + 2 < context->argc) // A single score has been read already.
                 number_parse_double(context->argv[i], &score);
+            consume_arguments(context, context->argv + i + 1, 1);
             is_number = add_one(record, options, context->argv[i + 1], score, &policy, &counts);
-            consume_values(context, i + 2);
         }
         if (entry.record == NULL) context_insert_take(context, &key, record);
     }

@@ -95,6 +95,21 @@ def test_a_request_of_many_values_needs_no_room_for_a_copy(lab, appendonly, coun
                 assert all(connection.call_all([write[0][0] + 'REM', 'k', value] for value in values))
 
 
+def test_long_arguments_are_in_memory_once(lab):
+    long = random.Random(1).randbytes(31 * MB)
+    parts = [long[at:at + 100000] for at in range(0, len(long), 100000)]
+    pairs = [word for pair in enumerate(parts) for word in pair]
+    with start(lab).connect() as connection:
+        connection.call('CLIENT', 'NO-EVICT', 'ON')  # On a busy machine the test may stall.
+        for reply, *commands in (
+                (b'1-0', ['XADD', 'k', 1, *pairs]), (parts[99], ['EVAL', 'return ARGV[100]', 0, *parts]), (long, ['ECHO', long]),
+                (parts[99], ['HSETEX', 'k', 'FIELDS', len(parts), *pairs, 'KEEPTTL'], ['HGET', 'k', 99]),
+                (1, ['GEOADD', 'k', *[word for part in parts for word in (1, 2, part)]], ['ZREM', 'k', parts[99]]),
+                (long[-MB:], ['HSET', 'k', long[:MB], long[-MB:], 'f', long[MB:-MB]], ['HGET', 'k', long[:MB]])):
+            connection.call('FLUSHALL', 'SYNC')
+            assert bool([connection.call(*words) for words in commands][-1] == reply), commands[0][0]
+
+
 def test_a_woken_pop_that_can_not_fit_leaves_the_elements(lab):
     node, value = start(lab, {'maxmemory-policy': 'noeviction'}), random.randbytes(98000)
     with node.connect() as writer, node.connect() as greedy, node.connect() as modest:
