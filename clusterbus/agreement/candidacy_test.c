@@ -322,6 +322,23 @@ Test(candidacy, a_replica_outside_the_set_must_catch_up_even_after_the_log_has_e
     cr_assert(stands_without_log(false, 100));
 }
 
+Test(candidacy, a_replica_whose_restart_the_log_lacks_at_its_end_must_catch_up_too) {
+    struct fixture f;
+    start(&f);
+    stand_by_order(&f);
+    f.now.mono_ms += f.config.manual_failover_timeout_ms + 1;
+    cr_assert(!wins(&f)); /* It declines, which counts as a restart. */
+    f.facts.confirms_some = true;
+    fixture_commit(&f, TOPOLOGY_END, 'b', 'b', false);
+    fixture_hear_primary(&f);
+    fixture_say_fail(&f, 'b', 'd');
+    for (int i = 0; i < 25; i++) {
+        fixture_tick(&f);
+        cr_assert(!fixture_sent(&f, '*', WIRE_VOTE_REQUEST, NULL));
+    }
+    fixture_end(&f);
+}
+
 Test(candidacy, an_empty_primary_waits_for_a_replica_that_took_over_as_the_log_ended) {
     struct fixture f;
     struct wire_header header;

@@ -451,9 +451,12 @@ static void set_free(struct bus *bus, uint64_t ended) {
 /* An operator who ends the log for one shard has not given up the confirmed writes of the others. */
 static void remember_standing(struct bus *bus) {
     const struct topology_member *me = member_of(bus, &bus->myself->id);
-    if (me != NULL && (!i_am_primary(bus) || bus_awaits_successor(bus)) &&
-        my_shard(bus)->is_confirming)
-        bus->gossip->data.out_of_sync_ms = me->standing == TOPOLOGY_IN_SYNC ? 0 : bus->now_ms;
+    if (me == NULL || (i_am_primary(bus) && !bus_awaits_successor(bus))) return;
+    /* A view without this replica's restart may lack its removal from the set, too. */
+    bool is_stale = !i_am_primary(bus) && me->incarnation != bus->log.status.incarnation;
+    if (my_shard(bus)->is_confirming || (is_stale && bus->facts.confirms_some))
+        bus->gossip->data.out_of_sync_ms =
+            me->standing == TOPOLOGY_IN_SYNC && !is_stale ? 0 : bus->now_ms;
 }
 
 void log_end(struct bus *bus, uint64_t generation, const char *why) {

@@ -183,36 +183,72 @@ Test(data_origin, a_synchronisation_that_was_cut_leaves_nothing_to_take_over_wit
     fixture_end(&f);
 }
 
+static const char siblings[] =
+    FIXTURE_LINE("aaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaa", "7000",
+                 "myself,slave bbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbb 0 0 1 connected")
+        FIXTURE_LINE("bbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbb", "7001",
+                     "master - 0 0 1 connected 0-5460")
+            FIXTURE_LINE("cccccccccccccccccccccccccccccccccccccccc", "7002",
+                         "master - 0 0 2 connected 5461-10922")
+                FIXTURE_LINE("dddddddddddddddddddddddddddddddddddddddd", "7003",
+                             "master - 0 0 3 connected 10923-16383")
+                    FIXTURE_LINE("eeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeee", "7004",
+                                 "slave bbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbb 0 0 1 "
+                                 "connected") "vars currentEpoch 3 lastVoteEpoch 0\n";
+
+static void say_data(struct fixture *f, char sender, struct wire_data_status status) {
+    struct wire_header header;
+    uint8_t extension[WIRE_EXTENSION_SIZE(sizeof(status))];
+    wire_put_data_status(extension, &status);
+    fixture_header(f, sender, WIRE_PONG, &header);
+    header.repl_offset = status.history.offset;
+    header.extension_count = 1;
+    fixture_say(f, BUS_LINK_NONE, &header, bytes_of(extension, sizeof(extension)));
+}
+
+static void follow_sibling(struct fixture *f) {
+    struct wire_header header;
+    fixture_start(f, siblings);
+    fixture_hear_primary(f);
+    fixture_header(f, 'e', WIRE_PONG, &header);
+    header.replica_of = (struct node_id){{0}};
+    header.config_epoch = header.current_epoch = 4;
+    fixture_say(f, BUS_LINK_NONE, &header, BYTES_LITERAL(""));
+    const struct bus_effect *role = fixture_effect(f, BUS_EFFECT_BECOME_REPLICA);
+    cr_assert_not_null(role);
+    cr_assert_eq(role->node.text[0], 'e');
+    f->facts.primary_link = BUS_PRIMARY_NEVER_LINKED;
+}
+
+Test(data_origin, a_replica_that_a_replaced_primary_has_emptied_does_not_stand) {
+    static const struct {
+        uint32_t keys, offset, idle_bytes;
+        bool stands;
+    } rows[] = {{0, 60, 0, false}, {1, 60, 0, true}, {0, 50, 0, true}, {0, 60, 10, true}};
+    for (size_t i = 0; i < ARRAY_COUNT(rows); i++) {
+        struct fixture f;
+        follow_sibling(&f);
+        f.key_count = rows[i].keys;
+        f.facts.history = (struct bus_history){.id = 6, .offset = rows[i].offset};
+        f.facts.idle_bytes = rows[i].idle_bytes;
+        say_data(&f, 'e', (struct wire_data_status){.history = {7, 50, 6, 50}});
+        fixture_say_fail(&f, 'c', 'e');
+        cr_assert_eq(fixture_wait_for_request(&f, 5000) != UINT64_MAX, rows[i].stands, "row %zu",
+                     i);
+        fixture_end(&f);
+    }
+}
+
 /* e takes over from b. Before I have received its data, it dies as well. */
 Test(data_origin, a_sibling_that_won_has_newer_data_than_i) {
     struct fixture f;
-    static const char siblings[] =
-        FIXTURE_LINE("aaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaa", "7000",
-                     "myself,slave bbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbb 0 0 1 connected")
-            FIXTURE_LINE("bbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbb", "7001",
-                         "master - 0 0 1 connected 0-5460")
-                FIXTURE_LINE("cccccccccccccccccccccccccccccccccccccccc", "7002",
-                             "master - 0 0 2 connected 5461-10922")
-                    FIXTURE_LINE("dddddddddddddddddddddddddddddddddddddddd", "7003",
-                                 "master - 0 0 3 connected 10923-16383")
-                        FIXTURE_LINE("eeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeeee", "7004",
-                                     "slave bbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbb 0 0 1 "
-                                     "connected") "vars currentEpoch 3 lastVoteEpoch 0\n";
-    struct wire_header header;
-    struct bytes none = {NULL, 0};
-    fixture_start(&f, siblings);
-    fixture_hear_primary(&f);
-    fixture_header(&f, 'e', WIRE_PONG, &header);
-    header.replica_of = (struct node_id){{0}};
-    header.config_epoch = header.current_epoch = 4;
-    fixture_say(&f, BUS_LINK_NONE, &header, none);
-    const struct bus_effect *role = fixture_effect(&f, BUS_EFFECT_BECOME_REPLICA);
-    cr_assert_not_null(role);
-    cr_assert_eq(role->node.text[0], 'e');
-    f.facts.primary_link = BUS_PRIMARY_NEVER_LINKED;
+    follow_sibling(&f);
     f.facts.confirms_some = true;
     fixture_say_fail(&f, 'c', 'e');
     cr_assert_eq(fixture_wait_for_request(&f, 5000), UINT64_MAX);
+    set_validity_factor(&f, 0);
+    cr_assert_eq(fixture_wait_for_request(&f, 5000), UINT64_MAX, "age is not the reason");
+    set_validity_factor(&f, 10);
     f.facts.confirms_some = false;
     cr_assert_neq(fixture_wait_for_request(&f, 5000), UINT64_MAX, "it has confirmed nothing");
     cr_assert_eq(order(&f, BUS_COMMAND_FAILOVER_FORCE), BUS_OK, "the operator may want it so");
@@ -384,16 +420,6 @@ Test(data_origin, a_successor_is_waited_for_while_it_could_be_elected_and_no_lon
     fixture_live(&f, FIXTURE_NT * 5 + 5000, "");
     cr_assert(!bus_awaits_successor(f.bus));
     fixture_end(&f);
-}
-
-static void say_data(struct fixture *f, char sender, struct wire_data_status status) {
-    struct wire_header header;
-    uint8_t extension[WIRE_EXTENSION_SIZE(sizeof(status))];
-    wire_put_data_status(extension, &status);
-    fixture_header(f, sender, WIRE_PONG, &header);
-    header.repl_offset = status.history.offset;
-    header.extension_count = 1;
-    fixture_say(f, BUS_LINK_NONE, &header, bytes_of(extension, sizeof(extension)));
 }
 
 Test(data_origin, a_primarys_own_fail_counts_only_while_it_waits) {

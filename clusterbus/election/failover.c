@@ -54,6 +54,13 @@ static bool was_linked_for(const struct bus *bus, const struct node *primary) {
     return false;
 }
 
+/* A replaced primary deletes the keys that it loses, on its replicas too. */
+static bool has_writes_of_replaced(const struct bus *bus, const struct node *primary) {
+    struct bus_history mine = bus->facts.history;
+    return bus->gossip->data.origin == DATA_OF_SHARD && primary->tells_data &&
+           mine.offset > history_shared(mine, primary->data.history) + bus->facts.idle_bytes;
+}
+
 /* My primary's slots may have changed while I was away, or before my files were written. Data that
  * has keys, but none of its slots, belongs to another shard. Keys of a slot that it imports count
  * as its own, and those of a slot that it has given up do not. */
@@ -66,7 +73,7 @@ static bool holds_its_keys(const struct bus *bus, const struct node *primary) {
             slot_bits_has(served, slot) || slot_map_importing(bus->slots, slot) != MEMBER_NONE;
         if (is_its && bus->host.slot_key_count(bus->host.context, slot) > 0) return true;
     }
-    return bus->host.key_count(bus->host.context) == 0;
+    return bus->host.key_count(bus->host.context) == 0 && !has_writes_of_replaced(bus, primary);
 }
 
 bool failover_has_data(const struct bus *bus) {
@@ -79,10 +86,7 @@ static bool data_are_too_old(const struct bus *bus) {
     uint32_t factor = bus->config.replica_validity_factor;
     if (factor == 0) return false;
     const struct bus_facts *facts = &bus->facts;
-    /* An earlier primary's data will do, unless its successor may have confirmed writes without a log. */
-    bool is_current =
-        bus->gossip->data.origin == DATA_OF_PRIMARY || i_am_bound(bus) || !facts->confirms_some;
-    if (!is_current || !facts->has_heard_primary) return true;
+    if (!facts->has_heard_primary) return true;
     uint64_t since_ms = facts->primary_heard_mono_ms;
     uint64_t age_ms = bus->now.mono_ms > since_ms ? bus->now.mono_ms - since_ms : 0;
     uint64_t timeout_ms = bus->config.node_timeout_ms;
@@ -91,7 +95,11 @@ static bool data_are_too_old(const struct bus *bus) {
 }
 
 static bool may_lack_confirmed_writes(const struct bus *bus) {
-    return bus->gossip->data.out_of_sync_ms != 0 && !bus->config.allow_data_loss;
+    const struct own_data *data = &bus->gossip->data;
+    /* An earlier primary's data will do, unless its successor may have confirmed writes without a log. */
+    bool is_behind =
+        data->origin != DATA_OF_PRIMARY && bus->facts.confirms_some && !i_am_bound(bus);
+    return (is_behind || data->out_of_sync_ms != 0) && !bus->config.allow_data_loss;
 }
 
 bool failover_has_recent_data(const struct bus *bus) {
@@ -122,8 +130,9 @@ void failover_explain_not_standing(struct bus *bus) {
     } else if (bus->config.replica_no_failover) {
         reason = "cluster-replica-no-failover is set";
     } else if (may_lack_confirmed_writes(bus)) {
-        reason = "it was not in sync when the metadata log ended, and may lack confirmed writes. "
-                 "To do without them: CLUSTER FAILOVER FORCE";
+        reason =
+            "it may lack confirmed writes, since it was not in sync when the metadata log ended, "
+            "or has not yet followed this primary. To do without them: CLUSTER FAILOVER FORCE";
     } else {
         reason = "its data may be too old (cluster-replica-validity-factor). To use it all the "
                  "same: CLUSTER FAILOVER FORCE";
