@@ -46,7 +46,7 @@ void standby_propagate_positions(struct command_context *context, const struct s
     buffer_deinit(&text);
 }
 
-static uint64_t count_keys(const struct command_context *context, const struct slot_set *slots) {
+uint64_t standby_count_keys(const struct command_context *context, const struct slot_set *slots) {
     uint64_t count = 0;
     SLOT_SET_FOR_EACH (slot, slots)
         count += databases_slot_keys(context->databases, (uint16_t)slot);
@@ -58,7 +58,8 @@ static void commit(struct command_context *context, const struct advance *advanc
     uint32_t db = 0;
     size_t count;
     if (!effects_check(context, &advance->slots, effects, db, &count)) return;
-    bool may_grow = count > 0 && (!replaces || count >= count_keys(context, &advance->slots));
+    bool may_grow =
+        count > 0 && (!replaces || count >= standby_count_keys(context, &advance->slots));
     if (may_grow && !standby_admit_growth(context)) return;
     context->sees_expired = true;
     if (replaces)
@@ -71,7 +72,7 @@ static void commit(struct command_context *context, const struct advance *advanc
 
 static bool needs_steps(const struct command_context *context, const struct slot_set *slots,
                         uint64_t bytes) {
-    return bytes + count_keys(context, slots) * DELETION_BYTES >
+    return bytes + standby_count_keys(context, slots) * DELETION_BYTES >
            stage_step_bytes(context_modules(context));
 }
 

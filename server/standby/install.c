@@ -12,11 +12,15 @@
 #include "server/waiting/session_host.h"
 
 enum { STEP_BYTES = 256 << 10, STEP_KEYS = 4096, ABANDONED_MS = 60000, BRAKED_MS = 20 };
+enum { MEMORY_WAIT_MS = 5000 };
 
 bool install_begin(struct command_context *context, struct stage *stage,
                    const struct advance *advance) {
-    // A full node gives up a complete slot only if the source has shrunk.
-    bool may_help = stage->len == 0 || advance->next.keys < advance->expected.keys ||
+    // A full node gives up a complete slot only if the source has shrunk. The position's count is
+    // that of a heartbeat, and lacks the keys that came after it.
+    uint64_t former_keys =
+        max_u64(advance->expected.keys, standby_count_keys(context, &advance->slots));
+    bool may_help = stage->len == 0 || advance->next.keys < former_keys ||
                     !position_is_complete(&advance->expected, advance->next.link);
     if (!may_help && !standby_admit_growth(context)) return false;
     stage->is_installing = stage->has_old_keys = true;
@@ -52,10 +56,16 @@ static size_t measure_commands(struct bytes text, size_t *out_need) {
     return at;
 }
 
+/* The old keys' memory, or that of a snapshot, may be free in a moment. */
+static bool awaits_memory(const struct stage *stage) {
+    return clock_monotonic_ms() < stage->used_ms + MEMORY_WAIT_MS && !standby_may_grow();
+}
+
 /* False after an error reply. */
 static bool add_new_keys(struct command_context *context, struct stage *stage) {
     size_t need = 0;
-    if (stage->len == 0) return true;
+    if (stage->len == 0 || awaits_memory(stage)) return true;
+    stage->used_ms = clock_monotonic_ms();
     measure_commands(buffer_view(&stage->taken), &need);
     if (!standby_admit_growth(context) ||
         !stage_take(context, stage, sub_or_zero(need, stage->taken.len) + STEP_BYTES))
@@ -84,6 +94,7 @@ static bool take_step(struct command_context *context, struct stage *stage) {
     }
     context->sees_expired = true;
     stage->has_old_keys = stage->has_old_keys && delete_old_keys(context, &advance->slots);
+    if (stage->has_old_keys) stage->used_ms = clock_monotonic_ms();
     if (!stage->has_old_keys && !add_new_keys(context, stage)) return false;
     reply_ok(context->reply);
     if (stage->has_old_keys || !spool_is_empty(&stage->spool)) return true;
@@ -93,7 +104,9 @@ static bool take_step(struct command_context *context, struct stage *stage) {
 }
 
 static bool is_stopped(const struct command_modules *modules) {
-    return (dispatcher_admission(modules->dispatcher) & ADMISSION_PAUSE_ALL) != 0;
+    uint64_t end_ms;
+    return (dispatcher_admission(modules->dispatcher) & ADMISSION_PAUSE_ALL) != 0 ||
+           dispatcher_pause_reason(modules->dispatcher, &end_ms) == PAUSE_BY_COMMAND;
 }
 
 static struct stage *find_due(const struct cluster *cluster) {
@@ -132,5 +145,5 @@ uint64_t install_continue(struct command_modules *modules) {
         log_warning("The standby's copy of slot %u stays incomplete: %.*s", slot,
                     BYTES_PRINTED(bytes_trim(bytes_from(buffer_view(&reply), 1))));
     buffer_deinit(&reply);
-    return pressure_write_rate(true) < BRAKE_FULL_RATE ? BRAKED_MS : 1;
+    return pressure_write_rate(true) < BRAKE_FULL_RATE || !standby_may_grow() ? BRAKED_MS : 1;
 }

@@ -28,9 +28,12 @@ uint64_t stage_step_bytes(const struct command_modules *modules) {
     return max_u64(bytes, STEP_MIN_BYTES);
 }
 
+bool standby_may_grow(void) {
+    return pressure_level() == PRESSURE_NORMAL || pressure_fits(PRESSURE_WORK, SPARE_BYTES);
+}
+
 bool standby_admit_growth(struct command_context *context) {
-    if (pressure_level() == PRESSURE_NORMAL || pressure_fits(PRESSURE_WORK, SPARE_BYTES))
-        return true;
+    if (standby_may_grow()) return true;
     pressure_note_refusal("a batch of the standby's follower");
     reply_error(context->reply,
                 "OOM The source's data does not fit into the standby's memory limit");

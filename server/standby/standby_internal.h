@@ -26,6 +26,7 @@ bool effects_run(struct command_context *context, struct bytes text, uint32_t *d
 /* NULL, or the error for slots that have moved or advanced. */
 const char *advance_find_conflict(const struct command_context *context,
                                   const struct advance *advance);
+uint64_t standby_count_keys(const struct command_context *context, const struct slot_set *slots);
 void standby_set_positions(struct command_context *context, const struct slot_set *slots,
                            struct position position);
 void standby_propagate_positions(struct command_context *context, const struct slot_set *slots);
@@ -51,9 +52,9 @@ struct stage {
 
 /* The most that a copy may take in one step, which stops the node. */
 uint64_t stage_step_bytes(const struct command_modules *modules);
-/* Data stops growing while there is still memory for the copies that would shrink it. False after an
- * error reply. */
-bool standby_admit_growth(struct command_context *context);
+/* Data stops growing while there is still memory for the copies that would shrink it. */
+bool standby_may_grow(void);
+bool standby_admit_growth(struct command_context *context); /* False after an error reply. */
 /* Appends bytes at the end of a stage; the offset 0 begins one. NULL after an error reply. */
 struct stage *stage_append(struct command_context *context, uint64_t id, uint64_t offset,
                            struct bytes bytes);

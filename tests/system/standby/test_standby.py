@@ -256,7 +256,7 @@ def test_readers_see_a_large_slot_whole_while_it_is_copied_again(lab):
         assert 'cmdstat_standby|install' in standby.info('commandstats')
 
 
-@pytest.mark.parametrize('change', ['promotion', 'failover', 'restart', 'move'])
+@pytest.mark.parametrize('change', ['promotion', 'failover', 'restart', 'move', 'pause'])
 def test_a_staged_copy_changes_nothing_until_it_is_whole_and_then_outlasts_a_planned_change(lab, change):
     shape = {'failover': (1, 1), 'move': (2, 0)}.get(change, (1, 0))
     with make_pair(lab, standby=shape, options={'shutdown-timeout': 60, 'cluster-manual-failover-timeout': 60000}) as pair:
@@ -275,7 +275,11 @@ def test_a_staged_copy_changes_nothing_until_it_is_whole_and_then_outlasts_a_pla
             node.call(*apply, effects[-8:], 7, len(effects) - 8)
         assert node.call('CLUSTER', 'COUNTKEYSINSLOT', slot) == 30
         assert node.call(*apply, effects[-9:], 7, len(effects) - 9) == b'INSTALLING'
-        if change == 'failover':
+        if change == 'pause':
+            node.call('CLIENT', 'PAUSE', 60000, 'WRITE')
+            assert len({node.call('CLUSTER', 'COUNTKEYSINSLOT', slot) for _ in range(2000)}) == 1
+            node.call('CLIENT', 'UNPAUSE')
+        elif change == 'failover':
             node = pair.standby.replica_of(node)
             node.call('CLUSTER', 'FAILOVER')
             wait_for(lambda: pair.standby.primaries() == [node], 'the replica has taken over')
