@@ -538,6 +538,7 @@ struct bus_effect {
             enum bus_result result;    /* MET */
         };
         bool must_fsync;
+        bool is_chosen; /* BECOME_PRIMARY: by the former primary, which Redis would have kept. */
         bool is_ok;
         uint64_t until_mono_ms;
         struct {
@@ -786,6 +787,9 @@ struct bus_confirmation bus_confirmation_view(const struct bus *bus); /* O(1). *
 
 /* True on a replica without which a living primary confirms no write. */
 bool bus_is_awaited(const struct bus *bus);
+
+/* True while a stopping replica waits for its primary to store their offset in nodes.conf. */
+bool bus_is_stop_unnoted(const struct bus *bus);
 
 /* True while a stopping node (bus_facts.stopping_mono_ms) must keep running, because a change of
  * the log's voters needs its vote. That lasts at most three seconds. O(nodes). */

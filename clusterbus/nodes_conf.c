@@ -152,6 +152,8 @@ static const struct {
     size_t offset;
 } data_vars[] = {
     {"history", offsetof(struct own_data, served.id)},
+    {"historyOffset", offsetof(struct own_data, served.offset)},
+    {"primaryOffset", offsetof(struct own_data, stored_offset)},
     {"parentHistory", offsetof(struct own_data, served.parent_id)},
     {"parentOffset", offsetof(struct own_data, served.parent_offset)},
     {"handedOver", offsetof(struct own_data, handed_over_epoch)},

@@ -29,8 +29,7 @@ bool bus_has_handed_over(const struct bus *bus) {
 enum status bus_find_stand_in(const struct bus *bus, bool has_other_data) {
     const struct node *primary = bus->myself->primary;
     if (primary == NULL) return STATUS_NOT_FOUND;
-    if (primary->answered_ms == 0 && !node_is(primary, BUS_NODE_SUSPECTED | BUS_NODE_FAILED))
-        return STATUS_AGAIN;
+    if (primary->answered_ms == 0) return STATUS_AGAIN;
     if (primary->data.flags & WIRE_DATA_IS_LOST && bus->gossip->data.handed_over_epoch != 0)
         return STATUS_OK;
     return has_other_data && primary->data.flags & WIRE_DATA_IS_YOURS ? STATUS_OK

@@ -55,6 +55,8 @@ void role_become_replica(struct bus *bus, struct node *primary, struct replicate
 void role_become_primary(struct bus *bus) {
     struct node *me = bus->myself;
     if (i_am_primary(bus)) return;
+    bool is_chosen = hand_over_is_running(bus) ||
+                     (me->primary != NULL && me->primary->data.flags & WIRE_DATA_CHOOSES_YOU);
     if (hand_over_is_running(bus)) bus->gossip->data.taken_over_epoch = me->config_epoch;
     bus->elections->hand_over_end_ms = 0;
     node_set_primary(me, NULL);
@@ -68,7 +70,7 @@ void role_become_primary(struct bus *bus) {
         bus->gossip->state.is_ok; /* In a manual failover the cluster's state does not change. */
     bus->gossip->data.out_of_sync_ms = 0;
     role_set_data_origin(bus, DATA_OF_PRIMARY);
-    effects_add(bus->out, BUS_EFFECT_BECOME_PRIMARY);
+    effects_add(bus->out, BUS_EFFECT_BECOME_PRIMARY)->is_chosen = is_chosen;
     bus->wants_state = true;
 }
 

@@ -40,6 +40,10 @@ static uint64_t shown_offset(const struct bus *bus, const struct node *replica) 
     const struct own_data *data = &bus->gossip->data;
     /* Other servers name no history, and stand only if they have followed this node. */
     if (!replica->tells_data) return replica->repl_offset;
+    /* The replica has seen a later nodes.conf of this node, so the folder was restored. */
+    if (replica->data.history.id == data->served.id &&
+        replica->data.stored_offset > data->served.offset)
+        return 0;
     bool is_comparable = bus->elections->successor.facts.loaded_offset > 0;
     /* A crash takes only the end of an append-only file. One that lacks more was restored. */
     if (is_comparable && data->is_from_log && replica->data.flags & WIRE_DATA_IS_AS_STOPPED)

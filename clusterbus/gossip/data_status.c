@@ -1,13 +1,24 @@
 /* What nodes tell each other about their data: docs/internals/whose-data-wins.md. */
 #include "clusterbus/gossip/gossip.h"
 
+bool bus_is_stop_unnoted(const struct bus *bus) {
+    const struct node *primary = bus->myself->primary;
+    const struct own_data *data = &bus->gossip->data;
+    return bus->facts.stopping_mono_ms != 0 && primary != NULL && node_answers(primary) &&
+           my_primary_link(bus) == BUS_PRIMARY_LINKED &&
+           primary->data.history.id == data->served.id && data->ended_id != data->served.id &&
+           data->stored_offset < bus->facts.history.offset;
+}
+
 void data_note_history(struct bus *bus) {
     struct own_data *data = &bus->gossip->data;
+    if (bus_is_stop_unnoted(bus)) message_ping_if_idle(bus, bus->myself->primary);
     bool is_fed =
         i_am_primary(bus) ? !bus_awaits_successor(bus) : my_primary_link(bus) == BUS_PRIMARY_LINKED;
     if (is_fed || bus->facts.stream_number > 0) data->is_leftover = data->is_from_log = false;
     if (!is_fed || data->served.id == bus->facts.history.id) return;
     data->served = bus->facts.history;
+    data->stored_offset = 0;
     bus_save_durably(bus);
     if (i_am_primary(bus)) message_broadcast_pong(bus, true);
 }
@@ -52,6 +63,8 @@ static void describe_to_primary(const struct bus *bus, struct wire_data_status *
     if (data->had_clean_stop && bus->facts.stream_number == 0)
         out->flags |= WIRE_DATA_IS_AS_STOPPED;
     if (data->out_of_sync_ms != 0) out->flags |= WIRE_DATA_IS_OUT_OF_SYNC;
+    if (bus_is_stop_unnoted(bus)) out->flags |= WIRE_DATA_IS_STOPPING;
+    if (out->history.id == data->served.id) out->stored_offset = data->stored_offset;
     /* Pings are no continuation. */
     if (out->history.offset > bus->facts.idle_bytes) out->history.offset -= bus->facts.idle_bytes;
     /* The primary's own record of its stop is gone if its whole folder was restored. */
@@ -110,12 +123,26 @@ static void note_hand_over(struct bus *bus, struct node *sender, uint64_t epoch)
     sender->has_changed_data = has_changed;
 }
 
+/* Whichever of the two stops first, the replica can later tell an older copy of its primary's folder
+ * from the folder after a crash. */
+static void note_stop(struct bus *bus, const struct node *sender) {
+    struct own_data *data = &bus->gossip->data;
+    bool is_same_history = sender->data.history.id == data->served.id;
+    if (sender->data.flags & WIRE_DATA_IS_STOPPING && is_same_history && i_am_primary(bus) &&
+        bus->facts.history.id == data->served.id)
+        remember(bus, &data->served.offset, bus->facts.history.offset);
+    if (sender != bus->myself->primary) return;
+    if (sender->data.flags & WIRE_DATA_HAS_STOPPED)
+        remember(bus, &data->ended_id, sender->data.history.id);
+    if (bus_is_stop_unnoted(bus) && sender->claims_primary)
+        remember(bus, &data->stored_offset, sender->data.history.offset);
+}
+
 void data_status_note(struct bus *bus, struct node *sender, const struct wire_message *message) {
     bool was_undecided = sender->data.flags & WIRE_DATA_IS_UNDECIDED;
     sender->data = (struct wire_data_status){0};
     sender->tells_data = wire_find_data_status(message, &sender->data);
-    if (sender->data.flags & WIRE_DATA_HAS_STOPPED && sender == bus->myself->primary)
-        remember(bus, &bus->gossip->data.ended_id, sender->data.history.id);
+    note_stop(bus, sender);
     /* A crash can come between the dump of a synchronisation and its note in nodes.conf. */
     if (sender == bus->myself->primary && bus->facts.stream_number == 0 &&
         bus->gossip->data.origin == DATA_OF_OTHERS && sender->data.history.id != 0 &&

@@ -40,8 +40,10 @@ struct own_data {
     struct node_id chosen;     /* The replica that is to take over then; zero: none. */
     /* The config epoch of a hand-over, on its old and on its new primary. In nodes.conf. */
     uint64_t handed_over_epoch, taken_over_epoch;
-    uint64_t predecessor;   /* node_id_hash of that old primary. In nodes.conf. */
-    uint64_t ended_id;      /* A history whose primary has stopped cleanly. In nodes.conf. */
+    uint64_t predecessor; /* node_id_hash of that old primary. In nodes.conf. */
+    uint64_t ended_id;    /* A history whose primary has stopped cleanly. In nodes.conf. */
+    uint64_t
+        stored_offset; /* The primary's `served.offset` when this replica stopped. In nodes.conf. */
     uint64_t standby_epoch; /* See struct bus_epochs. In nodes.conf. */
     bool has_stopped;
     uint64_t follow_number; /* Number of the last BECOME_REPLICA. */

@@ -113,7 +113,8 @@ enum wire_data_flag {
     WIRE_DATA_HAS_STOPPED = 0x80,     /* A primary's last packet after a clean stop. */
     WIRE_DATA_IS_AS_STOPPED = 0x100,  /* A replica has stopped before its primary. */
     WIRE_DATA_IS_OUT_OF_SYNC = 0x200, /* A replica may lack writes that an ended log confirmed. */
-    WIRE_DATA_IS_LOST = 0x400, /* A primary has restarted without the data that it took over. */
+    WIRE_DATA_IS_LOST = 0x400,     /* A primary has restarted without the data that it took over. */
+    WIRE_DATA_IS_STOPPING = 0x800, /* A replica asks its primary to store its offset. */
 };
 
 /* Sent within a shard, and to other nodes while a flag is set. On the wire: these numbers. */
@@ -122,6 +123,7 @@ struct wire_data_status {
     uint64_t priority;
     struct bus_history history; /* A primary's: the one that it serves, or served last. */
     uint64_t predecessor;       /* With IS_UNCHANGED: node_id_hash of the node whose data it is. */
+    uint64_t stored_offset;     /* A replica's: the offset that its primary had in nodes.conf. */
 };
 
 enum wire_log_flag {

@@ -66,6 +66,7 @@ struct pending_effect {
     char ip[BUS_IP_CAP];
     uint16_t port;
     bool full_resync;
+    bool is_chosen;      /* BECOME_PRIMARY */
     bool has_other_copy; /* FLUSH_DATASET */
     uint64_t follow_number;
     enum bus_result result;

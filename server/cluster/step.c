@@ -66,6 +66,9 @@ static void queue_pending(struct cluster *cluster, const struct bus_effect *effe
         cluster->pending_promise = cluster->last_promise;
         break;
     case BUS_EFFECT_BECOME_PRIMARY:
+        pending->is_chosen = effect->is_chosen;
+        cluster->pending_promise = cluster->last_promise;
+        break;
     case BUS_EFFECT_FLUSH_DATASET:
         // From before this step, in which a reset has forgotten the primary.
         pending->has_other_copy = cluster->copy.has_other_copy;

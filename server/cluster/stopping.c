@@ -18,7 +18,8 @@ enum {
 static bool is_needed(struct cluster *cluster) {
     cluster_lock(cluster);
     uint64_t now_ms = clock_monotonic_ms();
-    bool is = (now_ms < cluster->stopping_ms + WAIT_MS && bus_is_awaited(cluster->bus)) ||
+    bool needs_primary = bus_is_awaited(cluster->bus) || bus_is_stop_unnoted(cluster->bus);
+    bool is = (now_ms < cluster->stopping_ms + WAIT_MS && needs_primary) ||
               bus_is_resigning(cluster->bus, now_ms);
     cluster_unlock(cluster);
     return is;

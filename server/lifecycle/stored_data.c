@@ -120,6 +120,9 @@ static bool load_dump(struct command_modules *modules) {
     if (status == STATUS_OK) {
         note_origin(modules, CLUSTER_DATA_SNAPSHOT);
         modules->stored_data->has_old_dump = !last_stop->is_dump_final;
+        bool was_primary = last_stop->is_clean && !last_stop->had_no_slots;
+        if (is_replica && !was_primary && !last_stop->is_dump_replaced)
+            snapshot_note_replica_dump(snapshotter);
         note_dump_position(modules, &loaded.replication);
         exclusive_begin(modules->exclusive, NULL);
         snapshot_data_adopt(snapshotter, &fresh);

@@ -82,7 +82,15 @@ void snapshot_mark_dump_outdated(struct snapshotter *snapshotter) {
     atomic_store(&snapshotter->origin.digest, file_digest(AT_FDCWD, name));
 }
 
-void snapshot_remove_sync_dump(struct snapshotter *snapshotter) {
+void snapshot_note_replica_dump(struct snapshotter *snapshotter) {
+    atomic_store(&snapshotter->origin.sync_digest, atomic_load(&snapshotter->origin.digest));
+}
+
+void snapshot_renew_dump(struct snapshotter *snapshotter) {
+    if (snapshot_wants_save(snapshotter)) {
+        snapshotter->is_save_scheduled = true;
+        return;
+    }
     const char *name = snapshotter->options.options->file_name;
     uint64_t digest = atomic_load(&snapshotter->origin.sync_digest);
     if (digest != 0 && digest == file_digest(AT_FDCWD, name)) disk_clean_up(AT_FDCWD, name);

@@ -24,5 +24,8 @@ bool snapshot_replace_dump(struct snapshotter *snapshotter, int folder, const ch
 /* Appends a line to the server's own dump, so that it differs from every backup that was made of it.
  * Loaders read nothing after the checksum. Call it when no save can follow. */
 void snapshot_mark_dump_outdated(struct snapshotter *snapshotter);
-/* Removes the dump file if it is the one of this process's last full synchronisation. */
-void snapshot_remove_sync_dump(struct snapshotter *snapshotter);
+/* The dump that was loaded counts as that of a full synchronisation. */
+void snapshot_note_replica_dump(struct snapshotter *snapshotter);
+/* For a new primary, which would serve its old dump after a restart. Schedules a save, or without save
+ * points removes the dump of a full synchronisation. Everything is parked. */
+void snapshot_renew_dump(struct snapshotter *snapshotter);

@@ -6,7 +6,6 @@
 #include "server/cluster/node.h"
 #include "server/dispatch/session/transaction.h"
 #include "server/replication/replication.h"
-#include "server/snapshot/dump_origin.h"
 
 static void run_plain(struct command_context *context, enum bus_command_type type) {
     if (!cluster_is_enabled(context)) return;
@@ -91,9 +90,6 @@ static void obey_primary(struct command_context *context) {
     cluster_unlock(cluster);
     if (!bytes_equal(context->argv[4], bytes_of(me.id.text, NODE_ID_LENGTH))) return;
     log_notice("The primary is shutting down and asks this replica to take over.");
-    // As a primary, a cache would serve that old file after its next start.
-    if (replication_is_volatile(context_modules(context)->replication))
-        snapshot_remove_sync_dump(context_modules(context)->snapshotter);
     run_plain(context, BUS_COMMAND_HAND_OVER);
 }
 

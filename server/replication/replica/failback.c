@@ -8,7 +8,7 @@
 void replication_plan_failback(struct replication *replication, const struct failback_plan *plan) {
     ASSERT_PARKED();
     replication->upstream->failback = *plan;
-    replication->upstream->failback_end_ms = 0;
+    replication->upstream->failback_end_ms = replication->upstream->failback_asked_ms = 0;
 }
 
 /* Without the hand-over this node would still be the primary: it was back within the node timeout,
@@ -26,7 +26,10 @@ bool failback_run(struct replication *replication, struct bytes info) {
     if (plan->force_failover == NULL) return false;
     uint64_t now_ms = clock_monotonic_ms();
     enum status stand_in = plan->find_stand_in(plan->arg);
-    if (stand_in == STATUS_AGAIN) return true;
+    uint64_t *asked_ms = &replication->upstream->failback_asked_ms;
+    if (*asked_ms == 0) *asked_ms = now_ms;
+    // The primary has answered INFO, so its bus will answer too, even if it counts as failed.
+    if (stand_in == STATUS_AGAIN && now_ms - *asked_ms < plan->node_timeout_ms) return true;
     if (replication->upstream->failback_end_ms == 0 &&
         (stand_in == STATUS_OK || is_back_in_time(plan, info))) {
         log_warning("Taking the slots back, to serve the data of this node.");

@@ -480,12 +480,13 @@ def test_a_successor_that_restarts_first_and_writes_nothing_gives_the_slots_back
     _, primary, replica = start_shard(lab, {**mode, 'cluster-node-timeout': 3000})
     write(primary, replica, 'old')
     backup = back_up(primary)
-    replica.call('SAVE')
+    old_dump = back_up(replica)
     write(primary, replica, 'new')
     primary.stop()
     wait_for(lambda: replica.call('ROLE')[0] == b'master', 'the replica has taken over')
     if event == 'crash':
         replica.kill()
+        dump_of(replica).write_bytes(old_dump)  # As if its first save as a primary had not ended.
     else:
         replica.stop()
     if event == 'wipe':
@@ -517,3 +518,37 @@ def test_a_primary_starts_alone_after_its_slots_were_handed_on(lab, mode):
     second.stop()
     primary.start()
     wait_for(lambda: primary.call('APPEND', KEY, '+alone') == 11, 'the former primary takes writes', 60)
+
+
+@both_modes
+def test_the_whole_folder_of_a_running_primary_wins_after_its_replica_has_stopped_first(lab, mode):
+    _, primary, replica = start_shard(lab, mode)
+    write(primary, replica, 'restored')
+    back_up(primary)
+    names = 'dump.rdb', 'nodes.conf', 'nodes.conf.latest'
+    files = {path: path.read_bytes() for path in Path(primary.folder).iterdir() if path.name in names}
+    write(primary, replica, 'mistake')
+    shut_down(replica, primary)
+    Path(primary.folder, 'nodes.conf.stopped').unlink()
+    for path, content in files.items():
+        path.write_bytes(content)
+    replica.start()
+    wait_value(primary.start(), b'restored')
+    wait_value(replica, b'restored')
+    assert b'mistake' in kept_by(replica)
+
+
+@pytest.mark.parametrize('mode, end, save', [(GOSSIP, 'stop', '3600 1'), (GOSSIP, 'stop', '""'), (GOSSIP, 'kill', '""'), (LOG, 'kill', '""')])
+def test_a_replica_that_its_primary_has_chosen_keeps_no_old_dump(lab, mode, end, save):
+    _, primary, replica = start_shard(lab, {**mode, 'save': save})
+    replica.stop()
+    replica.start()
+    write(primary, replica, 'latest')
+    assert dump_of(replica).exists()
+    getattr(primary, end)()
+    if end == 'kill':
+        primary.start()
+    if save == '""':
+        wait_for(lambda: not dump_of(replica).exists(), 'the dump is gone')
+    else:
+        wait_for(lambda: b'latest' in dump_of(replica).read_bytes(), 'the successor has saved')
