@@ -45,9 +45,6 @@ static uint64_t shown_offset(const struct bus *bus, const struct node *replica) 
         replica->data.stored_offset > data->served.offset)
         return 0;
     bool is_comparable = bus->elections->successor.facts.loaded_offset > 0;
-    /* A crash takes only the end of an append-only file. One that lacks more was restored. */
-    if (is_comparable && data->is_from_log && replica->data.flags & WIRE_DATA_IS_AS_STOPPED)
-        return 0;
     if (!is_comparable && replica->data.flags & WIRE_DATA_IS_EMPTY) return 0;
     if (data->served.id == 0 && data->origin == DATA_OF_OTHERS) return replica->data.history.offset;
     /* Keys from before a primary's first replica are at the offset 0. */

@@ -60,8 +60,6 @@ static void describe_to_primary(const struct bus *bus, struct wire_data_status *
     const struct own_data *data = &bus->gossip->data;
     if (my_primary_link(bus) != BUS_PRIMARY_LINKED && is_empty(bus))
         out->flags |= WIRE_DATA_IS_EMPTY;
-    if (data->had_clean_stop && bus->facts.stream_number == 0)
-        out->flags |= WIRE_DATA_IS_AS_STOPPED;
     if (data->out_of_sync_ms != 0) out->flags |= WIRE_DATA_IS_OUT_OF_SYNC;
     if (bus_is_stop_unnoted(bus)) out->flags |= WIRE_DATA_IS_STOPPING;
     if (out->history.id == data->served.id) out->stored_offset = data->stored_offset;

@@ -111,10 +111,9 @@ enum wire_data_flag {
     WIRE_DATA_IS_YOURS =
         0x40, /* The receiver's primary has only data that the receiver handed over. */
     WIRE_DATA_HAS_STOPPED = 0x80,     /* A primary's last packet after a clean stop. */
-    WIRE_DATA_IS_AS_STOPPED = 0x100,  /* A replica has stopped before its primary. */
+    WIRE_DATA_IS_STOPPING = 0x100,    /* A replica asks its primary to store their offset. */
     WIRE_DATA_IS_OUT_OF_SYNC = 0x200, /* A replica may lack writes that an ended log confirmed. */
-    WIRE_DATA_IS_LOST = 0x400,     /* A primary has restarted without the data that it took over. */
-    WIRE_DATA_IS_STOPPING = 0x800, /* A replica asks its primary to store its offset. */
+    WIRE_DATA_IS_LOST = 0x400, /* A primary has restarted without the data that it took over. */
 };
 
 /* Sent within a shard, and to other nodes while a flag is set. On the wire: these numbers. */

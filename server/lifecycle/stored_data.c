@@ -33,7 +33,6 @@ struct stored_data {
 
     /* Of the shutdown that is under way. */
     bool was_primary; /* With slots, when it began. */
-    bool was_linked;  /* To its primary. */
     bool has_handed_over;
     bool has_saved;
     struct stop_record this_stop;
@@ -291,9 +290,6 @@ static bool hand_over(void *state, bool is_by_signal) {
 
 static void set_stopping(void *state, bool is_stopping) {
     const struct command_modules *modules = state;
-    struct replication_facts facts;
-    replication_facts_read(modules->replication, &facts);
-    modules->stored_data->was_linked = facts.primary_link_up;
     if (modules->cluster != NULL) cluster_set_stopping(modules->cluster, is_stopping);
 }
 
@@ -367,9 +363,8 @@ static void stop(struct command_modules *modules) {
         .is_aof_replaced = is_aof_replaced,
         .dump_digest = snapshot_own_dump(modules->snapshotter),
         .is_clean =
-            stored->was_primary
-                ? was_serving && (stored->has_saved || !cluster_confirms_writes(modules->cluster))
-                : stored->was_linked,
+            !stored->was_primary ||
+            (was_serving && (stored->has_saved || !cluster_confirms_writes(modules->cluster))),
         .is_dump_final = was_serving && stored->has_saved,
     };
 }

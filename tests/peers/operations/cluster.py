@@ -53,7 +53,6 @@ class Node(harness.Node):
         self.data_file, self.keeps_files = 'appendonlydir' if has_aof else 'dump.rdb', has_aof or bool(options.get('save'))
         self.had_slots = False  # After the last step in which it ran.
         self.held, self.backed_up = set(), set()  # Values of kept keys: after the last step or start, and in its backup.
-        self.is_backup_hot = False  # It was running while its folder was copied.
         # From a stop until the node takes part in a served shard again: the way, and the values of a dump that it did not renew.
         self.last_stop = self.old_dump = None
 

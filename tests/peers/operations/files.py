@@ -54,7 +54,6 @@ def save(cluster):
 def copy_folders(cluster):
     for node in cluster.nodes:
         cluster.wait(lambda: copy(node.disk, node.backup, 'folder'), 'no file vanishes during the copy')
-        node.is_backup_hot = node.is_running()
         node.backed_up = node.held & values.in_files(node.backup / node.data_file)
 
 
@@ -78,9 +77,6 @@ def restore(cluster, files, times, numbers, when, way, groups, missing):
             put_back()
         for node in cluster.pick(numbers):
             node.old_dump = None
-            # A running node's folder is what a crash leaves. Only a node that has outlived the stop can know that it was clean.
-            if files == 'folder' and node.is_backup_hot and not cluster.running():
-                node.last_stop = KILL
     if when == 'before':
         put_back()
     restart(cluster, way, groups, missing, while_stopped)

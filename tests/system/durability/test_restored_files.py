@@ -379,19 +379,21 @@ def test_a_dump_that_is_put_on_a_replica_is_kept(lab):
     assert b'restored' in kept_by(replica)
 
 
-def test_a_copy_of_a_running_primary_with_its_log_wins_after_its_replica_has_stopped_first(lab):
+@pytest.mark.parametrize('is_copy', [True, False])
+def test_a_shorter_log_wins_after_the_replica_has_stopped_only_in_a_copy_of_the_folder(lab, is_copy):
     _, primary, replica = start_shard(lab, {**GOSSIP, 'appendonly': 'yes', 'appendfsync': 'always'})
     write(primary, replica, 'linked')
-    write(primary, replica, 'restored')
-    log, = Path(primary.folder).glob('appendonlydir/*.incr.aof')
-    backup = log.read_bytes()
-    write(primary, replica, 'mistake')
-    shut_down(replica, primary)
-    Path(primary.folder, 'nodes.conf.stopped').unlink()
-    log.write_bytes(backup)
+    write(primary, replica, 'earlier')
+    patterns = ['appendonlydir/*.incr.aof', *['nodes.conf', 'nodes.conf.latest'] * is_copy]
+    files = {path: path.read_bytes() for pattern in patterns for path in Path(primary.folder).glob(pattern)}
+    write(primary, replica, 'later')
+    shut_down(replica)
+    primary.kill()
+    for path, content in files.items():
+        path.write_bytes(content)
     replica.start()
-    wait_value(primary.start(), b'restored')
-    wait_value(replica, b'restored')
+    for node in (primary.start(), replica):
+        wait_value(node, b'earlier' if is_copy else b'later')
 
 
 def test_a_replica_that_is_stopped_after_the_crash_of_its_primary_offers_its_files(lab):
