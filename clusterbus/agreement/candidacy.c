@@ -90,12 +90,27 @@ static bool may_lack_all_keys(const struct bus *bus) {
 }
 
 /* The log may show a primary's restart before the primary itself has told of it. */
-static bool does_primary_choose(const struct bus *bus) {
+static bool may_have_restarted_as_primary(const struct bus *bus, const struct node *node) {
+    return node != NULL && !node_is_absent(bus, node) &&
+           (node->answered_ms == 0 || (node->tells_data && node->claims_primary));
+}
+
+/* The restarted primary that decides whether this replica stands; NULL: none. */
+static const struct node *find_chooser(const struct bus *bus) {
+    const struct topology_shard *shard = my_shard(bus);
     const struct node *primary = bus->myself->primary;
-    if (primary == NULL || my_shard(bus)->is_confirming) return false;
-    if (!node_id_is_zero(&my_shard(bus)->primary)) return successor_is_chosen_by(bus, primary);
-    return !node_is_absent(bus, primary) &&
-           (primary->answered_ms == 0 || (primary->tells_data && primary->claims_primary));
+    if (shard->is_confirming) return NULL;
+    if (!node_id_is_zero(&shard->primary))
+        return primary != NULL && successor_is_chosen_by(bus, primary) ? primary : NULL;
+    if (may_have_restarted_as_primary(bus, primary)) return primary;
+    if (primary != NULL && primary->config_epoch >= shard->config_epoch) return NULL;
+    /* This replica has missed an election, and the log no longer names its winner. */
+    const struct in_sync *set = &bus->agreement->in_sync;
+    for (const struct mate *mate = set->mates; mate < set->mates + set->mate_count; mate++) {
+        const struct node *node = node_find(bus, &mate->id);
+        if (may_have_restarted_as_primary(bus, node)) return node;
+    }
+    return NULL;
 }
 
 static bool accepts_any_data(const struct bus *bus) {
@@ -110,8 +125,9 @@ static bool has_fit_data(const struct bus *bus) {
     if (i_am_primary(bus))
         return bus->log.status.offset > 0 || accepts_any_data(bus) || is_none_ahead(bus);
     if (is_safe_successor(bus)) return !bus->facts.data_are_incomplete;
-    if (does_primary_choose(bus))
-        return primary->data.flags & WIRE_DATA_CHOOSES_YOU && failover_has_data(bus);
+    const struct node *chooser = find_chooser(bus);
+    if (chooser != NULL)
+        return chooser->data.flags & WIRE_DATA_CHOOSES_YOU && failover_has_data(bus);
     if (node_id_is_zero(&shard->primary) && !accepts_any_data(bus) && may_lack_all_keys(bus))
         return !bus->facts.data_are_incomplete && is_none_ahead(bus);
     /* Age does not matter if there is no primary to wait for, or if it has kept this node in the set. */
@@ -230,7 +246,7 @@ static void explain_not_standing(struct bus *bus) {
     if (i_am_primary(bus)) {
         if (my_shard(bus)->is_confirming) tell_of_waiting(bus);
     } else if (may_be_elected(bus)) {
-        if (bus->myself->primary != NULL && !does_primary_choose(bus))
+        if (bus->myself->primary != NULL && find_chooser(bus) == NULL)
             failover_explain_not_standing(bus);
     } else if (!bus->elections->current.is_explained) {
         bus->elections->current.is_explained = true;

@@ -203,6 +203,30 @@ Test(candidacy, a_replica_without_keys_does_not_stand_while_another_node_may_be_
     fixture_end(&f);
 }
 
+Test(candidacy, a_replica_that_missed_an_election_stands_only_if_the_restarted_winner_chooses_it) {
+    struct fixture f;
+    start(&f);
+    f.key_count = 1;
+    const struct fixture_entry missed[] = {{TOPOLOGY_REMOVE_IN_SYNC, 'd', 'a', false},
+                                           {TOPOLOGY_REPLICATE, 'e', 'd', false},
+                                           {TOPOLOGY_ELECT, 'e', 'e', false},
+                                           {TOPOLOGY_RESTART, 'e', 'e', false}};
+    fixture_commit_all(&f, missed, ARRAY_COUNT(missed));
+    for (int is_chosen = 0; is_chosen <= 1; is_chosen++) {
+        struct wire_header header;
+        struct wire_data_status status = {.flags = is_chosen ? WIRE_DATA_CHOOSES_YOU : 0};
+        uint8_t extension[WIRE_EXTENSION_SIZE(sizeof(status))];
+        wire_put_data_status(extension, &status);
+        fixture_header(&f, 'e', WIRE_PONG, &header);
+        header.message_flags[1] |= WIRE_SPEAKS_LOG;
+        header.replica_of = (struct node_id){0};
+        header.extension_count = 1;
+        fixture_say(&f, BUS_LINK_NONE, &header, bytes_of(extension, sizeof(extension)));
+        cr_assert_eq(tells_that_it_stands(&f), is_chosen);
+    }
+    fixture_end(&f);
+}
+
 static bool proposes_after(struct fixture *f, struct wire_log_status status) {
     hear_status(f, 'd', status);
     if (fixture_sent(f, 'b', WIRE_LOG, NULL)) return true;
