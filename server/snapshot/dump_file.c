@@ -129,6 +129,7 @@ static void note_outcome(struct snapshotter *snapshotter, enum status status, bo
             (int64_t)((clock_monotonic_ms() - snapshotter->save_began_ms) / 1000);
     if (status == STATUS_OK) {
         note_saved(snapshotter, snapshotter->changes_at_begin, snapshotter->moves_at_begin);
+        snapshot_watch_dump(snapshotter);
         return;
     }
     snapshotter->failures += !is_cancelled;

@@ -2,6 +2,7 @@
 
 #include <errno.h>
 #include <string.h>
+#include <sys/inotify.h>
 #include <sys/stat.h>
 #include <unistd.h>
 
@@ -38,6 +39,27 @@ static uint64_t place_of(int folder, const char *name) {
     return crc64(fstatat(folder, ".", &about, 0) == 0 ? about.st_ino : 0, bytes_of_text(name));
 }
 
+/* Watches the present dump file. True if that is another one, or was written, since the last call. */
+static bool renew_watch(struct dump_origin *origin, const char *name) {
+    uint8_t events[SAMPLE_BYTES];
+    int watch = inotify_add_watch(origin->inotify, name, IN_MODIFY);
+    bool is_other = watch != origin->watch;
+    if (is_other) inotify_rm_watch(origin->inotify, origin->watch);
+    origin->watch = watch;
+    return read(origin->inotify, events, sizeof(events)) > 0 || is_other;
+}
+
+void snapshot_watch_dump(struct snapshotter *snapshotter) {
+    struct dump_origin *origin = &snapshotter->origin;
+    origin->watched_digest = 0;
+    if (atomic_load(&origin->digest) == 0 || snapshot_wants_save(snapshotter)) return;
+    if (!origin->has_inotify) origin->inotify = inotify_init1(IN_NONBLOCK | IN_CLOEXEC);
+    origin->has_inotify = origin->inotify >= 0;
+    if (!origin->has_inotify) return;
+    renew_watch(origin, snapshotter->options.options->file_name);
+    if (origin->watch >= 0) origin->watched_digest = atomic_load(&origin->digest);
+}
+
 void snapshot_guard_dump(struct snapshotter *snapshotter, uint64_t digest,
                          void (*keep)(void *state, int folder, const char *name), void *state) {
     snapshotter->origin =
@@ -45,6 +67,7 @@ void snapshot_guard_dump(struct snapshotter *snapshotter, uint64_t digest,
                              .place = place_of(AT_FDCWD, snapshotter->options.options->file_name),
                              .keep = keep,
                              .state = state};
+    snapshot_watch_dump(snapshotter);
 }
 
 uint64_t snapshot_own_dump(const struct snapshotter *snapshotter) {
@@ -70,7 +93,13 @@ bool snapshot_replace_dump(struct snapshotter *snapshotter, int folder, const ch
 
 void snapshot_mark_dump_outdated(struct snapshotter *snapshotter) {
     const char *name = snapshotter->options.options->file_name;
-    if (atomic_load(&snapshotter->origin.digest) != file_digest(AT_FDCWD, name)) return;
+    struct dump_origin *origin = &snapshotter->origin;
+    uint64_t digest = file_digest(AT_FDCWD, name);
+    if (digest == 0 || digest != atomic_load(&origin->digest)) return;
+    if (digest == origin->watched_digest && renew_watch(origin, name)) {
+        atomic_store(&origin->digest, 0);
+        return;
+    }
     int file = disk_open(AT_FDCWD, name, O_WRONLY | O_APPEND);
     if (file < 0) return;
     // A second link is a backup. The line is an annotation, since a dump may become the base of a log.
@@ -79,7 +108,7 @@ void snapshot_mark_dump_outdated(struct snapshotter *snapshotter) {
         !(disk_write(file, BYTES_LITERAL("#OUTDATED\r\n"), NULL) && disk_sync(file)))
         log_warning("Can't mark '%s' as outdated: %s", name, strerror(errno));
     close(file);
-    atomic_store(&snapshotter->origin.digest, file_digest(AT_FDCWD, name));
+    atomic_store(&origin->digest, file_digest(AT_FDCWD, name));
 }
 
 void snapshot_note_replica_dump(struct snapshotter *snapshotter) {

@@ -15,6 +15,9 @@ uint64_t file_digest(int folder, const char *name);
  * or this process wrote it. Before the first save. */
 void snapshot_guard_dump(struct snapshotter *snapshotter, uint64_t digest,
                          void (*keep)(void *state, int folder, const char *name), void *state);
+/* Without save points the dump outlasts the stop, and its digest does not show that an equal backup
+ * was copied over it. So the file is watched for writes. Call it after each save. */
+void snapshot_watch_dump(struct snapshotter *snapshotter);
 /* The digest of the server's own last dump; after a change of dbfilename, that of the present file. */
 uint64_t snapshot_own_dump(const struct snapshotter *snapshotter);
 
@@ -22,7 +25,7 @@ uint64_t snapshot_own_dump(const struct snapshotter *snapshotter);
 bool snapshot_replace_dump(struct snapshotter *snapshotter, int folder, const char *temporary,
                            const char *name, bool is_from_sync);
 /* Appends a line to the server's own dump, so that it differs from every backup that was made of it.
- * Loaders read nothing after the checksum. Call it when no save can follow. */
+ * Loaders read nothing after the checksum. A dump that another process has written is left alone, and no longer counts as the server's. Call it when no save can follow. */
 void snapshot_mark_dump_outdated(struct snapshotter *snapshotter);
 /* The dump that was loaded counts as that of a full synchronisation. */
 void snapshot_note_replica_dump(struct snapshotter *snapshotter);

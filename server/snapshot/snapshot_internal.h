@@ -93,6 +93,9 @@ struct dump_origin {
     _Atomic uint64_t place; /* Of the file with `digest`: dir and dbfilename may change. */
     void (*keep)(void *state, int folder, const char *name); /* NULL outside a cluster. */
     void *state;
+    bool has_inotify;
+    int inotify, watch;
+    uint64_t watched_digest; /* Of the file of `watch`; 0: none. */
 };
 
 struct snapshotter {

@@ -1,5 +1,6 @@
 """Whose data wins after a restart: docs/internals/whose-data-wins.md."""
 import shutil
+import subprocess
 from pathlib import Path
 
 import pytest
@@ -363,6 +364,22 @@ def test_an_old_dump_after_a_hand_over(lab, mode, meanwhile):
     primary.start()
     for node in (replica, primary):
         wait_value(node, b'later' if meanwhile == 'nothing' else b'saved')
+
+
+@pytest.mark.parametrize('command, value', [('cp -p backup dump.rdb', b'saved'), ('mv backup dump.rdb', b'saved'),
+                                            ('touch dump.rdb; chmod 600 dump.rdb; ln dump.rdb link', b'later')],
+                         ids=['copied', 'moved', 'only-touched'])
+def test_a_backup_of_the_last_dump_is_put_back_before_a_hand_over(lab, command, value):
+    _, primary, replica = start_shard(lab, {**GOSSIP, 'save': '""'})
+    back_up(primary)
+    write(primary, replica, 'saved')
+    Path(primary.folder, 'backup').write_bytes(back_up(primary))
+    write(primary, replica, 'later')
+    subprocess.run(['sh', '-ec', command], cwd=primary.folder, check=True, timeout=60)
+    primary.stop()
+    primary.start()
+    for node in (replica, primary):
+        wait_value(node, value)
 
 
 def test_a_dump_that_is_put_on_a_replica_is_kept(lab):
