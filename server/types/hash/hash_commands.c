@@ -141,6 +141,19 @@ void hash_hvals(struct command_context *context) {
 
 /* -- writing -- */
 
+COLD bool hash_admit_conversion(const struct command_context *context,
+                                const struct record *record) {
+    const struct data_type_options *options = context->types;
+    const struct command *row = context->command;
+    size_t count = hash_count(record);
+    // Only a table has expiry times, and the commands that set them have at least five arguments.
+    bool may_convert = row->arity <= -5 ||
+                       conversion_may_follow(context, count, options->hash_max_listpack_entries,
+                                             options->hash_max_listpack_value);
+    return !may_convert || (row->keys[0].flags & KEY_DELETE) != 0 ||
+           conversion_require_room(context, record, count);
+}
+
 NOINLINE void hash_expect_pairs(struct hash_write *write, const struct bytes *words,
                                 uint32_t pair_count) {
     if (hash_table_of(write->record) != NULL) return;

@@ -6,6 +6,7 @@
 #include "server/rdb/rdb_blob.h"
 #include "server/rdb/rdb_reader.h"
 #include "server/rdb/rdb_writer.h"
+#include "server/types/conversion.h"
 #include "server/types/hash/hash_field_internal.h"
 #include "server/types/hash/hash_small_internal.h"
 
@@ -158,7 +159,9 @@ static enum status load_listpack(struct rdb_reader *reader, struct bytes key,
         return STATUS_OK;
     }
     uint8_t *block = NULL;
-    status = rdb_blob_detach_listpack(&blob, &block);
+    if (count > policy->options->hash_max_listpack_entries)
+        status = rdb_reader_expect_memory(reader, conversion_bytes(blob.len, count));
+    if (status == STATUS_OK) status = rdb_blob_detach_listpack(&blob, &block);
     if (status != STATUS_OK) {
         rdb_blob_deinit(&blob);
         return status;

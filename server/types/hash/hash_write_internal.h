@@ -7,6 +7,7 @@
  */
 #pragma once
 
+#include "server/types/conversion.h"
 #include "server/types/deadline.h"
 #include "server/types/element_seed.h"
 #include "server/types/hash/hash_internal.h"
@@ -36,6 +37,9 @@ struct hash_write {
     bool has_other_names; /* Fields were added or deleted. */
 };
 
+/* For a large listpack. False after an error reply. */
+bool hash_admit_conversion(const struct command_context *context, const struct record *record);
+
 /* False after a WRONGTYPE reply. */
 static inline bool hash_begin_write(struct command_context *context, struct hash_write *out) {
     out->key = context_key(context, 0);
@@ -47,7 +51,8 @@ static inline bool hash_begin_write(struct command_context *context, struct hash
     out->has_other_names = out->record == NULL;
     out->times = out->record != NULL && record_has_timed_parts(out->record) ? HASH_TIMES_SOME
                                                                             : HASH_TIMES_NONE;
-    return true;
+    return out->record == NULL || hash_table_of(out->record) != NULL ||
+           !conversion_must_ask(out->record) || hash_admit_conversion(context, out->record);
 }
 
 /* True when the field exists but is hidden. */

@@ -1,5 +1,7 @@
 /* Commands that add, remove and look up members. */
+#include "server/base/number.h"
 #include "server/dispatch/execution/consume.h"
+#include "server/types/conversion.h"
 #include "server/types/distinct_words.h"
 #include "server/types/element_scan.h"
 #include "server/types/element_seed.h"
@@ -79,10 +81,31 @@ static bool outgrows_listpack(const struct command_context *context, const struc
            distinct_words(context->argv + 2, count, 1) > most;
 }
 
+/* Before the arguments from `first` on are added. False after an error reply. */
+static bool admit_conversion(const struct command_context *context, const struct record *record,
+                             uint32_t first) {
+    if (record == NULL) return true;
+    bool is_intset = record_encoding(record) == SET_INTSET;
+    if (!(is_intset || record_encoding(record) == SET_LISTPACK) || !conversion_must_ask(record))
+        return true;
+    const struct data_type_options *options = context->types;
+    size_t count = set_count(record);
+    bool may_convert = conversion_may_follow(context, count,
+                                             is_intset ? options->set_max_intset_entries
+                                                       : options->set_max_listpack_entries,
+                                             options->set_max_listpack_value);
+    int64_t number;
+    for (uint32_t i = first; is_intset && i < context->argc; i++)
+        may_convert |= !number_parse_i64(context->argv[i], &number);
+    return !may_convert || conversion_require_room(context, record, count);
+}
+
 void set_sadd(struct command_context *context) {
     struct key key = context_key(context, 0);
     struct table_entry entry;
-    if (!context_find_typed_for_write(context, &key, RECORD_SET, &entry)) return;
+    if (!context_find_typed_for_write(context, &key, RECORD_SET, &entry) ||
+        !admit_conversion(context, entry.record, 2))
+        return;
     const struct set_policy policy = {context->types, element_seed(context), false};
     struct record *record = entry.record;
     if (record == NULL) record = create_for(&key, context->argv[2], context->argc - 2, &policy);
@@ -141,7 +164,7 @@ void set_smove(struct command_context *context) {
         reply_integer(context->reply, is_there);
         return;
     }
-    (void)to;
+    if (!admit_conversion(context, to, 3)) return;
     struct table_entry entry;
     bool was_found = context_find_for_write(context, &source, &entry);
     if (!was_found) return;

@@ -5,6 +5,7 @@
 #include "server/rdb/rdb_blob.h"
 #include "server/rdb/rdb_reader.h"
 #include "server/rdb/rdb_writer.h"
+#include "server/types/conversion.h"
 #include "server/types/set/set_internal.h"
 
 static const char *encoding_name(const struct record *record) {
@@ -120,10 +121,13 @@ static enum status add_blob(struct record *record, struct rdb_reader *reader, ui
         set_expect(record, BYTES_LITERAL("text"), blob.count, policy);
     else if (blob.count > policy->options->set_max_intset_entries)
         set_make_large(record, blob.count, policy->seed);
-    while (rdb_blob_next(&blob, &cursor, &value))
-        set_add_new(record, element_text(&value, scratch), policy);
+    while (status == STATUS_OK && rdb_blob_next(&blob, &cursor, &value)) {
+        struct bytes member = element_text(&value, scratch);
+        status = rdb_reader_expect_memory(reader, conversion_bytes(member.len, 1));
+        if (status == STATUS_OK) set_add_new(record, member, policy);
+    }
     rdb_blob_deinit(&blob);
-    return STATUS_OK;
+    return status;
 }
 
 /* A Bloom filter of the members that were loaded, so that few of them cause a search of the listpack. */

@@ -7,6 +7,7 @@
 #include "server/base/number.h"
 #include "server/dispatch/execution/access.h"
 #include "server/dispatch/execution/command_room.h"
+#include "server/types/conversion.h"
 #include "server/types/element_seed.h"
 #include "server/types/hash/hash.h"
 #include "server/types/list/list.h"
@@ -239,7 +240,9 @@ static void collect_list(const struct record *record, struct span span, struct e
 /* Redis converts a sorted set to its large encoding when it is sorted. */
 static void make_table(struct command_context *context, const struct key *key) {
     struct table_entry entry;
-    if (context_find_for_write(context, key, &entry))
+    if (!context_find_for_write(context, key, &entry) || zset_is_table(entry.record)) return;
+    if (command_room_grow(conversion_bytes(mem_usable_size(record_pointer(entry.record)),
+                                           zset_count(entry.record))))
         zset_make_table(entry.record, element_seed(context));
 }
 

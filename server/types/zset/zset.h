@@ -49,6 +49,7 @@ bool zset_remove(struct record *record, struct bytes member);
 
 /* Makes the set a table with members in this seed's order, if it is not one. */
 void zset_make_table(struct record *record, uint64_t seed);
+bool zset_is_table(const struct record *record);
 
 /* How many members have a score below `score` (or equal to it, with `or_equal`): the rank of the
  * first member after these. */

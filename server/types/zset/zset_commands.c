@@ -2,6 +2,7 @@
 #include <math.h>
 
 #include "server/dispatch/execution/consume.h"
+#include "server/types/conversion.h"
 #include "server/types/distinct_words.h"
 #include "server/types/element_scan.h"
 #include "server/types/element_seed.h"
@@ -188,6 +189,15 @@ static struct record *build(struct command_context *context, struct bytes key,
     return zset_builder_finish(&builder);
 }
 
+/* False after an error reply. */
+static bool admit_conversion(const struct command_context *context, const struct record *record) {
+    const struct data_type_options *options = context->types;
+    return record == NULL || zset_table_of(record) != NULL || !conversion_must_ask(record) ||
+           !conversion_may_follow(context, zset_count(record), options->zset_max_listpack_entries,
+                                  options->zset_max_listpack_value) ||
+           conversion_require_room(context, record, zset_count(record));
+}
+
 static void add(struct command_context *context, const struct add_options *options,
                 uint32_t first_score) {
     double score = 0;
@@ -196,7 +206,9 @@ static void add(struct command_context *context, const struct add_options *optio
     }
     struct key key = context_key(context, 0);
     struct table_entry entry;
-    if (!context_find_typed_for_write(context, &key, RECORD_ZSET, &entry)) return;
+    if (!context_find_typed_for_write(context, &key, RECORD_ZSET, &entry) ||
+        !admit_conversion(context, entry.record))
+        return;
     struct additions counts = {0};
     bool is_number = true;
     bool needs_table = !options->only_old &&

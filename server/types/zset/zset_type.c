@@ -8,6 +8,7 @@
 #include "server/rdb/rdb_reader.h"
 #include "server/rdb/rdb_writer.h"
 #include "server/structs/pointer_leaf.h"
+#include "server/types/conversion.h"
 #include "server/types/zset/zset_internal.h"
 
 static const char *encoding_name(const struct record *record) {
@@ -105,7 +106,9 @@ static enum status load_blob(struct record *record, struct rdb_reader *reader, u
     if (status != STATUS_OK) return status;
     size_t count = blob.count / 2;
     uint8_t *block = NULL;
-    if (count > 0) status = rdb_blob_detach_listpack(&blob, &block);
+    if (count > policy->options->zset_max_listpack_entries)
+        status = rdb_reader_expect_memory(reader, conversion_bytes(blob.len, count));
+    if (count > 0 && status == STATUS_OK) status = rdb_blob_detach_listpack(&blob, &block);
     rdb_blob_deinit(&blob);
     if (status != STATUS_OK) return rdb_reader_fail(reader, status, "Sorted set too large");
     if (block != NULL) zset_adopt_block_take(record, block);

@@ -650,6 +650,10 @@ void zset_remove_range(struct record *record, uint64_t rank, uint64_t count) {
         join_with_next(set->tree, &place);
 }
 
+bool zset_is_table(const struct record *record) {
+    return zset_table_of(record) != NULL;
+}
+
 void zset_settle(struct record *record, const struct data_type_options *options) {
     struct zset_table *set = zset_table_of(record);
     size_t count = zset_count(record);
