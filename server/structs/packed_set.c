@@ -5,6 +5,7 @@
 
 #include "server/base/check.h"
 #include "server/base/mem.h"
+#include "server/base/minmax.h"
 
 enum {
     REMOVED = 0x80, /* A bit in the length byte of a member. */
@@ -66,7 +67,9 @@ static uint32_t find(const struct packed_set *set, struct bytes member, uint16_t
 static void resize_index(struct packed_set *set, size_t count) {
     struct cell *old = set->cells;
     uint32_t old_count = set->cell_count;
-    size_t wanted = mem_good_size((CELLS_MIN + count * 5 / 4) * sizeof(*old)) / sizeof(*old);
+    // No more than the count needs, or a loaded set could be larger than the one that was saved.
+    size_t wanted =
+        mem_good_size(max_u64(CELLS_MIN, (count * 5 + 3) / 4) * sizeof(*old)) / sizeof(*old);
     set->cell_count = wanted < CELLS_MAX ? (uint32_t)wanted : CELLS_MAX;
     set->cells = mem_alloc_zero(set->cell_count * sizeof(*old));
     for (uint32_t i = 0; i < old_count; i++) {

@@ -3,6 +3,7 @@
 #include "server/structs/cow.h"
 #include "server/types/set/set_internal.h"
 #include "server/types/table_picks.h"
+#include "server/base/minmax.h"
 
 struct table_hasher set_hasher(const struct set_table *set) {
     return (struct table_hasher){.order = packed_set_order, .state = &set->seed};
@@ -230,7 +231,8 @@ void set_make_large(struct record *record, uint64_t count, uint64_t seed) {
     if (packed != NULL) {
         replace_value(record, SET_PACKED, packed);
     } else {
-        set_make_table(record, set_count(record), seed);
+        // `count` is not trusted beyond the size at which a growing set becomes a table.
+        set_make_table(record, max_u64(set_count(record), min_u64(count, PACKED_SET_COUNT_MAX)), seed);
     }
 }
 
