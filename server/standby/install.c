@@ -72,16 +72,21 @@ static bool add_new_keys(struct command_context *context, struct stage *stage) {
         return false;
     struct bytes text = buffer_view(&stage->taken);
     if (!spool_is_empty(&stage->spool)) text.len = measure_commands(text, &need);
+    struct buffer commands = stage->taken;
+    stage->taken = (struct buffer){0};
+    if (text.len < commands.len)
+        buffer_append(&stage->taken, text.data + text.len, commands.len - text.len);
+    // As in a load, a value that does not fit beside its payload is read from a file.
+    bool lacks_room =
+        text.len > pressure_share(SHARE_UNASKED) && !pressure_fits(PRESSURE_WORK, 2 * text.len);
+    struct spill_mapping *mapping = lacks_room ? spill_mapping_create(&text) : NULL;
+    if (mapping != NULL) buffer_deinit(&commands);
     size_t count;
-    if (!effects_check(context, &stage->advance.slots, text, stage->db, &count) ||
-        !effects_run(context, text, &stage->db))
-        return false;
-    struct buffer rest = {0};
-    if (text.len < stage->taken.len)
-        buffer_append(&rest, text.data + text.len, stage->taken.len - text.len);
-    buffer_deinit(&stage->taken);
-    stage->taken = rest;
-    return true;
+    bool has_run = effects_check(context, &stage->advance.slots, text, stage->db, &count) &&
+                   effects_run(context, text, &stage->db);
+    spill_mapping_destroy(mapping);
+    buffer_deinit(&commands);
+    return has_run;
 }
 
 /* Replies. False: it was the last step. */
