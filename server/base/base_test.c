@@ -12,6 +12,7 @@
 #include "server/base/crc.h"
 #include "server/base/glob.h"
 #include "server/base/lock.h"
+#include "server/base/mem.h"
 #include "server/base/number.h"
 #include "server/base/processor.h"
 #include "server/base/rng.h"
@@ -212,6 +213,17 @@ Test(number, formats_floats_for_people) {
     cr_assert_eq(len, 1);
     len = number_format_human(10.6L, text, sizeof(text));
     cr_assert(bytes_equal_text(bytes_of(text, len), "10.6"));
+}
+
+Test(buffer, a_large_block_is_full_before_it_moves) {
+    enum { PIECE = 4096 };
+    struct buffer buffer = {0};
+    for (; buffer.len < 16 << 20; buffer.len += PIECE) {
+        size_t usable = mem_usable_size(buffer.data);
+        buffer_reserve(&buffer, PIECE);
+        if (buffer.cap > usable && buffer.len > 1 << 20) cr_assert_lt(usable - buffer.len, PIECE);
+    }
+    buffer_deinit(&buffer);
 }
 
 Test(buffer, grows_and_consumes) {

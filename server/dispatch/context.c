@@ -78,10 +78,12 @@ static COLD void delete_expired(struct command_context *context, const struct ke
 
 /* The effect of a deletion repeats the name. The expiry cycle can evict for that, but a read can't. */
 static COLD bool leaves_to_cycle(const struct command_context *context, const struct key *key) {
-    enum { UNASKED_BYTES = 256 << 10, COPIES_MAX = 3 };
-    return key->name.len >= UNASKED_BYTES && context->is_journaled &&
+    enum { COPIES_MAX = 3 };
+    size_t before = context->unit->bytes.len;
+    size_t len = before + key->name.len;
+    return len >= COMMAND_ROOM_LONG_BYTES && context->is_journaled &&
            (context->command->flags & COMMAND_READONLY) != 0 &&
-           !pressure_fits(PRESSURE_WORK, COPIES_MAX * key->name.len);
+           !pressure_fits(PRESSURE_WORK, COPIES_MAX * len - before);
 }
 
 /* Returns the record of a key that exists, or NULL; deletes an expired one. */

@@ -9,6 +9,7 @@
 #include "server/base/rng.h"
 #include "server/command/entry.h"
 #include "server/dispatch/dispatch.h"
+#include "server/dispatch/execution/command_room.h"
 #include "server/waiting/ack_gate.h"
 #include "server/waiting/holds.h"
 #include "server/waiting/recent_changes.h"
@@ -81,19 +82,25 @@ struct worker_clock {
 
 /* The running command's memory (execution/command_room.h). */
 struct worker_room {
-    int64_t began_at;      /* mem_thread_bytes before the command, */
-    int64_t granted_until; /* and up to where it may grow without asking again. */
-    bool is_metered;       /* A request runs under maxmemory, so those two are valid. */
-    bool has_asked;        /* It has queued up for the headroom, */
-    bool is_first;         /* and has set dispatcher_room.is_taken. */
-    bool spares_all;       /* It has used more than `spared_slots` can tell. */
-    bool is_refused;       /* command_room_grow has failed for the innermost command. */
-    bool has_lost_turn;    /* That was only because another command counts on the headroom. */
-    bool is_deferred;      /* The last command was put aside for the brake, or for memory. */
-    size_t unasked_bytes;  /* SHARE_UNASKED at the last eviction check; 0: there is no limit. */
-    uint64_t waited_ms;    /* For how long the command has been put aside. */
-    const struct session *repeating; /* Its read runs again; or NULL. */
-    uint64_t script_read_bytes;      /* The replies that the last script has got. */
+    struct eviction_effort effort;
+    int64_t began_at;       /* mem_thread_bytes before the command, */
+    int64_t granted_until;  /* and up to where it may grow without asking again. */
+    bool is_metered;        /* A request runs under maxmemory, so those two are valid. */
+    bool has_asked;         /* It has queued up for the headroom, */
+    bool is_first;          /* and has set dispatcher_room.is_taken. */
+    bool spares_all;        /* It has used more than `spared_slots` can tell. */
+    bool is_refused;        /* command_room_grow has failed for the innermost command. */
+    bool has_lost_turn;     /* That was only because another command counts on the headroom. */
+    bool postpones_all;     /* Woken clients are left to their timers. */
+    bool is_deferred;       /* The last command was put aside for the brake, or for memory. */
+    size_t unasked_bytes;   /* SHARE_UNASKED at the last eviction check; 0: there is no limit. */
+    uint64_t turn_since_ms; /* When it first found too little headroom for each worker; or 0. */
+    uint64_t script_id;     /* Of a script that has queued up; or 0. */
+    uint64_t waited_ms;     /* For how long the command has been put aside. */
+    const struct command_context *script; /* The running EVAL or FCALL, or NULL. */
+    const struct session *repeating;      /* Its read runs again; or NULL. */
+    uint64_t script_read_bytes;           /* The replies that the last script has got. */
+    size_t woken_bytes;    /* Taken for woken clients since the last check of the headroom. */
     uint8_t *spared_slots; /* NULL, or a bit for each slot that the evictor leaves alone. */
 };
 
@@ -107,15 +114,14 @@ struct consumed_request {
     size_t moved_bytes;   /* and how much of them has gone back already. */
 };
 
-struct pressure_claim;
-
 struct dispatcher_room {
-    void (*evict)(void *state, struct dispatch_worker *worker, const struct pressure_claim *claim);
+    command_evict_fn *evict;
     void *evict_state;
     struct background *evictor; /* The thread for `evict`; NULL: commands evict nothing. */
     pthread_mutex_t lock;       /* A leaf, for the next two. */
     pthread_cond_t is_free;
-    bool is_taken; /* A running command counts on the headroom. */
+    bool is_taken;                 /* A running command counts on the headroom. */
+    _Atomic uint64_t large_script; /* The last script that did so for long; or 0. */
 };
 
 /* One for each thread that runs commands; its thread alone writes it. */

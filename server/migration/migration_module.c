@@ -68,7 +68,7 @@ static bool is_flush(const struct command *row) {
     for (size_t i = 0; row != NULL && i < ARRAY_COUNT(names); i++) {
         if (row->container == NULL && strcmp(row->name, names[i]) == 0) return true;
     }
-    return false;
+    return row != NULL && strcmp(row->name, "flushslot") == 0; // See upkeep_delete_slot.
 }
 
 static uint16_t slot_at(const struct slot_moves *moves, const struct effect *effect,

@@ -85,11 +85,13 @@ struct client_room {
     struct client **link; /* NULL: it is not queued. */
     uint64_t since_ms;
     size_t wanted_bytes;
+    size_t kept_bytes;        /* Its watches and subscriptions in GAUGE_CONNECTION_BYTES. */
     size_t complete_bytes;    /* Its request that has arrived whole, until that has run. */
     size_t queued_bytes;      /* Its part of GAUGE_QUEUED_BYTES. */
     size_t reply_bytes;       /* What the reply of its next command has lacked. */
     size_t queue_bytes;       /* Its transaction may grow to this size without asking. */
     struct request_skip skip; /* Of a request that is refused while it arrives. */
+    uint32_t argument_count;  /* Of its last long request, as far as that has arrived. */
     uint32_t progress;        /* At the timer's last look. */
     uint32_t stalled_ms;
     uint32_t slow_progress; /* When it had last moved a good part of its memory, */
@@ -104,6 +106,7 @@ struct client_room {
     bool has_large_reply; /* Counted in large_reply_count. */
     bool has_pushes;      /* Its output has messages, whose senders can't wait. */
     bool has_overdraft;
+    bool is_draining;    /* Its output has a reply for which it had the overdraft. */
     bool uses_overdraft; /* Its last claim was granted. */
     bool has_asked;      /* Since the timer has resumed it. */
 };
@@ -118,6 +121,7 @@ struct room_queue {
 };
 
 struct network_room {
+    _Atomic uint32_t draining_count;
     _Atomic bool is_overdrawn;        /* A client has the overdraft. */
     _Atomic uint32_t waiting_count;   /* Clients that are queued for memory, */
     _Atomic uint32_t blameless_count; /* and those of them that have read their replies. */

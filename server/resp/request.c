@@ -30,7 +30,7 @@ static enum request_result invalid(struct request *request, const char *error) {
 static COLD bool grow_arguments(struct request *request, uint32_t count) {
     uint32_t cap = request->cap < FIRST_ARGUMENTS ? FIRST_ARGUMENTS : request->cap;
     while (cap < count)
-        cap *= 2;
+        cap += cap < BIG_REQUEST ? cap : cap / 8;
     struct bytes *argv =
         ledger_try_realloc(LEDGER_CLIENTS, request->argv, cap * sizeof(*request->argv));
     if (argv == NULL) return false;

@@ -7,7 +7,8 @@
 
 #include "server/dispatch/dispatch.h"
 
-/* Up to `max` keys of a slot, in all databases. Returns how many.
+/* Up to `max` keys of a slot, in all databases. Returns how many. If their effects do not fit into
+ * memory, all keys of the slot go, and the effect is CLUSTER FLUSHSLOT.
  * With a `command`, the deletions are its effects. With NULL, dispatch_end_changes must follow. */
 uint32_t upkeep_delete_slot(struct dispatch_worker *worker, struct command_context *command,
                             uint16_t slot, uint32_t max);

@@ -389,15 +389,40 @@ static bool evict_down_to(struct eviction *eviction, struct dispatch_worker *wor
     return count > 0;
 }
 
+/* A walk empties only the pages that are less full than the average, so it takes several. After a walk
+ * without gain, the next one needs new gaps. False: there was no walk. */
+static bool close_gaps(const struct defrag *defrag, struct dispatch_worker *worker, uint64_t wanted,
+                       struct eviction_effort *effort) {
+    enum { WALKS = 3, GAIN_MIN = 256 << 10 };
+    uint64_t began_us = clock_monotonic_us();
+    uint64_t end_us = began_us + sub_or_zero(COMMAND_MAX_US, effort->vain_us);
+    uint64_t gaps = pressure_gap_bytes();
+    unsigned walks = 0;
+    effort->lasting_gap_bytes = min_u64(effort->lasting_gap_bytes, gaps);
+    for (; defrag != NULL && walks < WALKS &&
+           gaps >= effort->lasting_gap_bytes + COMMAND_ROOM_STEP && clock_monotonic_us() < end_us;
+         walks++) {
+        uint64_t before = gaps;
+        defrag_walk_for_headroom(defrag, worker, wanted, end_us);
+        if (pressure_fits(PRESSURE_WORK, wanted)) return true;
+        gaps = pressure_gap_bytes();
+        if (gaps + GAIN_MIN > before) effort->lasting_gap_bytes = gaps;
+    }
+    if (walks > 0) effort->vain_us += clock_monotonic_us() - began_us;
+    return walks > 0;
+}
+
 void eviction_run_for_command(void *state, struct dispatch_worker *worker,
-                              const struct pressure_claim *claim) {
+                              const struct pressure_claim *claim, struct eviction_effort *effort) {
     struct eviction *eviction = state;
     uint64_t floor = pressure_data_floor(claim);
     // A walk over all keys is too dear for each small step of a command.
     uint64_t wanted = claim->bytes + claim->held_bytes / 8;
     uint64_t end_us = clock_monotonic_us() + COMMAND_MAX_US;
+    uint64_t vain_us = effort->vain_us;
     for (unsigned round = 0; round < COMMAND_ROUNDS; round++) {
         uint64_t headroom = pressure_headroom(PRESSURE_WORK, claim->bytes);
+        if (headroom >= wanted) effort->vain_us = vain_us;
         if (headroom >= claim->bytes) return;
         uint64_t target = max_u64(sub_or_zero(ledger_bytes(LEDGER_DATA), wanted - headroom), floor);
         bool has_evicted = claim->may_evict && may_evict(eviction) &&
@@ -406,9 +431,7 @@ void eviction_run_for_command(void *state, struct dispatch_worker *worker,
         if (!has_evicted &&
             !pressure_has_gaps(claim->may_evict ? claim->bytes - headroom : COMMAND_ROOM_STEP))
             return;
-        // A walk empties only the pages that are less full than the average.
-        for (unsigned i = 0; i < 3 && eviction->options.defrag != NULL; i++)
-            defrag_walk_for_headroom(eviction->options.defrag, worker, wanted, end_us);
+        if (!close_gaps(eviction->options.defrag, worker, wanted, effort) && !has_evicted) return;
     }
 }
 

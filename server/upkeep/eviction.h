@@ -46,7 +46,7 @@ bool eviction_has_victims(void *eviction);
 
 /* For command_room_start_evictor. Evicts and defragments until the process has the headroom. */
 void eviction_run_for_command(void *eviction, struct dispatch_worker *worker,
-                              const struct pressure_claim *claim);
+                              const struct pressure_claim *claim, struct eviction_effort *effort);
 
 /* Goes on with what commands left undone, for instance after the limit was lowered; for a timer.
  * The worker's turn is held, no slot locked. Returns after how many milliseconds to call again; 0:

@@ -94,12 +94,15 @@ static void give_back(void *blob) {
     blob_give_back(blob);
 }
 
-/* A copy of a short part is faster, but those of a flood would fill the memory. */
+/* A copy of a short part is faster, but those of a flood or a crowd would fill the memory. */
 void push_reply_part(struct reply_writer *reply, const struct push_content *content, size_t index) {
+    enum { COPIES_MAX_BYTES = 256 << 10 };
     struct bytes part = content->parts[index];
-    struct blob *shared = ((const struct push *)content)->shared;
+    const struct push *push = (const struct push *)content;
+    struct blob *shared = push->shared;
+    size_t len = reply->out->len + part.len;
     if (LIKELY(shared == NULL) || index != SHARED_PART ||
-        reply->out->len + part.len < LOAN_MIN_BYTES)
+        (len < LOAN_MIN_BYTES && len * push->count < COPIES_MAX_BYTES))
         return reply_bulk(reply, part);
     reply_bulk_take(reply, part, give_back, blob_borrow(shared));
 }

@@ -208,6 +208,13 @@ uint64_t pressure_review_period_us(void) {
     return process.period_us;
 }
 
+uint64_t pressure_gap_bytes(void) {
+    struct mem_stats stats;
+    mem_give_back_cache();
+    mem_stats_read(&stats);
+    return sub_or_zero(stats.active_bytes, stats.allocated_bytes);
+}
+
 bool pressure_has_gaps(uint64_t bytes) {
     struct mem_stats stats;
     mem_stats_read(&stats);

@@ -88,6 +88,8 @@ enum pressure_remedy {
 /* Makes a new plan if one is due or `is_forced`. Returns the remedies that the process needs. */
 unsigned pressure_review(bool is_forced);
 uint64_t pressure_review_period_us(void);
+/* All fragmentation, after the calling thread has given its cache back. */
+uint64_t pressure_gap_bytes(void);
 /* Whether defragmentation could recover so many bytes. */
 bool pressure_has_gaps(uint64_t bytes);
 /* False after a walk that moved almost nothing, true after many deletions. */

@@ -11,6 +11,7 @@ enum {
     MB = 1 << 20,
     RUNNING_BYTES = 6 * MB, /* Headroom for commands that have begun. */
     STACK_BYTES = 4 * MB,   /* Waste of any process: stacks and the allocator's own tables. */
+    BYPASS_PATIENCE_MS = 100,
     BURST_PATIENCE_MS = 500,
     STREAM_PATIENCE_MS = 5000,       /* Stalled clients and snapshots end sooner. */
     YIELD_ALL_US = 20 * 1000 * 1000, /* The bound of data would fall to 0 in this time. */
@@ -26,6 +27,8 @@ enum {
     GAPS,
     FULL_GAPS,
     ARRIVED,
+    BYPASS,
+    LATE_BYPASS,
     SLOW_RATE
 };
 
@@ -55,6 +58,7 @@ static const struct fraction {
     [SHARE_HEAVY_CLIENT] = {LEDGER_CLIENTS, 1, 4, 0},
     [SHARE_IDLE_CLIENTS] = {LEDGER_CLIENTS, 1, 8, 0},
     [SHARE_PIPELINE] = {LEDGER_CLIENTS, 1, 8, 0},
+    [SHARE_BATCH] = {OF_LIMIT, 1, 16, 10 * MB},
     [SHARE_TRACKING] = {LEDGER_CLIENTS, 1, 8, 0},
     [SHARE_BUS_BUSY] = {LEDGER_CLIENTS, 1, 16, 0},
     [SHARE_BUS_STUCK] = {LEDGER_CLIENTS, 1, 8, 0},
@@ -73,8 +77,10 @@ static const struct fraction {
     [WASTE] = {OF_ARGUMENT, 1, 2, 0},        // Of what data leaves.
     [GAPS] = {OF_ARGUMENT, 1, 16, 0},        // Of the allocated memory.
     [FULL_GAPS] = {OF_ARGUMENT, 1, 32, 0},
-    [ARRIVED] = {OF_ARGUMENT, 1, 20, 0},  // Of a request so far; see could_fit.
-    [SLOW_RATE] = {OF_ARGUMENT, 1, 4, 0}, // Of the writers' full rate.
+    [ARRIVED] = {OF_ARGUMENT, 1, 20, 0}, // Of a request so far; see could_fit.
+    [BYPASS] = {OF_ARGUMENT, 1, 8, 0},   // Of the headroom: a client of this size need not queue.
+    [LATE_BYPASS] = {OF_ARGUMENT, 1, 2, 0}, // The same for a request that has waited.
+    [SLOW_RATE] = {OF_ARGUMENT, 1, 4, 0},   // Of the writers' full rate.
 };
 
 static uint64_t part(unsigned share, uint64_t bytes) {
@@ -161,7 +167,8 @@ uint64_t rules_data_floor(const struct pressure_facts *facts, const struct press
     if (claim->may_be_endless)
         least = max_u64(
             least, sub_or_zero(rules_share(facts, SHARE_SCRIPT_DATA_MIN), facts->complete_bytes));
-    if (claim->kind == PRESSURE_WORK) size += facts->complete_bytes;
+    if (claim->kind == PRESSURE_WORK)
+        size += max_u64(facts->complete_bytes, facts->overdraft_bytes);
     return max_u64(sub_or_zero(min_u64(most, full), size), least);
 }
 
@@ -270,6 +277,14 @@ static bool could_finish(const struct pressure_facts *facts, const struct pressu
                      claim->held_bytes + claim->bytes + claim->later_bytes);
 }
 
+/* A client takes only a part of the headroom, so a crowd of slow ones leaves room for smaller claims. */
+static bool may_bypass(const struct pressure_facts *facts, const struct pressure_claim *claim) {
+    bool is_late = !claim->is_reply && claim->waited_ms >= BYPASS_PATIENCE_MS;
+    uint64_t headroom = sub_or_zero(rules_headroom(facts, PRESSURE_WORK), MB / 2);
+    return claim->may_evict && claim->held_bytes + rules_claim_bytes(claim) <=
+                                   part(is_late ? LATE_BYPASS : BYPASS, headroom);
+}
+
 void rules_reserve(struct pressure_facts *facts, const struct pressure_claim *claim) {
     uint64_t claimed =
         sub_or_zero(claimed_bytes(facts, claim), claim->bytes == 0 ? claim->held_bytes : 0);
@@ -291,6 +306,7 @@ enum pressure_verdict rules_judge(const struct pressure_facts *facts,
                                           facts->totals.reserved_bytes);
         return rules_client_bytes(facts) + bytes <= headroom ? PRESSURE_GO : PRESSURE_WAIT;
     case PRESSURE_BURST: {
+        if (may_bypass(facts, claim)) return PRESSURE_GO;
         bool is_due = (is_small && claim->may_evict) || claim->waited_ms >= BURST_PATIENCE_MS;
         return is_due && bytes + MB <= headroom ? PRESSURE_GO : PRESSURE_WAIT;
     }

@@ -41,6 +41,7 @@ enum pressure_share {
     SHARE_HEAVY_CLIENT,
     SHARE_IDLE_CLIENTS, /* Stalled clients may keep this much. */
     SHARE_PIPELINE,     /* Input that waits behind unread replies. */
+    SHARE_BATCH,        /* Keys are evicted for so much of that input. */
     SHARE_TRACKING,
     SHARE_BUS_BUSY,  /* Messages for the cluster bus, before publishers wait. */
     SHARE_BUS_STUCK, /* Messages for a node that does not read. */
@@ -105,6 +106,7 @@ struct pressure_claim {
     uint64_t held_bytes;  /* Already taken. */
     uint64_t waited_ms;
     bool may_evict;
+    bool is_reply;
     bool may_be_endless; /* A script that has not written. */
 };
 

@@ -42,6 +42,10 @@ void dispatch_drop_key(struct dispatch_worker *worker, struct session *session,
     dispatch_commit(worker, session);
 }
 
+void dispatch_add_effect(struct dispatch_worker *worker, const struct bytes *argv, uint32_t argc) {
+    journal_unit_add(&worker->unit, 0, argv, argc);
+}
+
 uint32_t dispatch_expire_parts(struct dispatch_worker *worker, struct session *session,
                                const struct key *key, struct table_entry *entry, int64_t now_ms) {
     struct command_context context;

@@ -35,6 +35,8 @@ void dispatch_unlock_and_serve(struct dispatch_worker *worker);
 void dispatch_drop_key(struct dispatch_worker *worker, struct session *session,
                        const struct key *key, struct table_entry *entry, bool is_lazy,
                        unsigned event_class, const char *event);
+/* An effect that the next dispatch_drop_key commits. */
+void dispatch_add_effect(struct dispatch_worker *worker, const struct bytes *argv, uint32_t argc);
 /* Deletes the parts of a value that have expired, in the same way. Returns how many;
  * DATA_TYPE_EXPIRE_MAX: there may be more. */
 uint32_t dispatch_expire_parts(struct dispatch_worker *worker, struct session *session,

@@ -4,6 +4,7 @@
 
 #include "server/base/background.h"
 #include "server/base/clock.h"
+#include "server/base/crc.h"
 #include "server/base/ledger.h"
 #include "server/base/mem.h"
 #include "server/base/mem_watch.h"
@@ -17,9 +18,11 @@
 #include "server/dispatch/execution/keys_internal.h"
 #include "server/dispatch/execution/running.h"
 #include "server/dispatch/session/queue_internal.h"
+#include "server/keyspace/key.h"
 
 enum {
-    QUEUE_MAX_MS = 500,  /* The command ahead may be a script that waits for a slot of this one. */
+    QUEUE_MAX_MS = 500, /* The command ahead may be a script that waits for a slot of this one. */
+    LONG_TURN_MS = 4,
     DEFER_MAX_MS = 6000, /* Stalled clients are closed in half this time. */
     LUA_GROWTH = 16,     /* Short elements take so many times their size in a Lua table. */
 };
@@ -106,9 +109,7 @@ static void find_slots(struct dispatch_worker *evictor, const struct command_con
  * On the command's own thread, an eviction would take the command's slots for its own, and overwrite
  * the decompressed values that it reads. */
 
-void command_room_start_evictor(struct dispatcher *dispatcher,
-                                void (*evict)(void *state, struct dispatch_worker *worker,
-                                              const struct pressure_claim *claim),
+void command_room_start_evictor(struct dispatcher *dispatcher, command_evict_fn *evict,
                                 void *state) {
     dispatcher->room.evict = evict;
     dispatcher->room.evict_state = state;
@@ -143,7 +144,9 @@ static void run_job(void *arg) {
     worker_read_system_clocks(&worker->clock);
     if (job->context != NULL && job->context->worker->guard.kind == GUARD_WORLD)
         find_slots(worker, job->context, spared_slots);
-    dispatcher->room.evict(dispatcher->room.evict_state, worker, &job->claim);
+    dispatcher->room.evict(dispatcher->room.evict_state, worker, &job->claim,
+                           job->context != NULL ? &job->context->worker->room.effort
+                                                : &(struct eviction_effort){0});
     journal_unit_deinit(&worker->unit);
     buffer_deinit(&worker->invalidations);
     if (worker->eviction != NULL) candidates_deinit(&worker->eviction->candidates);
@@ -169,9 +172,33 @@ static bool queue_up(struct dispatch_worker *worker, uint64_t wait_ms) {
     return worker->room.is_first;
 }
 
+/* From its text, digest or name. Never 0. */
+static uint64_t script_id(const struct command_context *context) {
+    return crc64(0, context->argv[1]) | 1;
+}
+
+static void await_turn(struct dispatch_worker *worker) {
+    queue_up(worker, QUEUE_MAX_MS);
+    if (worker->room.turn_since_ms != 0) return;
+    worker->room.turn_since_ms = clock_monotonic_ms();
+    if (worker->room.script != NULL) worker->room.script_id = script_id(worker->room.script);
+}
+
+/* A script that has begun can't be put aside. If it needs its turn for long, its next calls take the
+ * turn before they begin. */
+static void note_script(struct dispatcher_room *shared, const struct worker_room *room) {
+    uint64_t id = room->script_id;
+    if (room->turn_since_ms != 0 && clock_monotonic_ms() >= room->turn_since_ms + LONG_TURN_MS)
+        shared->large_script = id;
+    else
+        atomic_compare_exchange_strong(&shared->large_script, &id, 0);
+}
+
 NOINLINE void command_room_end(struct dispatch_worker *worker) {
     struct dispatcher_room *shared = &worker->dispatcher->room;
+    if (worker->room.script_id != 0) note_script(shared, &worker->room);
     if (worker->room.is_first) {
+        mem_give_back_cache(); // Its freed blocks would keep pages from the next command.
         pthread_mutex_lock(&shared->lock);
         shared->is_taken = false;
         pthread_cond_signal(&shared->is_free);
@@ -180,6 +207,8 @@ NOINLINE void command_room_end(struct dispatch_worker *worker) {
     ledger_free(LEDGER_CLIENTS, worker->room.spared_slots);
     worker->room.spared_slots = NULL;
     worker->room.has_asked = worker->room.is_first = worker->room.spares_all = false;
+    worker->room.turn_since_ms = worker->room.script_id = 0;
+    worker->room.effort = (struct eviction_effort){0};
 }
 
 /* -- asking -- */
@@ -210,7 +239,7 @@ static bool evict_for(const struct command_context *context, size_t bytes) {
     struct dispatch_worker *worker = context->worker;
     if (!may_evict_beside(context)) return pressure_fits(PRESSURE_WORK, bytes);
     if (fits_each_worker(worker, bytes)) return true;
-    queue_up(worker, QUEUE_MAX_MS);
+    await_turn(context->worker);
     int64_t taken = mem_thread_bytes() - worker->room.began_at;
     struct pressure_claim claim = {
         .kind = PRESSURE_WORK,
@@ -228,16 +257,18 @@ static bool evict_for(const struct command_context *context, size_t bytes) {
     return pressure_fits(PRESSURE_WORK, bytes);
 }
 
-/* Deleted values are about to be freed, or a snapshot is about to spill. */
-static bool is_memory_returning(void) {
-    return ledger_bytes(LEDGER_FREEING) + ledger_bytes(LEDGER_SNAPSHOT) >= COMMAND_ROOM_STEP;
+/* Whether `bytes` will fit only once deleted values are freed and snapshots have spilled. */
+static bool is_memory_returning(size_t bytes) {
+    uint64_t returning = ledger_bytes(LEDGER_FREEING) + ledger_bytes(LEDGER_SNAPSHOT);
+    uint64_t headroom = pressure_headroom(PRESSURE_FINISH, bytes);
+    return headroom < bytes && returning >= max_u64(bytes - headroom, COMMAND_ROOM_STEP);
 }
 
 /* A refusal of history costs a full synchronisation or the start, so it waits for other threads first. */
 static bool fits_history(const struct command_context *context, size_t bytes) {
-    enum { POLL_US = 1000, POLLS_MAX = 3000 };
-    for (int i = 0;
-         i < POLLS_MAX && is_memory_returning() && !pressure_fits(PRESSURE_FINISH, bytes); i++)
+    enum { POLL_US = 1000 };
+    uint64_t end_ms = clock_monotonic_ms() + BRAKE_WAIT_MAX_MS;
+    while (is_memory_returning(bytes) && clock_monotonic_ms() < end_ms)
         usleep(POLL_US);
     if (pressure_fits(PRESSURE_FINISH, bytes)) return true;
     // A script's error does not count by itself, since the script may have failed the first time, too.
@@ -257,7 +288,7 @@ static bool fits_last_margin(const struct command_context *context, size_t bytes
 
 /* The reader of history has asked for its effects. */
 static size_t effect_bytes(const struct command_context *context, size_t len) {
-    return context->is_from_primary
+    return context->is_from_primary && context->session->kind != SESSION_IMPORTER
                ? 0
                : command_room_effect_bytes(context->worker->dispatcher->modules, len);
 }
@@ -299,12 +330,13 @@ void command_room_make_for_heap(size_t bytes) {
     for (uint32_t i = 0; i < context->argc; i++)
         input_bytes += context->argv[i].len;
     int64_t wanted = mem_thread_bytes() - room->began_at + (int64_t)bytes;
+    // The other workers may be running the same script.
+    if (wanted > (int64_t)(pressure_headroom(PRESSURE_WORK, bytes) /
+                           context->worker->dispatcher->worker_count))
+        await_turn(context->worker);
     if (context->session->has_written ||
-        wanted <= (int64_t)(input_bytes * LUA_GROWTH + COMMAND_ROOM_STEP)) {
+        wanted <= (int64_t)(input_bytes * LUA_GROWTH + COMMAND_ROOM_STEP))
         (void)make_room(context, bytes);
-    } else if (!fits_each_worker(context->worker, bytes)) {
-        queue_up(context->worker, QUEUE_MAX_MS);
-    }
 }
 
 bool command_room_make(size_t bytes) {
@@ -313,7 +345,7 @@ bool command_room_make(size_t bytes) {
 
 bool command_room_for_deletion(struct dispatch_worker *worker, size_t name_len, bool may_evict) {
     struct dispatcher *dispatcher = worker->dispatcher;
-    if (LIKELY(name_len < COMMAND_ROOM_STEP / 4)) return true;
+    if (LIKELY(name_len < COMMAND_ROOM_LONG_BYTES)) return true;
     size_t bytes = command_room_effect_bytes(dispatcher->modules, name_len);
     if (bytes == 0) return true;
     if (running_command() != NULL) return command_room_make(bytes);
@@ -336,9 +368,10 @@ static bool expects_memory(void) {
 
 /* A command that runs by itself can be taken back like a read, so its worker need not wait with it. */
 static bool can_defer(const struct command_context *context) {
-    return !context->in_transaction && context->command->class != COMMAND_CLASS_SCRIPT &&
-           context->worker->executed == NULL && context->waiter == NULL && context->changes == 0 &&
-           context->reply->loans != NULL && context->session->kind == SESSION_NORMAL &&
+    return !context->in_transaction && context->worker->room.script == NULL &&
+           context->worker->consumed.from == NULL && context->worker->executed == NULL &&
+           context->waiter == NULL && context->changes == 0 && context->reply->loans != NULL &&
+           context->session->kind == SESSION_NORMAL &&
            context->session->forwarding == FORWARDING_NONE &&
            context->worker->room.waited_ms < DEFER_MAX_MS;
 }
@@ -420,6 +453,37 @@ bool command_room_admit_writes(const struct command_context *context) {
     return false;
 }
 
+/* A write first deletes its expired keys, and the effect of that repeats their names. */
+static size_t expiry_effect_bytes(const struct command_context *context, size_t len) {
+    if (len < COMMAND_ROOM_LONG_BYTES || !context->is_journaled || context->sees_expired ||
+        (context->command->flags & COMMAND_WRITE) == 0 || context->keyspace == NULL)
+        return 0;
+    size_t bytes = 0;
+    for (uint32_t i = 0; i < context->key_count; i++) {
+        const struct record *record = keyspace_find(context->keyspace, &context->keys[i]);
+        if (record != NULL && record_has_deadline(record) &&
+            record_deadline_ms(record) <= context->now_ms)
+            bytes += context->keys[i].name.len + DELETION_FRAME_BYTES;
+    }
+    return effect_bytes(context, bytes);
+}
+
+NOINLINE bool command_room_admit(const struct command_context *context) {
+    struct dispatch_worker *worker = context->worker;
+    if (!pressure_is_limited()) return true;
+    if (context->command->class != COMMAND_CLASS_SCRIPT) {
+        size_t bytes = expiry_effect_bytes(context, context->request->wire.len);
+        return bytes < COMMAND_ROOM_STEP ||
+               command_room_require(context, bytes + context->request->wire.len);
+    }
+    uint64_t large = worker->dispatcher->room.large_script;
+    if (LIKELY(large == 0) || large != script_id(context) || !can_defer(context)) return true;
+    // A new call goes behind those that wait.
+    if (worker->room.waited_ms == 0 || !queue_up(worker, 0)) return defer(context);
+    worker->room.script_id = large;
+    return true;
+}
+
 bool command_room_admit_inner(const struct command_context *context) {
     const struct command *row = context->command;
     command_room_spare_keys(context);
@@ -435,7 +499,9 @@ bool command_room_admit_inner(const struct command_context *context) {
                                        context->session->input == NULL ? SIZE_MAX : LOAN_MIN_BYTES);
     if (context->session->input != NULL) mem_watch_allow(len); // An adopted value becomes data.
     use_grant(context, bytes);
-    return grow(running_command(), bytes + effect_bytes(context, len)) || refuse(context);
+    return grow(running_command(),
+                bytes + effect_bytes(context, len) + expiry_effect_bytes(context, len)) ||
+           refuse(context);
 }
 
 void command_room_set_waited(struct dispatch_worker *worker, uint64_t waited_ms) {

@@ -10,7 +10,11 @@
 
 #define NO_ROOM_ERROR "OOM the request or its reply does not fit into the server's memory limit."
 
-enum { COMMAND_ROOM_STEP = 1 << 20 }; /* Less than this fits into the margin without asking. */
+enum {
+    COMMAND_ROOM_STEP = 1 << 20, /* Less than this fits into the margin without asking, */
+    COMMAND_ROOM_LONG_BYTES = COMMAND_ROOM_STEP / 4, /* and less than this with all its copies. */
+    DELETION_FRAME_BYTES = 64, /* The effect of a deletion, without the name. */
+};
 
 /* Before a handler allocates `bytes`, and before its first effect. False: they don't fit, and it has
  * answered with an error. History, and a script or transaction that has written,
@@ -61,14 +65,24 @@ bool command_room_take_deferred(struct dispatch_worker *worker);
 
 struct pressure_claim;
 
-/* `evict` runs on a thread of its own, one at a time. Its worker has no turn, and gets only idle slots. */
-void command_room_start_evictor(struct dispatcher *dispatcher,
-                                void (*evict)(void *state, struct dispatch_worker *worker,
-                                              const struct pressure_claim *claim),
+/* The evictor's experience with one command, which may ask thousands of times. */
+struct eviction_effort {
+    uint64_t vain_us;           /* Spent on walks that left too little headroom. */
+    uint64_t lasting_gap_bytes; /* Fragmentation that a walk could not recover. */
+};
+
+/* Runs on a thread of its own, one call at a time. Its worker has no turn, and gets only idle slots. */
+typedef void command_evict_fn(void *state, struct dispatch_worker *worker,
+                              const struct pressure_claim *claim, struct eviction_effort *effort);
+
+void command_room_start_evictor(struct dispatcher *dispatcher, command_evict_fn *evict,
                                 void *state);
 void command_room_stop_evictor(struct dispatcher *dispatcher); /* No command runs. */
 
 /* -- for dispatch -- */
+
+/* Before the handler of a script or of a long request. False as for command_room_require. */
+MUST_USE bool command_room_admit(const struct command_context *context);
 
 /* Before EXEC, or before a script's first write. False: not even the unasked step fits, so the caller
  * answers NO_ROOM_ERROR and writes nothing. */

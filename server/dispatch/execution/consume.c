@@ -111,9 +111,21 @@ NOINLINE void consume_rest(const struct command_context *context) {
 
 /* -- what the run needs -- */
 
-/* Lua copies its strings itself, and a key is still needed for its events. */
+bool consume_copies_each(const struct command *row) {
+    return (row->flags & COMMAND_CONSUMES_VALUES) != 0 &&
+           (row->class == COMMAND_CLASS_SCRIPT || (row->flags & COMMAND_MODULE) != 0);
+}
+
+size_t consume_expected_bytes(const struct command_context *context) {
+    return is_consumable(context) &&
+                   consumes_while_running(context->worker, context->command, context->is_journaled)
+               ? context->request->wire.len
+               : 0;
+}
+
+/* A key is still needed for its events. */
 static bool is_moved(const struct command *row, uint32_t index) {
-    if (row->class == COMMAND_CLASS_SCRIPT) return false;
+    if (consume_copies_each(row)) return false;
     return row->group != GROUP_STRING ||
            index % 2 != (uint32_t)(row->keys[0].index + row->keys[0].first_index) % 2;
 }

@@ -27,10 +27,16 @@ static inline void consume_value_of_key(const struct command_context *context,
         consume_arguments_slowly(context, key->data, key + 1, 1);
 }
 
+/* What the request will give back while its handler runs. */
+size_t consume_expected_bytes(const struct command_context *context);
+
 /* The command will read no further argument, and will not run again. */
 void consume_rest(const struct command_context *context);
 
 /* -- for the owner of a session, whose `input` has the request -- */
+
+/* Whether the command gives an argument back only after it has copied all of it, as Lua does. */
+bool consume_copies_each(const struct command *row);
 
 /* Lets the request's next run consume it, if its command allows that. Returns by how much memory grows at
  * most in that run, or else `copied_bytes`. */

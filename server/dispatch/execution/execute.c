@@ -46,6 +46,11 @@ static inline enum outcome run_guarded(struct dispatch_worker *worker, struct se
     session->reply.is_of_write = (context.command->flags & COMMAND_WRITE) != 0;
 
     outcome = admit_command(&context, plan);
+    if (plan->is_metered &&
+        UNLIKELY(plan->class == COMMAND_CLASS_SCRIPT ||
+                 request->wire.len >= COMMAND_ROOM_LONG_BYTES) &&
+        outcome == OUTCOME_RUN && !command_room_admit(&context))
+        outcome = OUTCOME_REFUSED;
     bool runs = outcome == OUTCOME_RUN;
     if (LIKELY(runs)) *out_ticks = invoke_handler(&context);
     if (UNLIKELY(session->reply.lacking_bytes > 0)) outcome = take_reply_back(&context, lent_bytes);

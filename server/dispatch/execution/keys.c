@@ -1,11 +1,12 @@
 #include "server/base/mem.h"
+#include "server/base/minmax.h"
 #include "server/dispatch/execution/admit_internal.h"
 #include "server/dispatch/execution/keys_internal.h"
 #include "server/dispatch/session/queue_internal.h"
 
 static void reserve(struct dispatch_worker *worker, uint32_t count) {
     if (count <= worker->key_cap) return;
-    worker->key_cap = count * 2;
+    worker->key_cap = (uint32_t)max_u64(count, (uint64_t)worker->key_cap * 3 / 2);
     worker->keys = mem_realloc(worker->keys, worker->key_cap * sizeof(*worker->keys));
     worker->positions =
         mem_realloc(worker->positions, worker->key_cap * sizeof(*worker->positions));

@@ -13,7 +13,7 @@ void keys_free(struct dispatch_worker *worker);
 
 /* One command with a million keys must not keep their memory forever. */
 static inline void keys_trim(struct dispatch_worker *worker) {
-    enum { KEPT_KEYS = 4096 };
+    enum { KEPT_KEYS = 2048 };
     if (UNLIKELY(worker->key_cap > KEPT_KEYS)) keys_free(worker);
 }
 

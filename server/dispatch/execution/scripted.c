@@ -41,12 +41,14 @@ enum script_need scripted_has(const struct scripted *scripted) {
     return guard->has_serial ? SCRIPT_NEEDS_SERIAL : SCRIPT_NEEDS_KEYS;
 }
 
-/* The script will copy the reply. */
+/* The script will copy the reply. A pop that sees `lacking_bytes` leaves its elements where they are. */
 static bool reserve_reply(const struct reply_writer *reply, size_t len) {
     size_t bytes = reply->out->len + len;
     if (bytes > COMMAND_ROOM_STEP && !command_room_make(bytes) &&
-        !(reply->is_of_write && pressure_fits(PRESSURE_FINISH, len + reply->out->len / 8)))
+        !(reply->is_of_write && pressure_fits(PRESSURE_FINISH, len + reply->out->len / 8))) {
+        running_command()->reply->lacking_bytes = len;
         return false;
+    }
     buffer_grow(reply->out, len);
     return true;
 }
@@ -58,6 +60,7 @@ void scripted_begin(struct scripted *scripted, struct command_context *outer,
     scripted->gives_up = gives_up;
     scripted->gives_up_arg = arg;
     scripted->targets = JOURNAL_FOR_ALL;
+    outer->worker->room.script = outer;
     outer->worker->room.script_read_bytes = 0;
     command_room_spare_keys(outer);
     session_init(&scripted->session, 0, &scripted->out);
@@ -91,6 +94,7 @@ void scripted_show(const struct command_context *outer) {
 
 void scripted_end(struct scripted *scripted) {
     scripted_end_busy(scripted);
+    scripted->outer->worker->room.script = NULL;
     scripted->session.name = NULL; // It is the client's.
     session_deinit(&scripted->session);
     buffer_deinit(&scripted->out);
@@ -408,5 +412,6 @@ const char *scripted_call(struct scripted *scripted, const struct bytes *argv, u
     struct reply_writer *reply = &scripted->session.reply;
     if (LIKELY(!reply->is_cut)) return NULL;
     reply->is_cut = reply->is_muted = false;
+    reply->lacking_bytes = 0;
     return refuse(worker, NULL, "ERR The reply of a command called from script is too large");
 }

@@ -28,13 +28,14 @@ enum presence {
     PRESENCE_ASKED,
     PRESENCE_OVERDUE, /* Its node has not answered within ANSWER_MS. */
 };
-enum { ANSWER_MS = 250 };
+enum { ANSWER_MS = 250, POSTPONED_MS = 1, WOKEN_STEP_BYTES = 64 << 10 };
 
 struct key_waiter {
-    _Atomic uint8_t presence; /* enum presence */
-    _Atomic bool is_queued;   /* Written with all its slots locked, or with the first one. */
-    _Atomic bool has_gone;    /* Its client; it is about to be taken out of its queues. */
-    _Atomic bool is_held_up;  /* It may go on, but would write a key that is held. */
+    _Atomic uint8_t presence;  /* enum presence */
+    _Atomic bool is_queued;    /* Written with all its slots locked, or with the first one. */
+    _Atomic bool has_gone;     /* Its client; it is about to be taken out of its queues. */
+    _Atomic bool is_held_up;   /* It may go on, but would write a key that is held. */
+    _Atomic bool is_postponed; /* Its worker must serve it and its successors soon. */
     struct dispatch_worker *owner;
     struct session_host *host;
     struct session *session; /* Lives while queued. Other threads read only its rights. */
@@ -156,7 +157,8 @@ static void time_is_over(struct session *session, void *arg);
 static void retry_in_time(struct session *session, void *arg);
 
 static void set_timer(struct dispatcher *dispatcher, struct session *session, uint64_t left_ms) {
-    uint64_t retry_ms = atomic_load(&session->waiter->retry_ms);
+    const struct key_waiter *waiter = session->waiter;
+    uint64_t retry_ms = waiter->is_postponed ? POSTPONED_MS : waiter->retry_ms;
     bool is_retry = retry_ms != 0 && retry_ms < left_ms;
     session_host_block(dispatcher->modules->host, session, is_retry ? retry_ms : left_ms,
                        is_retry ? retry_in_time : time_is_over, dispatcher);
@@ -181,15 +183,18 @@ static void serve_successors(void *arg) {
     if (session_host_is_worker(waiter->host,
                                session_host_worker_of(waiter->host, waiter->session_id))) {
         worker_read_clock(waiter->owner);
+        struct worker_room *room = &waiter->owner->room;
+        room->postpones_all = waiter->is_postponed; // Writes may be paused by now.
         serve_keys_of(waiter->owner, waiter);
+        room->postpones_all = false;
     }
     waiter_destroy(waiter);
 }
 
-/* It has left its queues. Others may have stayed behind it while its client was asked for. */
+/* It has left its queues. Others may have stayed behind it while it was postponed or asked for. */
 static void waiter_free(struct key_waiter *waiter) {
     if (waiter->is_timed) atomic_fetch_sub(&waiter->owner->dispatcher->timed_clients, 1);
-    if (atomic_load(&waiter->presence) == PRESENCE_ASKED) {
+    if (atomic_load(&waiter->presence) == PRESENCE_ASKED || waiter->is_postponed) {
         session_host_post_worker(waiter->host,
                                  session_host_worker_of(waiter->host, waiter->session_id),
                                  serve_successors, waiter);
@@ -206,12 +211,16 @@ static uint64_t left_ms_of(const struct key_waiter *waiter) {
 
 static void retry_in_time(struct session *session, void *arg) {
     struct dispatcher *dispatcher = arg;
-    const struct key_waiter *waiter = session->waiter;
+    struct key_waiter *waiter = session->waiter;
     if (session->block != SESSION_BLOCKED_KEYS || waiter == NULL) return;
     // Set first: the session may be served, and run its next command, before this returns.
     set_timer(dispatcher, session, left_ms_of(waiter));
-    uint32_t forbidding = ADMISSION_REPLICA | ADMISSION_PAUSE_WRITES | ADMISSION_PAUSE_ALL;
+    uint32_t forbidding = (waiter->is_postponed ? 0 : ADMISSION_REPLICA) | ADMISSION_PAUSE_WRITES |
+                          ADMISSION_PAUSE_ALL;
     if ((admission_now(dispatcher) & forbidding) != 0) return;
+    if (atomic_exchange(&waiter->is_postponed, false) &&
+        pressure_fits(PRESSURE_FINISH, COMMAND_ROOM_STEP))
+        waiter->owner->room.woken_bytes = 0;
     worker_read_clock(waiter->owner);
     serve_keys_of(waiter->owner, waiter);
 }
@@ -420,7 +429,10 @@ static void run_again(struct dispatch_worker *worker, struct key_waiter *waiter)
     waiter->proxy.command = context.command;
     if (UNLIKELY(waiter->wants_loss) && follows_moved_key(&context)) return;
     context.reply->reserve = reserve_reply;
+    int64_t held_bytes = mem_thread_bytes();
     uint64_t ticks = invoke_handler(&context);
+    if (mem_thread_bytes() > held_bytes)
+        worker->room.woken_bytes += (size_t)(mem_thread_bytes() - held_bytes);
     context.reply->reserve = NULL;
     if (UNLIKELY(context.reply->lacking_bytes > 0)) refuse_reply(waiter, context.changes > 0);
     commit_command(&context);
@@ -571,6 +583,25 @@ static bool try_its_slots(struct dispatch_worker *worker, const struct key_waite
     return true;
 }
 
+static void retry_soon(struct session *session, void *dispatcher) {
+    if (session != NULL && session->block == SESSION_BLOCKED_KEYS && session->waiter != NULL &&
+        session->waiter->is_postponed)
+        set_timer(dispatcher, session, left_ms_of(session->waiter));
+}
+
+/* One write may wake thousands of clients. If their replies don't fit together, the later clients are
+ * served once the earlier replies are on their way. */
+static bool postpone_for_memory(struct dispatch_worker *worker, struct key_waiter *waiter) {
+    struct worker_room *room = &worker->room;
+    if (room->woken_bytes >= WOKEN_STEP_BYTES &&
+        pressure_fits(PRESSURE_WORK, pressure_share(SHARE_LAST_MARGIN)))
+        room->woken_bytes = 0;
+    if (LIKELY(room->woken_bytes < WOKEN_STEP_BYTES && !room->postpones_all)) return false;
+    if (!atomic_exchange(&waiter->is_postponed, true))
+        session_host_post(waiter->host, waiter->session_id, retry_soon, worker->dispatcher);
+    return true;
+}
+
 /* Serves the waiters of one key whose slot is locked. Returns NULL, or the first one that needs a slot
  * that another thread has. */
 static struct key_waiter *serve_key(struct dispatch_worker *worker, const struct noted_key *noted,
@@ -579,6 +610,7 @@ static struct key_waiter *serve_key(struct dispatch_worker *worker, const struct
     for (;;) {
         struct key_waiter *waiter = next_waiter(worker, noted, round, &cursor);
         if (waiter == NULL || !try_its_slots(worker, waiter)) return waiter;
+        if (postpone_for_memory(worker, waiter)) return NULL;
         waiter->attempt = round;
         attempt(worker, waiter);
     }

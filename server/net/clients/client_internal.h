@@ -112,6 +112,9 @@ enum pressure_level room_level(void);
 enum pressure_verdict room_claim(struct client *client, struct pressure_claim claim);
 /* The same for a client that can't wait: its worker evicts until the claim fits. */
 bool room_claim_now(struct client *client, struct pressure_claim claim);
+/* A client gives the overdraft up while it reads its reply. Only further replies wait until it has. */
+void room_set_draining(struct client *client, bool is_draining);
+bool room_may_take_overdraft(const struct client *client);
 /* Has the timer resume the client. */
 void room_enqueue(struct client *client);
 /* The same for a client that lacks `bytes`. Returns how long it has waited. */
@@ -159,6 +162,8 @@ void client_note_memory(struct client *client);
 void client_keep_results(struct client *client);
 /* The client is about to be freed. */
 void client_forget_memory(struct client *client);
+/* Before it adds to many watches or subscriptions. A cache evicts keys for them, as for connections. */
+bool client_may_keep_more(struct client *client);
 /* Whether its output buffer can double, and no clients are evicted for that. */
 bool client_output_may_grow(const struct client *client);
 /* Whether `input_bytes` of further commands should wait until the client has read its replies. */

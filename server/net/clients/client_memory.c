@@ -58,13 +58,30 @@ static NOINLINE void count(struct client *client) {
     }
 }
 
+/* A subscription also takes memory in the table of channels. */
+static size_t listening_bytes(const struct session *session) {
+    enum { CHANNEL_BYTES = 128 };
+    if (!session_is_subscriber(session)) return session->kept_bytes;
+    size_t count = (size_t)session->subscribed[0] + session->subscribed[1] + session->subscribed[2];
+    return 2 * session->kept_bytes + count * CHANNEL_BYTES;
+}
+
+static void count_as_connection(struct client *client, size_t bytes) {
+    pressure_add(GAUGE_CONNECTION_BYTES, (int64_t)(bytes - client->room.kept_bytes));
+    client->room.kept_bytes = bytes;
+}
+
 void client_note_memory(struct client *client) {
+    if (UNLIKELY(client->room.kept_bytes > 0) &&
+        client->room.kept_bytes > listening_bytes(&client->session))
+        count_as_connection(client, listening_bytes(&client->session));
     if (UNLIKELY(client->worker->network->client_memory_limit != 0)) count(client);
     if (UNLIKELY(client->room.has_overdraft)) room_settle(client);
 }
 
 void client_forget_memory(struct client *client) {
     set_counted(client, 0, false);
+    count_as_connection(client, 0);
     client_forget_results(client);
     socket_memory_forget(client);
     enum connection_kind kind = client->session.is_encrypted ? CONNECTION_TLS : CONNECTION_PLAIN;
@@ -146,7 +163,8 @@ bool client_fills_account(struct client *client) {
         return false;
     if (client_has_results(client) || client->session.is_no_evict) return false;
     return (client->room.has_pushes && bytes > pressure_share(SHARE_HEAVY_CLIENT)) ||
-           !pressure_fits(PRESSURE_WORK, ROOM_LARGE_BYTES);
+           !pressure_fits(client->room.has_pushes ? PRESSURE_WORK : PRESSURE_FINISH,
+                          ROOM_LARGE_BYTES);
 }
 
 /* A client may send a whole pipeline before it reads. Waiting then only piles up its input. */
@@ -172,6 +190,15 @@ enum pressure_verdict client_ask_for_connection(struct network *network,
         (struct pressure_claim){.kind = PRESSURE_CONNECTION,
                                 .bytes = connection_bytes(kind),
                                 .may_evict = hooks->has_victims(hooks->make_room_state)});
+}
+
+bool client_may_keep_more(struct client *client) {
+    const struct dispatch_hooks *hooks = dispatcher_hooks(client->worker->network->dispatcher);
+    if (client->session.forwarding == FORWARDING_CLIENT ||
+        !hooks->has_victims(hooks->make_room_state))
+        return room_level() == PRESSURE_NORMAL;
+    count_as_connection(client, listening_bytes(&client->session));
+    return pressure_fits(PRESSURE_WORK, pressure_share(SHARE_LAST_MARGIN));
 }
 
 void client_count_connection(enum connection_kind kind, int change) {

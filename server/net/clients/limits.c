@@ -41,8 +41,11 @@ void client_close_over_output_limit(struct client *client) {
 void client_pushed(struct client *client) {
     if (client->is_dying || client->session.close_now) return;
     client_want_write(client);
-    if (client_is_over_output_limit(client) || client_fills_account(client))
-        client_close_over_output_limit(client);
+    if (!client_is_over_output_limit(client)) {
+        if (!client_fills_account(client)) return;
+        client->worker->stats.evicted++;
+    }
+    client_close_over_output_limit(client);
 }
 
 /* Commands behind a long reply must not depend on the client reading it: the client may send a whole

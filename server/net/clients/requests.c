@@ -114,7 +114,7 @@ static NOINLINE void put_aside(struct client *client) {
 /* Takes a request out of the input, and returns the length taken. It is refused at its end. */
 static COLD size_t skip_request(struct client *client, struct bytes input) {
     size_t len = 0;
-    client->in_need = 0;
+    client->in_need = client->room.complete_bytes = 0;
     enum request_result result = request_skip(&client->room.skip, input, &len);
     if (result == REQUEST_INVALID) reject_protocol(client, "invalid bulk length");
     if (result != REQUEST_COMPLETE || client->is_dying) return len;
@@ -226,7 +226,10 @@ size_t client_run_requests(struct client *client, struct bytes input) {
         struct bytes next = bytes_from(input, at);
         enum request_result result = command_batch_read(&worker->batch, worker->dispatch, session,
                                                         next, &limits, &client->in_need);
-        if (result == REQUEST_INCOMPLETE) break;
+        if (result == REQUEST_INCOMPLETE) {
+            client->room.argument_count = worker->batch.requests[0].argc;
+            break;
+        }
         if (result == REQUEST_COMPLETE) {
             at += run_batch(client, next.data + next.len);
         } else if (session->awaits_owners) {

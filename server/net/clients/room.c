@@ -78,7 +78,8 @@ void room_end_wait(struct client *client) {
 /* -- the overdraft -- */
 
 static size_t held_bytes(const struct client *client) {
-    return client->in.cap + client->out.cap + session_kept_bytes(&client->session);
+    return client->in.cap + client->out.cap + session_kept_bytes(&client->session) +
+           (client->in.len > READ_BUFFER ? client->room.argument_count * sizeof(struct bytes) : 0);
 }
 
 void room_count_overdraft(const struct client *client) {
@@ -89,8 +90,18 @@ void room_count_overdraft(const struct client *client) {
                  sub_or_zero(mem_usable_size(client->in.data), client->in.cap));
 }
 
+bool room_may_take_overdraft(const struct client *client) {
+    return client->room.reply_bytes == 0 || client->worker->network->room.draining_count == 0;
+}
+
+void room_set_draining(struct client *client, bool is_draining) {
+    client->worker->network->room.draining_count +=
+        (uint32_t)(is_draining - client->room.is_draining);
+    client->room.is_draining = is_draining;
+}
+
 static bool take_overdraft(struct client *client) {
-    if (!client->room.has_overdraft)
+    if (!client->room.has_overdraft && room_may_take_overdraft(client))
         client->room.has_overdraft =
             !atomic_exchange(&client->worker->network->room.is_overdrawn, true);
     return client->room.has_overdraft;
@@ -128,12 +139,15 @@ void room_settle(struct client *client) {
     if (!client->room.has_overdraft) return;
     room_count_overdraft(client);
     if (!client->room.uses_overdraft && client->room.is_waiting) return; // Its room is being made.
-    bool is_done = client->in.cap <= 2 * (size_t)READ_BUFFER &&
-                   client->session.transaction == NULL &&
-                   (client->out.len == 0 || client->result_bytes > 0);
-    if (is_done || !room_applies(client) ||
-        pressure_client_bytes() + held_bytes(client) < pressure_share(SHARE_UNREAD_OUTPUT))
+    bool has_run = client->in.cap <= 2 * (size_t)READ_BUFFER && client->session.transaction == NULL;
+    uint64_t share = pressure_share(SHARE_UNREAD_OUTPUT);
+    if ((has_run && (client->out.len == 0 || client->result_bytes > 0)) || !room_applies(client) ||
+        pressure_client_bytes() + held_bytes(client) < share) {
         room_release(client);
+    } else if (has_run && held_bytes(client) <= share) {
+        room_set_draining(client, true);
+        room_release(client);
+    }
 }
 
 /* -- a claim -- */
@@ -155,6 +169,7 @@ static enum pressure_verdict ask(struct client *client, struct pressure_claim cl
         room->has_overdraft || room->is_waiting || client->worker->network->room.waiting_count == 0;
     if (!is_next || !take_overdraft(client)) {
         claim.kind = PRESSURE_BURST;
+        claim.held_bytes = held_bytes(client);
         claim.waited_ms = waited_ms(client);
         return pressure_ask(claim);
     }

@@ -15,6 +15,7 @@
 
 enum {
     GROWTH_SHARE = 8, /* A large buffer grows by this part of its size. */
+    LAST_ARGUMENTS_SHARE = 10,
     INPUT_STEP = 256 << 10,
     CRITICAL_FREE_BYTES =
         1024, /* In place of ROOM_FREE_BYTES, which adds up over thousands of clients. */
@@ -55,11 +56,18 @@ static bool input_may_evict(const struct client *client) {
     return !client_has_backlog(client) || is_queueing(client);
 }
 
+/* The process is measured by its resident pages. Granted pages that are not written yet would be
+ * granted again, such as those of a reply to the handler that computes it. */
+static void make_resident(const struct buffer *buffer) {
+    for (size_t at = buffer->len; at < buffer->cap; at += (size_t)getpagesize())
+        buffer->data[at] = 0;
+}
+
 /* -- input -- */
 
 /* For the buffer of a long request to grow to `cap`. */
-static struct pressure_claim claim_of_long_request(const struct client *client, size_t cap) {
-    enum { ARGUMENT_MIN_BYTES = sizeof("$0\r\n\r\n") - 1 };
+static struct pressure_claim claim_of_long_request(struct client *client, size_t cap) {
+    enum { ARGUMENT_MIN_BYTES = sizeof("$0\r\n\r\n") - 1, ARGUMENT_FRAME_MAX = 16 };
     size_t whole = client->in_need + LAST_ARGUMENTS_ROOM;
     const struct request_outline outline = request_outline(buffer_view(&client->in));
     // The worker's vector already has the arguments that it has parsed.
@@ -73,6 +81,9 @@ static struct pressure_claim claim_of_long_request(const struct client *client, 
         .may_evict = input_may_evict(client),
     };
     if (whole <= ROOM_LARGE_BYTES || row == NULL) return claim;
+    // Keys have been evicted for most of its arguments, so the last ones may go below the floor of data.
+    if (client->room.argument_count + 1 >= outline.argc - outline.argc / LAST_ARGUMENTS_SHARE)
+        client->room.complete_bytes = client->in.len;
     // The fewest copies that the command can do with. claim_copies knows all arguments.
     bool is_consumed =
         client->session.transaction == NULL && client->session.forwarding != FORWARDING_CLIENT;
@@ -84,11 +95,10 @@ static struct pressure_claim claim_of_long_request(const struct client *client, 
     // maxmemory will refuse this write, so no key may be evicted for it.
     const struct memory_options *limits = &client->worker->network->types->memory;
     if ((row->flags & COMMAND_DENY_OOM) != 0 && limits->max_bytes > 0 &&
-        sub_or_zero(client->in_need, client->in.len) > limits->max_bytes &&
+        sub_or_zero(client->in_need, outline.argc * ARGUMENT_FRAME_MAX) > limits->max_bytes &&
         !pressure_fits(PRESSURE_BURST, claim.bytes + claim.later_bytes))
         claim.copy_bytes = limits->max.whole_bytes;
-    // Lua copies the argument that is arriving in one piece.
-    if (row->class == COMMAND_CLASS_SCRIPT)
+    if (consume_copies_each(row) && value == 0)
         claim.copy_bytes += sub_or_zero(client->in_need, client->in.len);
     // As data, the buffer will count with its whole size class.
     if ((row->flags & (COMMAND_ADOPTS_VALUE | COMMAND_WRITE)) ==
@@ -112,6 +122,7 @@ bool room_for_stream_input(struct client *client, size_t len) {
     size_t cap = max_u64(next_cap(client, in->len + len), in->len + len);
     if (!room_claim_now(client, claim_of_long_request(client, cap))) return false;
     buffer_set_cap(in, cap);
+    if (client->room.has_overdraft) make_resident(in);
     room_count_overdraft(client);
     return true;
 }
@@ -143,12 +154,20 @@ enum pressure_verdict room_for_input(struct client *client) {
             if (client->wait != WAIT_MEMORY && client->wait != WAIT_BRAKE) room_wait(client, cap);
             return PRESSURE_WAIT;
         }
+        bool is_batch = !input_may_evict(client) && in->len >= pressure_share(SHARE_PIPELINE) &&
+                        in->len < pressure_share(SHARE_BATCH);
+        claim.may_evict |= is_batch;
         enum pressure_verdict verdict = is_needed ? room_claim(client, claim) : PRESSURE_GO;
+        if (is_batch && verdict == PRESSURE_REFUSE) { // Each of its requests would fit.
+            room_wait(client, cap);
+            verdict = PRESSURE_WAIT;
+        }
         if (client->wait == WAIT_MEMORY || client->wait == WAIT_BRAKE)
             room_enqueue(client); // For its command.
         if (verdict != PRESSURE_GO) return verdict;
     }
     buffer_set_cap(in, cap);
+    if (client->room.has_overdraft) make_resident(in);
     room_count_overdraft(client);
     return PRESSURE_GO;
 }
@@ -209,10 +228,12 @@ bool room_for_reply(const struct reply_writer *reply, size_t len) {
     }
     // Asking also gives back the pages of what a write has removed.
     size_t growth = len + client->out.cap / GROWTH_SHARE;
-    if (bytes > pressure_share(SHARE_HEAVY_CLIENT) && !has_room(client, growth) &&
+    bool is_heavy = bytes > pressure_share(SHARE_HEAVY_CLIENT);
+    if (is_heavy && !has_room(client, growth) &&
         (may_fail || !pressure_fits(PRESSURE_FINISH, growth)))
         return false;
     buffer_grow(&client->out, len);
+    if (is_heavy) make_resident(&client->out);
     // The short replies of one pipeline can fill the process before its worker looks again.
     if (bytes > ROOM_LARGE_BYTES) room_level();
     return true;
@@ -233,9 +254,13 @@ void room_note_lack(struct client *client) {
 static enum pressure_verdict claim_reply(struct client *client) {
     size_t bytes = client->room.reply_bytes;
     enum pressure_verdict verdict = room_claim(
-        client, (struct pressure_claim){.bytes = bytes, .may_evict = !client_has_backlog(client)});
-    if (verdict == PRESSURE_GO && client->out.cap < client->out.len + bytes)
+        client, (struct pressure_claim){
+                    .bytes = bytes, .may_evict = !client_has_backlog(client), .is_reply = true});
+    if (verdict == PRESSURE_GO && client->out.cap < client->out.len + bytes) {
         buffer_set_cap(&client->out, client->out.len + bytes);
+        make_resident(&client->out);
+        room_count_overdraft(client);
+    }
     if (verdict != PRESSURE_WAIT) client->room.reply_bytes = 0;
     return verdict;
 }
@@ -366,8 +391,10 @@ static bool must_wait_for_readers(struct client *client, const struct command *r
     bool is_compound = session->transaction == NULL
                            ? row->class == COMMAND_CLASS_SCRIPT
                            : command_is_exec(row) && !transaction_only_reads(session);
-    bool is_in_crowd = is_compound && client->worker->network->room.large_reply_count > 1 &&
-                       !client->room.has_overdraft;
+    bool is_in_crowd = is_compound && !client->room.has_overdraft &&
+                       (client->worker->network->room.large_reply_count > 1 ||
+                        (pressure_level() == PRESSURE_CRITICAL &&
+                         !pressure_fits(PRESSURE_FINISH, 2 * (size_t)COMMAND_ROOM_STEP)));
     if (!(is_behind || is_in_crowd) || room_level() == PRESSURE_NORMAL) return false;
     return room_wait(client, 0) < ROOM_PATIENCE_MS || is_behind;
 }
@@ -387,13 +414,12 @@ static bool must_keep_request(struct client *client) {
 }
 
 /* Watches, subscriptions and tracked prefixes. The commands that end the first two need no argument. */
-static bool overfills_session(const struct session *session,
-                              const struct command_request *request) {
+static bool overfills_session(struct client *client, const struct command_request *request) {
     const struct command *row = request->entry->row;
     bool adds = (row->flags & (COMMAND_PUBSUB | COMMAND_TRANSACTION)) != 0
                     ? row->arity == -2
                     : row->group == GROUP_CONNECTION && request->argc > 3;
-    return adds && session->kept_bytes > ROOM_LARGE_BYTES && room_level() != PRESSURE_NORMAL;
+    return adds && client->session.kept_bytes > ROOM_LARGE_BYTES && !client_may_keep_more(client);
 }
 
 /* maxmemory does not stop commands such as RENAME, EXPIRE or ACL SETUSER, though they can add data. */
@@ -437,12 +463,13 @@ enum pressure_verdict room_for_command(struct client *client,
     struct session *session = &client->session;
     if (UNLIKELY(request->entry == NULL)) return PRESSURE_GO;
     const struct command *row = request->entry->row;
-    client->room.complete_bytes =
-        request->wire.len + (command_is_exec(row) ? transaction_bytes(session) : 0);
+    client->room.argument_count = request->argc;
+    client->room.complete_bytes = request->wire.len + request->argc * sizeof(struct bytes) +
+                                  (command_is_exec(row) ? transaction_bytes(session) : 0);
     room_count_overdraft(client);
     if (pressure_level() != PRESSURE_NORMAL && must_wait_for_readers(client, row))
         return PRESSURE_WAIT;
-    if (overfills_session(session, request))
+    if (overfills_session(client, request))
         return room_wait(client, 0) < ROOM_PATIENCE_MS || session->awaits_owners ? PRESSURE_WAIT
                                                                                  : PRESSURE_REFUSE;
     if (pressure_level() == PRESSURE_CRITICAL && session->forwarding != FORWARDING_CLIENT &&

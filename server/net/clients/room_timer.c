@@ -123,7 +123,7 @@ static bool look_at_clients(struct worker *worker, uint64_t elapsed_ms) {
         has_backlog |= delays_write || client_socket_bytes(client) > 0;
         size_t bytes = closable_bytes(client, is_critical);
         bool delays_others = delays_write || (had_blameless && worker->waiting.had_blameless);
-        bool keeps_overdraft = client->room.has_overdraft &&
+        bool keeps_overdraft = (client->room.has_overdraft || client->room.is_draining) &&
                                (has_waiters || client->room.stalled_ms >= LONG_STALLED_MS);
         // A client that sends on without reading its results would wait for ever.
         bool is_stuck = client->room.is_waiting && !client->transport.wants_input &&
@@ -174,7 +174,8 @@ static void retry_waiting(struct worker *worker, bool retries_all) {
             // The command itself asks the brake.
         } else if (wanted == 0 ? !is_short : pressure_fits(PRESSURE_BUFFER, bytes + wanted)) {
             bytes += wanted;
-        } else if (has_overdraft && wanted > 0 && !has_output(client)) {
+        } else if (has_overdraft && wanted > 0 && !has_output(client) &&
+                   room_may_take_overdraft(client)) {
             has_overdraft = false;
         } else if (!retries_all && !client->room.has_overdraft) {
             continue;

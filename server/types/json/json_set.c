@@ -1,4 +1,6 @@
 /* JSON.SET, JSON.MSET and JSON.MERGE: commands that put a value at a path. */
+#include "server/base/minmax.h"
+#include "server/dispatch/execution/consume.h"
 #include "server/types/json/json_internal.h"
 #include "server/types/json/json_trial.h"
 #include "server/types/json/json_write.h"
@@ -290,7 +292,9 @@ static const char *check_triples(struct json_write *write) {
         total += added;
         if (total > INT32_MAX && !write->call.is_replayed) return JSON_TOO_LARGE;
     }
-    return json_call_require_room(&write->call, context->is_journaled ? 2 * total : total);
+    return json_call_require_room(
+        &write->call,
+        context->is_journaled ? 2 * total : sub_or_zero(total, consume_expected_bytes(context)));
 }
 
 /* Adds the triple's places to the results: a condition, a static path for each, and null. */
@@ -359,6 +363,7 @@ static const char *set_many(struct json_write *write) {
     uint32_t count = call->context->session->is_dry_run ? 0 : call->context->key_count;
     for (uint32_t i = 0; i < count; i++) {
         enum target target;
+        consume_value_of_key(call->context, &call->context->argv[3 * i + 1]);
         if (begin_triple(write, i, ALWAYS, &target) == NULL) put(write, target);
         write->is_changed = true;
         json_write_commit(write, "json.mset");

@@ -3,6 +3,8 @@
 #include <math.h>
 
 #include "server/base/number.h"
+#include "server/dispatch/execution/command_room.h"
+#include "server/dispatch/execution/consume.h"
 #include "server/types/json/json_arithmetic.h"
 #include "server/types/json/json_internal.h"
 #include "server/types/json/json_write.h"
@@ -318,8 +320,12 @@ static const char *insert_values(struct json_write *write, uint32_t first_argume
                                  const int64_t *index) {
     struct json_call *call = &write->call;
     const char *error = NULL;
-    for (uint32_t i = first_argument; error == NULL && i < call->context->argc; i++)
-        error = json_call_parse_value(call, i);
+    for (uint32_t i = first_argument; error == NULL && i < call->context->argc; i++) {
+        consume_arguments(call->context, call->context->argv + i, 1);
+        error = command_room_grow(0) || command_room_check(call->context)
+                    ? json_call_parse_value(call, i)
+                    : JSON_ANSWERED;
+    }
     if (error == NULL)
         error =
             index == NULL ? begin(write, 2, JSON_ARRAY, NO_ARRAY) : begin_moving_elements(write, 2);
@@ -333,6 +339,9 @@ static const char *insert_values(struct json_write *write, uint32_t first_argume
     struct bytes values = json_buffer_view(&call->input.values);
     error = json_write_admit(
         write, json_write_count(write) * json_entries_text_len(JSON_ARRAY, values), 0);
+    if (error == NULL) // Leaves are not full.
+        error =
+            json_call_require_room(call, json_write_count(write) * (values.len + values.len / 4));
     if (error != NULL) return error;
     for (size_t i = json_write_count(write); i-- > 0;) {
         uint32_t count = json_count(value_now(write, i));

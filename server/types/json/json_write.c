@@ -331,7 +331,17 @@ void json_write_insert(struct json_write *write, struct json_address array, uint
     note_change(write, (struct effect){is_at_end ? "JSON.ARRAPPEND" : "JSON.ARRINSERT", array,
                                        .numbers = {position}, .number_count = !is_at_end,
                                        .values = values});
-    json_edit_insert(&write->editor, array, position, claim(write, (struct bytes){0}, values));
+    // An edit copies its entries several times, so it gets them in pieces.
+    enum { PIECE_BYTES = 128 << 10 };
+    while (values.len > 0) {
+        struct bytes piece = bytes_of(values.data, 0);
+        uint32_t count = 0;
+        for (; piece.len < values.len && piece.len < PIECE_BYTES; count++)
+            piece.len += json_size(json_at(values.data + piece.len));
+        json_edit_insert(&write->editor, array, position, claim(write, (struct bytes){0}, piece));
+        position += count;
+        values = bytes_from(values, piece.len);
+    }
 }
 
 void json_write_pop(struct json_write *write, struct json_address array, uint32_t position,

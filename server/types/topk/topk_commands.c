@@ -3,6 +3,7 @@
 
 #include "server/base/mem.h"
 #include "server/dispatch/execution/command_room.h"
+#include "server/dispatch/execution/consume.h"
 #include "server/types/sketch_lookup.h"
 #include "server/types/sketch_work.h"
 #include "server/types/topk/topk_internal.h"
@@ -73,10 +74,12 @@ static bool require_work(const struct command_context *context, const struct top
         context, searches + sketch_work_of_items(context, stride, (uint32_t)topk->shape.depth));
 }
 
-static void add_item(struct reply_writer *reply, struct topk *topk, struct bytes item,
+static void add_item(const struct command_context *context, struct topk *topk, uint32_t argument,
                      uint32_t increment) {
+    struct reply_writer *reply = context->reply;
+    consume_arguments(context, context->argv + argument, 1);
     size_t len = 0;
-    char *expelled = topk_add(topk, item, increment, &len);
+    char *expelled = topk_add(topk, context->argv[argument], increment, &len);
     if (expelled == NULL) return reply_null(reply);
     reply_bulk(reply, bytes_of(expelled, len));
     mem_free(expelled);
@@ -87,7 +90,7 @@ void topk_add_command(struct command_context *context) {
     if (topk == NULL || !require_work(context, topk, 1)) return;
     reply_array(context->reply, context->argc - 2);
     for (uint32_t i = 2; i < context->argc; i++)
-        add_item(context->reply, topk, context->argv[i], 1);
+        add_item(context, topk, i, 1);
     sketch_note_change(context);
 }
 
@@ -103,7 +106,7 @@ void topk_incrby_command(struct command_context *context) {
         if (!context_integer_in(context, end + 1, 0, TOPK_INCREMENT_MAX, &increment,
                                 "TopK: increment must be an integer from 0 to 100,000"))
             break;
-        add_item(context->reply, topk, context->argv[end], (uint32_t)increment);
+        add_item(context, topk, end, (uint32_t)increment);
     }
     uint32_t added = end / 2 - 1;
     bool has_failed = end < context->argc;
