@@ -13,6 +13,7 @@
 #include "server/base/log.h"
 #include "server/base/mem.h"
 #include "server/base/mem_arenas.h"
+#include "server/base/minmax.h"
 #include "server/base/number.h"
 #include "server/base/pressure/pressure.h"
 #include "server/config/redis_version.h"
@@ -30,9 +31,10 @@
 
 enum {
     BATCH_BYTES = 256 * 1024, /* Bytes of the file in a batch, about. */
-    KEYS_AT_FIRST = 256,      /* Initial room for keys in a batch; it grows. */
-    HELD_SHARE = 512,         /* Of the memory limit: a larger value is decoded while it is read. */
-    GROWTH_SHARE = 32,        /* Of the memory limit. */
+    SMALL_LIMIT_BYTES = 1 << 30,
+    KEYS_AT_FIRST = 256, /* Initial room for keys in a batch; it grows. */
+    HELD_SHARE = 512,    /* Of the memory limit: a larger value is decoded while it is read. */
+    GROWTH_SHARE = 32,   /* Of the memory limit. */
 };
 
 struct load {
@@ -50,6 +52,7 @@ struct load {
     struct snapshot_loaded *loaded;
     struct module_data modules;
     uint64_t limit_bytes;
+    struct load_gaps gaps;
     uint32_t origin;
     bool may_skip_modules;
     bool has_id;
@@ -111,6 +114,9 @@ static void take_aux(struct load *load, const struct rdb_item *item) {
                number_parse_i64(item->value, &number) && number >= 0) {
         atomic_store(&load->snapshotter->loading_used_memory, (uint64_t)number);
         load->loaded->used_memory = (uint64_t)number;
+        // More than the limit is the figure of another server, whose data may be smaller here.
+        if ((uint64_t)number < load->limit_bytes)
+            load_crew_limit_memory(load->crew, load->limit_bytes - (uint64_t)number);
     } else if (bytes_equal_text_nocase(item->name, "redis-ver")) {
         load->origin = origin_of(load, item->value);
     } else if (bytes_equal_text(item->name, "dunlin-ver")) {
@@ -163,7 +169,7 @@ static void note_key(struct load *load, const struct load_attributes *attributes
                      uint64_t offset) {
     struct load_batch *batch = load->batch;
     if (batch->count == batch->cap) {
-        batch->cap = batch->cap == 0 ? KEYS_AT_FIRST : batch->cap * 2;
+        batch->cap = batch->cap == 0 ? KEYS_AT_FIRST : batch->cap + batch->cap / 4;
         batch->keys = mem_realloc(batch->keys, batch->cap * sizeof(*batch->keys));
     }
     batch->keys[batch->count++] =
@@ -217,6 +223,9 @@ void snapshot_delay_load(struct snapshotter *snapshotter, struct turn *turn) {
 static enum status load_here(struct load *load, const struct load_attributes *attributes) {
     struct buffer name = {0};
     struct key key;
+    // This value may be all the rest.
+    load_close_gaps(&load->context,
+                    sub_or_zero(load->loaded->used_memory, ledger_bytes(LEDGER_DATA)));
     enum status status = rdb_read_string(&load->reader, &name);
     if (status == STATUS_OK) {
         key_init(&key, load->context.into, keyspace_database(attributes->keyspace),
@@ -408,7 +417,9 @@ enum status snapshot_load(struct snapshotter *snapshotter, const struct snapshot
     load->modules = (struct module_data){.logs_keys = load->may_skip_modules,
                                          .skipped_keys = into->skipped_keys,
                                          .lock = PTHREAD_MUTEX_INITIALIZER};
+    load->gaps = (struct load_gaps){.lock = PTHREAD_MUTEX_INITIALIZER};
     load->context = (struct load_context){
+        .gaps = &load->gaps,
         .into = databases,
         .modules = &load->modules,
         .values = {.options = snapshotter->options.types, .hash_seed = databases_seed(databases)},
@@ -421,7 +432,9 @@ enum status snapshot_load(struct snapshotter *snapshotter, const struct snapshot
     find_types(&load->context);
     load->crew = load_crew_create(&load->context);
     load->batch = load_crew_batch(load->crew);
-    rdb_reader_retire_chunks(&load->reader, BATCH_BYTES);
+    // A batch of short keys takes six times its bytes in the file.
+    bool is_small = load->limit_bytes > 0 && load->limit_bytes <= SMALL_LIMIT_BYTES;
+    rdb_reader_retire_chunks(&load->reader, is_small ? RDB_CHUNK_BYTES : BATCH_BYTES);
     rdb_file_init(&load->file, &load->reader,
                   &(struct rdb_file_options){
                       // Databases beyond those that clients may select are kept, too.

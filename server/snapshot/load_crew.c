@@ -9,11 +9,13 @@
 #include "server/base/fault_stack.h"
 #include "server/base/mem.h"
 #include "server/base/mem_arenas.h"
+#include "server/base/minmax.h"
 #include "server/snapshot/load_internal.h"
 
 enum {
     THREADS_MAX = 15,            /* Besides the reader. */
     WAITING_A_THREAD = 2,        /* How many batches may wait for each thread. */
+    SPARE_A_THREAD = 24 << 20,   /* Of the memory that the data leaves. */
     MEMORY_A_THREAD = 128 << 20, /* Of the memory limit, so that batches take little of it. */
 };
 
@@ -58,6 +60,10 @@ struct load_crew *load_crew_create(const struct load_context *context) {
     ASSERT(pthread_mutex_init(&crew->lock, NULL) == 0);
     ASSERT(pthread_cond_init(&crew->has_work, NULL) == 0);
     return crew;
+}
+
+void load_crew_limit_memory(struct load_crew *crew, uint64_t spare_bytes) {
+    crew->wanted_threads = (uint32_t)min_u64(crew->wanted_threads, spare_bytes / SPARE_A_THREAD);
 }
 
 bool load_crew_has_failed(const struct load_crew *crew) {
@@ -124,11 +130,13 @@ static void start_thread(struct load_crew *crew) {
 struct load_batch *load_crew_batch(struct load_crew *crew) {
     pthread_mutex_lock(&crew->lock);
     bool is_enough = crew->waiting > crew->thread_count * WAITING_A_THREAD;
-    struct load_batch *batch = crew->spare;
-    if (batch != NULL) crew->spare = batch->next;
     pthread_mutex_unlock(&crew->lock);
     struct load_batch *work = is_enough ? take_work(crew, false) : NULL;
     if (work != NULL) do_batch(&crew->self, work);
+    pthread_mutex_lock(&crew->lock);
+    struct load_batch *batch = crew->spare;
+    if (batch != NULL) crew->spare = batch->next;
+    pthread_mutex_unlock(&crew->lock);
     return batch != NULL ? batch : mem_alloc_zero(sizeof(*batch));
 }
 

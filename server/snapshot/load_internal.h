@@ -13,6 +13,7 @@
 
 /* Settings of the load, shared by all threads. */
 struct load_context {
+    struct load_gaps *gaps;
     struct databases *into;
     struct module_data *modules;
     struct data_type_load_context values;
@@ -87,3 +88,16 @@ bool load_crew_has_failed(const struct load_crew *crew);
 /* Decodes the rest, waits for all threads and ends them. Adds up what they did; the tally has the
  * failure that comes first in the file. */
 void load_crew_destroy(struct load_crew *crew, struct load_tally *out);
+
+/* Starts only as many threads as fit into the memory that the data will leave. */
+void load_crew_limit_memory(struct load_crew *crew, uint64_t spare_bytes);
+
+/* -- load_gaps.c -- */
+
+struct load_gaps {
+    pthread_mutex_t lock;   /* Other threads add no keys while one defragments. */
+    uint64_t lasting_bytes; /* Fragmentation that a walk could not recover. */
+};
+
+/* Does nothing while `coming_bytes` fit well. No slot is locked. */
+void load_close_gaps(const struct load_context *context, uint64_t coming_bytes);

@@ -177,8 +177,10 @@ static bool load_group(const struct load_context *context, const struct raw_key 
 
 bool load_keys(const struct load_context *context, const struct load_batch *batch,
                struct rdb_reader *reader, struct load_tally *tally) {
+    enum { GROUPS_A_CHECK = 1024 / GROUP };
     for (uint32_t first = 0; first < batch->count; first += GROUP) {
         uint32_t count = batch->count - first < GROUP ? batch->count - first : GROUP;
+        if (first / GROUP % GROUPS_A_CHECK == 0) load_close_gaps(context, 0);
         if (!load_group(context, &batch->keys[first], count, reader, tally)) return false;
     }
     return true;
