@@ -19,6 +19,7 @@ import harness  # noqa: E402
 from cgroup import Cgroup  # noqa: E402
 from harness import wait_for  # noqa: E402
 from resp import ReplyError, encode  # noqa: E402
+from standby_pair import Pair  # noqa: E402
 
 MB = 1 << 20
 LIMIT = 128 * MB
@@ -145,6 +146,14 @@ def long_json_strings_with_escapes(run):
         except ReplyError as error:
             assert 'OOM' in str(error)
         run.node.kill()
+
+
+@scenario
+def many_short_values_are_inserted_into_a_json_array(run):
+    values = [b'"%198d"' % n for n in range(100000)]
+    run.start_full()
+    run.client.call_all([['JSON.SET', 'k', '$', '[1,2]'], ['JSON.ARRINSERT', 'k', '$', 1, *values]])
+    assert run.client.call('JSON.GET', 'k') == b'[1,%s,2]' % b','.join(values)
 
 
 @scenario
@@ -442,6 +451,15 @@ def connections_evict_keys(run):
 
 
 @scenario
+def subscriptions_evict_keys(run):
+    run.start_full()
+    subscriber = run.connect()
+    subscriber.call_all(['SUBSCRIBE', '%999d' % n] for n in range(15000))
+    subscriber.call('RESET')
+    wait_for(lambda: int(run.node.info('memory')['mem_bound_data']) == 96 * MB, 'data may grow again', PATIENCE_S)
+
+
+@scenario
 def stalled_readers(run):
     run.start_full()
     for _ in range(300):
@@ -572,7 +590,186 @@ def cache_without_maxmemory(run):
     assert run.is_served('HSET', 'k', 'f', bytes(int(run.node.info('memory')['mem_request_size_guaranteed'])))
 
 
+@scenario
+def script_grows_beside_gaps_in_its_own_key(run):
+    """Its heap asks hundreds of times, and no walk over the other keys can help."""
+    run.start({'maxmemory': 0})
+    repeat(run.client, "'ZADD', 'k', n % 2, n .. ARGV[2]", 64000, PAGE[:480])
+    repeat(run.client, "'SET', n, ARGV[2]", 470000, PAGE[:100])
+    run.client.send('EVAL', "return #redis.call('ZMPOP', 1, KEYS[1], 'MAX', 'COUNT', 32000)[2]", 1, 'k')
+    run.client.read()
+    threads = (path.read_text().split() for path in pathlib.Path(f'/proc/{run.node.process.pid}/task').glob('*/stat'))
+    ticks = [(fields[1], int(fields[13]) + int(fields[14])) for fields in threads]
+    evictor = dict(ticks)['(evictor)']
+    assert evictor < sum(count for _, count in ticks) / 2, ticks
+
+
+@scenario
+def scripted_pop_whose_reply_does_not_fit_takes_nothing(run):
+    run.start()
+    repeat(run.client, "'RPUSH', 'k', ARGV[2]", 80000, PAGE[:1000])
+    assert run.client.call('EVAL', "redis.pcall('LPOP', 'k', 70000) return redis.call('LLEN', 'k')", 0) == 80000
+
+
+@scenario
+def read_grows_beside_the_buffer_of_its_reply(run):
+    """Its evictions leave gaps, and the buffer is written only afterwards."""
+    run.start({'maxmemory-policy': 'volatile-random'})
+    repeat(run.client, "'ZADD', 'k', 1, n .. ARGV[2]", 3400, PAGE[:8000])
+    repeat(run.client, "'SET', n, ARGV[2], 'EX', 9999", 130000, PAGE[:480])
+    assert len(run.client.call('ZUNION', 2, 'k', 'k')) == 3400
+
+
+@scenario
+def script_dumps_and_restores_values_of_each_size(run):
+    """The payload's buffer passes several size classes, each with less headroom."""
+    run.start({'maxmemory-policy': 'noeviction'})
+    for first in range(0, 8000, 400):
+        repeat(run.client, "'RPUSH', 'k', ARGV[2]", 400, PAGE[:8100], first)
+        run.client.send('EVAL', "redis.call('RESTORE', 'copy', 0, redis.call('DUMP', 'k'))", 0)
+        assert run.client.call('DEL', 'copy') == 1 if run.client.read() is None else first > 2000
+
+
+@scenario
+def calls_of_a_large_script_wait_without_their_workers(run):
+    def watch(client):
+        wait_for(lambda: b'wait=memory' in client.call('CLIENT', 'LIST'), 'a call is put aside', PATIENCE_S)
+    run.start()
+    repeat(run.client, "'SET', n, ARGV[2]", 44000, PAGE[:2000])
+    script = "local t = {} for i = 1, 9000 do t[i] = i .. ARGV[1] end return #t"
+    run.together(watch, *[expect(9000, ['EVAL', script, 1, n, PAGE[:1000]], times=8) for n in range(12)])
+
+
+@scenario
+def huge_compact_values_become_tables(run):
+    options = {f'{kind}-max-listpack-value': 200 * MB for kind in ('hash', 'set', 'zset')}
+    for megabytes in 25, 66:
+        huge = PAGE * megabytes
+        for first, second in ((['HSET', 'k', 'f', huge], ['HEXPIRE', 'k', 99, 'FIELDS', 1, 'f']),
+                              (['HSET', 'k', 'f', huge], ['HSET', 'k', *range(1200)]),
+                              (['SADD', 'k', huge], ['SADD', 'k', *range(600)]),
+                              (['ZADD', 'k', 1, huge], ['ZADD', 'k', *range(600)]),
+                              (['ZADD', 'k', 1, huge], ['SORT', 'k', 'BY', 'nosort', 'LIMIT', 0, 0])):
+            run.start(options)
+            run.client.call(*first)
+            assert run.is_served(*second) == (megabytes == 25), second[:3]
+            run.node.kill()
+    run.start({'set-max-intset-entries': 10 ** 7})
+    run.client.call_all(['SADD', 'k', *range(first, first + 1000)] for first in range(0, 5 * 10 ** 6, 1000))
+    assert not run.is_served('SADD', 'k', 'text')
+
+
+@scenario
+def expired_long_names_are_overwritten_and_read(run):
+    names = [PAGE[n:n + 100000] for n in range(210)]
+    pairs = [word for name in names for word in (name, 1)]
+    for keys, words in ([PAGE * 20], ['SET', PAGE * 20, 1]), (names, ['MSET', *pairs]), (names, ['EXISTS', *names]):
+        run.start({'appendonly': 'yes', 'auto-aof-rewrite-percentage': 0, 'enable-debug-command': 'yes'})
+        run.client.call_all([['DEBUG', 'SET-ACTIVE-EXPIRE', 0], *[['SET', key, 1, 'PX', 1] for key in keys]])
+        repeat(run.client, "'SET', n, ARGV[2]", 34000 if words[0] == 'EXISTS' else 15000, PAGE[:2000])
+        run.is_served(*words)
+        run.node.kill()
+
+
+@scenario
+def one_write_reaches_thousands_of_clients(run):
+    resource.setrlimit(resource.RLIMIT_NOFILE, (resource.getrlimit(resource.RLIMIT_NOFILE)[1],) * 2)
+    run.start_full()
+    clients = [run.connect() for _ in range(3000)]
+    for client in clients:
+        client.send('XREAD', 'BLOCK', 0, 'STREAMS', 'events', '$')
+    wait_for(lambda: run.node.info('clients')['blocked_clients'] == '3000', 'all are blocked', PATIENCE_S)
+    run.client.call('XADD', 'events', 1, 'f', PAGE[:30000])
+    assert all(client.read() == [[b'events', [[b'1-0', [b'f', PAGE[:30000]]]]]] for client in clients)
+    for client in clients:
+        client.call('SUBSCRIBE', 'news')
+    run.client.call('PUBLISH', 'news', PAGE[:15000])
+    assert all(client.read()[2] == PAGE[:15000] for client in clients)
+
+
+@scenario
+def crowd_of_stalled_readers_delays_no_other_client(run):
+    run.start_full()
+    for _ in range(60):
+        reader = run.connect()
+        reader.call('CLIENT', 'NO-EVICT', 'ON')  # The others must not depend on its end.
+        reader.send_raw(encode('HMGET', 'page', *['part'] * 100) * 5)
+    wait_for(lambda: run.client.call('CLIENT', 'LIST').count(b'wait=memory') > 30, 'they wait', PATIENCE_S)
+    for value in PAGE[:50000], PAGE * 3:
+        assert run.client.call('SET', 'k', value) == b'OK'
+    assert run.client.call('HMGET', 'page', *['part'] * 5) == [PAGE[:10000]] * 5
+
+
+@scenario
+def unfinished_upload_delays_no_smaller_request(run):
+    run.start_full()
+    uploader = run.connect()
+    uploader.call('CLIENT', 'NO-EVICT', 'ON')
+    uploader.send_raw(encode('SET', 'upload', PAGE * 12)[:-MB])
+    for _ in range(8):
+        run.connect().send_raw(encode('CLIENT', 'NO-EVICT', 'ON') + encode('SET', 'upload', PAGE * 4)[:100000])
+    assert run.client.call('SET', 'k', PAGE) == b'OK'
+
+
+@scenario
+def guaranteed_size_in_short_arguments(run):
+    size = LIMIT // 16 - 100
+    numbers = range(10 ** 6, 10 ** 6 + size // 26 * 2)
+    for words in ['RPUSH', 'k', *[1] * (size // 7)], ['SADD', 'k', *numbers], ['ZADD', 'k', *numbers], ['DEL', *numbers]:
+        run.start_full({'maxmemory-policy': 'allkeys-lru'})
+        assert len(encode(*words)) <= int(run.node.info('memory')['mem_request_size_guaranteed'])
+        assert run.is_served(*words), words[0]
+        run.node.kill()
+
+
+@scenario
+def requests_of_two_thirds_of_the_limit(run):
+    parts = [b'"%9998d"' % n for n in range(83 * MB // 10000)]
+    for words in (['XADD', 'k', 1, *[word for pair in enumerate(parts) for word in pair]], ['EVAL', 'return #ARGV', 0, *parts],
+                  ['JSON.MSET', *[word for n, part in enumerate(parts) for word in (f'j{n}', '$', part)]],
+                  ['JSON.ARRAPPEND', 'array', '$', *parts], ['TOPK.ADD', 'top', *parts]):
+        run.start_full()
+        run.client.call_all([['JSON.SET', 'array', '$', '[]'], ['TOPK.RESERVE', 'top', 5]])
+        assert run.is_served(*words), words[0]
+        for n in range(0, len(parts), 97) if words[0].startswith('JSON') else ():
+            assert run.client.call('JSON.GET', *(['array', f'[{n}]'] if words[1] == 'array' else [f'j{n}'])) == parts[n]
+        run.node.kill()
+
+
 # -- other nodes --
+
+@scenario
+def standby_copies_a_value_that_does_not_fit_twice(run):
+    run.start({'cluster-enabled': 'yes'})
+    source = run.lab.cluster_node()
+    clusters = [harness.Cluster([node]) for node in (source, run.node)]
+    for node, cluster in zip((source, run.node), clusters):
+        node.call('CLUSTER', 'ADDSLOTSRANGE', 0, 16383)
+        cluster.wait_ok()
+    writer = run.connect(source)
+    repeat(writer, "'SET', n, ARGV[2]", 15000, PAGE[:2000])
+    repeat(writer, "'RPUSH', 'list', ARGV[2]", 6000, PAGE[:10000])
+    with Pair(run.lab, *clusters) as pair:
+        pair.follow()
+        wait_for(lambda: run.client.call('DBSIZE') == 15001, 'all keys are there', PATIENCE_S)
+        pair.wait_current()
+
+
+@scenario
+def slot_with_long_names_is_deleted(run):
+    options = {'cluster-enabled': 'yes', 'appendonly': 'yes', 'auto-aof-rewrite-percentage': 0}
+    for commands in [['CLUSTER', 'FLUSHSLOT', 7629]], [['CLUSTER', 'DELSLOTS', 7629], ['TRIMSLOTS', 'RANGES', 1, 7629, 7629]]:
+        run.start(options)
+        run.client.call('CLUSTER', 'ADDSLOTSRANGE', 0, 16383)
+        wait_for(lambda: b'cluster_state:ok' in run.client.call('CLUSTER', 'INFO'), 'it serves', PATIENCE_S)
+        run.client.call_all([['SET', b'{k}' + PAGE * 27, 1], *[['SET', f'{{k}}{n}', 1] for n in range(999)]])
+        repeat(run.client, "'SET', '{other}' .. n, ARGV[2]", 31000, PAGE[:2000])
+        run.client.call_all(commands)
+        wait_for(lambda: run.client.call('DBSIZE') == 31000, 'the keys are gone', PATIENCE_S)
+        wait_for(lambda: run.client.call('CLUSTER', 'COUNTKEYSINSLOT', 7629) == 0, 'the slot is empty', PATIENCE_S)
+        run.restart(options)
+        run.node.kill()
+
 
 @scenario
 def replica_gets_writes_that_do_not_fit_beside_their_copies(run):
@@ -628,6 +825,17 @@ def keys_of_a_lost_slot_are_saved(run):
 
 
 # -- loading --
+
+@scenario
+def tables_that_grow_in_a_load_are_defragmented(run):
+    options = {'maxmemory-policy': 'noeviction', 'busy-reply-threshold': PATIENCE_S * 1000}
+    for words in "'SET', n, 1", "'SADD', n % 2000, 'm' .. n":
+        run.start(options)
+        assert not run.is_served('EVAL', f'for n = 1, 1e8 do redis.call({words}) end', 0)
+        assert run.client.call('SAVE') == b'OK'
+        run.restart(options)
+        run.node.kill()
+
 
 @scenario
 def server_that_a_script_has_filled_starts_again(run):

@@ -11,8 +11,9 @@ from commands import Batches
 from deployment import wait_for
 from load import exchange
 from plan import MB, PATIENCE_S
-from resp import Closed, ReplyError
+from resp import Closed, ReplyError, encode
 
+SUBSCRIBER_LIMIT = 32 * MB  # The default of client-output-buffer-limit.
 KEY = b'large'
 FILES = {
     'a dump': {},
@@ -162,12 +163,16 @@ class Round:
         lines = LongLines(self.rng, table)
         lines.element_count, lines.size = 10, self.element_size
         for lines.command in table.others:
-            if not lines.command.name.startswith(DISRUPTIVE):
-                self.send([lines.line(lines.command), ['RESET']])
+            if lines.command.name.startswith(DISRUPTIVE):
+                continue
+            line = lines.line(lines.command)
+            # The replies repeat the names, and a subscriber is closed at its output limit.
+            may_close = lines.command.name.endswith('subscribe') and len(encode(*line)) > SUBSCRIBER_LIMIT
+            with contextlib.suppress(*(Closed, ConnectionError) if may_close else ()):
+                self.send([line, ['RESET']])
 
     def run(self, lab, table):
         options = {'maxmemory': self.maxmemory, 'maxmemory-policy': self.policy, 'repl-diskless-sync-delay': 0,
-                   'client-output-buffer-limit': 'pubsub 0 0 0',  # Long patterns would pass the default.
                    'shutdown-timeout': 0, 'busy-reply-threshold': PATIENCE_S * 1000, **FILES[self.file]}
         with contextlib.ExitStack() as stack:
             groups = [stack.enter_context(Cgroup(name, self.limit)) for name in ('primary', 'replica')[:1 + self.has_replica]]
