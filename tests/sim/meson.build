@@ -29,7 +29,7 @@ foreach scenario : [
     'many-at-once', 'silent-machine', 'two-of-three', 'old-data', 'moved-slot', 'slot-as-a-whole', 'slot-collision', 'epoch-collision',
     'unheard-epoch', 'unheard-import', 'replica-migration', 'refused-commands',
     'alert', 'cut-off-pair', 'back-in-office', 'new-cluster', 'large-new-cluster', 'spare-shard', 'new-addresses', 'firewall', 'firewall-and-acks',
-    'log-founding', 'log-two-of-three', 'log-one-shard', 'log-lost-zone', 'log-second-death', 'log-other-server', 'log-takeover',
+    'log-founding', 'log-two-of-three', 'log-new-voters', 'log-one-shard', 'log-lost-zone', 'log-second-death', 'log-other-server', 'log-takeover',
     'log-returning-site', 'log-surviving-primary', 'log-early-takeover', 'log-refusals', 'log-two-rooms',
     'log-replicas-stop', 'log-primaries-stop', 'log-many-stop', 'log-stop-beside-death',
     'log-shrinking', 'log-forgotten-primary', 'log-restore',
