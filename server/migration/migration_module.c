@@ -245,6 +245,7 @@ static void destroy(struct command_modules *modules) {
 const struct module migration_module = {
     .name = "migration",
     .commands = (const struct command *const[]){migrate_commands, NULL},
+    .role_changed = migrator_note_role_change,
     .metrics = (const struct module_metrics[]){{migrate_metrics, MODULE_STATE(migrator)},
                                                {.groups = NULL}},
     .create = create,

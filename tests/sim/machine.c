@@ -172,6 +172,7 @@ static void run_effect(struct sim *sim, uint32_t node, const struct bus_effect *
         sim_close_link(sim, node, effect->link);
         break;
     case BUS_EFFECT_BECOME_REPLICA:
+        if (sim->migration.blocked == node) sim->migration.blocked = NOBODY; /* MIGRATE fails. */
         sim_follow(sim, node, effect);
         break;
     case BUS_EFFECT_BECOME_PRIMARY:

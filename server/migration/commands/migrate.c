@@ -61,6 +61,7 @@ struct migrator {
     struct command_modules *modules;
     struct databases *databases;
     const struct network_options *network;
+    uint64_t role_changes; /* Grows while everything is parked. */
     uint32_t worker_count;
     struct migrate_worker *workers;
     _Atomic uint32_t target_count; /* Sums over all workers. */
@@ -86,6 +87,7 @@ struct migrate_job {
     struct loop_timer *timer;
     uint64_t delayed_ms; /* How long its reply has waited for cluster_delay_key_moves. */
     uint64_t client_id;
+    uint64_t role_changes; /* When it began. */
     uint64_t timeout_ms;
     char host[256];
     uint16_t port;
@@ -116,6 +118,18 @@ struct migrate_job {
     struct buffer error;   /* The first error; empty: none. */
     struct ack_need needs; /* Of the deletion. The reply waits for it like that of any write. */
 };
+
+/* A primary's stream does not wait for held keys, so they can change while this node is a replica. */
+static bool has_stayed_primary(const struct migrate_job *job) {
+    const struct migrator *migrator = job->worker->migrator;
+    return job->role_changes == migrator->role_changes &&
+           (dispatcher_admission(migrator->modules->dispatcher) & ADMISSION_REPLICA) == 0;
+}
+
+void migrator_note_role_change(const struct command_modules *modules) {
+    ASSERT_PARKED();
+    if (modules->migrator != NULL) modules->migrator->role_changes++;
+}
 
 /* -- words -- */
 
@@ -209,8 +223,7 @@ static void encode_value(void *arg, const struct record *record) {
     key.name = name_at(job, job->next_key);
     if (job->steps == NULL)
         job->steps = dump_steps_create(databases, job->db, &key, record, job->types);
-    // A primary's stream does not wait for held keys.
-    bool is_held = (dispatcher_admission(migrator->modules->dispatcher) & ADMISSION_REPLICA) == 0;
+    bool is_held = has_stayed_primary(job);
     restore->progress =
         job->steps != NULL && is_held ? dump_steps_continue(job->steps, record) : DUMP_IS_STALE;
     if (restore->progress != DUMP_IS_STALE) return;
@@ -494,7 +507,7 @@ static void conclude(struct migrate_job *job) {
     job->is_deleting = true;
     loop_timer_stop(job->timer);
     if (!job->is_copy && job->hold != NULL) {
-        if ((dispatcher_admission(dispatcher) & ADMISSION_REPLICA) != 0) {
+        if (!has_stayed_primary(job)) {
             set_error(job, "ERR This node became a replica during the MIGRATE: its keys are left "
                            "to its primary.");
         } else if (dispatcher_writes_paused(dispatcher)) {
@@ -698,6 +711,7 @@ static struct migrate_job *job_create(struct command_context *context,
     struct migrate_job *job = mem_alloc_zero(sizeof(*job));
     uint64_t port = 0;
     job->worker = &migrator->workers[index];
+    job->role_changes = migrator->role_changes;
     job->client_id = context->session->id;
     job->timeout_ms = (uint64_t)words->timeout_ms;
     job->target_db = words->db;

@@ -70,3 +70,19 @@ def test_big_values_are_encoded_in_steps_into_one_payload(lab):
     digests = source.call('DEBUG', 'DIGEST-VALUE', *keys)
     assert migrate(source, target, '', 0, 30000, 'KEYS', *keys) == b'OK'
     assert target.call('DEBUG', 'DIGEST-VALUE', *keys) == digests and source.call('DBSIZE') == 0
+
+
+def test_a_key_stays_if_the_source_was_a_replica_meanwhile(lab):
+    source, target, other = (lab.node() for _ in range(3))
+    source.call('SET', 'key', 'old')
+    other.call('SET', 'key', 'new')
+    target.call('CLIENT', 'PAUSE', 60000, 'WRITE')
+    with source.connect() as mover:
+        mover.send('MIGRATE', '127.0.0.1', target.port, 'key', 0, 60000)
+        wait_for(lambda: target.info('clients')['blocked_clients'] == '1', 'the old value has been sent')
+        source.call('REPLICAOF', '127.0.0.1', other.port)
+        wait_for(lambda: source.info('replication')['master_link_status'] == 'up', 'the source has the new value')
+        source.call('REPLICAOF', 'NO', 'ONE')
+        target.call('CLIENT', 'UNPAUSE')
+        assert 'became a replica' in str(mover.read())
+    assert source.call('GET', 'key') == b'new'
