@@ -337,6 +337,7 @@ void agreement_end_step(struct bus *bus) {
     requests_run(bus);
     demand_answer(bus);
     in_sync_publish(bus);
+    bus->log.is_confirming = bus->agreement->in_sync.confirmation.is_confirming;
     bus->log.is_due = false;
     if (log_is_leader(bus) && bus->agreement->is_current) voting_run(bus);
     if (bus->log.is_due) bus_tick_at(bus, bus->now_ms + 1);

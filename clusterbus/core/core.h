@@ -24,10 +24,11 @@ struct log_binding {
     /* The log had forgotten this node by that entry; 0: not, or it is a member again. */
     uint64_t forgotten_index;
     uint8_t released[BUS_SLOT_BYTES]; /* Slots after DELSLOTS that still have their owner. */
-    bool may_lead;  /* As a primary this node may serve, and synchronise replicas. */
-    bool is_needed; /* This node has a reason of its own to have a log. */
-    bool is_busy;   /* Commands wait for the log. */
-    bool is_due;    /* Something has happened that should not wait for the tick. */
+    bool may_lead;      /* As a primary this node may serve, and synchronise replicas. */
+    bool is_confirming; /* The log has that mark for this node's shard. */
+    bool is_needed;     /* This node has a reason of its own to have a log. */
+    bool is_busy;       /* Commands wait for the log. */
+    bool is_due;        /* Something has happened that should not wait for the tick. */
 };
 
 /* A command that this node gives itself, at the end of the step. */

@@ -83,8 +83,8 @@ static inline int compare_numbers(uint64_t a, uint64_t b) {
 
 /* The operator prefers any replica to an outage, even one without its shard's data. */
 static inline bool failover_accepts_any_data(const struct bus *bus) {
-    return bus->config.allow_data_loss ||
-           (bus->config.replica_validity_factor == 0 && !bus->facts.confirms_some);
+    return bus->config.allow_data_loss || (bus->config.replica_validity_factor == 0 &&
+                                           !bus->facts.confirms_some && !bus->log.is_confirming);
 }
 
 /* ---- roles.c ---- */
