@@ -247,6 +247,8 @@ void replication_name_node(struct replication *replication, struct bytes node_id
 /* Becomes a primary: the second id is the one we followed, a new id begins, everything received
  * whole is applied. No change on a primary. Everything parked. */
 void replication_promote(struct replication *replication);
+/* As snapshot_renew_dump, unless the next start would load the append-only file. */
+void replication_renew_dump(struct replication *replication);
 
 /* Ends the waits of blocked clients if this node is a replica for good. During a FAILOVER it may
  * still become the primary again, so they go on waiting. Everything parked. */

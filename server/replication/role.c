@@ -10,6 +10,7 @@
 #include "server/replication/lost_found/lost_found_internal.h"
 #include "server/replication/primary/primary_internal.h"
 #include "server/replication/replica/replica_internal.h"
+#include "server/snapshot/dump_origin.h"
 #include "server/snapshot/skipped_keys.h"
 
 /* Nobody writes here any more, so clients would wait for keys in vain. Readers that have sent
@@ -115,6 +116,11 @@ void replication_promote(struct replication *replication) {
     if (atomic_exchange(&replication->data_are_incomplete, false))
         aof_begin_anew(replication->modules->aof, false);
     log_history_note(replication);
+}
+
+void replication_renew_dump(struct replication *replication) {
+    const struct command_modules *modules = replication->modules;
+    if (!aof_is_on(modules->aof)) snapshot_renew_dump(modules->snapshotter);
 }
 
 void replication_prove_primary(struct replication *replication, uint64_t mono_ms, bool is_gone) {

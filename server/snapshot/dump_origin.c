@@ -116,6 +116,7 @@ void snapshot_note_replica_dump(struct snapshotter *snapshotter) {
 }
 
 void snapshot_renew_dump(struct snapshotter *snapshotter) {
+    ASSERT_PARKED();
     if (snapshot_wants_save(snapshotter)) {
         snapshotter->is_save_scheduled = true;
         return;

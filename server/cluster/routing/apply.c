@@ -3,7 +3,6 @@
  */
 #include <string.h>
 
-#include "server/aof/aof.h"
 #include "server/base/clock.h"
 #include "server/base/ledger.h"
 #include "server/base/log.h"
@@ -20,7 +19,6 @@
 #include "server/pubsub/pubsub.h"
 #include "server/replication/replication.h"
 #include "server/sharing/sharing.h"
-#include "server/snapshot/dump_origin.h"
 #include "server/waiting/session_host.h"
 #include "server/waiting/watches.h"
 
@@ -272,8 +270,7 @@ static void apply_one(struct cluster *cluster, struct dispatch_worker *worker,
         break;
     case BUS_EFFECT_BECOME_PRIMARY:
         replication_promote(modules->replication);
-        if (effect->is_chosen && !aof_is_on(modules->aof))
-            snapshot_renew_dump(modules->snapshotter);
+        if (effect->is_chosen) replication_renew_dump(modules->replication);
         atomic_fetch_add(&cluster->takeover_count, 1);
         break;
     case BUS_EFFECT_REFUSE_HELD:
