@@ -621,6 +621,17 @@ def read_grows_beside_the_buffer_of_its_reply(run):
 
 
 @scenario
+def read_takes_the_headroom_before_it_replies(run):
+    """It is faster than the next review of the bounds."""
+    for count in range(1200, 1500, 50):
+        run.start({'maxmemory': 0})
+        repeat(run.client, "'ZADD', 'k', 1, n .. ARGV[2]", 4800, PAGE[:4096])
+        run.client.call_all(['SET', n, PAGE[:50000], 'EX', 9999] for n in range(count))
+        run.is_served('ZDIFF', 1, 'k')
+        run.node.kill()
+
+
+@scenario
 def script_dumps_and_restores_values_of_each_size(run):
     """The payload's buffer passes several size classes, each with less headroom."""
     run.start({'maxmemory-policy': 'noeviction'})

@@ -309,6 +309,10 @@ enum pressure_verdict pressure_ask(struct pressure_claim claim) {
         claim.kind == PRESSURE_BUFFER &&
         (pressure_level() == PRESSURE_NORMAL || claim.bytes <= pressure_share(SHARE_SMALL_BUFFER));
     struct pressure_facts facts = is_by_bound ? read_facts() : measure(claim.kind, claim.bytes);
+    // A command can use up the headroom before the next review, which others must learn at once.
+    if (claim.kind == PRESSURE_WORK && pressure_level() == PRESSURE_NORMAL &&
+        rules_level(&facts) != PRESSURE_NORMAL)
+        publish_level(PRESSURE_TIGHT);
     facts.has_unmet_claim =
         claim.kind == PRESSURE_RETAIN && clock_monotonic_ms() < process.unmet_until_ms;
     enum pressure_verdict verdict = rules_judge(&facts, &claim);

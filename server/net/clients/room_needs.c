@@ -183,6 +183,8 @@ static bool grow_within_bound(struct client *client, size_t len) {
     size_t cap = client->out.cap;
     size_t growth = len + cap / GROWTH_SHARE;
     if (client->room.has_overdraft || !pressure_fits(PRESSURE_BUFFER, growth)) return false;
+    // The running command may have taken the headroom on which the bound rests.
+    if (cap + len > ROOM_LARGE_BYTES && !pressure_fits(PRESSURE_WORK, growth)) return false;
     buffer_grow(&client->out, len);
     if (len < ROOM_LARGE_BYTES || pressure_fits(PRESSURE_BUFFER, 0)) return true;
     buffer_set_cap(&client->out, cap > 0 ? cap : 1);
