@@ -1,9 +1,9 @@
 /* The structure of a set: intset, listpack, packed set or table. */
 #include "server/base/mem.h"
+#include "server/base/minmax.h"
 #include "server/structs/cow.h"
 #include "server/types/set/set_internal.h"
 #include "server/types/table_picks.h"
-#include "server/base/minmax.h"
 
 struct table_hasher set_hasher(const struct set_table *set) {
     return (struct table_hasher){.order = packed_set_order, .state = &set->seed};
@@ -232,7 +232,8 @@ void set_make_large(struct record *record, uint64_t count, uint64_t seed) {
         replace_value(record, SET_PACKED, packed);
     } else {
         // `count` is not trusted beyond the size at which a growing set becomes a table.
-        set_make_table(record, max_u64(set_count(record), min_u64(count, PACKED_SET_COUNT_MAX)), seed);
+        set_make_table(record, max_u64(set_count(record), min_u64(count, PACKED_SET_COUNT_MAX)),
+                       seed);
     }
 }
 
