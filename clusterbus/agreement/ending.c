@@ -111,7 +111,8 @@ void ending_on_last_state(struct bus *bus, struct bytes message) {
 static bool is_lost(const struct bus *bus, const struct raft_id *voter) {
     const struct node *node = node_find(bus, &voter->node);
     /* After a restart the view is the log's snapshot, which lacks the members that came later. */
-    bool may_be_new = node != NULL && bus->agreement->log.view != NULL && !bus->agreement->is_current;
+    bool may_be_new =
+        node != NULL && bus->agreement->log.view != NULL && !bus->agreement->is_current;
     if (member_of(bus, &voter->node) == NULL && !may_be_new) return true;
     if (node == bus->myself) return voter->file_id != bus->log.status.file_id;
     return node != NULL && (node->kind == NODE_OTHER_KIND ||

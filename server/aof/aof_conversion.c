@@ -109,7 +109,7 @@ static enum status write_stamp(const struct aof_conversion *conversion) {
     return status;
 }
 
-/* A long element is copied once more after it is read, and requests have the first claim to that room. */
+/* A long element is copied once more after it is read, and requests have the first claim to that memory. */
 static bool has_memory(size_t bytes) {
     int64_t held = ledger_thread_bytes(LEDGER_AOF);
     uint64_t wanted = held > (int64_t)(2 * bytes) ? (uint64_t)held : 2 * bytes;

@@ -158,7 +158,7 @@ static bool write_compressed(struct rdb_writer *writer, struct bytes text) {
     if (text.len > UINT_MAX) return false;
     size_t cap = text.len - COMPRESS_GAIN;
     // A sink takes the plain bytes without a copy in between, so the result must fit twice, and leave
-    // the running commands their room.
+    // the running commands their memory.
     if (text.len > (1 << 20) && writer->options.sink.write != NULL)
         cap = min_u64(cap, pressure_headroom(PRESSURE_BURST, 2 * text.len) / 2 + FLUSH_BYTES);
     unsigned len = (unsigned)text.len;

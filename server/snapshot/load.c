@@ -32,7 +32,7 @@
 enum {
     BATCH_BYTES = 256 * 1024, /* Bytes of the file in a batch, about. */
     SMALL_LIMIT_BYTES = 1 << 30,
-    KEYS_AT_FIRST = 256, /* Initial room for keys in a batch; it grows. */
+    KEYS_AT_FIRST = 256, /* Initial capacity of a batch; it grows. */
     HELD_SHARE = 512,    /* Of the memory limit: a larger value is decoded while it is read. */
     GROWTH_SHARE = 32,   /* Of the memory limit. */
 };

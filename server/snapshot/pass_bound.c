@@ -78,14 +78,14 @@ void pass_check_flushed(struct snapshot_pass *pass) {
         return;
     atomic_store(&pass->has_yielded, true);
     snapshot_abort(pass);
-    log_warning("A snapshot is cancelled: the memory limit has no room for %zu MB of flushed keys "
+    log_warning("A snapshot is cancelled: the memory limit is too low for %zu MB of flushed keys "
                 "beside new data",
                 bytes >> 20);
 }
 
 void pass_enforce_limit(struct snapshot_pass *pass) {
     pressure_review(
-        false); // The timer's worker may be busy with the very command that takes the room.
+        false); // The timer's worker may be busy with the very command that takes the memory.
     size_t limit = pass_limit_bytes(pass);
     size_t orphan_bytes = atomic_load(&pass->store.orphan_bytes);
     stash_set_limit(pass->store.stash, stash_limit_bytes(pass, limit, orphan_bytes));

@@ -415,7 +415,7 @@ bool table_grow_step(struct table *table, uint32_t buckets, const struct table_h
     return false;
 }
 
-/* A large table keeps its size while the memory limit has no room for a second one. Its chains take the
+/* A large table keeps its size while a second one would exceed the memory limit. Its chains take the
  * surplus meanwhile. */
 static bool may_resize(const struct table *table, uint32_t bucket_count) {
     enum { UNASKED_BYTES = 1 << 20, ASK_EVERY = 256 };

@@ -33,7 +33,7 @@ const char *sketch_bytes_make_room(const struct command_context *context, uint64
             return SKETCH_MAXMEMORY_ERROR;
         if (!command_room_make(bytes)) return NO_ROOM_ERROR;
     }
-    // Under a memory limit the room was just granted, perhaps from a value that is being freed.
+    // Under a memory limit the bytes were just granted, perhaps from a value that is being freed.
     return pressure_is_limited() || fits_process(memory, bytes) ? NULL : NO_ROOM_ERROR;
 }
 

@@ -157,7 +157,7 @@ static uint64_t data_min(const struct pressure_facts *facts, uint64_t complete_b
 }
 
 uint64_t rules_data_floor(const struct pressure_facts *facts, const struct pressure_claim *claim) {
-    // The smallest pool has room for a margin's worth of queued requests, and of connections.
+    // The smallest pool holds a margin's worth of queued requests, and of connections.
     uint64_t margin = rules_share(facts, SHARE_MARGIN);
     uint64_t size = claim->held_bytes + claim->bytes + sub_or_zero(facts->queued_bytes, margin);
     uint64_t most = sub_or_zero(facts->max_bytes, sub_or_zero(fixed_bytes(facts), margin));
@@ -234,7 +234,7 @@ struct pressure_plan rules_plan(const struct pressure_facts *facts) {
     plan.memory_rate = plan.snapshot_rate = BRAKE_FULL_RATE;
     if (plan.is_full && facts->fragmented_bytes > 0 && rules_level(facts) == PRESSURE_CRITICAL)
         plan.memory_rate = 0;
-    // The pool has borrowed room from data, and gives it back more slowly than writers can fill it.
+    // The pool has borrowed memory from data, and gives it back more slowly than writers can fill it.
     bool can_grow =
         held[LEDGER_DATA] + rules_share(facts, SHARE_DATA_SLACK) < plan.bounds[LEDGER_DATA];
     if (can_grow && pooled_bytes(facts) > pool_min + fixed_bytes(facts) &&
@@ -277,7 +277,7 @@ static bool could_finish(const struct pressure_facts *facts, const struct pressu
                      claim->held_bytes + claim->bytes + claim->later_bytes);
 }
 
-/* A client takes only a part of the headroom, so a crowd of slow ones leaves room for smaller claims. */
+/* A client takes only a part of the headroom, so a crowd of slow ones leaves some for smaller claims. */
 static bool may_bypass(const struct pressure_facts *facts, const struct pressure_claim *claim) {
     bool is_late = !claim->is_reply && claim->waited_ms >= BYPASS_PATIENCE_MS;
     uint64_t headroom = sub_or_zero(rules_headroom(facts, PRESSURE_WORK), MB / 2);

@@ -124,7 +124,7 @@ struct pressure_plan rules_plan(const struct pressure_facts *facts);
 enum pressure_level rules_level(const struct pressure_facts *facts);
 enum pressure_verdict rules_judge(const struct pressure_facts *facts,
                                   const struct pressure_claim *claim);
-/* Notes a claim for the overdraft that was not refused, so that the next plans make its room. A claim
+/* Notes a claim for the overdraft that was not refused, so that the next plans free its memory. A claim
  * for no bytes says that the held ones are about to become data. */
 void rules_reserve(struct pressure_facts *facts, const struct pressure_claim *claim);
 

@@ -171,7 +171,7 @@ bool client_must_read_first(const struct client *client, size_t input_bytes);
 /* After a message was pushed to it: whether the clients' account is full and it has a part in that. */
 bool client_fills_account(struct client *client);
 enum connection_kind { CONNECTION_STREAM, CONNECTION_PLAIN, CONNECTION_TLS };
-/* Whether the memory limit has room for one more. */
+/* Whether one more connection fits into the memory limit. */
 enum pressure_verdict client_ask_for_connection(struct network *network, enum connection_kind kind);
 /* `change` is 1 or -1. */
 void client_count_connection(enum connection_kind kind, int change);

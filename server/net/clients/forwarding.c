@@ -97,7 +97,7 @@ struct session *network_stream_open(struct network *network, uint32_t worker, bo
     return &client->session;
 }
 
-/* A stream can't wait for memory, so a long request is refused if evictions make no room. */
+/* A stream can't wait for memory, so a long request is refused if evictions free too little. */
 static bool must_skip_request(struct client *client, size_t input_bytes) {
     if (!room_applies(client) || !client_has_long_request(client)) return false;
     size_t len = client->in.len + input_bytes;

@@ -127,7 +127,7 @@ static bool admit_connection(struct accept_socket *listener, const struct sockad
         refusal = "-ERR max number of clients reached\r\n";
     } else if (!fits_memory && !(newcomer->has_priority && unused_reserve(network) > 0)) {
         pressure_note_refusal("a connection");
-        refusal = "-ERR max number of clients reached: the memory limit has no room for more\r\n";
+        refusal = "-ERR max number of clients reached: the memory limit allows no more\r\n";
     }
     if (refusal != NULL && newcomer->has_priority)
         atomic_fetch_add(&network->priority_rejected_count, 1);

@@ -107,7 +107,7 @@ static bool take_overdraft(struct client *client) {
     return client->room.has_overdraft;
 }
 
-/* Makes some of the claim's room, if it has to wait. */
+/* Frees some of the claim's memory, if it has to wait. */
 static enum pressure_verdict overdraw(struct client *client, struct pressure_claim claim) {
     const struct dispatch_hooks *hooks = dispatcher_hooks(client->worker->network->dispatcher);
     claim.kind = PRESSURE_OVERDRAFT;
@@ -138,7 +138,7 @@ void room_release(struct client *client) {
 void room_settle(struct client *client) {
     if (!client->room.has_overdraft) return;
     room_count_overdraft(client);
-    if (!client->room.uses_overdraft && client->room.is_waiting) return; // Its room is being made.
+    if (!client->room.uses_overdraft && client->room.is_waiting) return; // Eviction is under way.
     bool has_run = client->in.cap <= 2 * (size_t)READ_BUFFER && client->session.transaction == NULL;
     uint64_t share = pressure_share(SHARE_UNREAD_OUTPUT);
     if ((has_run && (client->out.len == 0 || client->result_bytes > 0)) || !room_applies(client) ||

@@ -88,7 +88,7 @@ void generic_dump(struct command_context *context) {
     rdb_writer_flush(&writer);
     rdb_writer_deinit(&writer);
     if (!command_room_check(context)) return buffer_deinit(&payload);
-    // A smaller reply can wait for its room, but this one might not fit twice.
+    // A smaller reply can wait for memory, but this one might not fit twice.
     if (payload.len > pressure_cap(LEDGER_CLIENTS, UINT64_MAX)) {
         ledger_charge_buffer(LEDGER_CLIENTS, &payload);
         return reply_bulk_take(context->reply, buffer_view(&payload), free_payload, payload.data);

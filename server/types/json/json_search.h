@@ -20,7 +20,7 @@ struct json_search {
     struct json_budget *budget;
     struct json_matches *out;
     size_t room_bytes;      /* `out` may have so many without asking. */
-    size_t unchecked_bytes; /* Computed since room was last asked for. */
+    size_t unchecked_bytes; /* Computed since memory was last asked for. */
     struct json_regexes *regexes;
     uint32_t recursion;
     uint32_t operand_depth; /* 0 outside of filters. */

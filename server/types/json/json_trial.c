@@ -65,7 +65,7 @@ void json_trial_end(struct json_trial *trial) {
         json_release(json_bytes(root)); // A packed root was tried as a copy.
         return;
     }
-    // The root may have been packed on the way, but its record has room only for a tree.
+    // The root may have been packed on the way, but its record can hold only a tree.
     json_put_tree(&editor->root->tag,
                   json_tree(root) != NULL
                       ? json_tree(root)

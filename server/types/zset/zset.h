@@ -70,7 +70,7 @@ void zset_builder_init(struct zset_builder *builder, struct bytes key, uint64_t 
 struct record *zset_builder_add(struct zset_builder *builder, struct bytes member, double score);
 /* Ends the builder. The caller owns the set, which is a table until zset_settle. O(n log n) */
 MUST_USE struct record *zset_builder_finish(struct zset_builder *builder);
-/* For the result of a command. Members are left out once the memory limit has no room for them.
+/* For the result of a command. Members are left out once they would exceed the memory limit.
  * zset_builder_try_finish then answers with an error, and returns NULL. */
 struct command_context;
 struct record *zset_builder_try_add(struct zset_builder *builder, struct bytes member,
