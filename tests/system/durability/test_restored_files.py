@@ -557,7 +557,8 @@ def test_the_whole_folder_of_a_running_primary_wins_after_its_replica_has_stoppe
     assert b'mistake' in kept_by(replica)
 
 
-@pytest.mark.parametrize('mode, end, save', [(GOSSIP, 'stop', '3600 1'), (GOSSIP, 'stop', '""'), (GOSSIP, 'kill', '""'), (LOG, 'kill', '""')])
+@pytest.mark.parametrize('mode, end, save', [(GOSSIP, 'stop', '3600 1'), (GOSSIP, 'stop', '""'),
+                                             (GOSSIP, 'kill', '""'), (LOG, 'kill', '""')])
 def test_a_replica_that_its_primary_has_chosen_keeps_no_old_dump(lab, mode, end, save):
     _, primary, replica = start_shard(lab, {**mode, 'save': save})
     replica.stop()
