@@ -158,9 +158,10 @@ Test(memory_limit, the_kernel_holds_what_it_can_not_take_back) {
     put(&machine, "/sys/fs/cgroup/a/memory.max", "max\n");
     put(&machine, "/sys/fs/cgroup/a/memory.stat",
         "anon 9000\nkernel 7000\npagetables 20\nsock 100\nslab_reclaimable "
-        "5000\nslab_unreclaimable 3\n");
+        "5000\nslab_unreclaimable 3\nslab 5003\n");
     memory_limit_find_group(machine.root, &group);
     cr_expect_eq(memory_limit_kernel_bytes(&group), 123);
+    cr_expect_eq(memory_limit_kernel_objects_max(&group), 5003);
     cr_expect_not(group.has_hidden_parents);
     put(&machine, "/sys/fs/cgroup/memory.max", "max\n");
     memory_limit_find_group(machine.root, &group);

@@ -10,6 +10,7 @@
 #include "server/base/number.h"
 
 #define UNLIMITED_BYTES (UINT64_C(1) << 62)
+#define KERNEL_USAGE_V1 "memory.kmem.usage_in_bytes"
 
 uint64_t memory_limit_parse(const char *text) {
     uint64_t bytes;
@@ -53,12 +54,13 @@ bool memory_limit_read(const char *root, uint64_t *out_bytes) {
 /* Only the real root lacks memory.max, and the last group of a walk is the highest visible one. */
 static void note_group(void *arg, struct cgroup *group) {
     struct memory_group *out = arg;
-    if (!group->is_unified) return;
-    FILE *file = cgroup_open(group, "memory.max");
-    out->has_hidden_parents = file != NULL;
+    FILE *file = cgroup_open(group, group->is_unified ? "memory.max" : KERNEL_USAGE_V1);
+    if (group->is_unified) out->has_hidden_parents = file != NULL;
     if (file == NULL) return;
     fclose(file);
-    if (out->folder[0] == '\0') snprintf(out->folder, sizeof(out->folder), "%s", group->folder);
+    if (out->folder[0] != '\0') return;
+    snprintf(out->folder, sizeof(out->folder), "%s", group->folder);
+    out->is_unified = group->is_unified;
 }
 
 void memory_limit_find_group(const char *root, struct memory_group *out) {
@@ -70,7 +72,7 @@ uint64_t memory_limit_kernel_bytes(const struct memory_group *group) {
     // The line "kernel" includes caches of the file system, which the kernel does take back.
     static const char *const labels[] = {"sock ", "kernel_stack ", "pagetables ", "percpu ",
                                          "slab_unreclaimable "};
-    if (group->folder[0] == '\0') return 0;
+    if (!group->is_unified) return 0;
     FILE *file = cgroup_open(&(struct cgroup){.folder = group->folder}, "memory.stat");
     if (file == NULL) return 0;
     uint64_t bytes = 0;
@@ -83,6 +85,15 @@ uint64_t memory_limit_kernel_bytes(const struct memory_group *group) {
     }
     fclose(file);
     return bytes;
+}
+
+uint64_t memory_limit_kernel_objects_max(const struct memory_group *group) {
+    if (group->folder[0] == '\0') return UINT64_MAX;
+    uint64_t bytes = 0;
+    lower_to_value(&(struct cgroup){.folder = group->folder},
+                   group->is_unified ? "memory.stat" : KERNEL_USAGE_V1,
+                   group->is_unified ? "slab " : "", &bytes);
+    return bytes > 0 ? bytes : UINT64_MAX;
 }
 
 struct resident_memory memory_limit_resident(void) {

@@ -10,9 +10,10 @@
  * `out_bytes` unchanged, if the files can't be read at the moment. */
 bool memory_limit_read(const char *root, uint64_t *out_bytes);
 
-/* The process's own group of version 2. */
+/* The process's own group. */
 struct memory_group {
     char folder[PATH_MAX];   /* Empty: there is none with a memory controller. */
+    bool is_unified;         /* Version 2. */
     bool has_hidden_parents; /* A cgroup namespace hides groups above it, and their limits. */
 };
 
@@ -21,6 +22,10 @@ void memory_limit_find_group(const char *root, struct memory_group *out);
 /* What the kernel holds for the group and can't take back: buffers of sockets, page tables and the
  * like. 0 if it does not tell. */
 uint64_t memory_limit_kernel_bytes(const struct memory_group *group);
+
+/* At most so much is charged for the kernel's objects, such as idle sockets. It includes caches of the
+ * file system. UINT64_MAX if the kernel does not tell. */
+uint64_t memory_limit_kernel_objects_max(const struct memory_group *group);
 
 /* Parses the value in a group's file. 0 for "max", for the huge number that means the same in
  * version 1, and for anything that is not a number. */

@@ -6,6 +6,7 @@
 #include <ev.h>
 
 #include "server/base/buffer.h"
+#include "server/base/pressure/pace.h"
 #include "server/dispatch/execution/batch.h"
 #include "server/net/forwarding.h"
 #include "server/net/io/acceptor.h"
@@ -79,34 +80,40 @@ enum client_wait {
     WAIT_MEMORY,
 };
 
+/* What an overdrawn client holds its memory for (clients/overdrawn.c). */
+enum transfer { TRANSFER_NONE, TRANSFER_REQUEST, TRANSFER_REPLY, TRANSFER_COUNT };
+
 /* A client under a memory limit (clients/room.c). */
 struct client_room {
     struct client *next;  /* In its worker's queue, which a timer resumes. */
     struct client **link; /* NULL: it is not queued. */
-    uint64_t since_ms;
+    uint64_t since_us;
+    uint64_t overdrew_us; /* When it asked for the memory that it holds beyond the bound. */
     size_t wanted_bytes;
     size_t kept_bytes;        /* Its watches and subscriptions in GAUGE_CONNECTION_BYTES. */
     size_t complete_bytes;    /* Its request that has arrived whole, until that has run. */
     size_t queued_bytes;      /* Its part of GAUGE_QUEUED_BYTES. */
+    size_t overdrawn_bytes;   /* Its part of GAUGE_OVERDRAWN_BYTES. */
+    size_t slow_bytes;        /* Its part of overdrawn_group.slow_bytes. */
     size_t reply_bytes;       /* What the reply of its next command has lacked. */
     size_t queue_bytes;       /* Its transaction may grow to this size without asking. */
     struct request_skip skip; /* Of a request that is refused while it arrives. */
     uint32_t argument_count;  /* Of its last long request, as far as that has arrived. */
-    uint32_t progress;        /* At the timer's last look. */
+    uint32_t received_bytes;  /* Its totals at the timer's last look; they wrap. */
+    uint32_t delivered_bytes;
     uint32_t stalled_ms;
-    uint32_t slow_progress; /* When it had last moved a good part of its memory, */
-    uint32_t slow_ms;       /* and the time since. */
-    uint32_t unsent_bytes;  /* These two were in its socket at the last look, */
+    struct pace pace;
+    uint32_t unsent_bytes; /* These two were in its socket at the last look, */
     uint32_t unread_bytes;
     uint32_t written_bytes; /* and this was written since. */
     uint16_t output_steps;  /* The size of its output at the last message, in steps; it wraps. */
+    uint8_t overdrawn;      /* enum transfer */
     bool has_small_buffers;
-    bool is_waiting;      /* Counted in waiting_count. */
-    bool is_blameless;    /* Counted in blameless_count. */
-    bool has_large_reply; /* Counted in large_reply_count. */
-    bool has_pushes;      /* Its output has messages, whose senders can't wait. */
+    bool is_waiting;    /* Counted in waiting_count. */
+    bool is_blameless;  /* It waits, and has read its replies. */
+    bool is_guaranteed; /* Its last claim was within the guaranteed size. */
+    bool has_pushes;    /* Its output has messages, whose senders can't wait. */
     bool has_overdraft;
-    bool is_draining;    /* Its output has a reply for which it had the overdraft. */
     bool uses_overdraft; /* Its last claim was granted. */
     bool has_asked;      /* Since the timer has resumed it. */
 };
@@ -117,16 +124,21 @@ struct room_queue {
     struct loop_timer *timer;
     uint64_t period_ms; /* 0: the timer is off. */
     uint64_t looked_ms; /* At all clients. */
-    bool had_blameless; /* Then, a client that had read its replies was waiting. */
+};
+
+/* The first three members are those of struct pace_overdrawn. */
+struct overdrawn_group {
+    _Atomic uint32_t prompt_count;
+    _Atomic uint64_t slow_bytes;
+    _Atomic uint64_t slow_asked_us;
+    _Atomic uint64_t needed_bytes; /* Slow clients of the group must be closed for so much, */
+    _Atomic uint64_t needed_ms;    /* as a waiting client has said at this time. */
 };
 
 struct network_room {
-    _Atomic uint32_t draining_count;
-    _Atomic bool is_overdrawn;        /* A client has the overdraft. */
-    _Atomic uint32_t waiting_count;   /* Clients that are queued for memory, */
-    _Atomic uint32_t blameless_count; /* and those of them that have read their replies. */
-    _Atomic uint32_t
-        large_reply_count;           /* Clients with a large unsent reply of a script or a write. */
+    struct overdrawn_group overdrawn[TRANSFER_COUNT]; /* TRANSFER_NONE: those within the bound. */
+    _Atomic bool is_taken;                            /* A client has the overdraft. */
+    _Atomic uint32_t waiting_count;                   /* Clients that are queued for memory. */
     _Atomic uint32_t refusing_count; /* TLS handshakes that are made only to send an error. */
 };
 

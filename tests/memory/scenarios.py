@@ -9,6 +9,7 @@ import contextlib
 import os
 import pathlib
 import resource
+import socket
 import sys
 import time
 import traceback
@@ -451,6 +452,15 @@ def connections_evict_keys(run):
 
 
 @scenario
+def connections_of_a_small_cache(run):
+    resource.setrlimit(resource.RLIMIT_NOFILE, (resource.getrlimit(resource.RLIMIT_NOFILE)[1],) * 2)
+    run.group = run.stack.enter_context(Cgroup('small', 64 * MB))
+    run.start_full()
+    run.stack.callback(run.node.kill)
+    assert all(run.connect().call('PING') == b'PONG' for _ in range(9990))
+
+
+@scenario
 def subscriptions_evict_keys(run):
     run.start_full()
     subscriber = run.connect()
@@ -720,6 +730,85 @@ def unfinished_upload_delays_no_smaller_request(run):
     for _ in range(8):
         run.connect().send_raw(encode('CLIENT', 'NO-EVICT', 'ON') + encode('SET', 'upload', PAGE * 4)[:100000])
     assert run.client.call('SET', 'k', PAGE) == b'OK'
+
+
+def stall(run, count, request):
+    """Clients that will send this and never read. They can't be closed, so the others must not depend on their end."""
+    for _ in range(count):
+        client = run.connect()
+        client.call('CLIENT', 'NO-EVICT', 'ON')
+        client.socket.setblocking(False)
+        yield client, memoryview(request)
+
+
+@scenario
+def stalled_crowds_delay_no_request_or_reply_of_the_guaranteed_size(run):
+    read = ['HGET', 'page', 'html']
+    for request in (encode(*read), encode('HMGET', 'page', *['html'] * 5), encode('SET', 'upload', PAGE * 12)[:-MB],
+                    encode('EVAL', "return redis.call('HGET', 'page', 'html')", 0),
+                    b''.join(encode(*words) for words in (['MULTI'], ['SET', 'k', 1], read, ['EXEC']))):
+        run.start_full()
+        crowd = dict(stall(run, 40, request))
+
+        def is_stuck(crowd=crowd):
+            for _ in range(50):
+                for client, rest in crowd.items():
+                    with contextlib.suppress(BlockingIOError):
+                        while rest:
+                            rest = crowd[client] = rest[client.socket.send(rest):]
+                time.sleep(0.01)
+            return run.client.call('CLIENT', 'LIST').count(b'wait=memory') > 10
+        wait_for(is_stuck, 'they wait', PATIENCE_S)
+        newcomer = run.connect()
+        assert newcomer.call('HMGET', 'page', *['html'] * 7) == [PAGE] * 7
+        assert newcomer.call('SET', 'k', PAGE * 7) == b'OK' and newcomer.call('EVAL', 'return 1', 0) == 1
+        assert run.evicted_mb() < 48, run.evicted_mb()
+        run.node.kill()
+
+
+@scenario
+def slow_readers_are_closed_for_a_prompt_client(run):
+    """Their replies take all that is left, and no key can be evicted."""
+    def trickle():
+        for reader in readers:
+            with contextlib.suppress(OSError):
+                reader.socket.recv(4000)
+        time.sleep(0.1)
+    run.start_full()
+    run.client.call('CONFIG', 'SET', 'maxmemory-policy', 'noeviction')
+    readers = []
+    for _ in range(40):
+        readers.append(run.connect())
+        readers[-1].send('HGET', 'page', 'html')
+        readers[-1].socket.setblocking(False)
+        trickle()
+    with concurrent.futures.ThreadPoolExecutor(1) as pool:
+        reply = pool.submit(run.connect().call, 'HMGET', 'page', 'html', 'html')
+        wait_for(lambda: trickle() or reply.done(), 'it is answered', PATIENCE_S)
+        assert reply.result() == [PAGE] * 2
+    assert run.node.info('stats')['evicted_clients'] != '0'
+
+
+@scenario
+def stalled_readers_of_a_list_delay_no_write(run):
+    run.start()
+    repeat(run.client, "'RPUSH', 'list', ARGV[2]", 20000, PAGE[:1000])
+    repeat(run.client, "'SET', n, ARGV[2], 'EX', 9999", 40000, PAGE[:2000])
+    for words in ['LSET', 'list', 0, PAGE[:1000]], ['EVAL', "return redis.call('LTRIM', 'list', 0, 0)", 0]:
+        readers = [run.connect() for _ in range(12)]
+        for reader in readers:
+            reader.call('CLIENT', 'NO-EVICT', 'ON')
+            reader.send('LRANGE', 'list', 0, -1)
+            reader.socket.recv(1, socket.MSG_PEEK)
+        assert run.client.call(*words) == b'OK'
+        assert all(reader.read() == [PAGE[:1000]] * 20000 for reader in readers)
+
+
+@scenario
+def crowd_of_transactions_of_the_guaranteed_size(run):
+    run.start_full()
+    run.together(*[expect([b'OK'] * 500, ['MULTI'], *[['SET', 'k', PAGE[:10000]]] * 500, ['EXEC'], times=1)] * 40)
+    assert run.evicted_mb() < 32, run.evicted_mb()
 
 
 @scenario

@@ -20,7 +20,8 @@ enum {
     REPORT_MS = 50,
     UNMET_MS = 1000,
     KERNEL_US = 10 * 1000, /* Between two readings of the kernel's memory. */
-    SOCKET_BYTES = 4096, /* The kernel's memory for an idle socket; cgroup v1 does not report it. */
+    SOCKET_BYTES = 4096,   /* The most that a kernel charges for an idle socket. */
+    MEASURED_SOCKETS_MIN = 256,
     VAIN_REST_US = 2 * 1000 * 1000,
     PURGES_MAX = 4,
     PURGE_REST_US = 5000,
@@ -38,6 +39,7 @@ static struct {
     pthread_mutex_t lock; /* For a review, which alone writes the members below. */
     _Atomic uint64_t request_bytes, claimed_bytes, kernel_bytes, reviewed_us, period_us;
     _Atomic unsigned remedies;
+    _Atomic uint64_t socket_rebate; /* What this kernel charges less than SOCKET_BYTES. */
     uint64_t kernel_at_us;
     uint64_t unpurged_bytes; /* The waste besides gaps that the last purge left. */
     uint64_t vain_gap_bytes; /* The gaps that the last walk left. */
@@ -55,6 +57,7 @@ static struct pressure_facts read_facts(void) {
         .socket_bytes = pressure_get(GAUGE_SOCKET_BYTES),
         .connection_bytes = pressure_get(GAUGE_CONNECTION_BYTES),
         .result_bytes = pressure_get(GAUGE_RESULT_BYTES),
+        .overdrawn_bytes = pressure_get(GAUGE_OVERDRAWN_BYTES),
         .overdraft_bytes =
             sub_or_zero(pressure_get(GAUGE_OVERDRAFT_BYTES), pressure_get(GAUGE_CONSUMED_BYTES)),
         .complete_bytes = pressure_get(GAUGE_COMPLETE_BYTES),
@@ -62,8 +65,9 @@ static struct pressure_facts read_facts(void) {
         .request_bytes = process.request_bytes,
         .claimed_bytes = process.claimed_bytes,
     };
-    facts.kernel_bytes = max_u64(
-        process.kernel_bytes, facts.socket_bytes + pressure_get(GAUGE_CONNECTIONS) * SOCKET_BYTES);
+    facts.kernel_bytes = max_u64(process.kernel_bytes,
+                                 facts.socket_bytes + pressure_get(GAUGE_CONNECTIONS) *
+                                                          (SOCKET_BYTES - process.socket_rebate));
     for (int account = 0; account < LEDGER_ACCOUNT_COUNT; account++)
         facts.bounds[account] = ledger_bound((enum ledger_account)account);
     ledger_read(&facts.totals);
@@ -169,6 +173,11 @@ static void review(void) {
     if (!process.is_limited) return;
     if (now_us >= process.kernel_at_us) {
         process.kernel_bytes = memory_limit_kernel_bytes(&process.group);
+        uint64_t count = pressure_get(GAUGE_CONNECTIONS);
+        uint64_t objects = count < MEASURED_SOCKETS_MIN
+                               ? UINT64_MAX
+                               : memory_limit_kernel_objects_max(&process.group);
+        process.socket_rebate = sub_or_zero(SOCKET_BYTES, objects / max_u64(count, 1));
         process.kernel_at_us = now_us + KERNEL_US;
     }
     struct pressure_facts facts = measure(PRESSURE_WORK, 0);

@@ -44,6 +44,7 @@ enum pressure_gauge {
     GAUGE_CONNECTIONS,
     GAUGE_CONNECTION_BYTES,
     GAUGE_RESULT_BYTES,
+    GAUGE_OVERDRAWN_BYTES,
     GAUGE_OVERDRAFT_BYTES,
     GAUGE_COMPLETE_BYTES,
     GAUGE_UNTOUCHED_BYTES, /* The allocator's rounding of the overdraft's input: never resident. */

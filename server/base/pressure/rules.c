@@ -52,6 +52,7 @@ static const struct fraction {
     // With replicas and an append-only file, a write is in memory five times.
     [SHARE_REQUEST] = {OF_LIMIT, 1, 16, 0},
     [SHARE_REQUEST_BESIDE_DATA] = {OF_REST, 1, 16, MB / 2},
+    [SHARE_SLOW_CLIENTS] = {OF_LIMIT, 1, 8, 0},
     [SHARE_SMALL_BUFFER] = {LEDGER_CLIENTS, 1, 16, 0},
     [SHARE_LARGE_BUFFERS] = {LEDGER_CLIENTS, 3, 4, 0},
     [SHARE_UNREAD_OUTPUT] = {LEDGER_CLIENTS, 1, 2, 0},
@@ -125,7 +126,7 @@ static uint64_t fixed_bytes(const struct pressure_facts *facts) {
 uint64_t rules_client_bytes(const struct pressure_facts *facts) {
     return sub_or_zero(facts->totals.bytes[LEDGER_CLIENTS] + facts->socket_bytes,
                        facts->totals.command_bytes + facts->connection_bytes + facts->result_bytes +
-                           facts->overdraft_bytes);
+                           facts->overdrawn_bytes + facts->overdraft_bytes);
 }
 
 uint64_t rules_headroom(const struct pressure_facts *facts, enum pressure_kind kind) {
@@ -149,17 +150,18 @@ enum pressure_level rules_level(const struct pressure_facts *facts) {
 
 /* -- the plan -- */
 
-/* A request that has arrived whole is about to become data, so it counts as data here. */
+/* Connections count as data here, and so does a request that has arrived whole. */
 static uint64_t data_min(const struct pressure_facts *facts, uint64_t complete_bytes) {
     uint64_t most = rules_share(facts, SHARE_DATA_MIN);
-    return max_u64(sub_or_zero(most, complete_bytes),
+    return max_u64(sub_or_zero(most, complete_bytes + facts->connection_bytes),
                    min_u64(most, rules_share(facts, SHARE_DATA_LAST)));
 }
 
 uint64_t rules_data_floor(const struct pressure_facts *facts, const struct pressure_claim *claim) {
     // The smallest pool holds a margin's worth of queued requests, and of connections.
     uint64_t margin = rules_share(facts, SHARE_MARGIN);
-    uint64_t size = claim->held_bytes + claim->bytes + sub_or_zero(facts->queued_bytes, margin);
+    uint64_t size = claim->held_bytes + claim->bytes + facts->overdrawn_bytes +
+                    sub_or_zero(facts->queued_bytes, margin);
     uint64_t most = sub_or_zero(facts->max_bytes, sub_or_zero(fixed_bytes(facts), margin));
     // With a higher maxmemory, data still leaves the margin, the smallest pool and some waste.
     uint64_t full = sub_or_zero(facts->limit_bytes, 3 * margin + fixed_bytes(facts));
@@ -184,10 +186,14 @@ static uint64_t plan_data(const struct pressure_facts *facts, uint64_t pool_min)
         bound =
             max_u64(bound, min_u64(most, sub_or_zero(facts->bounds[LEDGER_DATA], (uint64_t)step)));
     }
-    bound = max_u64(bound, rules_share(facts, SHARE_DATA_MIN));
+    uint64_t beside_pool = sub_or_zero(usable, part(REQUEST_POOL, pool_min) + lasting_waste);
+    // Writers must not take back what was evicted for a client that still holds it.
+    if (facts->overdrawn_bytes > 0)
+        bound = min_u64(bound, max_u64(facts->bounds[LEDGER_DATA],
+                                       sub_or_zero(beside_pool, pooled_bytes(facts))));
+    bound = max_u64(bound, data_min(facts, 0));
     if (facts->claimed_bytes > 0) {
-        uint64_t beside = sub_or_zero(usable, facts->claimed_bytes + part(REQUEST_POOL, pool_min) +
-                                                  lasting_waste);
+        uint64_t beside = sub_or_zero(beside_pool, facts->claimed_bytes);
         uint64_t floor =
             rules_data_floor(facts, &(struct pressure_claim){.bytes = facts->request_bytes});
         bound = min_u64(bound, max_u64(beside, floor));
@@ -210,7 +216,8 @@ struct pressure_plan rules_plan(const struct pressure_facts *facts) {
     uint64_t data = max_u64(held[LEDGER_DATA], facts->is_loading ? facts->max_bytes : 0);
     uint64_t request =
         max_u64(facts->claimed_bytes > 0 ? facts->request_bytes : 0, facts->totals.reserved_bytes);
-    uint64_t spare = sub_or_zero(facts->limit_bytes, margin + data + request + fixed_bytes(facts));
+    uint64_t spare = sub_or_zero(
+        facts->limit_bytes, margin + data + request + facts->overdrawn_bytes + fixed_bytes(facts));
     struct pressure_plan plan = {
         .bounds[LEDGER_DATA] = plan_data(facts, pool_min),
         .is_wasteful = waste > part(WASTE, spare),
@@ -219,7 +226,8 @@ struct pressure_plan rules_plan(const struct pressure_facts *facts) {
     // Waste can grow faster than an account gives memory back, so the pool keeps a second margin.
     uint64_t pool = max_u64(sub_or_zero(spare, waste + margin), pool_min);
     uint64_t clients =
-        sub_or_zero(held[LEDGER_CLIENTS], facts->request_bytes + facts->connection_bytes) +
+        sub_or_zero(held[LEDGER_CLIENTS],
+                    facts->request_bytes + facts->overdrawn_bytes + facts->connection_bytes) +
         facts->socket_bytes;
     uint64_t others = facts->totals.used_bytes - held[LEDGER_DATA] - held[LEDGER_CLIENTS];
     for (int account = LEDGER_DATA + 1; account < LEDGER_ACCOUNT_COUNT; account++) {
@@ -281,6 +289,8 @@ static bool could_finish(const struct pressure_facts *facts, const struct pressu
 static bool may_bypass(const struct pressure_facts *facts, const struct pressure_claim *claim) {
     bool is_late = !claim->is_reply && claim->waited_ms >= BYPASS_PATIENCE_MS;
     uint64_t headroom = sub_or_zero(rules_headroom(facts, PRESSURE_WORK), MB / 2);
+    // Or the queued requests would all grow into what was evicted for the first of them.
+    if (claim->held_bytes > MB / 4) headroom = sub_or_zero(headroom, facts->queued_bytes);
     return claim->may_evict && claim->held_bytes + rules_claim_bytes(claim) <=
                                    part(is_late ? LATE_BYPASS : BYPASS, headroom);
 }

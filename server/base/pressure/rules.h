@@ -35,6 +35,7 @@ enum pressure_share {
     SHARE_POOL_MIN,
     SHARE_REQUEST,             /* The request size that is promised if keys can be evicted. */
     SHARE_REQUEST_BESIDE_DATA, /* The request size that is promised otherwise. */
+    SHARE_SLOW_CLIENTS,        /* What slow clients may hold beyond the bound; see pace.h. */
     SHARE_SMALL_BUFFER,        /* Only claims up to this size may fill the bound of clients. */
     SHARE_LARGE_BUFFERS,       /* Larger claims stop here. */
     SHARE_UNREAD_OUTPUT,       /* Clients with unread replies stop here. */
@@ -73,6 +74,7 @@ struct pressure_facts {
                                /* Parts of the clients' account that are outside its bound: */
     uint64_t connection_bytes; /* what idle connections need, */
     uint64_t result_bytes;     /* unsent replies of writes, */
+    uint64_t overdrawn_bytes;  /* the buffers of clients that have given the overdraft up, */
     uint64_t overdraft_bytes;  /* and the buffers of the one client that has the overdraft. */
     uint64_t complete_bytes;   /* Its request, once that has arrived whole. */
     uint64_t request_bytes;    /* overdraft_bytes with that client's last claim. */

@@ -85,6 +85,37 @@ Test(rules, only_a_request_that_has_arrived_evicts_below_a_quarter) {
     cr_expect_eq(data_bound(&facts), MB(64));
 }
 
+Test(rules, what_was_evicted_for_a_client_stays_free_while_it_is_overdrawn) {
+    struct pressure_facts facts = full_cache(0);
+    add(&facts, LEDGER_DATA, -MB(108));
+    add(&facts, LEDGER_CLIENTS, MB(300));
+    facts.bounds[LEDGER_DATA] = MB(660);
+    cr_expect_eq(data_bound(&facts), facts.max_bytes);
+    facts.overdrawn_bytes = MB(300);
+    cr_expect_eq(data_bound(&facts), MB(660));
+    cr_expect_eq(rules_client_bytes(&facts), 0);
+    rules_reserve(&facts, &(struct pressure_claim){.bytes = MB(60), .may_evict = true});
+    cr_expect_eq(data_bound(&facts), MB(600));
+}
+
+Test(rules, queued_requests_do_not_grow_into_what_was_evicted_for_the_first) {
+    struct pressure_facts facts = full_cache(MB(150));
+    struct pressure_claim claim = {
+        .kind = PRESSURE_BURST, .bytes = MB(1), .held_bytes = MB(1), .may_evict = true};
+    cr_expect_eq(rules_judge(&facts, &claim), PRESSURE_GO);
+    facts.queued_bytes = MB(100);
+    cr_expect_eq(rules_judge(&facts, &claim), PRESSURE_WAIT);
+    claim.held_bytes = 0;
+    cr_expect_eq(rules_judge(&facts, &claim), PRESSURE_GO);
+}
+
+Test(rules, connections_count_for_the_quarter_that_stays_with_data) {
+    struct pressure_facts facts = full_cache(0);
+    add(&facts, LEDGER_CLIENTS, MB(800));
+    facts.connection_bytes = MB(800);
+    cr_expect_eq(data_bound(&facts), MB(1024 - 32 - 64 - 800));
+}
+
 Test(rules, memory_of_the_kernel_comes_out_of_the_pool) {
     struct pressure_facts facts = full_cache(0);
     uint64_t before = rules_plan(&facts).bounds[LEDGER_CLIENTS];

@@ -3,6 +3,7 @@
 #include "server/base/ledger.h"
 #include "server/base/mem.h"
 #include "server/base/pressure/pressure.h"
+#include "server/dispatch/execution/command_room.h"
 #include "server/dispatch/execution/guard_internal.h"
 #include "server/waiting/session_host.h"
 
@@ -33,7 +34,8 @@ struct long_reply {
     bool is_linked;
     bool is_cut;                 /* More was gathered than may wait for the session. */
     bool is_wanted;              /* A write to the key waits. */
-    bool lacks_memory;           /* To gather more for that write. The owner's. */
+    _Atomic bool gives_way;      /* Writes no longer wait: the first one copies the value. */
+    size_t lacking_bytes;        /* The value's size, if no more can be gathered. The owner's. */
     struct buffer gathered;      /* The part that is not yet appended to the session's output. */
     _Atomic size_t gathered_len; /* For the owner's look at limits. */
     size_t max_len;
@@ -131,35 +133,35 @@ static void gather(struct long_reply *reply, const struct record *record, size_t
     atomic_store_explicit(&reply->gathered_len, reply->gathered.len, memory_order_relaxed);
 }
 
-static void gather_all(struct long_reply *reply, const struct record *record) {
-    while (reply->is_linked)
-        gather(reply, record, PIECE);
+static bool may_gather(void) {
+    return !pressure_is_limited() || pressure_client_bytes() <= pressure_share(SHARE_LARGE_BUFFERS);
 }
 
-/* Under a memory limit, further readers share a copy once the first ones have taken about as much. */
-static bool is_worth_a_copy(const struct databases *databases, const struct record *record,
-                            size_t gathered_bytes) {
-    if (gathered_bytes == 0 || !pressure_is_limited()) return false;
-    size_t bytes = data_type_save_effort(databases_type(databases, record), record);
-    return gathered_bytes >= bytes / 2 && pressure_fits(PRESSURE_WORK, bytes);
+static size_t value_bytes(const struct long_reply *reply, const struct record *record) {
+    return data_type_save_effort(databases_type(reply->dispatcher->databases, record), record);
 }
 
+/* At the bound of clients the readers that are left share one copy, for which a cache evicts keys.
+ * Without that, each gathers as far as the headroom goes. */
 void long_reply_before_change(void *state, struct keyspace *keyspace, const struct key *key,
                               struct record *record) {
     struct dispatcher *dispatcher = state;
     struct long_reply *reply = databases_slot(dispatcher->databases, key->slot)->long_replies;
     struct value_copy *copy = NULL;
-    size_t gathered_bytes = 0;
+    bool has_asked = false;
     for (struct long_reply *next = NULL; reply != NULL; reply = next) {
         next = reply->next;
-        if (!reads(reply, keyspace, key)) continue;
-        if (copy == NULL && is_worth_a_copy(dispatcher->databases, record, gathered_bytes))
-            copy = create_copy(reply, record);
-        if (copy != NULL) {
-            read_copy(reply, copy);
-        } else {
-            gather_all(reply, record);
-            gathered_bytes += reply->gathered.len;
+        while (reply->is_linked && reads(reply, keyspace, key)) {
+            if (!has_asked && !may_gather()) {
+                has_asked = true;
+                if (command_room_make(value_bytes(reply, record)))
+                    copy = create_copy(reply, record);
+            }
+            if (copy != NULL) {
+                read_copy(reply, copy);
+            } else {
+                gather(reply, record, PIECE);
+            }
         }
     }
 }
@@ -181,23 +183,40 @@ static void gather_posted(struct session *session, void *arg) {
     if (session == NULL || session->long_reply == NULL) return;
     struct long_reply *reply = session->long_reply;
     struct dispatch_worker *worker = reply->owner;
-    reply->lacks_memory =
-        pressure_is_limited() && pressure_client_bytes() > pressure_share(SHARE_LARGE_BUFFERS);
-    if (reply->lacks_memory) return; // The write waits for the reader instead.
     dispatch_lock_slots(worker, &reply->key.slot, 1);
-    if (reply->is_linked) gather(reply, keyspace_find(reply->keyspace, &reply->key), PIECE);
-    bool is_linked = reply->is_linked;
+    reply->lacking_bytes = 0;
+    if (reply->is_linked) {
+        const struct record *record = keyspace_find(reply->keyspace, &reply->key);
+        if (may_gather()) {
+            gather(reply, record, PIECE);
+        } else { // The write waits for the reader instead.
+            reply->lacking_bytes = value_bytes(reply, record) + 1;
+        }
+    }
+    bool goes_on = reply->is_linked && reply->lacking_bytes == 0;
     dispatch_unlock_slots(worker);
     session_host_pushed(reply->dispatcher->modules->host, session);
-    if (is_linked)
+    if (goes_on)
         session_host_post(reply->dispatcher->modules->host, reply->session_id, gather_posted, arg);
 }
 
-bool long_reply_retry_gathering(struct session *session) {
+size_t long_reply_retry_gathering(struct session *session) {
     struct long_reply *reply = session->long_reply;
-    if (reply == NULL || !reply->lacks_memory) return false;
-    reply->lacks_memory = false;
+    if (reply == NULL || reply->lacking_bytes == 0 || reply->gives_way) return 0;
     session_host_post(reply->dispatcher->modules->host, reply->session_id, gather_posted, NULL);
+    return reply->lacking_bytes;
+}
+
+bool long_reply_give_way(struct session *session) {
+    struct long_reply *reply = session->long_reply;
+    const struct dispatch_hooks *hooks = &reply->dispatcher->hooks;
+    if (pressure_ask((struct pressure_claim){
+            .kind = PRESSURE_WORK,
+            .bytes = reply->lacking_bytes,
+            .may_evict = hooks->has_victims(hooks->make_room_state)}) == PRESSURE_REFUSE)
+        return false;
+    reply->gives_way = true;
+    session_host_retry_paused(reply->dispatcher->modules->host);
     return true;
 }
 
@@ -270,7 +289,7 @@ bool long_reply_blocks_write(struct dispatcher *dispatcher, struct session *sess
         struct long_reply *reply =
             databases_slot(dispatcher->databases, keys[i].slot)->long_replies;
         for (; reply != NULL; reply = reply->next) {
-            if (!reads(reply, keyspace, &keys[i])) continue;
+            if (!reads(reply, keyspace, &keys[i]) || reply->gives_way) continue;
             is_read = true;
             await_key(dispatcher, session, keys[i].order);
             if (reply->is_wanted) continue;

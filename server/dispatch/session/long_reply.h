@@ -45,9 +45,11 @@ void reply_walk_value(struct command_context *context, const struct key *key,
  */
 bool long_reply_continue(struct dispatch_worker *worker, struct session *session);
 
-/* For a timer of the session's worker. True if a write waits for this reply, and there was no memory
- * to copy its rest. That is then tried again. */
-bool long_reply_retry_gathering(struct session *session);
+/* For a timer of the session's worker. If a write waits for this reply, and there was no memory to copy
+ * its rest, tries that again and returns the size of the value. Otherwise 0. */
+size_t long_reply_retry_gathering(struct session *session);
+/* After that, for a slow reader: lets the write run, and copy the value. False: a copy can't fit. */
+bool long_reply_give_way(struct session *session);
 
 /* Bytes that wait after what was appended: copied parts of the value, or messages that came
  * meanwhile. */

@@ -32,9 +32,6 @@ void client_count_results(struct client *client, uint64_t bytes) {
 
 void client_forget_results(struct client *client) {
     client->session.reply.uses_headroom = false;
-    if (client->room.has_large_reply) client->worker->network->room.large_reply_count--;
-    client->room.has_large_reply = false;
-    if (client->room.is_draining) room_set_draining(client, false);
     client_count_results(client, 0);
 }
 
@@ -46,9 +43,8 @@ void client_return_output_buffer(struct client *client) {
     client->gate_end = client->open_end = 0;
     client->has_piece = false;
     client->room.has_pushes = false;
-    if (client->session.reply.uses_headroom || client->room.has_large_reply ||
-        client->room.is_draining)
-        client_forget_results(client);
+    if (client->session.reply.uses_headroom) client_forget_results(client);
+    if (UNLIKELY(client->room.overdrawn == TRANSFER_REPLY)) overdrawn_set(client, TRANSFER_NONE, 0);
     loans_truncate(&client->loans, 0);
     worker_return_buffer(client->worker, &client->out);
 }

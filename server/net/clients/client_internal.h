@@ -58,6 +58,16 @@ void client_count_blocked(struct client *client);
 /* CLIENT LIST and INFO show a client whose command is put aside as blocked. */
 void client_set_wait(struct client *client, enum client_wait wait);
 
+/* -- overdrawn.c -- */
+
+/* The client holds `bytes` beyond the bound of clients, or nothing with TRANSFER_NONE. */
+void overdrawn_set(struct client *client, enum transfer transfer, size_t bytes);
+void overdrawn_note_asking(struct client *client); /* Before it takes such memory. */
+/* Whether the client may take such memory, beside those that have some. */
+bool overdrawn_lets_pass(const struct client *client, enum transfer transfer);
+/* Has the timers close slow clients of one group. A client repeats this for as long as it waits. */
+void overdrawn_close_slow(struct network *network, enum transfer transfer, size_t bytes);
+
 /* -- buffers.c -- */
 
 void worker_return_buffer(struct worker *worker, struct buffer *buffer);
@@ -107,14 +117,17 @@ static inline bool client_has_backlog(const struct client *client) {
 
 /* The process's level if clients hold more than their part, and otherwise PRESSURE_NORMAL. */
 enum pressure_level room_level(void);
+/* Whether clients can hold so much more, and still leave half their bound to the commands of others. */
+bool room_is_ample(uint64_t growth_bytes);
 /* Asks for a buffer; the claim's kind, held bytes and wait are filled in. With PRESSURE_WAIT the client
  * is queued, and will be resumed. Nothing is locked, and the turn may be yielded. */
 enum pressure_verdict room_claim(struct client *client, struct pressure_claim claim);
 /* The same for a client that can't wait: its worker evicts until the claim fits. */
 bool room_claim_now(struct client *client, struct pressure_claim claim);
-/* A client gives the overdraft up while it reads its reply. Only further replies wait until it has. */
-void room_set_draining(struct client *client, bool is_draining);
 bool room_may_take_overdraft(const struct client *client);
+/* Has slow clients closed, since nothing else frees `bytes`. Only readers go for a claim that is not
+ * within the guaranteed size. */
+void room_close_slow(struct network *network, size_t bytes, bool is_guaranteed);
 /* Has the timer resume the client. */
 void room_enqueue(struct client *client);
 /* The same for a client that lacks `bytes`. Returns how long it has waited. */
@@ -122,7 +135,7 @@ uint64_t room_wait(struct client *client, size_t bytes);
 void room_end_wait(struct client *client);
 /* Its request is about to become data, for which the command makes room by itself. */
 void room_hand_over(struct client *client);
-/* Gives up the overdraft if the client no longer needs it. */
+/* Gives up the overdraft if the client no longer needs it, or keeps others waiting by being slow. */
 void room_settle(struct client *client);
 void room_count_overdraft(const struct client *client); /* After its buffers have changed. */
 void room_release(struct client *client);

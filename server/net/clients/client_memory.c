@@ -76,7 +76,8 @@ void client_note_memory(struct client *client) {
         client->room.kept_bytes > listening_bytes(&client->session))
         count_as_connection(client, listening_bytes(&client->session));
     if (UNLIKELY(client->worker->network->client_memory_limit != 0)) count(client);
-    if (UNLIKELY(client->room.has_overdraft)) room_settle(client);
+    if (UNLIKELY(client->room.has_overdraft || client->room.overdrawn != TRANSFER_NONE))
+        room_settle(client);
 }
 
 void client_forget_memory(struct client *client) {
@@ -111,13 +112,6 @@ static void count_all(struct network *network) {
 }
 
 /* -- the bound -- */
-
-/* Leaves room for the commands of others. */
-static bool account_has_room(uint64_t growth) {
-    if (!pressure_is_limited()) return true;
-    uint64_t exempt = pressure_get(GAUGE_RESULT_BYTES) + pressure_get(GAUGE_OVERDRAFT_BYTES);
-    return pressure_client_bytes() + exempt + growth < pressure_share(SHARE_UNREAD_OUTPUT);
-}
 
 void client_keep_results(struct client *client) {
     if (LIKELY(!pressure_is_limited()) || !is_counted(client)) return;
@@ -172,7 +166,7 @@ bool client_must_read_first(const struct client *client, size_t input_bytes) {
     size_t unsent = client_unsent_bytes(client);
     return unsent > STEP_BYTES && input_bytes < unsent &&
            input_bytes < pressure_share(SHARE_PIPELINE) && is_counted(client) &&
-           !account_has_room(client_output_memory(client));
+           !room_is_ample(client_output_memory(client));
 }
 
 static uint64_t connection_bytes(enum connection_kind kind) {
@@ -237,7 +231,7 @@ bool client_output_may_grow(const struct client *client) {
     uint64_t evictable = 0;
     // Both leave room for the commands of others.
     return (clients_limit == 0 || sum_all(network, &evictable) + growth < clients_limit / 2) &&
-           account_has_room(growth);
+           room_is_ample(growth);
 }
 
 /* -- eviction -- */

@@ -8,10 +8,20 @@
 #include "server/base/minmax.h"
 #include "server/net/clients/client_internal.h"
 
+static uint64_t exempt_bytes(void) {
+    return pressure_get(GAUGE_RESULT_BYTES) + pressure_get(GAUGE_OVERDRAWN_BYTES);
+}
+
 enum pressure_level room_level(void) {
-    bool is_over = !pressure_fits(PRESSURE_BUFFER, 0) ||
-                   pressure_get(GAUGE_RESULT_BYTES) > pressure_share(SHARE_UNREAD_OUTPUT);
+    bool is_over =
+        !pressure_fits(PRESSURE_BUFFER, 0) || exempt_bytes() > pressure_share(SHARE_UNREAD_OUTPUT);
     return is_over ? pressure_measure_level() : PRESSURE_NORMAL;
+}
+
+bool room_is_ample(uint64_t growth_bytes) {
+    return !pressure_is_limited() || pressure_client_bytes() + exempt_bytes() +
+                                             pressure_get(GAUGE_OVERDRAFT_BYTES) + growth_bytes <
+                                         pressure_share(SHARE_UNREAD_OUTPUT);
 }
 
 /* -- the queue -- */
@@ -23,14 +33,19 @@ void room_start_timer(struct worker *worker, uint64_t period_ms) {
     loop_timer_start(queue->timer, period_ms, period_ms);
 }
 
+static size_t held_bytes(const struct client *client) {
+    return client->in.cap + client->out.cap + session_kept_bytes(&client->session) +
+           (client->in.len > READ_BUFFER ? client->room.argument_count * sizeof(struct bytes) : 0);
+}
+
 static void count_waiter(struct client *client, bool is_waiting) {
     struct network_room *shared = &client->worker->network->room;
     bool is_blameless = is_waiting && !client_has_backlog(client) && client->room.unsent_bytes == 0;
     shared->waiting_count += (uint32_t)(is_waiting - client->room.is_waiting);
-    shared->blameless_count += (uint32_t)(is_blameless - client->room.is_blameless);
-    size_t bytes = is_blameless && !client->room.has_overdraft
-                       ? client->in.cap + client->room.unread_bytes
-                       : 0;
+    size_t bytes =
+        is_blameless && !client->room.has_overdraft && client->room.overdrawn == TRANSFER_NONE
+            ? held_bytes(client) + client->room.unread_bytes
+            : 0;
     pressure_add(GAUGE_QUEUED_BYTES, (int64_t)(bytes - client->room.queued_bytes));
     client->room.queued_bytes = bytes;
     client->room.is_waiting = is_waiting;
@@ -50,12 +65,12 @@ void room_enqueue(struct client *client) {
 }
 
 static uint64_t waited_ms(const struct client *client) {
-    return client->room.is_waiting ? clock_monotonic_ms() - client->room.since_ms : 0;
+    return client->room.is_waiting ? (clock_monotonic_us() - client->room.since_us) / 1000 : 0;
 }
 
 uint64_t room_wait(struct client *client, size_t bytes) {
     if (client->is_dying) return 0;
-    if (!client->room.is_waiting) client->room.since_ms = clock_monotonic_ms();
+    if (!client->room.is_waiting) client->room.since_us = clock_monotonic_us();
     client->room.wanted_bytes = bytes;
     count_waiter(client, true);
     room_enqueue(client);
@@ -77,11 +92,6 @@ void room_end_wait(struct client *client) {
 
 /* -- the overdraft -- */
 
-static size_t held_bytes(const struct client *client) {
-    return client->in.cap + client->out.cap + session_kept_bytes(&client->session) +
-           (client->in.len > READ_BUFFER ? client->room.argument_count * sizeof(struct bytes) : 0);
-}
-
 void room_count_overdraft(const struct client *client) {
     if (!client->room.has_overdraft) return;
     pressure_set(GAUGE_OVERDRAFT_BYTES, held_bytes(client));
@@ -91,20 +101,21 @@ void room_count_overdraft(const struct client *client) {
 }
 
 bool room_may_take_overdraft(const struct client *client) {
-    return client->room.reply_bytes == 0 || client->worker->network->room.draining_count == 0;
-}
-
-void room_set_draining(struct client *client, bool is_draining) {
-    client->worker->network->room.draining_count +=
-        (uint32_t)(is_draining - client->room.is_draining);
-    client->room.is_draining = is_draining;
+    return overdrawn_lets_pass(client,
+                               client->room.reply_bytes > 0 ? TRANSFER_REPLY : TRANSFER_REQUEST);
 }
 
 static bool take_overdraft(struct client *client) {
-    if (!client->room.has_overdraft && room_may_take_overdraft(client))
-        client->room.has_overdraft =
-            !atomic_exchange(&client->worker->network->room.is_overdrawn, true);
-    return client->room.has_overdraft;
+    struct client_room *room = &client->room;
+    if (room->has_overdraft) return true;
+    if (!room_may_take_overdraft(client) ||
+        atomic_exchange(&client->worker->network->room.is_taken, true))
+        return false;
+    room->has_overdraft = true;
+    room_start_timer(client->worker, ROOM_LOOK_MS);
+    overdrawn_note_asking(client);
+    overdrawn_set(client, (enum transfer)room->overdrawn, room->overdrawn_bytes);
+    return true;
 }
 
 /* Frees some of the claim's memory, if it has to wait. */
@@ -125,48 +136,78 @@ void room_hand_over(struct client *client) {
     if (client->room.has_overdraft) overdraw(client, (struct pressure_claim){.may_evict = true});
 }
 
-void room_release(struct client *client) {
-    if (!client->room.has_overdraft) return;
+/* The client keeps its memory, as an overdrawn one if `transfer` says so. */
+static void give_overdraft_up(struct client *client, enum transfer transfer) {
+    bool had_overdraft = client->room.has_overdraft;
     client->room.has_overdraft = client->room.uses_overdraft = false;
+    overdrawn_set(client, transfer, transfer == TRANSFER_NONE ? 0 : held_bytes(client));
+    if (!had_overdraft) return;
     pressure_set(GAUGE_OVERDRAFT_BYTES, 0);
     pressure_set(GAUGE_COMPLETE_BYTES, 0);
     pressure_set(GAUGE_UNTOUCHED_BYTES, 0);
     pressure_ask((struct pressure_claim){.kind = PRESSURE_OVERDRAFT});
-    atomic_store(&client->worker->network->room.is_overdrawn, false);
+    atomic_store(&client->worker->network->room.is_taken, false);
+}
+
+void room_release(struct client *client) {
+    give_overdraft_up(client, TRANSFER_NONE);
+}
+
+static bool has_long_input(const struct client *client) {
+    return client->in.cap > 2 * (size_t)READ_BUFFER || client->session.transaction != NULL;
+}
+
+static enum transfer transfer_of(const struct client *client) {
+    if (!room_applies(client) || room_is_ample(0)) return TRANSFER_NONE;
+    if (has_long_input(client) && !client_has_backlog(client)) return TRANSFER_REQUEST;
+    return client->out.len > 0 ? TRANSFER_REPLY : TRANSFER_NONE;
+}
+
+static bool others_wait(const struct client *client) {
+    return client->worker->network->room.waiting_count > client->room.is_waiting;
 }
 
 void room_settle(struct client *client) {
-    if (!client->room.has_overdraft) return;
+    const struct client_room *room = &client->room;
+    if (!room->has_overdraft && room->overdrawn == TRANSFER_NONE) return;
     room_count_overdraft(client);
-    if (!client->room.uses_overdraft && client->room.is_waiting) return; // Eviction is under way.
-    bool has_run = client->in.cap <= 2 * (size_t)READ_BUFFER && client->session.transaction == NULL;
-    uint64_t share = pressure_share(SHARE_UNREAD_OUTPUT);
-    if ((has_run && (client->out.len == 0 || client->result_bytes > 0)) || !room_applies(client) ||
-        pressure_client_bytes() + held_bytes(client) < share) {
-        room_release(client);
-    } else if (has_run && held_bytes(client) <= share) {
-        room_set_draining(client, true);
-        room_release(client);
-    }
+    if (room->has_overdraft && !room->uses_overdraft && room->is_waiting)
+        return; // Eviction is under way.
+    enum transfer transfer = transfer_of(client);
+    bool is_in_the_way = room->pace.lag_ms >= PACE_SLOW_MS && others_wait(client);
+    if (!room->has_overdraft || transfer == TRANSFER_NONE || !has_long_input(client) ||
+        is_in_the_way)
+        give_overdraft_up(client, transfer);
 }
 
 /* -- a claim -- */
 
+void room_close_slow(struct network *network, size_t bytes, bool is_guaranteed) {
+    const struct overdrawn_group *groups = network->room.overdrawn;
+    if (groups[TRANSFER_REPLY].slow_bytes > 0) {
+        overdrawn_close_slow(network, TRANSFER_REPLY, bytes);
+    } else if (is_guaranteed) {
+        overdrawn_close_slow(
+            network, groups[TRANSFER_REQUEST].slow_bytes > 0 ? TRANSFER_REQUEST : TRANSFER_NONE,
+            bytes);
+    }
+}
+
 /* Memory comes back a little late, and that of stalled clients or of a snapshot only when they end. */
 static uint64_t patience_ms(void) {
-    uint64_t others = pressure_client_bytes() + ledger_bytes(LEDGER_FREEING);
+    uint64_t others = pressure_client_bytes() + pressure_get(GAUGE_OVERDRAWN_BYTES) +
+                      ledger_bytes(LEDGER_FREEING);
     return others > pressure_share(SHARE_HEAVY_CLIENT) ? ROOM_PATIENCE_MS : ROOM_LOOK_MS;
 }
 
 static enum pressure_verdict ask(struct client *client, struct pressure_claim claim) {
-    const struct client_room *room = &client->room;
+    struct client_room *room = &client->room;
     if (!room->has_overdraft && pressure_fits(PRESSURE_BUFFER, rules_claim_bytes(&claim)))
         return PRESSURE_GO;
     if (!claim.may_evict &&
         !pressure_fits(PRESSURE_WORK, claim.bytes + pressure_share(SHARE_UNREAD_OUTPUT)))
         return PRESSURE_WAIT;
-    bool is_next =
-        room->has_overdraft || room->is_waiting || client->worker->network->room.waiting_count == 0;
+    bool is_next = room->has_overdraft || room->is_waiting || !others_wait(client);
     if (!is_next || !take_overdraft(client)) {
         claim.kind = PRESSURE_BURST;
         claim.held_bytes = held_bytes(client);
@@ -175,13 +216,25 @@ static enum pressure_verdict ask(struct client *client, struct pressure_claim cl
     }
     enum pressure_verdict verdict = overdraw(client, claim);
     // An error must follow the replies of forwarded commands.
-    if (verdict == PRESSURE_REFUSE &&
-        (!claim.may_evict || client->session.awaits_owners || waited_ms(client) < patience_ms()))
-        return PRESSURE_WAIT;
-    return verdict;
+    if (verdict != PRESSURE_REFUSE ||
+        (claim.may_evict && !client->session.awaits_owners && waited_ms(client) >= patience_ms()))
+        return verdict;
+    if (claim.may_evict) room_close_slow(client->worker->network, claim.bytes, room->is_guaranteed);
+    if (!room->is_guaranteed && others_wait(client)) give_overdraft_up(client, transfer_of(client));
+    return PRESSURE_WAIT;
+}
+
+/* Buffers grow in steps, so a request of the guaranteed size may ask for somewhat more. */
+static void note_size(struct client *client, const struct pressure_claim *claim) {
+    size_t held = held_bytes(client);
+    size_t bytes = client->in_need > client->in.len ? max_u64(held, client->in_need)
+                   : claim->is_reply                ? claim->bytes
+                                                    : held;
+    client->room.is_guaranteed = bytes - bytes / 8 <= pressure_share(SHARE_REQUEST);
 }
 
 enum pressure_verdict room_claim(struct client *client, struct pressure_claim claim) {
+    note_size(client, &claim);
     enum pressure_verdict verdict = ask(client, claim);
     if (verdict == PRESSURE_WAIT || client->is_dying) {
         room_wait(client, rules_claim_bytes(&claim));
@@ -195,6 +248,7 @@ enum pressure_verdict room_claim(struct client *client, struct pressure_claim cl
 bool room_claim_now(struct client *client, struct pressure_claim claim) {
     if (!client->room.has_overdraft && pressure_fits(PRESSURE_BUFFER, rules_claim_bytes(&claim)))
         return true;
+    note_size(client, &claim);
     if (!take_overdraft(client)) return pressure_fits(PRESSURE_WORK, claim.bytes);
     uint64_t end_ms = clock_monotonic_ms() + ROOM_STALLED_MS;
     enum pressure_verdict verdict = PRESSURE_WAIT;

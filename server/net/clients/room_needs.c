@@ -208,6 +208,13 @@ static bool may_repeat(struct session *session) {
             only_reads(context->command));
 }
 
+static bool is_running_compound(const struct client *client) {
+    const struct command_context *context = running_command();
+    return client->session.is_answering && client->is_in_command && !client->is_dying &&
+           context != NULL &&
+           (context->in_transaction || context->command->class == COMMAND_CLASS_SCRIPT);
+}
+
 bool room_for_reply(const struct reply_writer *reply, size_t len) {
     struct client *client = owner_of(reply);
     struct session *session = &client->session;
@@ -223,11 +230,6 @@ bool room_for_reply(const struct reply_writer *reply, size_t len) {
         session->reply.may_repeat = true;
         return false;
     }
-    if (session->is_answering && reply_bytes > ROOM_LARGE_BYTES && !client->room.has_large_reply &&
-        !client->is_dying) {
-        client->room.has_large_reply = true;
-        client->worker->network->room.large_reply_count++;
-    }
     // Asking also gives back the pages of what a write has removed.
     size_t growth = len + client->out.cap / GROWTH_SHARE;
     bool is_heavy = bytes > pressure_share(SHARE_HEAVY_CLIENT);
@@ -237,7 +239,11 @@ bool room_for_reply(const struct reply_writer *reply, size_t len) {
     buffer_grow(&client->out, len);
     if (is_heavy) make_resident(&client->out);
     // The short replies of one pipeline can fill the process before its worker looks again.
-    if (bytes > ROOM_LARGE_BYTES) room_level();
+    if (bytes > ROOM_LARGE_BYTES && room_level() != PRESSURE_NORMAL &&
+        reply_bytes > ROOM_LARGE_BYTES && is_running_compound(client)) {
+        overdrawn_note_asking(client);
+        overdrawn_set(client, TRANSFER_REPLY, client->out.cap);
+    }
     return true;
 }
 
@@ -393,11 +399,12 @@ static bool must_wait_for_readers(struct client *client, const struct command *r
     bool is_compound = session->transaction == NULL
                            ? row->class == COMMAND_CLASS_SCRIPT
                            : command_is_exec(row) && !transaction_only_reads(session);
+    if (!(is_behind || is_compound) || room_level() == PRESSURE_NORMAL) return false;
     bool is_in_crowd = is_compound && !client->room.has_overdraft &&
-                       (client->worker->network->room.large_reply_count > 1 ||
+                       (!overdrawn_lets_pass(client, TRANSFER_REPLY) ||
                         (pressure_level() == PRESSURE_CRITICAL &&
                          !pressure_fits(PRESSURE_FINISH, 2 * (size_t)COMMAND_ROOM_STEP)));
-    if (!(is_behind || is_in_crowd) || room_level() == PRESSURE_NORMAL) return false;
+    if (!is_behind && !is_in_crowd) return false;
     return room_wait(client, 0) < ROOM_PATIENCE_MS || is_behind;
 }
 

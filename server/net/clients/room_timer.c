@@ -9,8 +9,6 @@
 
 enum {
     SMALL_BYTES = 4096, /* No client is closed for so little. */
-    SLOW_MS = 1000,     /* A heavy client that keeps others waiting must move, in this time, */
-    SLOW_SHARE = 4,     /* this part of its memory. */
     LOOK_MAX_MS = 1000, /* A longer gap between two looks is the server's fault. */
     LONG_STALLED_MS =
         10000, /* For results of writes, and for an overdraft that nobody waits for. */
@@ -22,10 +20,9 @@ static bool has_output(const struct client *client) {
     return client_unsent_bytes(client) + client->room.unsent_bytes > 0;
 }
 
-/* A client that leaves its replies unread makes no progress by sending a little. */
-static uint32_t progress_of(const struct client *client) {
-    uint64_t input = has_output(client) ? client->input_bytes / READ_BUFFER : client->input_bytes;
-    return (uint32_t)(client->output_bytes - client->room.unsent_bytes + input);
+/* Silence is normal for a subscriber or a blocked client. */
+static bool is_midway(const struct client *client) {
+    return has_output(client) || client->in.len > 0 || client->session.transaction != NULL;
 }
 
 static bool is_held_up(const struct client *client) {
@@ -39,108 +36,149 @@ static bool is_held_up(const struct client *client) {
     return client->room.is_waiting || client_is_put_aside(client) || session->awaits_owners;
 }
 
-static void note_progress(struct client *client, uint64_t elapsed_ms) {
+/* `awaited_bytes` is the size of a value that the client reads, and that a write waits for. */
+static void note_progress(struct client *client, uint64_t elapsed_ms, size_t awaited_bytes) {
     struct client_room *room = &client->room;
     if (has_output(client) || room->unread_bytes > 0 || room->link != NULL)
         socket_memory_measure(client);
-    uint32_t progress = progress_of(client);
-    if (progress != room->progress || is_held_up(client)) {
+    uint32_t input = (uint32_t)client->input_bytes;
+    uint32_t output = (uint32_t)(client->output_bytes - room->unsent_bytes);
+    uint32_t received = input - room->received_bytes;
+    // A few bytes may have counted as delivered before the socket was measured.
+    uint32_t delivered =
+        (int32_t)(output - room->delivered_bytes) > 0 ? output - room->delivered_bytes : 0;
+    // A client that leaves its replies unread makes no progress by sending a little.
+    bool has_sent = has_output(client) ? input / READ_BUFFER != room->received_bytes / READ_BUFFER
+                                       : received > 0;
+    if (delivered > 0 || has_sent || is_held_up(client)) {
         room->stalled_ms = 0;
     } else if (room->stalled_ms < LONG_STALLED_MS) {
         room->stalled_ms += (uint32_t)elapsed_ms;
     }
-    room->progress = progress;
-    room->slow_ms += (uint32_t)elapsed_ms;
-    if (!has_output(client) || is_held_up(client) ||
-        progress - room->slow_progress >= client_memory(client) / SLOW_SHARE) {
-        room->slow_progress = progress;
-        room->slow_ms = 0;
-    }
+    room->received_bytes = input;
+    room->delivered_bytes = output;
+    pace_update(&room->pace, (struct pace_sample){
+                                 .elapsed_ms = is_held_up(client) ? 0 : elapsed_ms,
+                                 .moved_bytes = (uint64_t)received + delivered,
+                                 .held_bytes = max_u64(client_memory(client), awaited_bytes),
+                                 .is_midway = is_midway(client),
+                             });
+}
+
+/* -- closing -- */
+
+static bool may_close(const struct client *client) {
+    return room_applies(client) && !client->session.is_no_evict && !client->session.close_now;
+}
+
+static size_t freed_bytes(const struct client *client) {
+    return client_memory(client) - sizeof(*client) + client_socket_bytes(client);
+}
+
+static bool is_slow(const struct client *client) {
+    return may_close(client) && client->room.pace.lag_ms >= PACE_CLOSE_MS &&
+           !client_has_results(client);
 }
 
 /* What closing the client would free; 0: it must stay. */
-static size_t closable_bytes(const struct client *client, bool is_critical) {
-    if (!room_applies(client) || client->session.is_no_evict || client->session.close_now) return 0;
+typedef size_t closable_fn(const struct client *client, int condition);
+
+static size_t slow_bytes(const struct client *client, int transfer) {
+    return is_slow(client) && client->room.overdrawn == transfer ? freed_bytes(client) : 0;
+}
+
+static size_t stalled_bytes(const struct client *client, int is_critical) {
+    if (!may_close(client)) return 0;
     uint32_t stalled_ms = client->room.stalled_ms;
     if (client_has_results(client))
         return is_critical && stalled_ms >= LONG_STALLED_MS ? client_memory(client) : 0;
     if (stalled_ms < ROOM_STALLED_MS && !(is_critical && client->room.has_pushes)) return 0;
-    size_t bytes = client_memory(client) - sizeof(*client) + client_socket_bytes(client);
-    // Silence is normal for a subscriber or a blocked client.
-    bool is_midway =
-        has_output(client) || client->in.len > 0 || client->session.transaction != NULL;
-    return is_midway || client->room.has_overdraft || bytes > pressure_share(SHARE_IDLE_CLIENTS)
-               ? bytes
+    return is_midway(client) || client->room.has_overdraft ||
+                   freed_bytes(client) > pressure_share(SHARE_IDLE_CLIENTS)
+               ? freed_bytes(client)
                : 0;
 }
 
-static void close_stalled(struct client *client) {
+static void close_client(struct client *client) {
     client_note_evicted(client->worker, client);
     if (client->room.unsent_bytes > 0) socket_reset_on_close(client->transport.fd);
     client_kill(client);
 }
 
-/* The largest first, by powers of two. */
-static void close_largest(struct worker *worker, size_t largest, uint64_t wanted_bytes,
-                          bool is_critical) {
+/* The largest first, by powers of two. Returns how much that frees. */
+static uint64_t close_largest(struct worker *worker, uint64_t wanted_bytes, closable_fn *closable,
+                              int condition) {
     uint64_t freed = 0;
+    size_t largest = 0;
+    for (struct client *client = worker->clients; wanted_bytes > 0 && client != NULL;
+         client = client->next)
+        largest = max_u64(largest, closable(client, condition));
     for (size_t least = largest; least > SMALL_BYTES / 2; least /= 2) {
         for (struct client *client = worker->clients, *next; client != NULL; client = next) {
-            if (freed >= wanted_bytes) return;
+            if (freed >= wanted_bytes) return freed;
             next = client->next;
-            size_t bytes = closable_bytes(client, is_critical);
+            size_t bytes = closable(client, condition);
             if (bytes < least || bytes <= SMALL_BYTES) continue;
             freed += bytes;
-            close_stalled(client);
+            close_client(client);
         }
+    }
+    return freed;
+}
+
+/* What this worker can't free is left to the others. */
+static void close_slow_clients(struct worker *worker) {
+    for (int transfer = 0; transfer < TRANSFER_COUNT; transfer++) {
+        struct overdrawn_group *group = &worker->network->room.overdrawn[transfer];
+        if (clock_monotonic_ms() > group->needed_ms + ROOM_LOOK_MS) continue;
+        uint64_t needed = atomic_exchange(&group->needed_bytes, 0);
+        needed = sub_or_zero(needed, close_largest(worker, needed, slow_bytes, transfer));
+        if (needed > 0) group->needed_bytes = needed;
     }
 }
 
-/* Its output alone fills the bound of clients, and will for seconds. */
-static bool is_slow_and_heavy(const struct client *client) {
-    return client->room.slow_ms >= SLOW_MS && room_applies(client) &&
-           !client->session.is_no_evict && !client_has_results(client) &&
-           client_memory(client) > pressure_share(SHARE_UNREAD_OUTPUT);
+/* A write waits for the client's long reply, and the bound of clients has no space for the rest. */
+static bool must_go_for_write(struct client *client) {
+    return client->room.pace.lag_ms >= PACE_SLOW_MS && !long_reply_give_way(&client->session) &&
+           is_slow(client);
 }
 
 /* True: there is a reason to look again soon. */
 static bool look_at_clients(struct worker *worker, uint64_t elapsed_ms) {
-    const struct network_room *shared = &worker->network->room;
     bool stops_writers = pressure_write_rate(true) == 0;
-    bool has_waiters = shared->waiting_count > 0 || stops_writers;
+    bool has_waiters = worker->network->room.waiting_count > 0 || stops_writers;
     bool is_critical = room_level() == PRESSURE_CRITICAL;
+    if (stops_writers && is_critical)
+        room_close_slow(worker->network, pressure_share(SHARE_LAST_MARGIN), true);
     bool has_backlog = false;
-    uint64_t largest = 0;
     uint64_t closable = 0;
-    // A wait that ends between two looks is no reason to close a client.
-    bool had_blameless = worker->waiting.had_blameless;
-    worker->waiting.had_blameless = shared->blameless_count > 0 || stops_writers;
     for (struct client *client = worker->clients, *next; client != NULL; client = next) {
         next = client->next;
-        note_progress(client, elapsed_ms);
+        const struct client_room *room = &client->room;
+        size_t awaited_bytes = long_reply_retry_gathering(&client->session);
+        note_progress(client, elapsed_ms, awaited_bytes);
         room_settle(client);
-        bool delays_write = long_reply_retry_gathering(&client->session);
-        has_backlog |= delays_write || client_socket_bytes(client) > 0;
-        size_t bytes = closable_bytes(client, is_critical);
-        bool delays_others = delays_write || (had_blameless && worker->waiting.had_blameless);
-        bool keeps_overdraft = (client->room.has_overdraft || client->room.is_draining) &&
-                               (has_waiters || client->room.stalled_ms >= LONG_STALLED_MS);
+        bool is_overdrawn = room->has_overdraft || room->overdrawn != TRANSFER_NONE;
+        has_backlog |= awaited_bytes > 0 || is_overdrawn || client_socket_bytes(client) > 0;
+        size_t bytes = stalled_bytes(client, is_critical);
+        bool is_too_long = room->stalled_ms >= LONG_STALLED_MS;
         // A client that sends on without reading its results would wait for ever.
-        bool is_stuck = client->room.is_waiting && !client->transport.wants_input &&
-                        client->room.stalled_ms >= LONG_STALLED_MS && !client->session.is_no_evict;
-        if ((bytes > 0 && (delays_write || keeps_overdraft)) ||
-            (delays_others && is_slow_and_heavy(client)) || is_stuck) {
-            close_stalled(client);
+        bool is_stuck = room->is_waiting && !client->transport.wants_input && is_too_long &&
+                        !client->session.is_no_evict;
+        if ((bytes > 0 && is_overdrawn && (has_waiters || is_too_long)) || is_stuck ||
+            (awaited_bytes > 0 && must_go_for_write(client))) {
+            close_client(client);
         } else {
             closable += bytes;
-            largest = max_u64(largest, bytes);
         }
     }
+    close_slow_clients(worker);
     uint64_t bytes = pressure_client_bytes() + (is_critical ? pressure_get(GAUGE_RESULT_BYTES) : 0);
     uint64_t excess = sub_or_zero(
         bytes, pressure_cap(has_waiters ? SHARE_HEAVY_CLIENT : LEDGER_CLIENTS, UINT64_MAX));
     uint64_t tolerated = pressure_share(SHARE_IDLE_CLIENTS) / worker->network->host.worker_count;
-    close_largest(worker, largest, min_u64(excess, sub_or_zero(closable, tolerated)), is_critical);
+    close_largest(worker, min_u64(excess, sub_or_zero(closable, tolerated)), stalled_bytes,
+                  is_critical);
     return has_backlog || excess > 0;
 }
 
@@ -165,7 +203,7 @@ static void retry(struct session *session, void *arg) {
 static void retry_waiting(struct worker *worker, bool retries_all) {
     struct network *network = worker->network;
     uint64_t bytes = 0;
-    bool has_overdraft = !atomic_load(&network->room.is_overdrawn);
+    bool has_overdraft = !atomic_load(&network->room.is_taken);
     bool is_short = room_level() != PRESSURE_NORMAL;
     for (struct client *client = worker->waiting.first; client != NULL;
          client = client->room.next) {

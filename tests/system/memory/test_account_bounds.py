@@ -106,6 +106,22 @@ def test_what_can_not_fit_gets_an_error_and_has_no_effect(lab, commands):
     assert int(node.info('memory')['used_memory_peak']) < LIMIT
 
 
+def test_readers_that_can_not_be_closed_delay_no_later_client(lab):
+    node = start(lab, workers=2)
+    page = b'p' * MB
+    node.call('HSET', 'page', 'html', page)
+    node.call('RPUSH', 'list', *[page[:1000]] * 4000)
+    with contextlib.ExitStack() as stack:
+        for words in [['LRANGE', 'list', 0, -1]] * 8 + [['HGET', 'page', 'html']] * 50:
+            reader = stack.enter_context(connect_slow_reader(node))
+            reader.call('CLIENT', 'NO-EVICT', 'ON')
+            reader.send(*words)
+        wait_for(lambda: node.call('CLIENT', 'LIST').count(b'wait=memory') > 10, 'some wait')
+        assert node.call('HMGET', 'page', *['html'] * 3) == [page] * 3
+        assert node.call('LPOP', 'list') == page[:1000]
+    assert closed_count(node) == 0
+
+
 def test_a_transaction_that_can_not_run_again_gets_an_error_for_one_reply(lab):
     node = start(lab)
     node.call('SET', 'small', 'x' * 8000)

@@ -1,0 +1,99 @@
+/* Counts the clients that hold memory beyond the bound of clients, and applies base/pressure/pace.h to
+ * those that wait for them. */
+#include "server/base/clock.h"
+#include "server/base/minmax.h"
+#include "server/net/clients/client_internal.h"
+
+static struct overdrawn_group *group_of(const struct client *client, enum transfer transfer) {
+    return &client->worker->network->room.overdrawn[transfer];
+}
+
+static void add_to_group(const struct client *client, enum transfer transfer, size_t slow_bytes,
+                         int sign) {
+    if (transfer == TRANSFER_NONE) return;
+    group_of(client, transfer)->prompt_count += (uint32_t)(slow_bytes == 0 ? sign : 0);
+    group_of(client, transfer)->slow_bytes += (uint64_t)(sign * (int64_t)slow_bytes);
+}
+
+static void raise_to(_Atomic uint64_t *word, uint64_t value) {
+    uint64_t old = *word;
+    while (old < value && !atomic_compare_exchange_weak(word, &old, value)) {
+    }
+}
+
+void overdrawn_set(struct client *client, enum transfer transfer, size_t bytes) {
+    struct client_room *room = &client->room;
+    // A request is counted only after it has had to give the overdraft up.
+    bool is_slow =
+        transfer == TRANSFER_REQUEST ||
+        (transfer == TRANSFER_REPLY && (room->slow_bytes > 0 || room->pace.lag_ms >= PACE_SLOW_MS));
+    // Neither one large transfer nor clients that must stay open may use up the share of slow ones.
+    bool must_stay = client->session.is_no_evict || client->session.reply.uses_headroom;
+    size_t slow_bytes = is_slow ? 1 + (must_stay ? 0 : pressure_cap(SHARE_REQUEST, bytes)) : 0;
+    if (is_slow) raise_to(&group_of(client, transfer)->slow_asked_us, room->overdrew_us);
+    // In this order no other worker sees the group without the client.
+    add_to_group(client, transfer, slow_bytes, 1);
+    add_to_group(client, (enum transfer)room->overdrawn, room->slow_bytes, -1);
+    room->overdrawn = (uint8_t)transfer;
+    room->slow_bytes = slow_bytes;
+    if (room->has_overdraft || client->result_bytes > 0)
+        bytes = 0; // They have gauges of their own.
+    pressure_add(GAUGE_OVERDRAWN_BYTES, (int64_t)(bytes - room->overdrawn_bytes));
+    room->overdrawn_bytes = bytes;
+}
+
+void overdrawn_note_asking(struct client *client) {
+    struct client_room *room = &client->room;
+    bool has_waited = room->is_waiting || client->last_wait == WAIT_MEMORY;
+    if (room->overdrawn == TRANSFER_NONE)
+        room->overdrew_us = has_waited ? room->since_us : clock_monotonic_us();
+}
+
+void overdrawn_close_slow(struct network *network, enum transfer transfer, size_t bytes) {
+    network->room.overdrawn[transfer].needed_bytes = max_u64(bytes, 1);
+    network->room.overdrawn[transfer].needed_ms = clock_monotonic_ms();
+}
+
+/* A waiting script wants no bytes yet. */
+static enum transfer awaited_transfer(const struct client *client) {
+    return client->room.reply_bytes > 0 || client->room.wanted_bytes == 0 ? TRANSFER_REPLY
+                                                                          : TRANSFER_REQUEST;
+}
+
+static enum pace_turn turn_of(const struct client *client, const struct pace_overdrawn *ahead,
+                              enum transfer transfer) {
+    const struct client_room *room = &client->room;
+    // Two requests above the guaranteed size might each keep the other from finishing.
+    bool may_pass =
+        !client_has_backlog(client) && (transfer == TRANSFER_REPLY || room->is_guaranteed);
+    return pace_take_turn(ahead, may_pass ? (enum pace_record)room->pace.record : PACE_SLOW,
+                          room->is_waiting ? room->since_us : UINT64_MAX);
+}
+
+/* Beside a slow client the newest goes first. If that one is slow too, all before it keep waiting. */
+static bool has_newer_rival(const struct client *client, const struct pace_overdrawn *ahead,
+                            enum transfer transfer) {
+    if (ahead->slow_bytes == 0 || client->room.pace.record == PACE_PROMPT ||
+        client->room.link == NULL)
+        return false;
+    for (const struct client *rival = client->room.next; rival != NULL; rival = rival->room.next) {
+        if (rival->room.is_blameless && awaited_transfer(rival) == transfer &&
+            turn_of(rival, ahead, transfer) != PACE_WAIT)
+            return true;
+    }
+    return false;
+}
+
+bool overdrawn_lets_pass(const struct client *client, enum transfer transfer) {
+    if (client->room.slow_bytes > 0) return true; // It must be able to finish.
+    const struct overdrawn_group *group = group_of(client, transfer);
+    const struct pace_overdrawn ahead = {
+        .prompt_count = group->prompt_count,
+        .slow_bytes = group->slow_bytes,
+        .slow_max_bytes = pressure_share(SHARE_SLOW_CLIENTS),
+        .slow_asked_us = group->slow_asked_us,
+    };
+    enum pace_turn turn = turn_of(client, &ahead, transfer);
+    if (turn == PACE_CLOSE_SLOW) overdrawn_close_slow(client->worker->network, transfer, 1);
+    return turn == PACE_GO && !has_newer_rival(client, &ahead, transfer);
+}
