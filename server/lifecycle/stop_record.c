@@ -22,12 +22,13 @@ enum {
     IS_UNCLEAN, /* 1 or 0. Release 0.3.0 has a time here. */
     AOF_DIGEST,
     STOP_TIME,
-    HAD_NO_SLOTS, /* 1: yes. */
+    ROLE, /* Release 0.3.0 has an inode number here, which counts as ROLE_PRIMARY. */
     CHECKSUM,
     FIELD_COUNT
 };
 
 enum { VERSION = 2 };
+enum { ROLE_PRIMARY, ROLE_NO_SLOTS, ROLE_NO_SLOTS_WITH_SYNC_DUMP };
 
 static void name_record(const struct stop_record_paths *paths, char out[PATH_MAX]) {
     snprintf(out, PATH_MAX, "%s.stopped", paths->nodes_conf);
@@ -58,6 +59,8 @@ bool stop_record_write(const struct stop_record_paths *paths, const struct stop_
     name_record(paths, path);
     int file = disk_open(AT_FDCWD, path, O_WRONLY | O_CREAT | O_TRUNC);
     if (file < 0) return false;
+    uint64_t role_without_slots =
+        record->is_dump_of_sync ? ROLE_NO_SLOTS_WITH_SYNC_DUMP : ROLE_NO_SLOTS;
     uint64_t fields[FIELD_COUNT] = {
         [TERM_ID] = htole64(record->term_id),
         [OFFSET] = htole64(record->offset),
@@ -65,7 +68,7 @@ bool stop_record_write(const struct stop_record_paths *paths, const struct stop_
         [DUMP_DIGEST] = htole64(record->dump_digest),
         [IS_UNCLEAN] = htole64(!record->is_clean),
         [AOF_DIGEST] = record->is_aof_replaced ? 0 : htole64(digest_folder(paths->aof_folder)),
-        [HAD_NO_SLOTS] = htole64(record->had_no_slots),
+        [ROLE] = htole64(record->had_no_slots ? role_without_slots : ROLE_PRIMARY),
         [STOP_TIME] = htole64((uint64_t)clock_wall_ms()),
     };
     fields[CHECKSUM] = checksum_of(fields);
@@ -86,12 +89,14 @@ struct stop_record stop_record_read(const struct stop_record_paths *paths) {
     bool is_whole = read(file, fields, sizeof(fields)) == (ssize_t)sizeof(fields);
     close(file);
     if (!is_whole || fields[CHECKSUM] != checksum_of(fields)) return (struct stop_record){0};
+    uint64_t role = le64toh(fields[ROLE]);
     return (struct stop_record){
         .term_id = le64toh(fields[TERM_ID]),
         .offset = le64toh(fields[OFFSET]),
         .is_dump_final = fields[IS_DUMP_FINAL] != 0,
         .is_clean = le64toh(fields[IS_UNCLEAN]) != 1,
-        .had_no_slots = le64toh(fields[HAD_NO_SLOTS]) == 1,
+        .had_no_slots = role == ROLE_NO_SLOTS || role == ROLE_NO_SLOTS_WITH_SYNC_DUMP,
+        .is_dump_of_sync = role == ROLE_NO_SLOTS_WITH_SYNC_DUMP,
         .age_ms = (uint64_t)clock_wall_ms() - le64toh(fields[STOP_TIME]),
         .is_dump_replaced = file_digest(AT_FDCWD, paths->dump) != le64toh(fields[DUMP_DIGEST]),
         .is_aof_replaced = digest_folder(paths->aof_folder) != le64toh(fields[AOF_DIGEST]),

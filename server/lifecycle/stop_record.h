@@ -21,6 +21,8 @@ struct stop_record {
     uint64_t offset;
     uint64_t dump_digest; /* Of the last dump that the server itself wrote. */
     bool had_no_slots;
+    bool
+        is_dump_of_sync; /* A full synchronisation wrote that dump. Stored only with had_no_slots. */
     /* The node was linked to its primary, or was serving and gave up no confirmed write. */
     bool is_clean;
     bool is_dump_final; /* The dump has all writes of the shard. */

@@ -121,7 +121,8 @@ static bool load_dump(struct command_modules *modules) {
         modules->stored_data->has_old_dump = !last_stop->is_dump_final;
         bool was_primary = last_stop->is_clean && !last_stop->had_no_slots;
         if (is_replica && !was_primary && !last_stop->is_dump_replaced)
-            snapshot_note_replica_dump(snapshotter);
+            snapshot_set_dump_kind(snapshotter,
+                                   last_stop->is_dump_of_sync ? DUMP_OF_SYNC : DUMP_UNKNOWN);
         note_dump_position(modules, &loaded.replication);
         exclusive_begin(modules->exclusive, NULL);
         snapshot_data_adopt(snapshotter, &fresh);
@@ -360,6 +361,7 @@ static void stop(struct command_modules *modules) {
         .term_id = end.term_id,
         .offset = end.is_known ? end.offset : end.term_offset,
         .had_no_slots = !stored->was_primary,
+        .is_dump_of_sync = snapshot_dump_kind(modules->snapshotter) == DUMP_OF_SYNC,
         .is_aof_replaced = is_aof_replaced,
         .dump_digest = snapshot_own_dump(modules->snapshotter),
         .is_clean =

@@ -85,9 +85,9 @@ bool snapshot_replace_dump(struct snapshotter *snapshotter, int folder, const ch
     uint64_t old = file_digest(folder, name);
     if (old != 0 && old != atomic_load(&origin->digest)) origin->keep(origin->state, folder, name);
     if (!disk_rename(folder, temporary, folder, name)) return false;
+    atomic_store(&origin->kind, is_from_sync ? DUMP_OF_SYNC : DUMP_SAVED);
     atomic_store(&origin->digest, fresh);
     atomic_store(&origin->place, place_of(folder, name));
-    if (is_from_sync) atomic_store(&origin->sync_digest, fresh);
     return true;
 }
 
@@ -111,8 +111,15 @@ void snapshot_mark_dump_outdated(struct snapshotter *snapshotter) {
     atomic_store(&origin->digest, file_digest(AT_FDCWD, name));
 }
 
-void snapshot_note_replica_dump(struct snapshotter *snapshotter) {
-    atomic_store(&snapshotter->origin.sync_digest, atomic_load(&snapshotter->origin.digest));
+void snapshot_set_dump_kind(struct snapshotter *snapshotter, enum dump_kind kind) {
+    atomic_store(&snapshotter->origin.kind, (int)kind);
+}
+
+enum dump_kind snapshot_dump_kind(const struct snapshotter *snapshotter) {
+    const struct dump_origin *origin = &snapshotter->origin;
+    uint64_t digest = file_digest(AT_FDCWD, snapshotter->options.options->file_name);
+    bool is_own = digest != 0 && digest == atomic_load(&origin->digest);
+    return is_own ? (enum dump_kind)atomic_load(&origin->kind) : DUMP_SAVED;
 }
 
 void snapshot_renew_dump(struct snapshotter *snapshotter) {
@@ -122,6 +129,11 @@ void snapshot_renew_dump(struct snapshotter *snapshotter) {
         return;
     }
     const char *name = snapshotter->options.options->file_name;
-    uint64_t digest = atomic_load(&snapshotter->origin.sync_digest);
-    if (digest != 0 && digest == file_digest(AT_FDCWD, name)) disk_clean_up(AT_FDCWD, name);
+    const struct dump_origin *origin = &snapshotter->origin;
+    // A background save may be about to put its file in that place.
+    pthread_mutex_lock(&snapshotter->name_lock);
+    enum dump_kind kind = snapshot_dump_kind(snapshotter);
+    if (kind == DUMP_OF_SYNC) disk_clean_up(AT_FDCWD, name);
+    if (kind == DUMP_UNKNOWN) origin->keep(origin->state, AT_FDCWD, name);
+    pthread_mutex_unlock(&snapshotter->name_lock);
 }

@@ -8,6 +8,13 @@
 
 struct snapshotter;
 
+/* What a new primary without save points does with its own dump. */
+enum dump_kind {
+    DUMP_SAVED,   /* An operator wants it: it stays. */
+    DUMP_OF_SYNC, /* Left by a full synchronisation: it is deleted. */
+    DUMP_UNKNOWN, /* A replica has loaded it, and it may be either: it goes to `keep`. */
+};
+
 /* Of the size and both ends: a dump begins with its time and ends with its checksum. 0: no file. */
 uint64_t file_digest(int folder, const char *name);
 
@@ -27,8 +34,10 @@ bool snapshot_replace_dump(struct snapshotter *snapshotter, int folder, const ch
 /* Appends a line to the server's own dump, so that it differs from every backup that was made of it.
  * Loaders read nothing after the checksum. A dump that another process has written is left alone, and no longer counts as the server's. Call it when no save can follow. */
 void snapshot_mark_dump_outdated(struct snapshotter *snapshotter);
-/* The dump that was loaded counts as that of a full synchronisation. */
-void snapshot_note_replica_dump(struct snapshotter *snapshotter);
+/* For the dump that was loaded, which otherwise counts as DUMP_SAVED. */
+void snapshot_set_dump_kind(struct snapshotter *snapshotter, enum dump_kind kind);
+/* That of the present dump file. A file that is not the server's own counts as DUMP_SAVED. */
+enum dump_kind snapshot_dump_kind(const struct snapshotter *snapshotter);
 /* For a new primary, which would serve its old dump after a restart. Schedules a save, or without save
- * points removes the dump of a full synchronisation. Everything is parked. */
+ * points goes by the dump's kind. Everything is parked. */
 void snapshot_renew_dump(struct snapshotter *snapshotter);

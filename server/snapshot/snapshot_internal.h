@@ -89,7 +89,8 @@ struct snapshot_pass {
 
 /* See dump_origin.h. */
 struct dump_origin {
-    _Atomic uint64_t digest, sync_digest;
+    _Atomic uint64_t digest;
+    _Atomic int kind;       /* enum dump_kind, of the file with `digest`. */
     _Atomic uint64_t place; /* Of the file with `digest`: dir and dbfilename may change. */
     void (*keep)(void *state, int folder, const char *name); /* NULL outside a cluster. */
     void *state;

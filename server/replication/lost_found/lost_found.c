@@ -252,12 +252,16 @@ static bool save(struct replication *replication) {
     return is_saved;
 }
 
-/* The reason is in errno. */
-static void report_failure(struct replication *replication) {
-    const char *reason = errno == EFBIG     ? "lost-found-limit is too small"
-                         : errno == ENODATA ? "repl-backlog-size is too small for them"
-                                            : strerror(errno);
+/* Returns the reason, which is in errno. */
+static const char *count_failure(struct replication *replication) {
     atomic_fetch_add(&replication->stats.lost_unsaved, 1);
+    return errno == EFBIG     ? "lost-found-limit is too small"
+           : errno == ENODATA ? "repl-backlog-size is too small for them"
+                              : strerror(errno);
+}
+
+static void report_failure(struct replication *replication) {
+    const char *reason = count_failure(replication);
     log_warning("Writes that only this server may have are lost, because they could not be "
                 "saved to " FOLDER ": %s",
                 reason);
@@ -328,10 +332,11 @@ void replication_keep_dump(void *state, int from, const char *dump_name) {
         disk_rename(from, dump_name, folder.fd, name) && disk_sync_folder(folder.fd)) {
         atomic_fetch_add(&replication->stats.lost_snapshots, 1);
         atomic_fetch_add(&replication->stats.lost_files, 1);
-        log_warning("This server replaces a '%s' that it did not write. That file is now %s/%s.",
+        log_warning("This server gives up a '%s' that may be an only copy. That file is now %s/%s.",
                     dump_name, folder.name, name);
     } else {
-        report_failure(replication);
+        const char *reason = count_failure(replication);
+        log_warning("Can't move '%s' to " FOLDER ": %s", dump_name, reason);
     }
     if (folder.fd >= 0) close(folder.fd);
 }

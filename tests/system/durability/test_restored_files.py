@@ -572,3 +572,33 @@ def test_a_replica_that_its_primary_has_chosen_keeps_no_old_dump(lab, mode, end,
         wait_for(lambda: not dump_of(replica).exists(), 'the dump is gone')
     else:
         wait_for(lambda: b'latest' in dump_of(replica).read_bytes(), 'the successor has saved')
+
+
+@pytest.mark.parametrize('writer, end, is_kept', [('operator', 'stop', True), ('operator', 'kill', True),
+                                                  ('primary', 'stop', False)])
+def test_a_successor_deletes_only_a_dump_that_is_known_to_be_of_a_synchronisation(lab, writer, end, is_kept):
+    _, primary, replica = start_shard(lab, {**GOSSIP, 'save': '""'})
+    write(primary, replica, 'saved')
+    replica.kill()
+    dump_of(replica).unlink()
+    wait_value(replica.start(), b'saved')
+    dump = back_up(replica) if writer == 'operator' else dump_of(replica).read_bytes()
+    for _ in range(2):
+        getattr(replica, end)()
+        replica.start()
+        write(primary, replica, 'later')
+    assert dump_of(replica).read_bytes() == dump
+    primary.stop()
+    wait_for(lambda: not dump_of(replica).exists(), 'the dump is gone')
+    assert kept_by(replica) == (dump if is_kept else b'')
+
+
+def test_a_successor_leaves_a_dump_that_does_not_fit_into_lost_and_found(lab):
+    _, primary, replica = start_shard(lab, {**GOSSIP, 'save': '""', 'lost-found-limit': 0})
+    write(primary, replica, 'saved')
+    dump = back_up(replica)
+    replica.restart()
+    write(primary, replica, 'later')
+    primary.stop()
+    wait_for(lambda: "Can't move 'dump.rdb' to lost+found" in replica.log_text(), 'the successor warns')
+    assert dump_of(replica).read_bytes() == dump
