@@ -39,10 +39,19 @@ static uint64_t place_of(int folder, const char *name) {
     return crc64(fstatat(folder, ".", &about, 0) == 0 ? about.st_ino : 0, bytes_of_text(name));
 }
 
-/* Watches the present dump file. True if that is another one, or was written, since the last call. */
+/* The reason is in errno. */
+static void warn_unwatched(const char *name) {
+    log_warning("Can't watch '%s' with inotify: %s. To restore a backup of this very dump, stop "
+                "the server first.",
+                name, strerror(errno));
+}
+
+/* Watches the present dump file. True if that is another one, or was written, since the last call.
+ * The kernel also reports a write if the modification time alone is set. */
 static bool renew_watch(struct dump_origin *origin, const char *name) {
     uint8_t events[SAMPLE_BYTES];
     int watch = inotify_add_watch(origin->inotify, name, IN_MODIFY);
+    if (watch < 0 && errno != ENOENT) warn_unwatched(name);
     bool is_other = watch != origin->watch;
     if (is_other) inotify_rm_watch(origin->inotify, origin->watch);
     origin->watch = watch;
@@ -55,8 +64,9 @@ void snapshot_watch_dump(struct snapshotter *snapshotter) {
     if (atomic_load(&origin->digest) == 0 || snapshot_wants_save(snapshotter)) return;
     if (!origin->has_inotify) origin->inotify = inotify_init1(IN_NONBLOCK | IN_CLOEXEC);
     origin->has_inotify = origin->inotify >= 0;
-    if (!origin->has_inotify) return;
-    renew_watch(origin, snapshotter->options.options->file_name);
+    const char *name = snapshotter->options.options->file_name;
+    if (!origin->has_inotify) return warn_unwatched(name);
+    renew_watch(origin, name);
     if (origin->watch >= 0) origin->watched_digest = atomic_load(&origin->digest);
 }
 
