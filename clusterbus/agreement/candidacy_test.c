@@ -224,6 +224,8 @@ Test(candidacy, a_replica_that_missed_an_election_stands_only_if_the_restarted_w
         fixture_say(&f, BUS_LINK_NONE, &header, bytes_of(extension, sizeof(extension)));
         cr_assert_eq(tells_that_it_stands(&f), is_chosen);
     }
+    cr_assert(wins(&f));
+    cr_assert(fixture_effect(&f, BUS_EFFECT_BECOME_PRIMARY)->is_chosen);
     fixture_end(&f);
 }
 

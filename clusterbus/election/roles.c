@@ -52,11 +52,19 @@ void role_become_replica(struct bus *bus, struct node *primary, struct replicate
     bus->wants_state = true;
 }
 
+/* A replica that has missed an election is chosen by the winner, which it does not follow yet. */
+static bool is_chosen_by_a_primary(const struct bus *bus) {
+    for (uint32_t i = 1; i < bus->table->count; i++) {
+        const struct node *node = bus->table->nodes[i];
+        if (node->data.flags & WIRE_DATA_CHOOSES_YOU && node_is_shard_mate(bus, node)) return true;
+    }
+    return false;
+}
+
 void role_become_primary(struct bus *bus) {
     struct node *me = bus->myself;
     if (i_am_primary(bus)) return;
-    bool is_chosen = hand_over_is_running(bus) ||
-                     (me->primary != NULL && me->primary->data.flags & WIRE_DATA_CHOOSES_YOU);
+    bool is_chosen = hand_over_is_running(bus) || is_chosen_by_a_primary(bus);
     if (hand_over_is_running(bus)) bus->gossip->data.taken_over_epoch = me->config_epoch;
     bus->elections->hand_over_end_ms = 0;
     node_set_primary(me, NULL);
