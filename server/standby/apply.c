@@ -60,7 +60,9 @@ static void commit(struct command_context *context, const struct advance *advanc
     if (!effects_check(context, &advance->slots, effects, db, &count)) return;
     bool may_grow =
         count > 0 && (!replaces || count >= standby_count_keys(context, &advance->slots));
-    if (may_grow && !standby_admit_growth(context)) return;
+    if (may_grow && !(replaces ? standby_admit_copy(context, &advance->slots, effects.len)
+                               : standby_admit_growth(context)))
+        return;
     context->sees_expired = true;
     if (replaces)
         SLOT_SET_FOR_EACH (slot, &advance->slots)

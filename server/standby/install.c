@@ -22,7 +22,7 @@ bool install_begin(struct command_context *context, struct stage *stage,
         max_u64(advance->expected.keys, standby_count_keys(context, &advance->slots));
     bool may_help = stage->len == 0 || advance->next.keys < former_keys ||
                     !position_is_complete(&advance->expected, advance->next.link);
-    if (!may_help && !standby_admit_growth(context)) return false;
+    if (!may_help && !standby_admit_copy(context, &advance->slots, stage->len)) return false;
     stage->is_installing = stage->has_old_keys = true;
     stage->advance = *advance;
     stage->advance.expected = advance->next;

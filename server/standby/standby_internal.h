@@ -63,6 +63,14 @@ bool stage_take(struct command_context *context, struct stage *stage, uint64_t l
 void stage_remove(struct cluster *cluster, struct stage *stage);
 void standby_command_stage(struct command_context *context);
 
+/* -- copy_size.c -- */
+
+/* As standby_admit_growth, but it also admits a copy that is shorter than one of the slots' present
+ * keys would be. A full node serialises those keys up to the size of one step, and takes the others
+ * to be of the same average size. */
+bool standby_admit_copy(struct command_context *context, const struct slot_set *slots,
+                        uint64_t copy_bytes);
+
 /* -- install.c -- */
 
 /* Replies. True: it has taken the stage. */

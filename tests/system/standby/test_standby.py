@@ -319,7 +319,8 @@ def disk():
 
 @pytest.mark.deep
 @pytest.mark.parametrize('tag', ['', '{big}'])
-def test_a_full_standby_recovers_when_its_source_shrinks(disk, lab, tag):
+@pytest.mark.parametrize('shrinking', ['keys', 'values'])
+def test_a_full_standby_recovers_when_its_source_shrinks(disk, lab, tag, shrinking):
     node = Container(lab).node(100 << 20, {'cluster-enabled': 'yes', 'dir': disk})
     node.call('CLUSTER', 'ADDSLOTSRANGE', 0, 16383)
     with Pair(lab, make_cluster(lab, 1, 0), Cluster([node])) as pair:
@@ -328,5 +329,5 @@ def test_a_full_standby_recovers_when_its_source_shrinks(disk, lab, tag):
         pair.wait_current()
         call_all(pair.source, [['SET', f'{tag}{n}', random.Random(n).randbytes(30000)] for n in range(4000)])
         wait_for(lambda: 'OOM' in pair.log.read_text(), 'the standby is full')
-        call_all(pair.source, [['DEL', f'{tag}{n}'] for n in range(3000)])
+        call_all(pair.source, [['DEL', f'{tag}{n}'] if shrinking == 'keys' else ['SET', f'{tag}{n}', n] for n in range(3000)])
         pair.assert_equal()
