@@ -12,7 +12,31 @@
 #include "server/waiting/session_host.h"
 
 enum { STEP_BYTES = 256 << 10, STEP_KEYS = 4096, ABANDONED_MS = 60000, BRAKED_MS = 20 };
-enum { MEMORY_WAIT_MS = 5000 };
+enum { MEMORY_WAIT_MS = 5000, HEAD_BYTES = 64 };
+
+/* Returns the length of the whole commands at the beginning, and what the next one needs. */
+static size_t measure_commands(struct bytes text, size_t *out_need) {
+    static const struct request_limits limits = {UINT64_MAX / 4, true};
+    struct request parsed = {0};
+    size_t at = 0;
+    for (size_t len; at < text.len && request_parse(&parsed, bytes_from(text, at), &limits, &len,
+                                                    out_need) == REQUEST_COMPLETE;)
+        at += len;
+    request_deinit(&parsed);
+    return at;
+}
+
+/* The follower begins a copy with a SELECT of its highest database. False after an error reply. */
+static bool check_head(struct command_context *context, struct stage *stage,
+                       const struct slot_set *slots) {
+    size_t need;
+    size_t count;
+    if (stage->len == 0) return true;
+    if (!stage_take(context, stage, HEAD_BYTES)) return false;
+    struct bytes head = buffer_view(&stage->taken);
+    head.len = measure_commands(head, &need);
+    return effects_check(context, slots, head, 0, &count);
+}
 
 bool install_begin(struct command_context *context, struct stage *stage,
                    const struct advance *advance) {
@@ -23,6 +47,7 @@ bool install_begin(struct command_context *context, struct stage *stage,
     bool may_help = stage->len == 0 || advance->next.keys < former_keys ||
                     !position_is_complete(&advance->expected, advance->next.link);
     if (!may_help && !standby_admit_copy(context, &advance->slots, stage->len)) return false;
+    if (!check_head(context, stage, &advance->slots)) return false;
     stage->is_installing = stage->has_old_keys = true;
     stage->advance = *advance;
     stage->advance.expected = advance->next;
@@ -42,18 +67,6 @@ static bool delete_old_keys(struct command_context *context, const struct slot_s
         return true;
     }
     return false;
-}
-
-/* Returns the length of the whole commands at the beginning, and what the next one needs. */
-static size_t measure_commands(struct bytes text, size_t *out_need) {
-    static const struct request_limits limits = {UINT64_MAX / 4, true};
-    struct request parsed = {0};
-    size_t at = 0;
-    for (size_t len; at < text.len && request_parse(&parsed, bytes_from(text, at), &limits, &len,
-                                                    out_need) == REQUEST_COMPLETE;)
-        at += len;
-    request_deinit(&parsed);
-    return at;
 }
 
 /* The old keys' memory, or that of a snapshot, may be free in a moment. */
@@ -102,7 +115,7 @@ static bool take_step(struct command_context *context, struct stage *stage) {
     if (stage->has_old_keys) stage->used_ms = clock_monotonic_ms();
     if (!stage->has_old_keys && !add_new_keys(context, stage)) return false;
     reply_ok(context->reply);
-    if (stage->has_old_keys || !spool_is_empty(&stage->spool)) return true;
+    if (stage->has_old_keys || !spool_is_empty(&stage->spool) || stage->taken.len > 0) return true;
     standby_set_positions(context, &advance->slots, advance->next);
     standby_propagate_positions(context, &advance->slots);
     return false;

@@ -310,6 +310,24 @@ def test_a_slot_whose_write_has_failed_is_not_served_until_its_next_copy(lab):
         pair.assert_equal()
 
 
+def test_a_large_slot_stays_whole_if_its_copy_has_a_database_that_the_standby_lacks(lab):
+    with Pair(lab, make_cluster(lab, 1, 0, {'cluster-databases': 2}), make_cluster(lab, 1, 0, {'cluster-databases': 1})) as pair:
+        source, standby = pair.source.nodes[0], pair.standby.nodes[0]
+        standby.call('CONFIG', 'SET', 'client-output-buffer-limit', 'replica 4mb 0 0')
+        call_all(pair.source, [['SET', f'{{a}}{n}', random.Random(n).randbytes(100000)] for n in range(40)])
+        pair.follow()
+        pair.assert_equal()
+        before = picture(pair.standby)
+        with source.connect() as connection:
+            connection.call_all([['SELECT', 1], ['SET', '{a}other', 1]])
+        wait_for(lambda: pair.log.read_text().count('Copying') > 3, 'the slot has been copied again')
+        assert 'lacks this database' in pair.log.read_text()
+        assert picture(pair.standby) == before
+        with source.connect() as connection:
+            connection.call_all([['SELECT', 1], ['DEL', '{a}other']])
+        pair.assert_equal()
+
+
 @pytest.fixture
 def disk():
     """A tmpfs would count as the server's memory."""

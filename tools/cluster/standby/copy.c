@@ -42,6 +42,7 @@ struct copy {
     struct rdb_keys *snapshot;
     struct buffer keys[CLUSTER_SLOTS];
     uint64_t sizes[CLUSTER_SLOTS];
+    uint64_t highest_dbs[CLUSTER_SLOTS];
     _Atomic bool is_fetched;
     bool has_failed;
     uint64_t valid_from; /* The stream's beat_count that shows the slots after the snapshot. */
@@ -104,6 +105,7 @@ static bool sort_keys(struct copy *copy, struct buffer *error) {
         buffer_append(&copy->keys[item.slot], &key, sizeof(key));
         buffer_append_bytes(&copy->keys[item.slot], item.name);
         copy->sizes[item.slot] += sizeof(key) + item.name.len + item.value.len;
+        copy->highest_dbs[item.slot] = max_u64(copy->highest_dbs[item.slot], key.db);
     }
     if (rdb_keys_slots(copy->snapshot) != NULL) copy->slots = *rdb_keys_slots(copy->snapshot);
     return true;
@@ -217,6 +219,9 @@ static void send_part(struct copy *copy, struct slot_set *left) {
     const struct buffer *keys = &copy->keys[upload->slot];
     if (upload->text_at == upload->text.len) {
         upload->text_at = upload->text.len = 0;
+        // A standby that lacks this database refuses the copy before it deletes the old keys.
+        if (upload->sent == 0)
+            effects_select(&upload->text, &upload->db, copy->highest_dbs[upload->slot]);
         upload->key_at = append_keys(keys, upload->key_at, BATCH_BYTES, &upload->text, &upload->db);
     }
     struct batch batch = {
