@@ -499,6 +499,16 @@ static bool allows_key(const struct selector *selector, struct bytes key, uint32
     return false;
 }
 
+static bool allows_any_key(const struct selector *selector, uint32_t rights) {
+    if (selector->has_all_keys || rights == 0) return true;
+    for (uint32_t i = 0; i < selector->key_count; i++) {
+        if ((selector->keys[i].rights & rights) == rights &&
+            strcmp(selector->keys[i].pattern, "*") == 0)
+            return true;
+    }
+    return false;
+}
+
 static bool allows_keys(const struct selector *selector, const struct access_request *request,
                         uint32_t *out_argument) {
     if (selector->has_all_keys || !command_has_keys(request->row)) return true;
@@ -516,8 +526,9 @@ static bool allows_keys(const struct selector *selector, const struct access_req
     bool is_allowed = true;
     for (int i = 0; i < count && is_allowed; i++) {
         uint32_t flags = positions[cap + (uint32_t)i];
-        if ((flags & KEY_NOT_KEY) != 0) continue;
-        if (allows_key(selector, request->argv[positions[i]], flags)) continue;
+        if ((flags & KEY_NOT_KEY) != 0 ? allows_any_key(selector, needed_rights(flags))
+                                       : allows_key(selector, request->argv[positions[i]], flags))
+            continue;
         is_allowed = false;
         *out_argument = positions[i];
     }
@@ -611,13 +622,7 @@ static bool allows_databases(const struct selector *selector, const struct acces
 }
 
 bool selector_reads_all_keys(const struct selector *selector) {
-    if (selector->has_all_keys) return true;
-    for (uint32_t i = 0; i < selector->key_count; i++) {
-        if ((selector->keys[i].rights & KEYS_READABLE) != 0 &&
-            strcmp(selector->keys[i].pattern, "*") == 0)
-            return true;
-    }
-    return false;
+    return allows_any_key(selector, KEYS_READABLE);
 }
 
 enum access_verdict selector_check(const struct selector *selector,

@@ -105,7 +105,9 @@ enum {
     KEY_UPDATE = 1 << 5,
     KEY_INSERT = 1 << 6,
     KEY_DELETE = 1 << 7,
-    KEY_NOT_KEY = 1 << 8, /* A channel, not a key: routed all the same. */
+    /* A channel or a tag, not a key: routed all the same. With KEY_ACCESS or KEY_UPDATE, the user
+     * needs that right for all keys. */
+    KEY_NOT_KEY = 1 << 8,
     KEY_INCOMPLETE = 1 << 9,
     KEY_VARIABLE_FLAGS = 1 << 10,
 };

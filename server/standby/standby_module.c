@@ -165,6 +165,8 @@ static const struct argument positions_arguments[] = {TEXT("positions"), {.name 
 static const struct argument status_arguments[] = {OPTIONAL("tag"), {.name = NULL}};
 
 enum { INTERNAL = COMMAND_ADMIN | COMMAND_NO_SCRIPT | COMMAND_SYSTEM };
+/* A batch may read and write any key. */
+enum { TAG_OF_BATCH = KEY_NOT_KEY | KEY_RW | KEY_ACCESS | KEY_UPDATE };
 
 /* A tag only routes the command to the owner of its slot. */
 static const struct command subcommands[] = {
@@ -173,7 +175,7 @@ static const struct command subcommands[] = {
         .arity = -8,
         .group = GROUP_SERVER,
         .flags = INTERNAL | COMMAND_NO_MULTI | COMMAND_WRITE,
-        .keys = KEYS_AT(2, KEY_NOT_KEY),
+        .keys = KEYS_AT(2, TAG_OF_BATCH),
         .databases = DATABASES_ALL,
         .container = "standby",
         .handler = standby_command_apply,
@@ -260,7 +262,7 @@ static const struct command subcommands[] = {
         .arity = 6,
         .group = GROUP_SERVER,
         .flags = INTERNAL | COMMAND_NO_MULTI,
-        .keys = KEYS_AT(2, KEY_NOT_KEY),
+        .keys = KEYS_AT(2, TAG_OF_BATCH),
         .container = "standby",
         .handler = standby_command_stage,
         .since = "8.0.0",

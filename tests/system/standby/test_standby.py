@@ -1,4 +1,5 @@
 """A standby cluster follows its source, and takes over. tests/standby/run.py draws the faults."""
+import contextlib
 import json
 import random
 import tempfile
@@ -326,6 +327,26 @@ def test_a_large_slot_stays_whole_if_its_copy_has_a_database_that_the_standby_la
         with source.connect() as connection:
             connection.call_all([['SELECT', 1], ['DEL', '{a}other']])
         pair.assert_equal()
+
+
+def test_a_batch_needs_the_right_to_read_and_write_all_keys(lab):
+    with make_pair(lab) as pair:
+        pair.follow()
+        pair.assert_equal()
+        pair.kill()
+        node, slot = pair.standby.nodes[0], slot_of('a')
+        node.call('CLIENT', 'KILL', 'TYPE', 'normal')
+        position = position_of(node, slot)
+        requests = [['STAGE', 'a', 7, 0, 'bytes'], ['APPLY', 'a', f'{slot}-{slot}', position, position, 'REPLACE', '']]
+        for rules, is_allowed in (['~a*'], False), (['%R~*'], False), (['%W~*'], False), (['%R~*', '%W~*'], True), (['~*'], True):
+            node.call('ACL', 'SETUSER', 'follower', 'on', 'nopass', '+@all', 'resetkeys', *rules)
+            with node.connect() as connection:
+                connection.call('AUTH', 'follower', 'any')
+                assert connection.call('STANDBY', 'STATUS', 'a')
+                for words in requests:
+                    with contextlib.nullcontext() if is_allowed else pytest.raises(ReplyError, match='NOPERM'):
+                        connection.call('STANDBY', *words)
+            assert node.call('CLUSTER', 'COUNTKEYSINSLOT', slot) == (0 if is_allowed else 30)
 
 
 @pytest.fixture
