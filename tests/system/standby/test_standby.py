@@ -370,3 +370,34 @@ def test_a_full_standby_recovers_when_its_source_shrinks(disk, lab, tag, shrinki
         wait_for(lambda: 'OOM' in pair.log.read_text(), 'the standby is full')
         call_all(pair.source, [['DEL', f'{tag}{n}'] if shrinking == 'keys' else ['SET', f'{tag}{n}', n] for n in range(3000)])
         pair.assert_equal()
+
+
+def test_a_full_standby_takes_a_copy_of_as_many_keys_only_if_it_is_shorter(disk, lab):
+    container = Container(lab)
+    node = container.node(1 << 30, {'cluster-enabled': 'yes', 'dir': disk})
+    node.call('CLUSTER', 'ADDSLOTSRANGE', 0, 16383)
+    with Pair(lab, make_cluster(lab, 1, 0), Cluster([node])) as pair:
+        source, slot = pair.source.nodes[0], slot_of('a')
+
+        def replace(size):
+            source.call('SET', '{a}', random.Random(0).randbytes(size))
+            position = position_of(node, slot)
+            effects = encode('RESTORE', '{a}', 0, source.call('DUMP', '{a}'), 'ABSTTL')
+            try:
+                return node.call('STANDBY', 'APPLY', 'a', f'{slot}-{slot}', position, position, 'REPLACE', effects)
+            except ReplyError as error:
+                return str(error).split()[0]
+
+        call_all(pair.source, [['SET', f'{n}', random.Random(n).randbytes(30000)] for n in range(3000)])
+        pair.standby.wait_ok()
+        pair.follow()
+        pair.wait_current()
+        pair.kill()
+        node.call('CLIENT', 'KILL', 'TYPE', 'normal')
+        assert replace(500) == b'OK'
+        for limit in range(130 << 20, 100 << 20, -2 << 20):
+            container.set_limit(limit)
+            wait_for(lambda each=limit: node.info('memory')['container_memory_limit'] == str(each), 'the limit applies')
+            if replace(500) != b'OK':
+                break
+        assert [replace(size) for size in (501, 499, 499)] == ['OOM', b'OK', 'OOM']
