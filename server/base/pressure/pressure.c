@@ -32,7 +32,7 @@ _Atomic uint32_t pressure_word CACHE_ALIGNED;
 
 static struct {
     _Atomic uint64_t limit_bytes, max_bytes;
-    _Atomic bool is_limited, is_loading;
+    _Atomic bool is_limited, is_loading, is_cache;
     _Atomic uint64_t gauges[GAUGE_COUNT] CACHE_ALIGNED;
     struct brake brake CACHE_ALIGNED;
     _Atomic uint64_t vain_until_us, quiet_until_ms, unmet_until_ms;
@@ -54,6 +54,7 @@ static struct pressure_facts read_facts(void) {
         .limit_bytes = process.limit_bytes,
         .max_bytes = process.max_bytes,
         .is_loading = process.is_loading,
+        .is_cache = process.is_cache,
         .socket_bytes = pressure_get(GAUGE_SOCKET_BYTES),
         .connection_bytes = pressure_get(GAUGE_CONNECTION_BYTES),
         .result_bytes = pressure_get(GAUGE_RESULT_BYTES),
@@ -248,6 +249,7 @@ void pressure_set_limits(struct pressure_limits limits) {
     process.limit_bytes = limits.limit_bytes;
     process.max_bytes = limits.max_bytes;
     process.is_limited = limits.is_limited;
+    process.is_cache = limits.is_cache;
     process.group = (struct memory_group){0};
     if (limits.has_container) memory_limit_find_group("", &process.group);
     mem_reuse_set_limit(pressure_cap(SHARE_REUSE, MEM_REUSE_MAX_BYTES));

@@ -72,6 +72,7 @@ struct pressure_limits {
     uint64_t max_bytes;
     bool has_container;
     bool is_limited;
+    bool is_cache;
 };
 
 void pressure_set_limits(struct pressure_limits limits);

@@ -186,14 +186,13 @@ static uint64_t plan_data(const struct pressure_facts *facts, uint64_t pool_min)
         bound =
             max_u64(bound, min_u64(most, sub_or_zero(facts->bounds[LEDGER_DATA], (uint64_t)step)));
     }
-    uint64_t beside_pool = sub_or_zero(usable, part(REQUEST_POOL, pool_min) + lasting_waste);
-    // Writers must not take back what was evicted for a client that still holds it.
-    if (facts->overdrawn_bytes > 0)
-        bound = min_u64(bound, max_u64(facts->bounds[LEDGER_DATA],
-                                       sub_or_zero(beside_pool, pooled_bytes(facts))));
     bound = max_u64(bound, data_min(facts, 0));
-    if (facts->claimed_bytes > 0) {
-        uint64_t beside = sub_or_zero(beside_pool, facts->claimed_bytes);
+    // A claim stays in force while its client is overdrawn, or writers would fill the same memory.
+    uint64_t pool =
+        max_u64(facts->claimed_bytes,
+                facts->is_cache && facts->overdrawn_bytes > 0 ? pooled_bytes(facts) : 0);
+    if (pool > 0) {
+        uint64_t beside = sub_or_zero(usable, pool + part(REQUEST_POOL, pool_min) + lasting_waste);
         uint64_t floor =
             rules_data_floor(facts, &(struct pressure_claim){.bytes = facts->request_bytes});
         bound = min_u64(bound, max_u64(beside, floor));
@@ -225,10 +224,11 @@ struct pressure_plan rules_plan(const struct pressure_facts *facts) {
     };
     // Waste can grow faster than an account gives memory back, so the pool keeps a second margin.
     uint64_t pool = max_u64(sub_or_zero(spare, waste + margin), pool_min);
+    // Overdrawn clients are outside the pool, as far as the limit has the memory for both.
+    uint64_t outside = sub_or_zero(facts->overdrawn_bytes, sub_or_zero(pool_min + waste, spare));
     uint64_t clients =
-        sub_or_zero(held[LEDGER_CLIENTS],
-                    facts->request_bytes + facts->overdrawn_bytes + facts->connection_bytes) +
-        facts->socket_bytes;
+        facts->socket_bytes +
+        sub_or_zero(held[LEDGER_CLIENTS], facts->request_bytes + outside + facts->connection_bytes);
     uint64_t others = facts->totals.used_bytes - held[LEDGER_DATA] - held[LEDGER_CLIENTS];
     for (int account = LEDGER_DATA + 1; account < LEDGER_ACCOUNT_COUNT; account++) {
         uint64_t left = account == LEDGER_CLIENTS
@@ -240,8 +240,10 @@ struct pressure_plan rules_plan(const struct pressure_facts *facts) {
         min_u64(plan.bounds[LEDGER_FREEING], rules_share(facts, SHARE_FREEING));
 
     plan.memory_rate = plan.snapshot_rate = BRAKE_FULL_RATE;
-    if (plan.is_full && facts->fragmented_bytes > 0 && rules_level(facts) == PRESSURE_CRITICAL)
-        plan.memory_rate = 0;
+    // Gaps that fit beside the smallest pool stop writers only when they reach into the margin.
+    bool is_short = plan.is_full ? rules_level(facts) == PRESSURE_CRITICAL
+                                 : rules_headroom(facts, PRESSURE_WORK) == 0;
+    if (is_short && facts->fragmented_bytes > 0) plan.memory_rate = 0;
     // The pool has borrowed memory from data, and gives it back more slowly than writers can fill it.
     bool can_grow =
         held[LEDGER_DATA] + rules_share(facts, SHARE_DATA_SLACK) < plan.bounds[LEDGER_DATA];
@@ -295,6 +297,13 @@ static bool may_bypass(const struct pressure_facts *facts, const struct pressure
                                    part(is_late ? LATE_BYPASS : BYPASS, headroom);
 }
 
+/* The most that evictions for the claim and defragmentation can add to the headroom. */
+static uint64_t recoverable_bytes(const struct pressure_facts *facts,
+                                  const struct pressure_claim *claim) {
+    return waste_bytes(facts) +
+           sub_or_zero(facts->totals.bytes[LEDGER_DATA], rules_data_floor(facts, claim));
+}
+
 void rules_reserve(struct pressure_facts *facts, const struct pressure_claim *claim) {
     uint64_t claimed =
         sub_or_zero(claimed_bytes(facts, claim), claim->bytes == 0 ? claim->held_bytes : 0);
@@ -318,11 +327,15 @@ enum pressure_verdict rules_judge(const struct pressure_facts *facts,
     case PRESSURE_BURST: {
         if (may_bypass(facts, claim)) return PRESSURE_GO;
         bool is_due = (is_small && claim->may_evict) || claim->waited_ms >= BURST_PATIENCE_MS;
-        return is_due && bytes + MB <= headroom ? PRESSURE_GO : PRESSURE_WAIT;
+        uint64_t evicted_for_overdraft = sub_or_zero(facts->claimed_bytes, pooled_bytes(facts));
+        return is_due && bytes + MB + evicted_for_overdraft <= headroom ? PRESSURE_GO
+                                                                        : PRESSURE_WAIT;
     }
     case PRESSURE_OVERDRAFT:
         if (bytes > 0 && !could_finish(facts, claim)) return PRESSURE_REFUSE;
-        return claim->bytes <= headroom ? PRESSURE_GO : PRESSURE_WAIT;
+        if (claim->bytes <= headroom) return PRESSURE_GO;
+        headroom += recoverable_bytes(facts, claim) + facts->totals.bytes[LEDGER_FREEING];
+        return claim->bytes <= headroom ? PRESSURE_WAIT : PRESSURE_REFUSE;
     case PRESSURE_CONNECTION:
         // The first connections fit into the margin, so an operator can reach any server.
         if (facts->connection_bytes < MB / 2) return PRESSURE_GO;
@@ -342,8 +355,7 @@ enum pressure_verdict rules_judge(const struct pressure_facts *facts,
     }
     default:
         if (bytes <= headroom) return PRESSURE_GO;
-        headroom += waste_bytes(facts) +
-                    sub_or_zero(facts->totals.bytes[LEDGER_DATA], rules_data_floor(facts, claim));
+        headroom += recoverable_bytes(facts, claim);
         return claim->may_evict && bytes <= headroom ? PRESSURE_WAIT : PRESSURE_REFUSE;
     }
 }

@@ -64,6 +64,7 @@ struct pressure_facts {
     uint64_t bounds[LEDGER_ACCOUNT_COUNT]; /* Of the last plan; 0: there was none. */
     uint64_t elapsed_us;                   /* Since the last plan. */
     bool is_loading;                       /* Data is about to grow to maxmemory. */
+    bool is_cache;                         /* The policy evicts. */
     bool has_unmet_claim;                  /* A request has just lacked memory. */
     struct ledger_totals totals;
     uint64_t resident_bytes;

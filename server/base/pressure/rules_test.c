@@ -89,13 +89,16 @@ Test(rules, what_was_evicted_for_a_client_stays_free_while_it_is_overdrawn) {
     struct pressure_facts facts = full_cache(0);
     add(&facts, LEDGER_DATA, -MB(108));
     add(&facts, LEDGER_CLIENTS, MB(300));
-    facts.bounds[LEDGER_DATA] = MB(660);
+    facts.is_cache = true;
     cr_expect_eq(data_bound(&facts), facts.max_bytes);
     facts.overdrawn_bytes = MB(300);
     cr_expect_eq(data_bound(&facts), MB(660));
     cr_expect_eq(rules_client_bytes(&facts), 0);
     rules_reserve(&facts, &(struct pressure_claim){.bytes = MB(60), .may_evict = true});
     cr_expect_eq(data_bound(&facts), MB(600));
+    facts.claimed_bytes = 0;
+    facts.is_cache = false; // Writers would get OOM for another client's sake.
+    cr_expect_eq(data_bound(&facts), facts.max_bytes);
 }
 
 Test(rules, queued_requests_do_not_grow_into_what_was_evicted_for_the_first) {

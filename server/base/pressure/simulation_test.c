@@ -6,15 +6,22 @@
 
 #include "server/base/minmax.h"
 #include "server/base/pressure/brake.h"
+#include "server/base/pressure/pace.h"
 #include "server/base/pressure/rules.h"
 #include "server/base/rng.h"
 
 enum { MB = 1 << 20, SEEDS = 100, STEPS = 5000, CLIENTS = 12, WAIT_MAX_MS = 3000, COPIES = 5 };
+enum { LOOK_MS = 100 };
 
 struct client {
     uint64_t wanted_bytes; /* 0: it does not wait. */
     uint64_t held_bytes;
     uint64_t since_ms;
+    uint64_t granted_ms;
+    uint64_t moved_bytes; /* Since the last look. */
+    struct pace pace;
+    bool is_overdrawn;
+    bool never_reads;
 };
 
 struct model {
@@ -23,12 +30,15 @@ struct model {
     struct pressure_facts facts;
     struct brake brake;
     struct client clients[CLIENTS];
-    const struct client *overdrawn;
+    const struct client *has_overdraft;
+    bool needs_slow_closed;
     bool may_evict;
     bool has_requests;
     uint64_t now_ms;
     uint64_t write_since_ms;
+    uint64_t overdraft_ms;
     uint64_t verdicts[3];
+    uint64_t turns[3];
 };
 
 #define INVARIANT(number, condition)                                                               \
@@ -74,8 +84,9 @@ static void run_writer(struct model *model) {
     const struct pressure_facts *facts = &model->facts;
     uint64_t waited_ms = model->now_ms - model->write_since_ms;
     INVARIANT(6, waited_ms <= BRAKE_WAIT_MAX_MS);
-    if (brake_delays(brake_rate(&model->brake, true, model->now_ms), model->now_ms, waited_ms))
-        return;
+    uint32_t rate = brake_rate(&model->brake, true, model->now_ms);
+    model->needs_slow_closed |= rate == 0 && rules_level(facts) == PRESSURE_CRITICAL;
+    if (brake_delays(rate, model->now_ms, waited_ms)) return;
     model->write_since_ms = model->now_ms;
     if (facts->totals.bytes[LEDGER_DATA] <= facts->bounds[LEDGER_DATA])
         add(model, LEDGER_DATA, draw(model, 200));
@@ -101,57 +112,115 @@ static void add_connection(struct model *model) {
     model->facts.connection_bytes += claim.bytes;
 }
 
+static void give_overdraft_up(struct model *model, const struct client *client) {
+    if (model->has_overdraft != client) return;
+    model->has_overdraft = NULL;
+    rules_reserve(&model->facts, &(struct pressure_claim){.kind = PRESSURE_OVERDRAFT});
+}
+
 static void finish(struct model *model, struct client *client) {
     add(model, LEDGER_CLIENTS, -client->held_bytes);
-    *client = (struct client){0};
-    if (model->overdrawn != client) return;
-    model->overdrawn = NULL;
-    model->facts.overdraft_bytes = 0;
-    rules_reserve(&model->facts, &(struct pressure_claim){.kind = PRESSURE_OVERDRAFT});
+    if (client->is_overdrawn) model->facts.overdrawn_bytes -= client->held_bytes;
+    client->wanted_bytes = client->held_bytes = 0;
+    client->is_overdrawn = false;
+    give_overdraft_up(model, client);
+}
+
+static void look_at_clients(struct model *model) {
+    for (struct client *client = model->clients; client < model->clients + CLIENTS; client++) {
+        pace_update(&client->pace, (struct pace_sample){.elapsed_ms = LOOK_MS,
+                                                        .moved_bytes = client->moved_bytes,
+                                                        .held_bytes = client->held_bytes,
+                                                        .is_midway = client->held_bytes > 0});
+        client->moved_bytes = 0;
+        if (!model->needs_slow_closed || client->pace.lag_ms < PACE_CLOSE_MS) continue;
+        finish(model, client);
+        *client = (struct client){.never_reads = client->never_reads}; // It connects again.
+    }
+    model->needs_slow_closed = false;
+}
+
+static bool has_turn(struct model *model, const struct client *client) {
+    struct pace_overdrawn ahead = {.slow_max_bytes =
+                                       rules_share(&model->facts, SHARE_SLOW_CLIENTS)};
+    uint64_t last_grant_ms = client->since_ms;
+    for (const struct client *other = model->clients; other < model->clients + CLIENTS; other++) {
+        if (!other->is_overdrawn) continue;
+        last_grant_ms = max_u64(last_grant_ms, other->granted_ms);
+        if (other->pace.lag_ms < PACE_SLOW_MS) {
+            ahead.prompt_count++;
+        } else {
+            ahead.slow_bytes += other->held_bytes;
+            ahead.slow_asked_us = max_u64(ahead.slow_asked_us, other->since_ms * 1000);
+        }
+    }
+    enum pace_turn turn =
+        pace_take_turn(&ahead, (enum pace_record)client->pace.record, client->since_ms * 1000);
+    model->needs_slow_closed |= turn == PACE_CLOSE_SLOW;
+    model->turns[turn]++;
+    INVARIANT(9, turn == PACE_GO || client->pace.record != PACE_PROMPT ||
+                     model->now_ms <= last_grant_ms + PACE_CLOSE_MS + 2 * (uint64_t)LOOK_MS);
+    return turn == PACE_GO;
+}
+
+static bool has_remedy(const struct model *model) {
+    const struct pressure_facts *facts = &model->facts;
+    return facts->fragmented_bytes > rules_tolerated_gaps(facts->totals.used_bytes, true) ||
+           (model->may_evict && facts->totals.bytes[LEDGER_DATA] > facts->bounds[LEDGER_DATA]);
 }
 
 static enum pressure_verdict ask(struct model *model, struct client *client) {
     struct pressure_claim claim = {.bytes = client->wanted_bytes,
                                    .waited_ms = model->now_ms - client->since_ms,
                                    .may_evict = model->may_evict};
-    if (model->overdrawn != client && rules_judge(&model->facts, &claim) == PRESSURE_GO)
+    if (model->has_overdraft != client && rules_judge(&model->facts, &claim) == PRESSURE_GO)
         return PRESSURE_GO;
-    if (model->overdrawn == NULL) {
-        model->overdrawn = client;
-        client->since_ms = model->now_ms;
+    if (model->has_overdraft != client && has_turn(model, client) && model->has_overdraft == NULL) {
+        model->has_overdraft = client;
+        model->overdraft_ms = model->now_ms;
     }
-    claim.kind = model->overdrawn == client ? PRESSURE_OVERDRAFT : PRESSURE_BURST;
+    claim.kind = model->has_overdraft == client ? PRESSURE_OVERDRAFT : PRESSURE_BURST;
     enum pressure_verdict verdict = rules_judge(&model->facts, &claim);
-    if (model->overdrawn != client || verdict == PRESSURE_REFUSE) return verdict;
-    INVARIANT(5, model->now_ms - client->since_ms < WAIT_MAX_MS);
+    if (model->has_overdraft != client || verdict == PRESSURE_REFUSE) return verdict;
+    INVARIANT(5, model->now_ms - model->overdraft_ms < WAIT_MAX_MS);
     rules_reserve(&model->facts, &claim);
+    if (verdict == PRESSURE_GO) return verdict;
+    model->needs_slow_closed |= !has_remedy(model);
+    apply_remedies(model); // The waiting client's worker helps.
     return verdict;
+}
+
+static void grant(struct model *model, struct client *client) {
+    client->held_bytes = client->wanted_bytes;
+    client->granted_ms = model->now_ms;
+    add(model, LEDGER_CLIENTS, client->held_bytes);
+    client->is_overdrawn = model->has_overdraft == client;
+    if (client->is_overdrawn) model->facts.overdrawn_bytes += client->held_bytes;
+    give_overdraft_up(model, client);
+    review(model);
 }
 
 static void run_client(struct model *model, struct client *client) {
     if (client->held_bytes > 0) {
-        if (rng_below(&model->rng, 20) == 0) finish(model, client);
-        return;
+        if (client->never_reads || rng_below(&model->rng, 20) != 0) return;
+        client->moved_bytes += client->held_bytes;
+        return finish(model, client);
     }
     if (client->wanted_bytes == 0) {
         if (rng_below(&model->rng, 200) != 0) return;
-        *client = (struct client){draw(model, 1u << rng_below(&model->rng, 10)), 0, model->now_ms};
+        client->wanted_bytes = draw(model, 1u << rng_below(&model->rng, 10));
+        client->since_ms = model->now_ms;
     }
     enum pressure_verdict verdict = ask(model, client);
     model->verdicts[verdict]++;
-    if (verdict == PRESSURE_REFUSE) {
-        bool is_promised =
-            model->may_evict &&
-            client->wanted_bytes <= COPIES * rules_share(&model->facts, SHARE_REQUEST);
-        // A refused client asks again for some seconds, while others free their memory.
-        INVARIANT(4, !is_promised || model->now_ms - client->since_ms < WAIT_MAX_MS);
-        if (!is_promised) finish(model, client);
-    } else if (verdict == PRESSURE_GO) {
-        client->held_bytes = client->wanted_bytes;
-        add(model, LEDGER_CLIENTS, client->held_bytes);
-        if (model->overdrawn == client) model->facts.overdraft_bytes = client->held_bytes;
-        review(model);
-    }
+    if (verdict == PRESSURE_GO) grant(model, client);
+    if (verdict != PRESSURE_REFUSE) return;
+    bool is_promised = model->may_evict &&
+                       client->wanted_bytes <= COPIES * rules_share(&model->facts, SHARE_REQUEST);
+    // A refused client asks again for some seconds, while others free their memory.
+    INVARIANT(4, !is_promised || model->now_ms - model->overdraft_ms < WAIT_MAX_MS);
+    model->needs_slow_closed |= is_promised;
+    if (!is_promised) finish(model, client);
 }
 
 static void simulate(struct model *model) {
@@ -160,9 +229,12 @@ static void simulate(struct model *model) {
     facts->limit_bytes = (uint64_t)MB << (6 + rng_below(&model->rng, 8));
     facts->max_bytes = facts->limit_bytes / 100 * (50 + rng_below(&model->rng, 26));
     facts->elapsed_us = 1000;
-    model->may_evict = rng_below(&model->rng, 4) != 0;
+    facts->is_cache = model->may_evict = rng_below(&model->rng, 4) != 0;
     model->has_requests = rng_below(&model->rng, 4) != 0;
+    for (uint64_t i = rng_below(&model->rng, CLIENTS); i < CLIENTS / 2; i++)
+        model->clients[i].never_reads = true;
     for (; model->now_ms < STEPS; model->now_ms++) {
+        if (model->now_ms % LOOK_MS == 0) look_at_clients(model);
         review(model);
         uint64_t floor =
             rules_data_floor(facts, &(struct pressure_claim){.bytes = facts->request_bytes});
@@ -182,10 +254,12 @@ Test(simulation, the_invariants_hold_under_seeded_loads) {
     const char *text = getenv("DUNLIN_PRESSURE_SEEDS");
     unsigned long seeds = text == NULL ? SEEDS : strtoul(text, NULL, 10);
     bool has_all_verdicts = false;
+    bool has_closed_slow = false;
     for (unsigned seed = 0; seed < seeds; seed++) {
         struct model model = {.seed = seed};
         simulate(&model);
         has_all_verdicts |= model.verdicts[0] > 0 && model.verdicts[1] > 0 && model.verdicts[2] > 0;
+        has_closed_slow |= model.turns[PACE_CLOSE_SLOW] > 0;
     }
-    cr_assert(has_all_verdicts);
+    cr_assert(has_all_verdicts && has_closed_slow);
 }
