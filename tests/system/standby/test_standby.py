@@ -7,7 +7,7 @@ import time
 
 import pytest
 
-from harness import REDIS_SERVER, Cluster, wait_for
+from harness import DUNLIN_CLI, REDIS_SERVER, Cluster, run, wait_for
 from resp import ReplyError, encode, slot_of
 from standby_pair import Pair, call_all, make_cluster, move_slot, picture
 from test_memory_limit import Container
@@ -37,6 +37,19 @@ def position_of(node, slot):
         elif int(word.split(b'-')[1]) >= slot:
             break
     return position
+
+
+def test_a_restore_into_a_standby_is_refused_without_retries(lab):
+    with make_pair(lab) as pair:
+        source, standby = pair.source.nodes[0], pair.standby.nodes[0]
+        backup = tempfile.mkdtemp(dir=lab.folder)
+        run(DUNLIN_CLI, '--cluster', 'backup', source.address, backup)
+        source.call('FLUSHALL')
+        pair.follow()
+        pair.assert_equal()
+        done = pair.run('restore', backup, '--cluster-yes', check=False)
+        assert done.returncode == 1 and 'against a standby cluster' in done.stdout + done.stderr
+        assert int(standby.info('errorstats')['errorstat_READONLY'].removeprefix('count=')) <= 100
 
 
 def test_it_follows_through_moves_and_copies_only_slots_in_doubt(lab):

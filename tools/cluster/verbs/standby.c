@@ -110,7 +110,10 @@ static int switch_over(struct executor *executor, struct site *site) {
     await_last_switchover(site);
     struct standby_epoch epoch = standby_epoch_of(site->epoch);
     if (epoch.role != STANDBY_FOLLOWS && epoch.role != STANDBY_TAKING_OVER)
-        return fail(executor, "This cluster is no standby.", NULL);
+        return fail(executor,
+                    "The cluster at this address is no standby. Name a node of the cluster that is "
+                    "to take over.",
+                    NULL);
     if (epoch.role == STANDBY_FOLLOWS) {
         if (!slot_set_is_empty(&site->unserved))
             return fail(executor, "The standby can't take over: ", site);
@@ -182,7 +185,8 @@ static int promote(struct executor *executor, struct site *site) {
     await_last_switchover(site);
     struct standby_epoch epoch = standby_epoch_of(site->epoch);
     struct slot_set incomplete;
-    if (epoch.link == 0) return fail(executor, "This cluster is no standby.", NULL);
+    if (epoch.link == 0)
+        return fail(executor, "The cluster at this address has never been a standby.", NULL);
     if (epoch.role == STANDBY_ACTIVE) {
         report_ok(&executor->report,
                   "[OK] This cluster is no standby, and takes writes. Nothing has changed.\n");

@@ -8,6 +8,7 @@
 #include "server/base/clock.h"
 #include "server/base/mem.h"
 #include "server/base/number.h"
+#include "server/base/standby.h"
 #include "server/resp/request.h"
 #include "tools/client/format.h"
 #include "tools/cluster/executor/keys/size_limits.h"
@@ -470,6 +471,7 @@ static void redirect(struct key_sender *sender, struct entry *entry, const struc
 static bool is_passing(const struct reply *reply) {
     static const char *const words[] = {"TRYAGAIN", "CLUSTERDOWN", "LOADING",   "BUSY ",
                                         "READONLY", "MASTERDOWN",  "NOREPLICAS"};
+    if (bytes_equal_text(reply->text, STANDBY_READONLY_ERROR)) return false;
     for (size_t i = 0; i < ARRAY_COUNT(words); i++) {
         if (bytes_start_with(reply->text, words[i])) return true;
     }
