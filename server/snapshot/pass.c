@@ -268,7 +268,7 @@ static void run(void *arg) {
     walk(pass);
     pass_output_finish(pass);
     image_store_deinit(&pass->store); // Every key is seen, so no writer uses it any more.
-    log_notice("Snapshot pass: %llu keys, %llu of them handed over by writers",
+    log_notice("The snapshot has %llu keys, %llu of them copied just before a write",
                (unsigned long long)(scanned_keys(pass) + pass->preimages_written),
                (unsigned long long)pass->preimages_written);
     enum status status = atomic_load(&pass->is_aborted) ? STATUS_CLOSED : STATUS_OK;

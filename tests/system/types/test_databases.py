@@ -189,6 +189,6 @@ def test_a_dump_of_many_databases_is_what_was_there(lab):
         connection.call('CONFIG', 'SET', 'rdb-key-save-delay', 0)
         wait_for(lambda: node.info('persistence')['rdb_bgsave_in_progress'] == '0', 'saved')
     # On a busy machine the save may end before the last write. It has met some of them.
-    assert is_stand_in() or re.search(r'300 keys, [1-9]\d* of them handed over by writers', node.log_text())
+    assert is_stand_in() or re.search(r'300 keys, [1-9]\d* of them copied just before a write', node.log_text())
     node.restart()
     assert node.call('DEBUG', 'DIGEST') == expected
