@@ -1,10 +1,10 @@
-/* Finds out whether a demoted primary has writes that no other server has (adr/0070).
+/* Finds out whether a demoted primary has writes that no other server has (adr/0128).
  *
  * The new primary names its history in FULLRESYNC, and in INFO the one that it has branched off from.
  * If one of them is this server's, the offset there is the point at which the two part. Otherwise,
  * for instance after a second failover, everything counts as lost that no replica has acknowledged.
  *
- * In a cluster a replica's data may be the last copy too (adr/0128).
+ * In a cluster a replica's data may be the last copy too.
  */
 #include <string.h>
 
