@@ -25,9 +25,10 @@ struct thread_ledger {
     _Atomic int64_t shares[LEDGER_ACCOUNT_COUNT]; /* Without what came after `entered_at`. */
     _Atomic uint32_t command_depth;
     _Atomic int64_t data_before_command;
-    _Atomic uint64_t reserved_until; /* A value of `counters.allocated`. */
-    size_t granted_bytes;            /* The largest reservation of its command, */
-    int64_t granted_data;            /* and its share of data if all of that becomes data. */
+    _Atomic uint64_t reserved_from; /* These two are values of `counters.allocated`. */
+    _Atomic uint64_t reserved_until;
+    size_t granted_bytes; /* The largest reservation of its command, */
+    int64_t granted_data; /* and its share of data if all of that becomes data. */
     bool is_ending;
     struct thread_ledger *next;
 };
@@ -262,6 +263,7 @@ void ledger_reserve(size_t bytes) {
     struct thread_ledger *thread = own_ledger();
     uint64_t until =
         max_u64(LOAD(thread->reserved_until), LOAD(*thread->counters.allocated) + bytes);
+    STORE(thread->reserved_from, LOAD(*thread->counters.allocated));
     STORE(thread->reserved_until, bytes == 0 ? 0 : until);
     if (bytes > 0 && bytes < ledger_own_reservation()) return;
     thread->granted_bytes = bytes;
@@ -278,15 +280,17 @@ size_t ledger_own_reservation(void) {
 
 void ledger_read(struct ledger_totals *out) {
     int64_t sums[LEDGER_ACCOUNT_COUNT];
-    out->command_bytes = out->reserved_bytes = 0;
+    out->command_bytes = out->reserved_bytes = out->fresh_bytes = 0;
     lock_threads();
     memcpy(sums, counted.ended, sizeof(sums));
     for (const struct thread_ledger *thread = counted.threads; thread != NULL;
          thread = thread->next) {
         out->command_bytes += (size_t)add_shares(thread, sums);
-        if (thread != &this_thread)
-            out->reserved_bytes +=
-                sub_or_zero(LOAD(thread->reserved_until), LOAD(*thread->counters.allocated));
+        if (thread == &this_thread) continue;
+        uint64_t until = LOAD(thread->reserved_until);
+        uint64_t allocated = min_u64(LOAD(*thread->counters.allocated), until);
+        out->reserved_bytes += until - allocated;
+        out->fresh_bytes += sub_or_zero(allocated, LOAD(thread->reserved_from));
     }
     unlock_threads();
     out->used_bytes = 0;

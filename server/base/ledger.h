@@ -83,6 +83,7 @@ struct ledger_totals {
     size_t used_bytes;     /* Their sum. */
     size_t command_bytes;  /* The part of clients that running commands hold; it may become data. */
     size_t reserved_bytes; /* By other threads; not a part of used_bytes. */
+    size_t fresh_bytes; /* Allocated from their last reservations, and perhaps not written yet. */
 };
 
 /* Both take a mutex and read a few cache lines of each thread: not for every command. */

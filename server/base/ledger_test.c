@@ -69,6 +69,30 @@ Test(ledger, another_thread_frees_what_was_moved) {
     cr_assert_eq(ledger_bytes(LEDGER_FREEING), 0);
 }
 
+static void *read_totals(void *totals) {
+    ledger_read(totals);
+    return NULL;
+}
+
+static struct ledger_totals totals_of_another_thread(void) {
+    struct ledger_totals totals;
+    pthread_t thread;
+    cr_assert_eq(pthread_create(&thread, NULL, read_totals, &totals), 0);
+    pthread_join(thread, NULL);
+    return totals;
+}
+
+Test(ledger, a_reserved_block_is_fresh_until_its_thread_asks_again) {
+    ledger_reserve(BIG);
+    cr_expect_gt(totals_of_another_thread().reserved_bytes, BIG / 2);
+    void *block = mem_alloc(BIG);
+    cr_expect_eq(totals_of_another_thread().reserved_bytes, 0);
+    cr_expect_eq(totals_of_another_thread().fresh_bytes, BIG);
+    ledger_reserve(0);
+    cr_expect_eq(totals_of_another_thread().fresh_bytes, 0);
+    mem_free(block);
+}
+
 static void *churn(void *is_done) {
     for (int i = 0; i < ROUNDS; i++) {
         ledger_free(LEDGER_CLIENTS, ledger_alloc(LEDGER_CLIENTS, BIG));

@@ -16,7 +16,7 @@
     X(STATUS_OUT_OF_RANGE, "a value outside its allowed range")                                    \
     X(STATUS_TOO_BIG, "larger than the limit for it")                                              \
     X(STATUS_NO_MEMORY, "no memory for a size that the outside asked for")                         \
-    X(STATUS_IO_ERROR, "the operating system refused; errno says why")                             \
+    X(STATUS_IO_ERROR, "the operating system has refused an operation") /* See errno. */           \
     X(STATUS_CLOSED, "the other side closed the connection")                                       \
     X(STATUS_TIMEOUT, "the time is over")                                                          \
     X(STATUS_BUSY, "held by another process or operation")                                         \

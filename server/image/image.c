@@ -8,6 +8,7 @@ enum {
     STEP_BYTES = 1 << 14, /* Encoding these many bytes takes some fifty microseconds. */
     STEP_PARTS = 64,      /* Parts may be empty, or compress to almost nothing. */
     APPEND_BYTES = 1 << 20,
+    FLUSHED_STEP_BYTES = APPEND_BYTES / 4,
     SPILL_POLL_NS = 200 * 1000,
 };
 
@@ -68,7 +69,10 @@ struct stash_range image_store_append(struct image_store *store, struct stash_ta
 
 static enum status flush_output(void *context, struct bytes bytes) {
     struct image_output *out = context;
+    size_t steps = out->flushed.len / FLUSHED_STEP_BYTES;
     stash_range_extend(&out->flushed, image_store_append(out->store, &out->tail, bytes));
+    // One part may have dozens of long elements.
+    if (out->flushed.len / FLUSHED_STEP_BYTES != steps) image_store_await_spill(out->store);
     return STATUS_OK;
 }
 

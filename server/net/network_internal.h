@@ -73,7 +73,8 @@ enum client_wait {
     WAIT_NONE,
     WAIT_OUTPUT, /* It must read its replies first. */
     /* For the others, the server has put the command aside. */
-    WAIT_PAUSE, /* A pause, or keys that are in use. */
+    WAIT_PAUSE,  /* A pause, or keys that are in use. */
+    WAIT_READER, /* A write waits for a long reply of its key. */
     WAIT_SCRIPT,
     WAIT_OWNER, /* Replies of forwarded commands. */
     WAIT_BRAKE,
@@ -81,7 +82,13 @@ enum client_wait {
 };
 
 /* What an overdrawn client holds its memory for (clients/overdrawn.c). */
-enum transfer { TRANSFER_NONE, TRANSFER_REQUEST, TRANSFER_REPLY, TRANSFER_COUNT };
+enum transfer {
+    TRANSFER_NONE,
+    TRANSFER_REQUEST,
+    TRANSFER_REPLY,
+    TRANSFER_RESULT, /* Only for closing: replies of writes, which are lost with their client. */
+    TRANSFER_COUNT,
+};
 
 /* A client under a memory limit (clients/room.c). */
 struct client_room {
@@ -138,6 +145,7 @@ struct overdrawn_group {
 struct network_room {
     struct overdrawn_group overdrawn[TRANSFER_COUNT]; /* TRANSFER_NONE: those within the bound. */
     _Atomic bool is_taken;                            /* A client has the overdraft. */
+    _Atomic uint64_t moved_ms;                        /* When a client last took it. */
     _Atomic uint32_t waiting_count;                   /* Clients that are queued for memory. */
     _Atomic uint32_t refusing_count; /* TLS handshakes that are made only to send an error. */
 };

@@ -792,8 +792,8 @@ def slow_readers_are_closed_for_a_prompt_client(run):
 @scenario
 def stalled_readers_of_a_list_delay_no_write(run):
     run.start()
-    repeat(run.client, "'RPUSH', 'list', ARGV[2]", 20000, PAGE[:1000])
-    repeat(run.client, "'SET', n, ARGV[2], 'EX', 9999", 40000, PAGE[:2000])
+    repeat(run.client, "'RPUSH', 'list', ARGV[2]", 7000, PAGE[:1000])
+    repeat(run.client, "'SET', n, ARGV[2], 'EX', 9999", 48000, PAGE[:2000])
     for words in ['LSET', 'list', 0, PAGE[:1000]], ['EVAL', "return redis.call('LTRIM', 'list', 0, 0)", 0]:
         readers = [run.connect() for _ in range(12)]
         for reader in readers:
@@ -801,7 +801,56 @@ def stalled_readers_of_a_list_delay_no_write(run):
             reader.send('LRANGE', 'list', 0, -1)
             reader.socket.recv(1, socket.MSG_PEEK)
         assert run.client.call(*words) == b'OK'
-        assert all(reader.read() == [PAGE[:1000]] * 20000 for reader in readers)
+        assert all(reader.read() == [PAGE[:1000]] * 7000 for reader in readers)
+
+
+@scenario
+def stalled_reader_of_a_huge_list_costs_no_keys(run):
+    run.start()
+    repeat(run.client, "'RPUSH', 'list', ARGV[2]", 45000, PAGE[:1000])
+    repeat(run.client, "'SET', n, ARGV[2], 'EX', 9999", 30000, PAGE[:2000])
+    run.keys, reader = run.client.call('DBSIZE'), run.connect()
+    reader.send('LRANGE', 'list', 0, -1)
+    reader.socket.recv(1, socket.MSG_PEEK)
+    assert run.client.call('LSET', 'list', 0, 1) == b'OK' and run.evicted_mb() < 2
+
+
+@scenario
+def burst_of_large_writes_keeps_most_keys(run):
+    run.start_full()
+    run.together(*[expect(b'OK', ['SET', 'k', PAGE], times=2)] * 300)
+    assert run.evicted_mb() < 48, run.evicted_mb()
+
+
+@scenario
+def stalled_consumers_do_not_stop_their_producer(run):
+    run.start_full()
+    for _ in range(100):
+        run.connect().send('BLPOP', 'jobs', 0)
+    wait_for(lambda: run.node.info('clients')['blocked_clients'] == '100', 'all are blocked', PATIENCE_S)
+    assert all(run.client.call('RPUSH', 'jobs', PAGE) > 0 for _ in range(100))
+
+
+@scenario
+def woken_readers_wait_for_the_replies_of_others(run):
+    run.start_full()
+    readers = [run.connect() for _ in range(60)]
+    for reader in readers:
+        reader.send('XREAD', 'BLOCK', 0, 'STREAMS', 'events', '$')
+    wait_for(lambda: run.node.info('clients')['blocked_clients'] == '60', 'all are blocked', PATIENCE_S)
+    run.client.call('XADD', 'events', 1, 'f', PAGE * 3)
+    with concurrent.futures.ThreadPoolExecutor(len(readers)) as pool:
+        assert all(pool.map(lambda reader: reader.read() == [[b'events', [[b'1-0', [b'f', PAGE * 3]]]]], readers))
+
+
+@scenario
+def leaf_of_long_members_changes_while_it_is_saved(run):
+    run.start({'rdb-key-save-delay': 5000000})
+    run.client.call_all([['SET', 'first', 1], ['SELECT', 1]])
+    for n in range(93):
+        run.client.call('ZADD', 'k', n, PAGE[n:n - 200])
+    run.client.call('BGSAVE')
+    assert run.client.call('ZREMRANGEBYRANK', 'k', 1, 1) == 1 and run.client.call('ZCARD', 'k') == 92
 
 
 @scenario

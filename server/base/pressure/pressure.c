@@ -35,6 +35,7 @@ static struct {
     _Atomic bool is_limited, is_loading, is_cache;
     _Atomic uint64_t gauges[GAUGE_COUNT] CACHE_ALIGNED;
     struct brake brake CACHE_ALIGNED;
+    _Atomic uint64_t waste_bytes; /* When no other thread had fresh blocks. */
     _Atomic uint64_t vain_until_us, quiet_until_ms, unmet_until_ms;
     pthread_mutex_t lock; /* For a review, which alone writes the members below. */
     _Atomic uint64_t request_bytes, claimed_bytes, kernel_bytes, reviewed_us, period_us;
@@ -79,13 +80,21 @@ static struct pressure_facts read_facts(void) {
     return facts;
 }
 
+/* A block becomes resident only as it is written, and until then it would hide the waste. */
+static uint64_t with_fresh_blocks(const struct ledger_totals *totals, uint64_t resident_bytes) {
+    if (totals->fresh_bytes == 0)
+        process.waste_bytes = sub_or_zero(resident_bytes, totals->used_bytes);
+    uint64_t hidden = sub_or_zero(totals->used_bytes + process.waste_bytes, resident_bytes);
+    return resident_bytes + min_u64(hidden, totals->fresh_bytes);
+}
+
 static struct pressure_facts measure(enum pressure_kind kind, uint64_t wanted_bytes) {
     // A purge skips an arena that another thread is purging, and a load must not fail for that.
     int purges = kind == PRESSURE_FINISH && process.is_loading ? PURGES_MAX : 1;
     for (int i = 0;; i++) {
         uint64_t resident = memory_limit_usage();
         struct pressure_facts facts = read_facts();
-        facts.resident_bytes = resident;
+        facts.resident_bytes = with_fresh_blocks(&facts.totals, resident);
         if (i == purges || rules_headroom(&facts, kind) >= wanted_bytes) return facts;
         if (i > 0) usleep(PURGE_REST_US);
         mem_purge();
@@ -279,6 +288,10 @@ uint64_t pressure_share(unsigned share) {
     facts.max_bytes = process.max_bytes;
     facts.bounds[account] = ledger_bound((enum ledger_account)account);
     return rules_share(&facts, share);
+}
+
+uint64_t pressure_request_size(void) {
+    return pressure_share(process.is_cache ? SHARE_REQUEST : SHARE_REQUEST_BESIDE_DATA);
 }
 
 uint64_t pressure_cap(unsigned share, uint64_t bytes) {

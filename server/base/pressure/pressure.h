@@ -18,6 +18,8 @@ bool pressure_is_limited(void);                   /* Whether there is a memory l
 
 /* As rules_share. Without a memory limit only data and "freeing" have bounds, and the others are 0. */
 uint64_t pressure_share(unsigned share);
+/* The request size that is promised, if a cache has keys to evict. */
+uint64_t pressure_request_size(void);
 /* `bytes`, or the share if there is one and it is less. */
 uint64_t pressure_cap(unsigned share, uint64_t bytes);
 /* The same for a queue whose producer can wait. It is very short while the level is critical. */

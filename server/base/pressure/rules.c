@@ -161,7 +161,7 @@ uint64_t rules_data_floor(const struct pressure_facts *facts, const struct press
     // The smallest pool holds a margin's worth of queued requests, and of connections.
     uint64_t margin = rules_share(facts, SHARE_MARGIN);
     uint64_t size = claim->held_bytes + claim->bytes + facts->overdrawn_bytes +
-                    sub_or_zero(facts->queued_bytes, margin);
+                    facts->result_bytes + sub_or_zero(facts->queued_bytes, margin);
     uint64_t most = sub_or_zero(facts->max_bytes, sub_or_zero(fixed_bytes(facts), margin));
     // With a higher maxmemory, data still leaves the margin, the smallest pool and some waste.
     uint64_t full = sub_or_zero(facts->limit_bytes, 3 * margin + fixed_bytes(facts));
@@ -187,10 +187,11 @@ static uint64_t plan_data(const struct pressure_facts *facts, uint64_t pool_min)
             max_u64(bound, min_u64(most, sub_or_zero(facts->bounds[LEDGER_DATA], (uint64_t)step)));
     }
     bound = max_u64(bound, data_min(facts, 0));
-    // A claim stays in force while its client is overdrawn, or writers would fill the same memory.
+    // Claims stay in force while clients are overdrawn or queued, or writers would fill their memory.
+    bool is_held =
+        facts->overdrawn_bytes > 0 || facts->queued_bytes > rules_share(facts, SHARE_MARGIN);
     uint64_t pool =
-        max_u64(facts->claimed_bytes,
-                facts->is_cache && facts->overdrawn_bytes > 0 ? pooled_bytes(facts) : 0);
+        max_u64(facts->claimed_bytes, facts->is_cache && is_held ? pooled_bytes(facts) : 0);
     if (pool > 0) {
         uint64_t beside = sub_or_zero(usable, pool + part(REQUEST_POOL, pool_min) + lasting_waste);
         uint64_t floor =

@@ -29,6 +29,7 @@ enum presence {
     PRESENCE_OVERDUE, /* Its node has not answered within ANSWER_MS. */
 };
 enum { ANSWER_MS = 250, POSTPONED_MS = 1, WOKEN_STEP_BYTES = 64 << 10 };
+enum { MEMORY_PATIENCE_MS = 6000 }; /* Stalled clients are closed in half this time. */
 
 struct key_waiter {
     _Atomic uint8_t presence;  /* enum presence */
@@ -40,8 +41,9 @@ struct key_waiter {
     struct session_host *host;
     struct session *session; /* Lives while queued. Other threads read only its rights. */
     uint64_t session_id;
-    uint64_t ticks;       /* The time that running it again has taken. */
-    uint64_t attempt;     /* The last round of serving in which it was tried. */
+    uint64_t ticks;           /* The time that running it again has taken. */
+    uint64_t lacks_memory_ms; /* Monotonic: since when its reply has not fitted; or 0. */
+    uint64_t attempt;         /* The last round of serving in which it was tried. */
     struct session proxy; /* Needed to run the command again: the client's database and protocol. */
     struct buffer out;
     const struct command_entry *entry;
@@ -218,8 +220,10 @@ static void retry_in_time(struct session *session, void *arg) {
     uint32_t forbidding = (waiter->is_postponed ? 0 : ADMISSION_REPLICA) | ADMISSION_PAUSE_WRITES |
                           ADMISSION_PAUSE_ALL;
     if ((admission_now(dispatcher) & forbidding) != 0) return;
+    // The margin is used only if no earlier replies are about to free memory.
     if (atomic_exchange(&waiter->is_postponed, false) &&
-        pressure_fits(PRESSURE_FINISH, COMMAND_ROOM_STEP))
+        pressure_fits(pressure_fits(PRESSURE_BUFFER, 0) ? PRESSURE_FINISH : PRESSURE_WORK,
+                      COMMAND_ROOM_STEP))
         waiter->owner->room.woken_bytes = 0;
     worker_read_clock(waiter->owner);
     serve_keys_of(waiter->owner, waiter);
@@ -400,11 +404,39 @@ static bool follows_moved_key(struct command_context *context) {
 /* A pop that sees `lacking_bytes` leaves its elements where they are. */
 static bool reserve_reply(const struct reply_writer *reply, size_t len) {
     size_t growth = len + reply->out->cap / 8;
-    if (LIKELY(reply->out->len + len < COMMAND_ROOM_STEP) || command_room_make(growth) ||
-        pressure_fits(PRESSURE_FINISH, growth))
-        return true;
+    if (LIKELY(reply->out->len + len < COMMAND_ROOM_STEP) || command_room_make(growth)) return true;
+    // A read can wait for the replies of other clients instead.
+    bool may_use_margin = (running_command()->command->flags & COMMAND_WRITE) != 0 ||
+                          pressure_fits(PRESSURE_BUFFER, 0);
+    if (may_use_margin && pressure_fits(PRESSURE_FINISH, growth)) return true;
     running_command()->reply->lacking_bytes = len;
     return false;
+}
+
+static void retry_soon(struct session *session, void *dispatcher) {
+    if (session != NULL && session->block == SESSION_BLOCKED_KEYS && session->waiter != NULL &&
+        session->waiter->is_postponed)
+        set_timer(dispatcher, session, left_ms_of(session->waiter));
+}
+
+static void postpone(const struct dispatch_worker *worker, struct key_waiter *waiter) {
+    if (!atomic_exchange(&waiter->is_postponed, true))
+        session_host_post(waiter->host, waiter->session_id, retry_soon, worker->dispatcher);
+}
+
+/* For a command without effects. True: the replies of other clients have the memory, so it runs again. */
+static COLD bool postpone_reply(struct dispatch_worker *worker, struct key_waiter *waiter) {
+    uint64_t now_ms = clock_monotonic_ms();
+    if (waiter->lacks_memory_ms == 0) waiter->lacks_memory_ms = now_ms;
+    buffer_deinit(&waiter->out);
+    if (pressure_fits(PRESSURE_BUFFER, 0) || now_ms >= waiter->lacks_memory_ms + MEMORY_PATIENCE_MS)
+        return false;
+    struct reply_writer *reply = &waiter->proxy.reply;
+    reply->lacking_bytes = 0;
+    reply->is_cut = reply->is_muted = false;
+    waiter->is_still_blocked = true;
+    postpone(worker, waiter);
+    return true;
 }
 
 /* An error would deny the command's effects, so the client of a command that has some is closed. */
@@ -434,7 +466,9 @@ static void run_again(struct dispatch_worker *worker, struct key_waiter *waiter)
     if (mem_thread_bytes() > held_bytes)
         worker->room.woken_bytes += (size_t)(mem_thread_bytes() - held_bytes);
     context.reply->reserve = NULL;
-    if (UNLIKELY(context.reply->lacking_bytes > 0)) refuse_reply(waiter, context.changes > 0);
+    if (UNLIKELY(context.reply->lacking_bytes > 0) &&
+        (context.changes > 0 || !postpone_reply(worker, waiter)))
+        refuse_reply(waiter, context.changes > 0);
     commit_command(&context);
     waiter->ticks += ticks;
     worker->command_stats[waiter->entry->id].usec += ticks; // The call was counted when it blocked.
@@ -583,12 +617,6 @@ static bool try_its_slots(struct dispatch_worker *worker, const struct key_waite
     return true;
 }
 
-static void retry_soon(struct session *session, void *dispatcher) {
-    if (session != NULL && session->block == SESSION_BLOCKED_KEYS && session->waiter != NULL &&
-        session->waiter->is_postponed)
-        set_timer(dispatcher, session, left_ms_of(session->waiter));
-}
-
 /* One write may wake thousands of clients. If their replies don't fit together, the later clients are
  * served once the earlier replies are on their way. */
 static bool postpone_for_memory(struct dispatch_worker *worker, struct key_waiter *waiter) {
@@ -597,8 +625,7 @@ static bool postpone_for_memory(struct dispatch_worker *worker, struct key_waite
         pressure_fits(PRESSURE_WORK, pressure_share(SHARE_LAST_MARGIN)))
         room->woken_bytes = 0;
     if (LIKELY(room->woken_bytes < WOKEN_STEP_BYTES && !room->postpones_all)) return false;
-    if (!atomic_exchange(&waiter->is_postponed, true))
-        session_host_post(waiter->host, waiter->session_id, retry_soon, worker->dispatcher);
+    postpone(worker, waiter);
     return true;
 }
 

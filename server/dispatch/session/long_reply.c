@@ -141,8 +141,17 @@ static size_t value_bytes(const struct long_reply *reply, const struct record *r
     return data_type_save_effort(databases_type(reply->dispatcher->databases, record), record);
 }
 
-/* At the bound of clients the readers that are left share one copy, for which a cache evicts keys.
- * Without that, each gathers as far as the headroom goes. */
+static bool is_guaranteed(size_t bytes) {
+    return bytes <= pressure_share(SHARE_REQUEST);
+}
+
+static bool makes_room_for_copy(size_t bytes) {
+    return (is_guaranteed(bytes) || pressure_fits(PRESSURE_WORK, bytes)) &&
+           command_room_make(bytes);
+}
+
+/* At the bound of clients the readers that are left share one copy, for which a cache evicts keys as for a
+ * reply of the guaranteed size. Without that, each gathers as far as the headroom goes. */
 void long_reply_before_change(void *state, struct keyspace *keyspace, const struct key *key,
                               struct record *record) {
     struct dispatcher *dispatcher = state;
@@ -154,7 +163,7 @@ void long_reply_before_change(void *state, struct keyspace *keyspace, const stru
         while (reply->is_linked && reads(reply, keyspace, key)) {
             if (!has_asked && !may_gather()) {
                 has_asked = true;
-                if (command_room_make(value_bytes(reply, record)))
+                if (makes_room_for_copy(value_bytes(reply, record)))
                     copy = create_copy(reply, record);
             }
             if (copy != NULL) {
@@ -213,7 +222,8 @@ bool long_reply_give_way(struct session *session) {
     if (pressure_ask((struct pressure_claim){
             .kind = PRESSURE_WORK,
             .bytes = reply->lacking_bytes,
-            .may_evict = hooks->has_victims(hooks->make_room_state)}) == PRESSURE_REFUSE)
+            .may_evict = is_guaranteed(reply->lacking_bytes) &&
+                         hooks->has_victims(hooks->make_room_state)}) == PRESSURE_REFUSE)
         return false;
     reply->gives_way = true;
     session_host_retry_paused(reply->dispatcher->modules->host);

@@ -59,7 +59,8 @@ static void append_text(struct buffer *out, const char *label, const char *text)
 static void append_wait(const struct client *client, struct buffer *out) {
     static const char *const names[] = {
         [WAIT_OUTPUT] = "output", [WAIT_PAUSE] = "pause", [WAIT_SCRIPT] = "script",
-        [WAIT_OWNER] = "owner",   [WAIT_BRAKE] = "brake", [WAIT_MEMORY] = "memory",
+        [WAIT_READER] = "reader", [WAIT_OWNER] = "owner", [WAIT_BRAKE] = "brake",
+        [WAIT_MEMORY] = "memory",
     };
     // A request that is still arriving is no command yet.
     uint8_t wait =

@@ -45,8 +45,9 @@ void overdrawn_set(struct client *client, enum transfer transfer, size_t bytes) 
 void overdrawn_note_asking(struct client *client) {
     struct client_room *room = &client->room;
     bool has_waited = room->is_waiting || client->last_wait == WAIT_MEMORY;
-    if (room->overdrawn == TRANSFER_NONE)
-        room->overdrew_us = has_waited ? room->since_us : clock_monotonic_us();
+    if (room->overdrawn != TRANSFER_NONE) return;
+    room->overdrew_us = has_waited ? room->since_us : clock_monotonic_us();
+    if (room->pace.record == PACE_PROMPT) room->overdrew_us = 0; // It is no sample of its crowd.
 }
 
 void overdrawn_close_slow(struct network *network, enum transfer transfer, size_t bytes) {
@@ -77,8 +78,8 @@ static bool has_newer_rival(const struct client *client, const struct pace_overd
         client->room.link == NULL)
         return false;
     for (const struct client *rival = client->room.next; rival != NULL; rival = rival->room.next) {
-        if (rival->room.is_blameless && awaited_transfer(rival) == transfer &&
-            turn_of(rival, ahead, transfer) != PACE_WAIT)
+        if (rival->room.is_blameless && rival->room.pace.record == PACE_UNKNOWN &&
+            awaited_transfer(rival) == transfer && turn_of(rival, ahead, transfer) != PACE_WAIT)
             return true;
     }
     return false;

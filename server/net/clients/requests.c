@@ -94,6 +94,7 @@ static enum client_wait reason_to_wait(const struct client *client, bool is_defe
     if (client_is_put_aside(client)) return (enum client_wait)client->wait;
     if (session->reply.lacking_bytes > 0) return WAIT_MEMORY;
     if (is_deferred) return WAIT_BRAKE;
+    if (session->waiting_write != NULL) return WAIT_READER;
     if (session_waits_for_script(session)) return WAIT_SCRIPT;
     return session->awaits_owners ? WAIT_OWNER : WAIT_PAUSE;
 }

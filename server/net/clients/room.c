@@ -112,6 +112,7 @@ static bool take_overdraft(struct client *client) {
         atomic_exchange(&client->worker->network->room.is_taken, true))
         return false;
     room->has_overdraft = true;
+    client->worker->network->room.moved_ms = clock_monotonic_ms();
     room_start_timer(client->worker, ROOM_LOOK_MS);
     overdrawn_note_asking(client);
     overdrawn_set(client, (enum transfer)room->overdrawn, room->overdrawn_bytes);
@@ -184,20 +185,26 @@ void room_settle(struct client *client) {
 
 void room_close_slow(struct network *network, size_t bytes, bool is_guaranteed) {
     const struct overdrawn_group *groups = network->room.overdrawn;
-    if (groups[TRANSFER_REPLY].slow_bytes > 0) {
-        overdrawn_close_slow(network, TRANSFER_REPLY, bytes);
-    } else if (is_guaranteed) {
-        overdrawn_close_slow(
-            network, groups[TRANSFER_REQUEST].slow_bytes > 0 ? TRANSFER_REQUEST : TRANSFER_NONE,
-            bytes);
-    }
+    uint64_t excess = sub_or_zero(pressure_client_bytes(), pressure_share(LEDGER_CLIENTS));
+    bool has_readers = groups[TRANSFER_REPLY].slow_bytes > 0;
+    bool has_senders = groups[TRANSFER_REQUEST].slow_bytes > 0;
+    if (has_readers) overdrawn_close_slow(network, TRANSFER_REPLY, bytes);
+    if (!is_guaranteed) return;
+    if (has_senders && !has_readers) overdrawn_close_slow(network, TRANSFER_REQUEST, bytes);
+    if (excess > 0 || !(has_readers || has_senders))
+        overdrawn_close_slow(network, TRANSFER_NONE, bytes + excess);
+    if (pressure_get(GAUGE_RESULT_BYTES) > pressure_share(SHARE_DATA_MIN))
+        overdrawn_close_slow(network, TRANSFER_RESULT, bytes);
 }
 
 /* Memory comes back a little late, and that of stalled clients or of a snapshot only when they end. */
-static uint64_t patience_ms(void) {
-    uint64_t others = pressure_client_bytes() + pressure_get(GAUGE_OVERDRAWN_BYTES) +
-                      ledger_bytes(LEDGER_FREEING);
-    return others > pressure_share(SHARE_HEAVY_CLIENT) ? ROOM_PATIENCE_MS : ROOM_LOOK_MS;
+static bool has_waited_enough(const struct client *client) {
+    uint64_t others = pressure_client_bytes() + exempt_bytes() + ledger_bytes(LEDGER_FREEING);
+    uint64_t ms = waited_ms(client);
+    // The time in the queue is no reason to refuse what is guaranteed.
+    if (client->room.is_guaranteed)
+        ms = min_u64(ms, clock_monotonic_ms() - client->worker->network->room.moved_ms);
+    return ms >= (others > pressure_share(SHARE_HEAVY_CLIENT) ? ROOM_PATIENCE_MS : ROOM_LOOK_MS);
 }
 
 static enum pressure_verdict ask(struct client *client, struct pressure_claim claim) {
@@ -217,7 +224,7 @@ static enum pressure_verdict ask(struct client *client, struct pressure_claim cl
     enum pressure_verdict verdict = overdraw(client, claim);
     // An error must follow the replies of forwarded commands.
     if (verdict != PRESSURE_REFUSE ||
-        (claim.may_evict && !client->session.awaits_owners && waited_ms(client) >= patience_ms()))
+        (claim.may_evict && !client->session.awaits_owners && has_waited_enough(client)))
         return verdict;
     if (claim.may_evict) room_close_slow(client->worker->network, claim.bytes, room->is_guaranteed);
     if (!room->is_guaranteed && others_wait(client)) give_overdraft_up(client, transfer_of(client));
@@ -230,7 +237,7 @@ static void note_size(struct client *client, const struct pressure_claim *claim)
     size_t bytes = client->in_need > client->in.len ? max_u64(held, client->in_need)
                    : claim->is_reply                ? claim->bytes
                                                     : held;
-    client->room.is_guaranteed = bytes - bytes / 8 <= pressure_share(SHARE_REQUEST);
+    client->room.is_guaranteed = bytes - bytes / 8 <= pressure_request_size();
 }
 
 enum pressure_verdict room_claim(struct client *client, struct pressure_claim claim) {

@@ -265,8 +265,16 @@ static enum pressure_verdict claim_reply(struct client *client) {
         client, (struct pressure_claim){
                     .bytes = bytes, .may_evict = !client_has_backlog(client), .is_reply = true});
     if (verdict == PRESSURE_GO && client->out.cap < client->out.len + bytes) {
+        // A command on another worker may have been granted the same memory since the verdict.
+        ledger_reserve(bytes);
+        if (bytes >= COMMAND_ROOM_STEP && !pressure_fits(PRESSURE_FINISH, bytes)) {
+            ledger_reserve(0);
+            room_wait(client, bytes);
+            return PRESSURE_WAIT;
+        }
         buffer_set_cap(&client->out, client->out.len + bytes);
         make_resident(&client->out);
+        ledger_reserve(0);
         room_count_overdraft(client);
     }
     if (verdict != PRESSURE_WAIT) client->room.reply_bytes = 0;
@@ -458,9 +466,10 @@ bool room_brake_delays(const struct client *client, const struct command_request
         return false; // Its client may leave meanwhile, and an element pushed later would be lost.
     }
     if ((flags & (COMMAND_WRITE | COMMAND_MAY_REPLICATE)) == 0) return false;
-    uint32_t rate = pressure_write_rate((flags & COMMAND_DENY_OOM) != 0 ||
-                                        (flags & (COMMAND_MAY_REPLICATE | COMMAND_PUBSUB)) ==
-                                            COMMAND_MAY_REPLICATE);
+    bool adds_data = (flags & COMMAND_DENY_OOM) != 0 ||
+                     (flags & (COMMAND_MAY_REPLICATE | COMMAND_PUBSUB)) == COMMAND_MAY_REPLICATE;
+    // A long request asks for its memory, and frees as much by running.
+    uint32_t rate = pressure_write_rate(adds_data && request->wire.len < ROOM_LARGE_BYTES);
     if (rate == BRAKE_FULL_RATE) return false;
     uint64_t now_ms = clock_monotonic_ms();
     return brake_delays(rate, now_ms,

@@ -60,7 +60,8 @@ static void note_progress(struct client *client, uint64_t elapsed_ms, size_t awa
     pace_update(&room->pace, (struct pace_sample){
                                  .elapsed_ms = is_held_up(client) ? 0 : elapsed_ms,
                                  .moved_bytes = (uint64_t)received + delivered,
-                                 .held_bytes = max_u64(client_memory(client), awaited_bytes),
+                                 .held_bytes = max_u64(client_memory(client),
+                                                       max_u64(client->in_need, awaited_bytes)),
                                  .is_midway = is_midway(client),
                              });
 }
@@ -76,15 +77,15 @@ static size_t freed_bytes(const struct client *client) {
 }
 
 static bool is_slow(const struct client *client) {
-    return may_close(client) && client->room.pace.lag_ms >= PACE_CLOSE_MS &&
-           !client_has_results(client);
+    return may_close(client) && client->room.pace.lag_ms >= PACE_CLOSE_MS;
 }
 
 /* What closing the client would free; 0: it must stay. */
 typedef size_t closable_fn(const struct client *client, int condition);
 
 static size_t slow_bytes(const struct client *client, int transfer) {
-    return is_slow(client) && client->room.overdrawn == transfer ? freed_bytes(client) : 0;
+    int own = client_has_results(client) ? TRANSFER_RESULT : client->room.overdrawn;
+    return is_slow(client) && own == transfer ? freed_bytes(client) : 0;
 }
 
 static size_t stalled_bytes(const struct client *client, int is_critical) {
@@ -140,7 +141,7 @@ static void close_slow_clients(struct worker *worker) {
 /* A write waits for the client's long reply, and the bound of clients has no space for the rest. */
 static bool must_go_for_write(struct client *client) {
     return client->room.pace.lag_ms >= PACE_SLOW_MS && !long_reply_give_way(&client->session) &&
-           is_slow(client);
+           is_slow(client) && !client_has_results(client);
 }
 
 /* True: there is a reason to look again soon. */

@@ -1,5 +1,6 @@
 /* The kernel's buffers for a client's socket. A control group of version 2 counts them for its limit, and
  * by default each may grow to several megabytes. */
+#include "server/base/minmax.h"
 #include "server/keyspace/memory_options.h"
 #include "server/net/clients/client_internal.h"
 #include "server/net/io/socket.h"
@@ -8,6 +9,7 @@ enum {
     UNSENT_MAX = 64 << 10,    /* Bytes in flight don't count, so this costs no throughput. */
     RECEIVED_MAX = 128 << 10, /* This does on a long path, so it is only for */
     SMALL_LIMIT_MB = 2048,    /* containers up to this size. */
+    RECEIVED_MIN = 32 << 10,
 };
 
 void socket_memory_limit(struct client *client) {
@@ -15,8 +17,10 @@ void socket_memory_limit(struct client *client) {
     if (client->room.has_small_buffers || fd < 0 || !pressure_is_limited()) return;
     client->room.has_small_buffers = true;
     socket_limit_unsent(fd, UNSENT_MAX);
-    if (client->worker->network->types->memory.max.whole_bytes >> 20 <= SMALL_LIMIT_MB)
-        socket_limit_received(fd, RECEIVED_MAX);
+    if (client->worker->network->types->memory.max.whole_bytes >> 20 > SMALL_LIMIT_MB) return;
+    // A crowd that sends at once fills all its buffers before the server can refuse anything.
+    uint64_t share = pressure_share(SHARE_MARGIN) / (pressure_get(GAUGE_CONNECTIONS) + 1);
+    socket_limit_received(fd, (int)min_u64(max_u64(share, RECEIVED_MIN), RECEIVED_MAX));
 }
 
 static void set_bytes(struct client *client, uint32_t unsent, uint32_t unread) {
