@@ -3,6 +3,8 @@
 #include "server/base/number.h"
 #include "server/command/command.h"
 
+enum { FRAME_MAX_BYTES = 1024 }; /* Of an argument, with the short ones that follow it. */
+
 void command_writer_deinit(struct command_writer *writer) {
     buffer_deinit(&writer->out);
     buffer_deinit(&writer->arguments);
@@ -15,6 +17,11 @@ static void append_header(struct buffer *out, uint8_t kind, size_t length) {
 }
 
 void command_writer_add(struct command_writer *writer, struct bytes argument) {
+    size_t len = writer->arguments.len + argument.len;
+    if (UNLIKELY(len >= COMMAND_WRITER_LONG_BYTES) && len > writer->arguments.cap &&
+        writer->sink.admit != NULL && !writer->sink.admit(writer->sink.arg, len))
+        argument.len = 0;
+    buffer_reserve(&writer->arguments, argument.len + FRAME_MAX_BYTES);
     append_header(&writer->arguments, '$', argument.len);
     buffer_append_bytes(&writer->arguments, argument);
     buffer_append(&writer->arguments, "\r\n", 2);
@@ -31,12 +38,20 @@ void command_writer_add_number(struct command_writer *writer, int64_t argument) 
 }
 
 void command_writer_end(struct command_writer *writer) {
-    if (!command_writer_is_open(writer)) return;
+    if (writer->argument_count == 0) return;
     append_header(&writer->out, '*', writer->argument_count);
-    buffer_append_bytes(&writer->out, buffer_view(&writer->arguments));
-    buffer_clear(&writer->arguments);
     writer->argument_count = 0;
     writer->count++;
+    if (writer->sink.write != NULL &&
+        writer->out.len + writer->arguments.len >= COMMAND_WRITER_LONG_BYTES) {
+        writer->sink.write(writer->sink.arg, buffer_view(&writer->out),
+                           buffer_view(&writer->arguments), writer->count);
+        writer->count = 0;
+        command_writer_deinit(writer);
+        return;
+    }
+    buffer_append_bytes(&writer->out, buffer_view(&writer->arguments));
+    buffer_clear(&writer->arguments);
 }
 
 static void open_command(struct command_writer *writer, const char *name) {

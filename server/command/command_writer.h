@@ -12,14 +12,27 @@ struct command_table;
 /* The size of one step: its commands take about 100 microseconds to run. */
 enum { COMMAND_WRITER_STEP_BYTES = 16 << 10 };
 
-/* Set the first two members and zero the rest. */
+/* From this size on a command takes no further element, and output goes to the sink. */
+enum { COMMAND_WRITER_LONG_BYTES = 256 << 10 };
+
+/* Takes long output, so that the writer holds one element at most. */
+struct command_sink {
+    /* Before the writer allocates so much. False: the argument is left out, and the output is useless. */
+    bool (*admit)(void *arg, size_t bytes);
+    /* `count` whole commands, in two pieces. */
+    void (*write)(void *arg, struct bytes first, struct bytes rest, uint32_t count);
+    void *arg;
+};
+
+/* Set the first two members, and the sink if there is one. Zero the rest. */
 struct command_writer {
     const struct command_table *commands; /* For renamed commands; NULL: none is renamed. */
     struct bytes key;                     /* Borrowed. */
-    struct buffer out;                    /* The complete commands, */
-    uint32_t count;                       /* and their number. */
-    struct buffer arguments;              /* Of the open command, */
-    uint32_t argument_count;              /* 0: no command is open. */
+    struct command_sink sink;
+    struct buffer out;       /* The complete commands, */
+    uint32_t count;          /* and their number. */
+    struct buffer arguments; /* Of the open command, */
+    uint32_t argument_count; /* 0: no command is open. */
 };
 
 void command_writer_deinit(struct command_writer *writer);
@@ -37,8 +50,9 @@ void command_writer_add_number(struct command_writer *writer, int64_t argument);
 /* Moves the open command, if any, to `out`. */
 void command_writer_end(struct command_writer *writer);
 
+/* Whether a command is open, and can take another element. */
 static inline bool command_writer_is_open(const struct command_writer *writer) {
-    return writer->argument_count > 0;
+    return writer->argument_count > 0 && writer->arguments.len < COMMAND_WRITER_LONG_BYTES;
 }
 
 /* True when the writer holds enough for one step. */

@@ -15,7 +15,6 @@ enum {
 /* Encoded bytes in the stash. */
 struct kept {
     struct stash_range range;
-    uint32_t command_count;
 };
 
 /* What the type wrote at once, then the parts of a structure. */
@@ -76,10 +75,25 @@ static enum status flush_output(void *context, struct bytes bytes) {
     return STATUS_OK;
 }
 
+static bool admit_commands(void *context, size_t bytes) {
+    struct image_store *store = ((struct image_output *)context)->store;
+    image_store_await_spill(store);
+    if (!pressure_fits(PRESSURE_WORK, bytes)) store->is_cancelled = true;
+    return !store->is_cancelled;
+}
+
+static void flush_commands(void *context, struct bytes first, struct bytes rest, uint32_t count) {
+    const struct image_batch batch = {first.len + rest.len, count};
+    (void)flush_output(context, bytes_of(&batch, sizeof(batch))); // It can't fail.
+    (void)flush_output(context, first);
+    (void)flush_output(context, rest);
+}
+
 static void output_init(struct image_output *out, struct image_store *store) {
     const struct image_store_options *options = &store->options;
     *out = (struct image_output){.is_commands = options->is_commands, .store = store};
-    out->commands = (struct command_writer){.commands = options->commands};
+    out->commands = (struct command_writer){.commands = options->commands,
+                                            .sink = {admit_commands, flush_commands, out}};
     rdb_writer_init(&out->rdb, &(struct rdb_writer_options){
                                    .sink = {flush_output, out},
                                    .is_compressing = options->is_compressing,
@@ -109,18 +123,32 @@ static void output_clear(struct image_output *out) {
     out->flushed = (struct stash_range){0};
 }
 
+static struct stash_range append_short(struct image_output *out, struct stash_tail *tail,
+                                       struct bytes bytes) {
+    struct stash *stash = out->store->stash;
+    if (!out->is_commands || bytes.len == 0) return stash_append(stash, tail, bytes);
+    const struct image_batch batch = {bytes.len, out->commands.count};
+    struct stash_range range = stash_append(stash, tail, bytes_of(&batch, sizeof(batch)));
+    stash_range_extend(&range, stash_append(stash, tail, bytes));
+    return range;
+}
+
 static struct kept move_to_stash(struct image_store *store, struct image_output *out) {
     struct bytes bytes = output_view(out);
-    struct kept kept = {.command_count = out->commands.count};
+    struct kept kept;
     if (out->flushed.len > 0) {
-        rdb_writer_flush(&out->rdb);
+        if (out->is_commands) {
+            stash_range_extend(&out->flushed, append_short(out, &out->tail, bytes));
+        } else {
+            rdb_writer_flush(&out->rdb);
+        }
         stash_end_tail(store->stash, &out->tail);
         kept.range = out->flushed;
     } else if (out == &store->step) {
-        kept.range = stash_append(store->stash, &store->step_tail, bytes);
+        kept.range = append_short(out, &store->step_tail, bytes);
     } else {
         pthread_mutex_lock(&store->lock);
-        kept.range = stash_append(store->stash, &store->tail, bytes);
+        kept.range = append_short(out, &store->tail, bytes);
         pthread_mutex_unlock(&store->lock);
     }
     output_clear(out);
@@ -301,8 +329,7 @@ bool image_step(struct image *image) {
     return image->section == NULL;
 }
 
-bool image_take_piece(struct image_store *store, struct stash_range *out_range,
-                      uint32_t *inout_count) {
+bool image_take_piece(struct image_store *store, struct stash_range *out_range) {
     if (store->taken_bytes == store->pieces.len) {
         store->taken_bytes = store->pieces.len = 0;
         return false;
@@ -311,13 +338,38 @@ bool image_take_piece(struct image_store *store, struct stash_range *out_range,
     memcpy(&piece, store->pieces.data + store->taken_bytes, sizeof(piece));
     store->taken_bytes += sizeof(piece);
     *out_range = piece.range;
-    *inout_count += piece.command_count;
     return true;
+}
+
+bool image_peek_batch(struct image_store *store, struct image_batch *out_batch) {
+    bool is_read = true;
+    if (store->batch.count == 0 &&
+        (store->piece.len > 0 || image_take_piece(store, &store->piece))) {
+        struct buffer head = {0};
+        is_read = stash_read(store->stash, &store->piece, sizeof(store->batch), &head);
+        if (is_read) memcpy(&store->batch, head.data, sizeof(store->batch));
+        buffer_deinit(&head);
+    }
+    *out_batch = store->batch;
+    return is_read;
+}
+
+bool image_take_batch(struct image_store *store, struct buffer *out) {
+    size_t len = store->batch.len;
+    store->batch = (struct image_batch){0};
+    buffer_reserve(out, len);
+    return stash_read(store->stash, &store->piece, len, out);
 }
 
 bool image_collect(struct image_store *store, struct buffer *out, uint32_t *inout_count) {
     bool is_read = true;
-    for (struct stash_range range; image_take_piece(store, &range, inout_count);)
+    for (struct image_batch batch; store->options.is_commands;) {
+        if (!image_peek_batch(store, &batch)) return false;
+        if (batch.count == 0) return true;
+        if (!image_take_batch(store, out)) return false;
+        *inout_count += (uint32_t)batch.count;
+    }
+    for (struct stash_range range; image_take_piece(store, &range);)
         is_read = is_read && stash_read(store->stash, &range, SIZE_MAX, out);
     return is_read;
 }

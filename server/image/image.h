@@ -23,7 +23,7 @@ struct image_output {
     bool is_commands;
     struct rdb_writer rdb;
     struct command_writer commands;
-    /* Not for types: long RDB output goes to the stash as it is written. */
+    /* Not for types: long output goes to the stash as it is written. */
     struct image_store *store;
     struct stash_tail tail;
     struct stash_range flushed;
@@ -64,19 +64,27 @@ struct image_store_options {
     void *arg;
 };
 
+/* Whole commands. In the stash this struct precedes them. */
+struct image_batch {
+    uint64_t len;
+    uint64_t count;
+};
+
 /* What the images of one reader share. */
 struct image_store {
     struct image_store_options options;
     struct stash *stash;
     _Atomic size_t orphan_bytes; /* Deleted values and leaves that the images keep alive. */
-    _Atomic bool is_cancelled;   /* Set by the reader: writers keep nothing any more. */
-    pthread_mutex_t lock;        /* For: */
+    _Atomic bool is_cancelled; /* By the reader, or for lack of memory: nothing is kept any more. */
+    pthread_mutex_t lock;      /* For: */
     struct stash_tail tail;
     /* The rest is the reader's. Its bytes are read soon, so they share no chunks with those of writers. */
     struct stash_tail step_tail;
     struct image_output step;
-    struct buffer pieces; /* The output of the last step, as ranges of the stash. */
-    size_t taken_bytes;   /* Of `pieces`. */
+    struct buffer pieces;     /* The output of the last step, as ranges of the stash. */
+    size_t taken_bytes;       /* Of `pieces`. */
+    struct stash_range piece; /* Commands: what is left of the last piece that was taken, */
+    struct image_batch batch; /* and the batch that comes next in it; zero if that is not known. */
 };
 
 void image_store_init(struct image_store *store, const struct image_store_options *options);
@@ -108,8 +116,13 @@ bool image_step(struct image *image);
 MUST_USE bool image_collect(struct image_store *store, struct buffer *out, uint32_t *inout_count);
 
 /* Instead of image_collect: takes the step's next bytes, for stash_read. False: there are no more. */
-bool image_take_piece(struct image_store *store, struct stash_range *out_range,
-                      uint32_t *inout_count);
+bool image_take_piece(struct image_store *store, struct stash_range *out_range);
+
+/* Instead of image_collect, for commands: a step may have many long ones, so they come in batches. Gives the
+ * next batch, or one without commands at the step's end. False as for stash_read. */
+MUST_USE bool image_peek_batch(struct image_store *store, struct image_batch *out_batch);
+/* Appends that batch to `out`. */
+MUST_USE bool image_take_batch(struct image_store *store, struct buffer *out);
 
 /* Lets go of the value, at any point. The image's slot is locked; image_destroy needs no lock. */
 void image_close(struct image *image);

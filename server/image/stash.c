@@ -106,8 +106,8 @@ static uint64_t take_offset(struct stash *stash) {
 static bool write_chunk(struct stash *stash, struct stash_chunk *chunk) {
     if (stash->file.fd < 0) {
         if (!spill_file_open(&stash->file, AT_FDCWD)) return false;
-        log_notice("A snapshot or a script spills to a temporary file: the old values of its keys "
-                   "take too much memory");
+        log_notice("A snapshot, slot move or script spills to a temporary file: the values of its "
+                   "keys take too much memory");
     }
     return spill_file_write(&stash->file, &chunk->block, chunk->data);
 }

@@ -371,9 +371,14 @@ static void set_wanted(struct journal *journal, unsigned target, bool is_wanted)
     }
 }
 
+enum { FOR_OTHERS = 1 << 2 };
+
 void journal_want_units(struct journal *journal, bool are_wanted) {
-    enum { FOR_OTHERS = 1 << 2 };
     set_wanted(journal, FOR_OTHERS, are_wanted);
+}
+
+bool journal_passes_units_on(const struct journal *journal) {
+    return (atomic_load_explicit(&journal->wanted, memory_order_relaxed) & FOR_OTHERS) != 0;
 }
 
 void journal_set_wake(struct journal *journal, void (*wake)(void *state), void *state) {

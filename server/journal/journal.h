@@ -79,6 +79,7 @@ bool journal_is_wanted(const struct journal *journal);
 /* Effects are needed though nothing may be kept here: other nodes get them (units are passed on by
  * dispatch). */
 void journal_want_units(struct journal *journal, bool are_wanted);
+bool journal_passes_units_on(const struct journal *journal);
 
 /* Whether a replica is attached that is not a Dunlin of this release or a later one, and may lack
  * commands (types/generic/guarded_effect.h). Any thread. */

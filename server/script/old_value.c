@@ -76,10 +76,9 @@ void old_value_encode(struct old_value *value, struct old_values *all) {
     if (value->image == NULL) return;
     ledger_charge_buffer(LEDGER_SCRIPTS, &value->pieces);
     if (image_string_len(value->image) > 0) add_string_length(value, all->store);
-    uint32_t command_count = 0;
     for (bool is_done = false; !is_done;) {
         is_done = image_step(value->image);
-        for (struct stash_range piece; image_take_piece(all->store, &piece, &command_count);)
+        for (struct stash_range piece; image_take_piece(all->store, &piece);)
             buffer_append(&value->pieces, &piece, sizeof(piece));
         image_store_await_spill(all->store);
         if (stash_state(all->store->stash).error != 0) command_room_keep_ahead(0);

@@ -135,8 +135,7 @@ static void write_value(struct snapshot_pass *pass, struct pass_value *value) {
     if (image_string_len(value->image) > 0) begin_string(pass, value, &bytes);
     while (!value->is_closed) {
         step_value(pass, value);
-        uint32_t commands = 0;
-        for (struct stash_range range; image_take_piece(&pass->store, &range, &commands);)
+        for (struct stash_range range; image_take_piece(&pass->store, &range);)
             pass_output_copy(pass, range);
     }
     buffer_deinit(&bytes);

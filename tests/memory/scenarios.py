@@ -904,6 +904,67 @@ def standby_copies_a_value_that_does_not_fit_twice(run):
         pair.wait_current()
 
 
+def start_source_of_move(run):
+    """Returns the target, which has no memory limit."""
+    options = {'cluster-enabled': 'yes', 'cluster-node-timeout': PATIENCE_S * 1000, 'enable-debug-command': 'yes'}
+    run.start(options)
+    run.client.call('CLUSTER', 'ADDSLOTSRANGE', 0, 16383)
+    target = run.lab.node(options)
+    target.call('CLUSTER', 'MEET', '127.0.0.1', run.node.port)
+    wait_for(lambda: all(b'state:ok' in node.call('CLUSTER', 'INFO') and target.id.encode() in node.call('CLUSTER', 'NODES')
+                         for node in (target, run.node)), 'it has joined', PATIENCE_S)
+    return target
+
+
+def move_slot_of_k(run, target, midway=lambda: None):
+    """Returns whether the slot has moved."""
+    run.client.call('CLUSTER', 'MIGRATESLOTS', 'SLOTSRANGE', 7629, 7629, 'NODE', target.id)
+    midway()
+    wait_for(lambda: any(end in run.node.log_text() for end in (': done', ': failed')), 'the move has ended', PATIENCE_S)
+    return ': done' in run.node.log_text()
+
+
+@scenario
+def long_elements_move_to_another_node(run):
+    for add in ('ZADD', 'k', 1), ('SADD', 'k'), ('HSET', 'k', None), ('RPUSH', 'k'), ('ARINSERT', 'k'), ('XADD', 'k', '*', 'f'):
+        for megabytes, count in (1, 60), (6, 10), (28, 2):
+            target = start_source_of_move(run)
+            for n in range(count):
+                run.client.call(*[n if word is None else word for word in add], (PAGE * megabytes)[200 + n:])
+            digest = run.client.call('DEBUG', 'DIGEST-VALUE', 'k')
+            has_moved = move_slot_of_k(run, target)
+            assert has_moved or (megabytes == 28 and 'do not fit into' in run.node.log_text()), add
+            assert (target if has_moved else run.node).call('DEBUG', 'DIGEST-VALUE', 'k') == digest, add
+            run.node.kill()
+            target.kill()
+
+
+@scenario
+def large_writes_to_a_moving_slot(run):
+    for words in ['SET', '{k}large', PAGE * 7], ['SET', '{k}large', PAGE * 14], ['ZREMRANGEBYRANK', 'k', -2, -2]:
+        def write(words=words):
+            wait_for(lambda: target.used_memory() > 6 * MB, 'the move has begun', PATIENCE_S)
+            target.pause()
+            try:
+                run.client.send(*words)
+                time.sleep(0.3)  # The write may wait for the target.
+            finally:
+                target.resume()
+        target = start_source_of_move(run)
+        run.client.call_all(['ZADD', 'k', n, PAGE[:200000] + b'%d' % n] for n in range(200))
+        repeat(run.client, "'SET', '{other}' .. n, ARGV[2], 'EX', 9999", 30000, PAGE[:2000])
+        # A target that is paused for too long ends the move.
+        owner = target if move_slot_of_k(run, target, write) else run.node
+        reply = run.client.read()
+        if isinstance(reply, ReplyError):
+            assert reply.code == 'MOVED', reply
+        else:
+            size = len(words[2]) if words[0] == 'SET' else 0
+            assert owner.call('ZCARD', 'k') == 199 + (size > 0) and owner.call('STRLEN', '{k}large') == size
+        run.node.kill()
+        target.kill()
+
+
 @scenario
 def slot_with_long_names_is_deleted(run):
     options = {'cluster-enabled': 'yes', 'appendonly': 'yes', 'auto-aof-rewrite-percentage': 0}

@@ -228,7 +228,8 @@ static bool may_evict_beside(const struct command_context *context) {
 size_t command_room_effect_bytes(const struct command_modules *modules, size_t len) {
     const struct journal *journal = modules->journal;
     if (journal == NULL || !journal_is_wanted(journal)) return 0;
-    return len * (1u + journal_has_backlog(journal) + journal_is_logged(journal));
+    return len * (1u + journal_has_backlog(journal) + journal_is_logged(journal) +
+                  journal_passes_units_on(journal));
 }
 
 static bool fits_each_worker(const struct dispatch_worker *worker, size_t bytes) {

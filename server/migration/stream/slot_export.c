@@ -226,11 +226,22 @@ static bool has_room(const struct slot_export *export) {
            export->flushed_bytes - export->answered_bytes < WINDOW_BYTES;
 }
 
+static void fail_for_memory(struct slot_export *export) {
+    pressure_note_refusal("a slot move");
+    fail(export, "The copies of a value do not fit into the source's memory limit");
+}
+
 /* Passes requests to the connection: all, or as many as it has room for. */
 static void flush(struct slot_export *export, bool is_all) {
     struct slot_chunk *chunk;
+    // This also precedes the hand-over, when no write can add to the stream any more.
+    if (slot_stream_state(export->stream).lacks_memory) return fail_for_memory(export);
     if (export->unconfirmed == 0) export->answered_bytes = export->flushed_bytes;
     while ((is_all || has_room(export)) && (chunk = slot_stream_take(export->stream)) != NULL) {
+        if (chunk->len > LINK_BYTES && !pressure_fits(PRESSURE_FINISH, chunk->len + LINK_BYTES)) {
+            slot_chunk_free(chunk);
+            return fail_for_memory(export);
+        }
         export->unconfirmed += chunk->count;
         export->flushed_bytes += chunk->len;
         export->move->heard_ms = clock_wall_ms();
@@ -278,7 +289,6 @@ static bool is_caught_up(const struct slot_export *export) {
 static void pace_writers(struct slot_export *export) {
     struct slot_stream_state state = slot_stream_state(export->stream);
     if (state.has_lost_parts) return fail(export, "The temporary file can't be read");
-    slot_stream_set_spill_limit(export->stream, limit_bytes(export) / 2);
     size_t in_link = queued(export);
     // The connection also carries a few requests that are not the stream's.
     uint64_t sent = export->flushed_bytes > in_link ? export->flushed_bytes - in_link : 0;
@@ -517,12 +527,14 @@ static bool walk(struct slot_export *export) {
 static bool copy(struct slot_export *export) {
     if (export->stream == NULL) start_stream(export);
     if (export->stream == NULL || is_over(export)) return false;
+    slot_stream_set_spill_limit(export->stream, limit_bytes(export) / 2);
     bool has_more = export->move->state == MOVE_SNAPSHOT && walk(export);
     if (slot_stream_state(export->stream).is_aborted) {
         fail(export, "The data were flushed or exchanged on the source");
         return false;
     }
     flush(export, false);
+    if (is_over(export)) return false;
     pace_writers(export);
     if (is_over(export)) return false;
     if (export->move->state != MOVE_STREAM || !is_caught_up(export)) return has_more;
@@ -543,6 +555,7 @@ static bool carry_on(struct slot_export *export) {
     if (phase == EXPORT_OFFERED && export->client == NULL) connect_target(export);
     if (phase == EXPORT_PAUSED) {
         flush(export, true);
+        if (is_over(export)) return false;
         if (export->unconfirmed == 0)
             park_and_step(export, (struct move_input){.type = MOVE_INPUT_DRAINED});
     }

@@ -6,6 +6,7 @@
 #include "server/base/check.h"
 #include "server/base/clock.h"
 #include "server/base/ledger.h"
+#include "server/base/pressure/pressure.h"
 #include "server/base/slot_set.h"
 #include "server/command/command_writer.h"
 #include "server/dispatch/execution/between_commands.h"
@@ -13,7 +14,8 @@
 #include "server/keyspace/passes.h"
 #include "server/types/generic/generic.h"
 
-enum { BUCKETS_A_STEP = 16 }; /* About a hundred keys under one lock. */
+enum { BUCKETS_A_STEP = 16 };       /* About a hundred keys under one lock. */
+enum { MEMORY_PATIENCE_MS = 3000 }; /* For the stash to spill, and the link to be read. */
 
 enum slot_phase { SLOT_AHEAD, SLOT_IN_WALK, SLOT_BEHIND };
 
@@ -38,7 +40,10 @@ struct slot_stream {
     struct stream_value *values;
     struct stream_value *last_value;
     struct image_store store;
-    bool has_lost_parts; /* The stash's file could not be read. The walk's thread. */
+    /* The walk's thread. */
+    unsigned step_db; /* Of an image's step that is not yet queued whole; or DATABASE_MAX. */
+    uint64_t lacks_memory_ms; /* Since when the next batch of that step has not fitted; or 0. */
+    bool has_lost_parts;      /* The stash's file could not be read. */
     _Atomic bool has_own_commands;
 
     pthread_mutex_t lock; /* A leaf, for all that follows. */
@@ -78,22 +83,35 @@ static void writer_finish(struct command_writer *writer, struct slot_stream *str
                           bool is_for_writer) {
     command_writer_end(writer);
     pthread_mutex_lock(&stream->lock);
-    slot_queue_add(&stream->ready, db, buffer_view(&writer->out), writer->count);
+    if (!stream->store.is_cancelled)
+        slot_queue_add(&stream->ready, db, buffer_view(&writer->out), writer->count);
     if (is_for_writer) stream->writer_bytes += writer->out.len;
     pthread_mutex_unlock(&stream->lock);
     command_writer_deinit(writer);
 }
 
-static void write_whole(const struct slot_stream *stream, const struct record *record,
+/* False: the stream has failed. */
+static bool require_memory(struct slot_stream *stream, enum pressure_kind kind, size_t bytes) {
+    if (bytes >= COMMAND_WRITER_LONG_BYTES && !pressure_fits(kind, bytes))
+        stream->store.is_cancelled = true;
+    return !stream->store.is_cancelled;
+}
+
+static void write_whole(struct slot_stream *stream, const struct record *record,
                         struct command_writer *writer) {
+    const struct data_type *type = databases_type(databases_of(stream), record);
+    if (keyspace_is_huge(databases_of(stream), record) &&
+        !require_memory(stream, PRESSURE_WORK, data_type_save_effort(type, record)))
+        return;
     struct buffer payload = {0};
     enum ledger_account previous = ledger_enter(LEDGER_SLOT_MOVES);
-    generic_write_payload(databases_type(databases_of(stream), record), record,
-                          stream->pass->modules->settings.types, &payload);
+    generic_write_payload(type, record, stream->pass->modules->settings.types, &payload);
     writer->key = record_key(record);
     command_writer_begin(writer, "RESTORE");
     command_writer_add_number(writer, record_has_deadline(record) ? record_deadline_ms(record) : 0);
-    command_writer_add(writer, buffer_view(&payload));
+    // The payload is freed before the last of its three copies is made.
+    if (require_memory(stream, PRESSURE_WORK, 2 * (payload.len + record_key(record).len)))
+        command_writer_add(writer, buffer_view(&payload));
     command_writer_add_text(writer, "REPLACE");
     command_writer_add_text(writer, "ABSTTL");
     buffer_deinit(&payload);
@@ -103,6 +121,7 @@ static void write_whole(const struct slot_stream *stream, const struct record *r
 void slot_stream_add_effect(struct slot_stream *stream, uint16_t slot, unsigned db,
                             struct bytes effect) {
     if (stream->phases[slot] == SLOT_AHEAD) return;
+    if (!require_memory(stream, PRESSURE_FINISH, effect.len)) return wake(stream);
     pthread_mutex_lock(&stream->lock);
     slot_queue_add(stream->phases[slot] == SLOT_IN_WALK ? &stream->held : &stream->ready, db,
                    effect, 1);
@@ -127,6 +146,7 @@ struct slot_stream_state slot_stream_state(struct slot_stream *stream) {
         .writer_bytes = stream->writer_bytes,
         .is_aborted = stream->is_aborted,
         .has_lost_parts = stream->has_lost_parts,
+        .lacks_memory = stream->store.is_cancelled,
         .has_own_commands = atomic_load(&stream->has_own_commands),
     };
     pthread_mutex_unlock(&stream->lock);
@@ -162,21 +182,49 @@ static void drop_first_value(struct slot_stream *stream) {
     ledger_free(LEDGER_SLOT_MOVES, value);
 }
 
-/* Queues the output of an image's step. It may come from the disk, so no slot is locked. */
-static void collect_value(struct slot_stream *stream, unsigned db) {
-    struct command_writer writer;
-    writer_init(&writer, stream);
-    if (image_collect(&stream->store, &writer.out, &writer.count))
-        return writer_finish(&writer, stream, db, false);
-    stream->has_lost_parts = true;
-    command_writer_deinit(&writer);
+/* The queue copies a batch, and then the link. */
+static bool awaits_memory(struct slot_stream *stream, size_t len) {
+    bool fits = len < COMMAND_WRITER_LONG_BYTES || pressure_fits(PRESSURE_WORK, 2 * len);
+    if (fits || stream->lacks_memory_ms == 0)
+        stream->lacks_memory_ms = fits ? 0 : clock_monotonic_ms();
+    if (!fits && clock_monotonic_ms() >= stream->lacks_memory_ms + MEMORY_PATIENCE_MS)
+        stream->store.is_cancelled = true;
+    return !fits;
+}
+
+/* Queues the output of an image's step, up to its first long batch. It may come from the disk, so no slot is
+ * locked. False: the walk should pause. */
+static bool queue_step(struct slot_stream *stream) {
+    for (struct image_batch batch = {0}; batch.len < COMMAND_WRITER_LONG_BYTES;) {
+        stream->has_lost_parts = !image_peek_batch(&stream->store, &batch);
+        if (stream->has_lost_parts || awaits_memory(stream, batch.len)) return false;
+        if (batch.count == 0) {
+            stream->step_db = DATABASE_MAX;
+            return true;
+        }
+        struct command_writer writer;
+        writer_init(&writer, stream);
+        stream->has_lost_parts = !image_take_batch(&stream->store, &writer.out);
+        writer.count = stream->has_lost_parts ? 0 : (uint32_t)batch.count;
+        writer_finish(&writer, stream, stream->step_db, false);
+        if (stream->has_lost_parts) break;
+    }
+    return false;
 }
 
 void slot_stream_set_spill_limit(struct slot_stream *stream, size_t bytes) {
     stash_set_limit(stream->store.stash, bytes);
 }
 
-static void note_growth(void *stream) {
+static void note_growth(void *arg) {
+    struct slot_stream *stream = arg;
+    const struct stash_state stash = stash_state(stream->store.stash);
+    // A writer may be waiting for a disk that hangs.
+    bool is_late =
+        stash.error == 0 && clock_monotonic_ms() >= stash.over_since_ms + MEMORY_PATIENCE_MS;
+    if (stash.over_since_ms != 0 &&
+        !pressure_fits(is_late ? PRESSURE_RETAIN : PRESSURE_FINISH, COMMAND_WRITER_LONG_BYTES))
+        stream->store.is_cancelled = true;
     wake(stream);
 }
 
@@ -266,6 +314,11 @@ static void leave_slot(struct slot_stream *stream) {
     stream->slot++;
 }
 
+/* Its output is incomplete, so the walk must not leave the slot before the move is aborted. */
+static bool has_failed(const struct slot_stream *stream) {
+    return (stream->has_lost_parts || stream->store.is_cancelled) && !stream->is_aborted;
+}
+
 /* The slot is locked. False: there is nothing to do at the moment. */
 static bool step(struct slot_stream *stream) {
     struct slot_stream **walker = &stream->pass->walkers[stream->slot];
@@ -275,13 +328,15 @@ static bool step(struct slot_stream *stream) {
         *walker = stream;
         stream->phases[stream->slot] = SLOT_IN_WALK;
     }
-    if (stream->has_lost_parts && !stream->is_aborted) return false;
+    if (has_failed(stream)) return false;
     if (stream->values != NULL) {
+        stream->step_db = stream->values->db;
         if (image_step(stream->values->image)) drop_first_value(stream);
         return true; // The held changes must follow the step's output.
     }
     if (stream->db < DATABASE_MAX) step_table(stream);
-    if (stream->values == NULL && stream->db == DATABASE_MAX) leave_slot(stream);
+    if (stream->values == NULL && stream->db == DATABASE_MAX && !has_failed(stream))
+        leave_slot(stream);
     return true;
 }
 
@@ -294,11 +349,13 @@ bool slot_stream_walk(struct slot_stream *stream, struct dispatch_worker *worker
         if (!slot_set_next_range(&stream->slots, stream->slot, &run)) return false;
         if (stream->is_aborted && stream->phases[run.first] != SLOT_IN_WALK) return false;
         if (stream->phases[run.first] != SLOT_IN_WALK) stream->slot = run.first;
-        dispatch_lock_slots(worker, &run.first, 1);
-        unsigned value_db = stream->values != NULL ? stream->values->db : DATABASE_MAX;
-        goes_on = step(stream);
-        dispatch_unlock_slots(worker);
-        if (value_db != DATABASE_MAX) collect_value(stream, value_db);
+        if (stream->step_db == DATABASE_MAX || stream->is_aborted) {
+            dispatch_lock_slots(worker, &run.first, 1);
+            goes_on = step(stream);
+            dispatch_unlock_slots(worker);
+        }
+        if (stream->step_db != DATABASE_MAX && !stream->is_aborted)
+            goes_on = !has_failed(stream) && queue_step(stream);
     }
     return true;
 }
@@ -345,6 +402,7 @@ struct slot_stream *slot_stream_create(struct slot_pass *pass, const struct slot
     stream->pass = pass;
     stream->knows_own_commands = knows_own_commands;
     stream->slots = *slots;
+    stream->step_db = DATABASE_MAX;
     image_store_init(&stream->store, &(struct image_store_options){
                                          .account = LEDGER_SLOT_MOVES,
                                          .is_commands = true,

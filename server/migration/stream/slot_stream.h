@@ -63,6 +63,7 @@ struct slot_stream_state {
     size_t held_bytes;     /* and effects that are held back, with old values that are not sent. */
     uint64_t writer_bytes; /* What writers have added since the beginning. */
     bool has_lost_parts;   /* The temporary file can't be read, so the walk stands still. */
+    bool lacks_memory;     /* Requests were left out for that, so the move must fail. */
     bool is_aborted;       /* Also when a database was replaced during the walk. */
     bool has_own_commands; /* Some of the requests are for Dunlin only. */
 };
