@@ -115,6 +115,7 @@ struct consumed_request {
 };
 
 struct dispatcher_room {
+    bool (*make)(size_t bytes); /* command_room_make, for the files that it calls itself. */
     command_evict_fn *evict;
     void *evict_state;
     struct background *evictor; /* The thread for `evict`; NULL: commands evict nothing. */

@@ -1,6 +1,6 @@
-#include "server/base/pressure/pace.h"
-
 #include <criterion/criterion.h>
+
+#include "server/base/pressure/pace.h"
 
 enum { MB = 1 << 20, LOOK_MS = 100 };
 

@@ -111,6 +111,7 @@ static void find_slots(struct dispatch_worker *evictor, const struct command_con
 
 void command_room_start_evictor(struct dispatcher *dispatcher, command_evict_fn *evict,
                                 void *state) {
+    dispatcher->room.make = command_room_make;
     dispatcher->room.evict = evict;
     dispatcher->room.evict_state = state;
     dispatcher->room.evictor = background_create("evictor", "");

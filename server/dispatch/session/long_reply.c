@@ -3,7 +3,6 @@
 #include "server/base/ledger.h"
 #include "server/base/mem.h"
 #include "server/base/pressure/pressure.h"
-#include "server/dispatch/execution/command_room.h"
 #include "server/dispatch/execution/guard_internal.h"
 #include "server/waiting/session_host.h"
 
@@ -145,9 +144,9 @@ static bool is_guaranteed(size_t bytes) {
     return bytes <= pressure_share(SHARE_REQUEST);
 }
 
-static bool makes_room_for_copy(size_t bytes) {
+static bool makes_room_for_copy(const struct dispatcher *dispatcher, size_t bytes) {
     return (is_guaranteed(bytes) || pressure_fits(PRESSURE_WORK, bytes)) &&
-           command_room_make(bytes);
+           dispatcher->room.make != NULL && dispatcher->room.make(bytes);
 }
 
 /* At the bound of clients the readers that are left share one copy, for which a cache evicts keys as for a
@@ -163,7 +162,7 @@ void long_reply_before_change(void *state, struct keyspace *keyspace, const stru
         while (reply->is_linked && reads(reply, keyspace, key)) {
             if (!has_asked && !may_gather()) {
                 has_asked = true;
-                if (makes_room_for_copy(value_bytes(reply, record)))
+                if (makes_room_for_copy(dispatcher, value_bytes(reply, record)))
                     copy = create_copy(reply, record);
             }
             if (copy != NULL) {
