@@ -57,7 +57,8 @@ bool sketch_bytes_init(struct sketch_bytes *array, size_t len) {
     bool is_lazy = len >= COMMAND_ROOM_STEP && !pressure_is_limited();
     uint8_t *data = is_lazy ? mem_try_alloc_zero(len) : mem_try_alloc(len);
     if (data == NULL) return false;
-    if (!is_lazy) memset(data, 0, len);
+    // The compiler would turn an allocation with a memset into the lazy one.
+    if (!is_lazy) explicit_bzero(data, len);
     *array = (struct sketch_bytes){.data = data, .len = len};
     return true;
 }

@@ -518,6 +518,15 @@ def many_transactions_that_read_and_write(run):
 
 
 @scenario
+def new_sketch_is_resident_at_once(run):
+    """Later writes touch its pages without asking."""
+    run.start()
+    before = run.node.rss_bytes()
+    run.client.call('CMS.INITBYDIM', 'k', 8 * MB, 1)
+    assert run.node.rss_bytes() - before > 30 * MB
+
+
+@scenario
 def long_string_grows(run):
     run.start()
     run.client.call('SET', 'k', PAGE * 63)

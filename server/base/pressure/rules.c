@@ -29,7 +29,8 @@ enum {
     ARRIVED,
     BYPASS,
     LATE_BYPASS,
-    SLOW_RATE
+    SLOW_RATE,
+    LOAD_MARGIN
 };
 
 static const struct fraction {
@@ -82,6 +83,7 @@ static const struct fraction {
     [BYPASS] = {OF_ARGUMENT, 1, 8, 0},   // Of the headroom: a client of this size need not queue.
     [LATE_BYPASS] = {OF_ARGUMENT, 1, 2, 0}, // The same for a request that has waited.
     [SLOW_RATE] = {OF_ARGUMENT, 1, 4, 0},   // Of the writers' full rate.
+    [LOAD_MARGIN] = {OF_ARGUMENT, 3, 4, 0}, // Of the last margin.
 };
 
 static uint64_t part(unsigned share, uint64_t bytes) {
@@ -132,8 +134,12 @@ uint64_t rules_client_bytes(const struct pressure_facts *facts) {
 uint64_t rules_headroom(const struct pressure_facts *facts, enum pressure_kind kind) {
     uint64_t usable =
         sub_or_zero(facts->limit_bytes, facts->kernel_bytes + facts->totals.reserved_bytes);
-    if (kind == PRESSURE_FINISH)
-        return sub_or_zero(usable, facts->resident_bytes + rules_share(facts, SHARE_LAST_MARGIN));
+    if (kind == PRESSURE_FINISH) {
+        // A script may have filled the process up to the last margin, and a load leaves other gaps.
+        uint64_t last = rules_share(facts, SHARE_LAST_MARGIN);
+        return sub_or_zero(usable, facts->resident_bytes +
+                                       (facts->is_loading ? part(LOAD_MARGIN, last) : last));
+    }
     uint64_t margin = rules_share(facts, SHARE_MARGIN);
     // A block that has just been allocated is not resident yet.
     uint64_t taken = max_u64(facts->resident_bytes, facts->totals.used_bytes) + margin;

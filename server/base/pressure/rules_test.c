@@ -139,6 +139,14 @@ Test(rules, room_that_is_reserved_is_not_granted_again) {
     }
 }
 
+Test(rules, a_load_may_take_more_than_the_script_that_wrote_the_file) {
+    struct pressure_facts facts = full_cache(0);
+    add(&facts, LEDGER_DATA, rules_headroom(&facts, PRESSURE_FINISH));
+    cr_expect_eq(rules_headroom(&facts, PRESSURE_FINISH), 0);
+    facts.is_loading = true;
+    cr_expect_gt(rules_headroom(&facts, PRESSURE_FINISH), MB(2));
+}
+
 Test(rules, a_stream_that_can_not_fit_waits_and_is_then_refused) {
     struct pressure_facts facts = full_cache(0);
     struct pressure_claim claim = {.kind = PRESSURE_STREAM, .bytes = MB(250)};
