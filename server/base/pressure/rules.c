@@ -222,8 +222,9 @@ struct pressure_plan rules_plan(const struct pressure_facts *facts) {
     uint64_t data = max_u64(held[LEDGER_DATA], facts->is_loading ? facts->max_bytes : 0);
     uint64_t request =
         max_u64(facts->claimed_bytes > 0 ? facts->request_bytes : 0, facts->totals.reserved_bytes);
-    uint64_t spare = sub_or_zero(
-        facts->limit_bytes, margin + data + request + facts->overdrawn_bytes + fixed_bytes(facts));
+    uint64_t exempt = facts->overdrawn_bytes + facts->result_bytes;
+    uint64_t spare =
+        sub_or_zero(facts->limit_bytes, margin + data + request + exempt + fixed_bytes(facts));
     struct pressure_plan plan = {
         .bounds[LEDGER_DATA] = plan_data(facts, pool_min),
         .is_wasteful = waste > part(WASTE, spare),
@@ -231,8 +232,8 @@ struct pressure_plan rules_plan(const struct pressure_facts *facts) {
     };
     // Waste can grow faster than an account gives memory back, so the pool keeps a second margin.
     uint64_t pool = max_u64(sub_or_zero(spare, waste + margin), pool_min);
-    // Overdrawn clients are outside the pool, as far as the limit has the memory for both.
-    uint64_t outside = sub_or_zero(facts->overdrawn_bytes, sub_or_zero(pool_min + waste, spare));
+    // What is exempt from the bound is outside the pool, as far as the limit has the memory for both.
+    uint64_t outside = sub_or_zero(exempt, sub_or_zero(pool_min + waste, spare));
     uint64_t clients =
         facts->socket_bytes +
         sub_or_zero(held[LEDGER_CLIENTS], facts->request_bytes + outside + facts->connection_bytes);

@@ -57,6 +57,15 @@ Test(rules, data_yields_to_results_and_connections_but_not_to_other_output) {
     cr_expect_leq(data_bound(&facts), MB(1024 - 32 - 300));
 }
 
+Test(rules, memory_that_results_hold_is_not_promised_to_other_clients) {
+    struct pressure_facts facts = full_cache(0);
+    uint64_t before = rules_plan(&facts).bounds[LEDGER_CLIENTS];
+    add(&facts, LEDGER_DATA, -MB(500));
+    add(&facts, LEDGER_CLIENTS, MB(500));
+    facts.result_bytes = MB(500);
+    cr_expect_eq(rules_plan(&facts).bounds[LEDGER_CLIENTS], before);
+}
+
 Test(rules, a_request_evicts_what_it_lacks_and_never_more_than_its_size) {
     struct pressure_facts facts = full_cache(0);
     facts.request_bytes = facts.claimed_bytes = MB(100);
