@@ -776,6 +776,18 @@ def stalled_crowds_delay_no_request_or_reply_of_the_guaranteed_size(run):
 
 
 @scenario
+def prompt_client_in_a_stalled_crowd_is_served(run):
+    run.start_full()
+    crowd = [client for client, _ in stall(run, 20, b'')]
+    prompt = run.connect()
+    for clients in crowd[:12], [prompt], crowd[12:]:
+        for client in clients:
+            client.send('HMGET', 'page', 'html', 'html')
+        time.sleep(0.02)  # They queue in this order, before the first is found slow.
+    assert prompt.read() == [PAGE] * 2
+
+
+@scenario
 def slow_readers_are_closed_for_a_prompt_client(run):
     """Their replies take all that is left, and no key can be evicted."""
     def trickle():

@@ -3,7 +3,7 @@
  *
  * A client is overdrawn while it holds memory beyond the bound of clients. Others wait for it as long as
  * it is prompt. Once it is slow, only those wait that may be slow as well: a crowd that has asked
- * together can't be told apart before each has its memory.
+ * together can't be told apart before each has its memory. The caller sets an end to that wait.
  */
 #pragma once
 
