@@ -429,6 +429,14 @@ bool command_room_grow(size_t bytes) {
     return !room->is_refused;
 }
 
+bool command_room_grow_buffer(const struct buffer *buffer, size_t len) {
+    const struct command_context *context = running_command();
+    if (context != NULL &&
+        (buffer->len + len) / COMMAND_ROOM_STEP != buffer->len / COMMAND_ROOM_STEP)
+        context->worker->room.granted_until = mem_thread_bytes();
+    return command_room_grow(len);
+}
+
 bool command_room_check(const struct command_context *context) {
     if (LIKELY(!context->worker->room.is_refused)) return true;
     context->worker->room.is_refused = false;

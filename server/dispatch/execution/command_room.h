@@ -31,6 +31,9 @@ void command_room_make_for_heap(size_t bytes);
 /* For a loop that builds a result, before each round. `bytes` is what the round and the loop's end will
  * allocate. False, from then on: the loop must stop. Some nanoseconds, except once in a step. */
 MUST_USE bool command_room_grow(size_t bytes);
+/* The same for a round that appends `len` bytes to `buffer`. Its spare capacity takes memory as it is
+ * written, which no count of allocations shows. */
+MUST_USE bool command_room_grow_buffer(const struct buffer *buffer, size_t len);
 /* After such a loop. False: it was stopped, and this has answered with an error. */
 MUST_USE bool command_room_check(const struct command_context *context);
 

@@ -265,7 +265,7 @@ static void reply_matches(struct command_context *context, struct grep *grep,
     uint64_t count = 0;
     range_begin(&cursor, array, range);
     while (count < grep->limit && !regex_budget_is_spent(&grep->budget) &&
-           command_room_grow(sizeof(item)) && range_next(&cursor, &item)) {
+           command_room_grow_buffer(&found, sizeof(item)) && range_next(&cursor, &item)) {
         if (!grep_matches(grep, item.value)) continue;
         buffer_append(&found, &item, sizeof(item));
         count++;

@@ -59,7 +59,7 @@ void generic_write_payload(const struct data_type *type, const struct record *re
 }
 
 static enum status append_if_it_fits(void *arg, struct bytes bytes) {
-    if (!command_room_grow(bytes.len)) return STATUS_NO_MEMORY;
+    if (!command_room_grow_buffer(arg, bytes.len)) return STATUS_NO_MEMORY;
     buffer_append_bytes(arg, bytes);
     return STATUS_OK;
 }

@@ -293,7 +293,7 @@ static bool collect(struct command_context *context, struct sort_options *option
 /* -- patterns -- */
 
 static void append_copy(struct buffer *out, struct bytes value) {
-    if (command_room_grow(value.len)) buffer_append_bytes(out, value);
+    if (command_room_grow_buffer(out, value.len)) buffer_append_bytes(out, value);
 }
 
 /* Reads the key that the pattern makes from an element: a string, or with "->field" a field of a
