@@ -15,6 +15,7 @@
 #include "server/base/number.h"
 #include "server/base/pressure/pressure.h"
 #include "server/base/words.h"
+#include "server/command/value_bytes.h"
 #include "server/dispatch/execution/command_room.h"
 #include "server/dispatch/replay/origin.h"
 #include "server/dispatch/replay/replay.h"
@@ -403,6 +404,13 @@ static enum status check_memory(struct load *load, const struct aof_event *event
         return STATUS_OK;
     load->unchecked_bytes = 0;
     load->checked_bytes = mem_thread_bytes();
+    const struct command *row =
+        event->argc == 0
+            ? NULL
+            : command_table_find_logged(load->aof->made_of.modules->commands, event->argv[0]);
+    // In a transaction even these are copied, to its queue.
+    if (row != NULL && command_only_removes(row) && load->session.transaction == NULL)
+        bytes = STEP_BYTES;
     if (pressure_fits(PRESSURE_FINISH, bytes)) return STATUS_OK;
     const struct dispatch_hooks *hooks = dispatcher_hooks(load->aof->dispatcher);
     bool helps = !load->is_parked;

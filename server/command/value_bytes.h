@@ -7,6 +7,12 @@
 #include "server/base/minmax.h"
 #include "server/command/command.h"
 
+/* Commands such as DEL and HDEL only look their arguments up. */
+static inline bool command_only_removes(const struct command *row) {
+    return (row->keys[0].flags & KEY_DELETE) != 0 && row->keys[1].flags == 0 &&
+           (row->flags & (COMMAND_DENY_OOM | COMMAND_BLOCKING)) == 0;
+}
+
 /* For each argument, in the types that keep elements in a table. */
 static inline size_t command_record_bytes(const struct command *row) {
     enum { RECORD_BYTES = 32 };

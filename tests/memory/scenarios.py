@@ -1095,6 +1095,18 @@ def largest_writes_load_from_the_append_only_file(run):
 
 
 @scenario
+def removal_of_a_long_member_loads_without_a_copy(run):
+    options = {'appendonly': 'yes', 'auto-aof-rewrite-percentage': 0}
+
+    def fill(client):
+        client.call('SADD', 'k', PAGE * 20)
+        repeat(client, "'SET', n, ARGV[2]", 34000, PAGE[:2000])
+        client.call('SREM', 'k', PAGE * 20)
+    run.start({**options, 'maxmemory': 0}, folder=run.files_of(fill, options))
+    assert run.client.call('DBSIZE') == 34000
+
+
+@scenario
 def document_changes_everywhere_while_it_is_saved(run):
     run.start({'rdb-key-save-delay': 5000000})
     run.client.call_all([['SET', 'first', 1], ['SELECT', 1], ['JSON.SET', 'k', '$', '[]']])

@@ -27,12 +27,11 @@ static bool only_reads(const struct command *row) {
     return (row->flags & COMMAND_READONLY) != 0 && row->group != GROUP_SCRIPTING;
 }
 
-/* Commands such as DEL and HDEL only look their arguments up, and PFADD or BF.MADD only hash them. */
+/* Commands such as PFADD or BF.MADD only hash them. */
 static bool copies_arguments(const struct command *row) {
     const uint32_t hashing = CATEGORY_HYPERLOGLOG | CATEGORY_BLOOM | CATEGORY_CUCKOO | CATEGORY_CMS;
-    bool removes = (row->keys[0].flags & KEY_DELETE) != 0 && row->keys[1].flags == 0 &&
-                   (row->flags & (COMMAND_DENY_OOM | COMMAND_BLOCKING)) == 0;
-    return !only_reads(row) && !removes && !((row->categories & hashing) != 0 && row->arity < 0);
+    return !only_reads(row) && !command_only_removes(row) &&
+           !((row->categories & hashing) != 0 && row->arity < 0);
 }
 
 /* What a write of `len` bytes takes while it runs: its values, and its effects. A forwarded request is
