@@ -281,6 +281,12 @@ static bool compile(struct filter *filter, struct bytes text, struct bytes *out_
     return is_ordered && compile_end(&compiler);
 }
 
+size_t filter_needed_bytes(size_t text_len) {
+    const struct filter *filter = NULL;
+    size_t each = sizeof(*filter->program) + sizeof(*filter->stack) + sizeof(*filter->items);
+    return text_len > FILTER_MAX_BYTES ? 0 : (text_len + 1) * each;
+}
+
 struct filter *filter_create(struct bytes text, struct bytes *out_near) {
     *out_near = text;
     if (text.len > FILTER_MAX_BYTES) return NULL;

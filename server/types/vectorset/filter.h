@@ -18,6 +18,9 @@
 
 #define FILTER_MAX_BYTES ((size_t)64 * 1024)
 
+/* What filter_create allocates for a text of this length. */
+size_t filter_needed_bytes(size_t text_len);
+
 struct filter;
 
 /* NULL when the text is no filter; *out_near is then the part of the text that an error names. The

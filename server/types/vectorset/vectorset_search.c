@@ -1,6 +1,7 @@
 /* VSIM: the elements whose vectors are the most similar to another one. */
 #include "server/base/mem.h"
 #include "server/base/number.h"
+#include "server/dispatch/execution/command_room.h"
 #include "server/types/vectorset/filter.h"
 #include "server/types/vectorset/vectorset_internal.h"
 
@@ -91,6 +92,7 @@ static bool read_target(struct command_context *context, struct similarity *quer
 static bool read_filter(struct command_context *context, struct bytes text,
                         struct similarity *query) {
     struct bytes near;
+    if (!command_room_require(context, filter_needed_bytes(text.len))) return false;
     filter_destroy(query->filter);
     query->filter = filter_create(text, &near);
     if (query->filter != NULL) return true;

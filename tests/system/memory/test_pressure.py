@@ -34,6 +34,12 @@ def test_a_search_asks_for_its_lowercase_copy(lab):
         assert connection.call('ARGREP', 'k', '-', '+', 'MATCH', 'y', 'NOCASE') == [0]
 
 
+def test_a_vector_search_asks_for_its_filter(lab):
+    with start(lab).connect() as connection:
+        connection.call('VADD', 'k', 'VALUES', 2, 1, 0, 'a', 'SETATTR', '{"n":1}')
+        assert connection.call('VSIM', 'k', 'ELE', 'a', 'FILTER', '.n == 1' + ' ' * 65000) == [b'a']
+
+
 def test_migrate_keeps_a_key_whose_payload_can_not_fit(lab):
     node, target = start(lab, {'maxmemory-policy': 'noeviction'}), lab.node()
     with node.connect() as connection:
