@@ -97,7 +97,8 @@ const struct option acl_option_rows[] = {
         .name = "aclfile",
         .field = OPTION_STRING(struct acl_options, file),
         .doc = "File with one `user` line for each user. ACL LOAD reads it again, and ACL SAVE "
-               "writes it. With this option the configuration must not contain `user` lines.",
+               "writes it. With this option the configuration must not contain `user` lines, "
+               "and requirepass has no effect at the start.",
     },
     {
         .name = "acl-pubsub-default",

@@ -303,7 +303,7 @@ static const struct advice advices[] = {
                      "in INFO server for exclusive_wait_us_max."},
     {"expire-cycle", "Many keys expired at one time. Spread deadlines, for instance by some random "
                      "seconds."},
-    {"eviction-cycle", "Making room took long: far more than maxmemory was used, as after it was "
+    {"eviction-cycle", "Eviction took long: far more than maxmemory was used, as after it was "
                        "lowered. A lower maxmemory-eviction-tenacity makes smaller steps."},
     {"active-defrag-cycle", "Moving values together took long at a time. A lower "
                             "active-defrag-cycle-us makes shorter rounds."},

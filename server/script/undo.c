@@ -17,9 +17,9 @@
 
 #define NO_ROOM(what)                                                                              \
     "OOM The script was undone: " what " until it ends, in case it needs another shard."
-#define NO_ROOM_FOR_VALUES NO_ROOM("the memory limit leaves no room to keep what it overwrites")
+#define NO_ROOM_FOR_VALUES NO_ROOM("the memory limit is too low to keep what it overwrites")
 #define NO_ROOM_FOR_MESSAGES                                                                       \
-    NO_ROOM("script-memory-limit or the memory limit leaves no room to keep its messages")
+    NO_ROOM("script-memory-limit or the memory limit is too low to keep its messages")
 
 struct saved_key {
     struct slot_index_node node; /* Must be first. */

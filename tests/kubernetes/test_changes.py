@@ -97,7 +97,7 @@ def test_mistakes_reach_no_pod(space, tmp_path):
     assert 'memory limit leaves' in space.refusal('maxmemoryPercent=20')
     assert space.expect_no_loss('wrong configurations')['refusals'] == []
 
-    assert 'no room' in space.refusal('shards=1')
+    assert 'too little memory' in space.refusal('shards=1')
     assert space.expect_no_loss('a shrink without room')['refusals'] == []
 
 

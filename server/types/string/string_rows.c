@@ -225,7 +225,7 @@ const struct command string_commands[] = {
         .handler = string_append,
         .since = "2.0.0",
         .summary = "Add bytes at the end of a string, making the key if needed",
-        .complexity = "O(1) amortised: room is made for later appends",
+        .complexity = "O(1) amortised: memory is reserved for later appends",
         .arguments = key_value_arguments,
     },
     {

@@ -29,7 +29,7 @@ def test_no_verb_moves_slots_to_a_node_without_room(lab):
     for words in (drain, ('del-node', first.address, last.id, '--cluster-drain'), (*shape([first, second]), '--cluster-exact'),
                   ('rebalance', first.address, '--cluster-weight', last.id + '=0')):
         done = tool(*words, check=False)
-        assert done.returncode == 1 and first.address + ' has no room' in done.stdout, words
+        assert done.returncode == 1 and first.address + ' has too little memory' in done.stdout, words
     assert last.call('DBSIZE') == 100 and len(last.call('CLUSTER', 'SLOTS')) == 3
     tool(*drain, '--plan', '--cluster-ignore-memory')
     first.call('CONFIG', 'SET', 'maxmemory', '100mb')

@@ -30,7 +30,7 @@ def test_a_change_is_checked_before_nodes_are_removed(lab):
     for options, reason in [({'maxmemory-polcy': 'noeviction'}, 'maxmemory-polcy'), ({'aclfile': 'missing'}, 'does not start'),
                             ({'requirepass': 'a', 'masterauth': 'b'}, 'could not log in'),
                             ({'appenddirname': 'other'}, 'one node at a time'), ({'maxmemory': '1%'}, 'memory limit leaves'),
-                            ({'maxmemory': '35mb'}, 'no room')]:
+                            ({'maxmemory': '35mb'}, 'too little memory')]:
         assert reason in prepare(lab, [first], options, '--cluster-memory-limit', 1 << 30, status=1)
     prepare(lab, nodes, {'hz': 20}, shards=2)
     prepare(lab, [first], {}, '--plan')

@@ -205,7 +205,7 @@ static bool check_limit(const struct rollout *rollout, struct report *report) {
             room >= before - before / 1000)
             continue;
         report_error(report,
-                     "[ERR] %s:%d holds %.1f MB, and the new memory limit leaves room for %.1f MB. "
+                     "[ERR] %s:%d holds %.1f MB, and the new memory limit allows only %.1f MB. "
                      "Choose a higher limit, or first add shards or %s.\n",
                      host_of(at), at->node->port, megabytes(data_bytes(at)), megabytes(room),
                      evicts ? "lower only maxmemory" : "delete keys");
@@ -229,8 +229,9 @@ static bool check_room(const struct rollout *rollout, struct report *report) {
     uint64_t share = total / rollout->shard_count;
     if (shard_count <= rollout->shard_count || share <= room) return true;
     report_error(report,
-                 "[ERR] The remaining shards have no room: each would hold about %.1f MB, and %.1f "
-                 "MB fit. Raise the memory limit first, delete keys or keep more shards.\n",
+                 "[ERR] The remaining shards have too little memory: each would hold about %.1f "
+                 "MB, and %.1f MB fit. Raise the memory limit first, delete keys or keep more "
+                 "shards.\n",
                  megabytes(share), megabytes(room));
     return false;
 }

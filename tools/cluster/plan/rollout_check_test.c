@@ -156,7 +156,7 @@ Test(rollout_check, a_full_node_may_keep_its_limit) {
 
 Test(rollout_check, fewer_shards_need_room) {
     rollout.shard_count = 1;
-    cr_assert(is_refused("no room"));
+    cr_assert(is_refused("too little memory"));
     rollout.maxmemory_bytes = rollout.container_bytes = 200000;
     cr_assert(passes());
 }

@@ -131,7 +131,7 @@ static const struct entry options[] = {
      "with --tls: the source is not encrypted; import needs --cluster-copy"},
     {"--cluster-from-user", "user of the source"},
     {"--cluster-grace", "how long what has begun may go on after an interrupt"},
-    {"--cluster-ignore-memory", "moves slots also to a node that has no room for their keys"},
+    {"--cluster-ignore-memory", "moves slots also to a node with too little memory for their keys"},
     {"--cluster-ignore-missing", "it is fine if the node is gone already"},
     {"--cluster-keep-users", "restore only adds users; follow leaves them alone"},
     {"--cluster-local-users", "without shared state, saves the users of one node"},

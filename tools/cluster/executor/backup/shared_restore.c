@@ -139,8 +139,8 @@ static bool choose_lines(struct shared_restore *restore, enum backup_part_kind k
         }
         (fails ? report_error : report_warning)(
             &executor->report,
-            "%s The %s '%.*s' differs in the cluster and is not restored; --cluster-replace "
-            "overwrites it.\n",
+            "%s The %s '%.*s' differs in the cluster and is not restored; "
+            "--cluster-restore-on-conflict replace overwrites it.\n",
             fails ? "[ERR]" : "***", kind == BACKUP_PART_USERS ? "user" : "option",
             BYTES_PRINTED(name));
         is_fine &= !fails;

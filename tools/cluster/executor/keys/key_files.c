@@ -100,11 +100,11 @@ void executor_tell_database_stays(const struct executor *executor, uint32_t db) 
 }
 
 void executor_tell_conflict_options(struct executor *executor) {
+    bool is_import = strcmp(executor->op, "import") == 0;
     report_reason(&executor->report,
-                  "--cluster-replace overwrites such keys; --cluster-restore-on-conflict skip "
-                  "keeps them%s.\n",
-                  strcmp(executor->op, "import") == 0 ? " (from a server: with --cluster-copy)"
-                                                      : "");
+                  "%s overwrites such keys; --cluster-restore-on-conflict skip keeps them%s.\n",
+                  is_import ? "--cluster-replace" : "--cluster-restore-on-conflict replace",
+                  is_import ? " (from a server: with --cluster-copy)" : "");
 }
 
 /* An import goes on without the keys of a database that the cluster lacks, as it does from a

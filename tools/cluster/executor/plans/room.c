@@ -78,9 +78,9 @@ static void refuse(struct executor *executor, const struct cluster_node *node,
     figures_append_size(use->limit_bytes, &sizes);
     report_error(
         &executor->report,
-        "[ERR] %s:%d has no room for the slots: it would hold about %.*s. Raise maxmemory, "
-        "delete keys or keep more shards. --cluster-ignore-memory moves the slots anyway, "
-        "and the node may then %s.\n",
+        "[ERR] %s:%d has too little memory for the slots: it would hold about %.*s. Raise "
+        "maxmemory, delete keys or keep more shards. --cluster-ignore-memory moves the slots "
+        "anyway, and the node may then %s.\n",
         node->host, node->port, BYTES_PRINTED(buffer_view(&sizes)),
         use->evicts ? "evict keys" : "run out of memory");
     executor_flush(executor);
