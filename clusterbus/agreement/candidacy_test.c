@@ -353,7 +353,7 @@ Test(candidacy, a_replica_whose_restart_the_log_lacks_at_its_end_must_catch_up_t
     start(&f);
     stand_by_order(&f);
     f.now.mono_ms += f.config.manual_failover_timeout_ms + 1;
-    cr_assert(!wins(&f)); /* It declines, which counts as a restart. */
+    cr_assert(!wins(&f)); /* The replica declines, which counts as a restart. */
     f.facts.confirms_some = true;
     fixture_commit(&f, TOPOLOGY_END, 'b', 'b', false);
     fixture_hear_primary(&f);

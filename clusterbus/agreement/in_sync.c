@@ -294,7 +294,7 @@ static void await_set(struct bus *bus) {
     }
 }
 
-/* Without a log nothing keeps an election from overlooking a write. */
+/* Waits for all live replicas: without a metadata log, an election could overlook a write. */
 static void await_living(struct bus *bus) {
     for (uint32_t i = 0; i < bus->facts.replica_count; i++) {
         const struct node *node = node_find(bus, &bus->facts.replicas[i].node);

@@ -282,7 +282,8 @@ static bool send_planned_election(struct bus *bus, struct bytes entry) {
     const struct node *leader = node_find(bus, &bus->agreement->log.leader);
     if (leader == bus->myself) return held_elections_add(bus, entry);
     if (leader == NULL || !node_is_reachable(leader)) return send_proposal(bus, entry);
-    message_send_gossip(bus, leader->out_link, WIRE_PONG); /* It shows that both hold one log. */
+    /* The PONG shows the leader that both nodes hold the same log. */
+    message_send_gossip(bus, leader->out_link, WIRE_PONG);
     log_send(bus, leader, LOG_MESSAGE_RELAY, entry);
     return true;
 }

@@ -28,7 +28,8 @@ struct claim {
     bool same_shard;
     bool had_slots;
     uint32_t took_from_served;
-    bool may_succeed; /* It is a new primary, and settled epochs decide against its predecessor. */
+    /* The claimant is a new primary: settled epochs decide against its predecessor. */
+    bool may_succeed;
     bool needs_epoch; /* I take or keep a slot that I have imported from it. */
     bool has_dirty;
     bool has_unmoved;

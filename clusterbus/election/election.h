@@ -160,7 +160,7 @@ void hand_over_run(struct bus *bus); /* At each step. */
 bool hand_over_may_be_undone(const struct bus *bus);
 void hand_over_undo(struct bus *bus);
 void hand_over_note_claim(struct bus *bus, const struct node *sender); /* Before it is applied. */
-/* The same for a third node's UPDATE: the former primary may be away again. */
+/* Notes a former primary's claim from a third node's UPDATE: that primary may be away again. */
 void hand_over_note_update(struct bus *bus, const struct wire_message *message);
 
 static inline bool hand_over_is_running(const struct bus *bus) {

@@ -6,7 +6,8 @@
 enum restart_outcome { RESTART_SERVE, RESTART_WAIT, RESTART_YIELD };
 
 struct restart_facts {
-    bool may_lack_writes; /* It crashed, and its files can be compared with a replica's data. */
+    /* The primary crashed, and its files are comparable with a replica's data. */
+    bool may_lack_writes;
     /* The log ended while the best of the primary and its replicas was outside the in-sync set. */
     bool may_lack_confirmed_writes;
     /* How much of the history that it was serving its files have, and the best replica that may be

@@ -266,7 +266,7 @@ uint8_t *open_slots_put(const struct bus *bus, uint8_t *at, struct wire_header *
 /* ---- message.c ---- */
 
 void message_send_gossip(struct bus *bus, struct link *link, enum wire_type type);
-/* The same with few gossip entries, if the cluster uses lists. */
+/* Like message_send_gossip, but with few gossip entries if the cluster uses lists. */
 void message_send_brief(struct bus *bus, struct link *link, enum wire_type type);
 /* A brief PONG with this extension, if the node has a link. */
 void message_send_news(struct bus *bus, const struct node *to, struct wire_extension news);

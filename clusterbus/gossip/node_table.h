@@ -100,8 +100,8 @@ struct node {
     uint64_t config_epoch;     /* Change it with node_set_epoch, since the slot map has it, too. */
     uint64_t settled_epoch;    /* At most config_epoch: slots/epochs.c. node_set_epoch sets both. */
     uint64_t answered_epoch;   /* The current epoch in its last answer to a ping. */
-    bool lacks_settled_epochs; /* It is another server, or an earlier release. */
-    bool is_replaced;          /* It has a successor, though it may keep slots that this lacks. */
+    bool lacks_settled_epochs; /* The node runs another server, or an earlier release. */
+    bool is_replaced; /* The node has a successor, but may keep slots that the successor lacks. */
     uint64_t created_ms;
     uint64_t answered_ms; /* When the last ping was sent that the node has answered. */
     uint64_t failed_ms;
@@ -113,7 +113,7 @@ struct node {
     /* When it was first heard since the start; 0: known from the file or from others only. */
     uint64_t met_ms;
     bool claims_primary; /* In its last header. A metadata log may give it another role. */
-    bool tells_data;     /* Its last packet with gossip had `data`, which is zero otherwise. */
+    bool tells_data;     /* The node's last gossip packet had `data`, which is zero otherwise. */
     struct wire_data_status data;
     bool has_changed_data; /* Since a hand-over to this node. In nodes.conf. */
     uint64_t gossip_ms;  /* When its last packet with gossip came. It names all whom it suspects. */

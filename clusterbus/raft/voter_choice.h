@@ -20,7 +20,7 @@ struct raft_candidate {
     uint64_t shard;
     bool is_primary; /* With slots. */
     bool is_down;
-    bool has_resigned; /* It stops cleanly, or has done so. */
+    bool has_resigned; /* The node is stopping cleanly, or has done so. */
     bool is_leader;
     bool is_voter; /* At present. */
     enum raft_fitness fitness;

@@ -36,7 +36,7 @@ static inline struct node *slot_source(const struct bus *bus, uint16_t slot) {
 
 enum crossing {
     CROSSING_NONE,       /* The claim counts. */
-    CROSSING_MAY_BE_OLD, /* It counts if the claimant repeats it in the answer to a new ping. */
+    CROSSING_MAY_BE_OLD, /* The claim counts if the answer to a new ping repeats it. */
     CROSSING_UNRELEASED, /* This node keeps the slot, and needs a higher epoch. */
 };
 

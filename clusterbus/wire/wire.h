@@ -139,9 +139,9 @@ enum wire_log_flag {
     WIRE_LOG_NOT_A_MEMBER = 0x400,  /* The receiver is not in its view. */
     /* It has no need of its own for a log. Nodes that don't know `auto` always want one. */
     WIRE_LOG_IS_OPTIONAL = 0x800,
-    WIRE_LOG_IS_STOPPING = 0x1000,         /* It writes its last files, and serves nothing. */
-    WIRE_LOG_RESIGNS = 0x8000,             /* It stops. A primary tells this before IS_STOPPING. */
-    WIRE_LOG_KNOWS_MANY_VOTERS = 0x100000, /* It can decode more than eight voters. */
+    WIRE_LOG_IS_STOPPING = 0x1000, /* It writes its last files, and serves nothing. */
+    WIRE_LOG_RESIGNS = 0x8000,     /* The sender stops. A primary sets this before IS_STOPPING. */
+    WIRE_LOG_KNOWS_MANY_VOTERS = 0x100000, /* The sender can decode more than eight voters. */
 };
 
 /* What a node tells of its metadata log. On the wire: these numbers, 8 bytes each. */

@@ -110,7 +110,7 @@ void aof_reader_destroy(struct aof_reader *reader); /* NULL is fine. */
 
 /* Appends the next bytes of the file, which are copied. */
 void aof_reader_feed(struct aof_reader *reader, struct bytes piece);
-/* The same without a copy: the caller writes up to `cap` bytes to the result, and then commits them. */
+/* Feeds the reader without a copy: write up to `cap` bytes to the result, then commit them. */
 uint8_t *aof_reader_reserve(struct aof_reader *reader, size_t cap);
 void aof_reader_commit(struct aof_reader *reader, size_t len);
 

@@ -13,5 +13,5 @@ struct name_set {
 /* Copies the name. False: it was there already. O(log n). */
 bool name_set_add(struct name_set *set, struct bytes name);
 bool name_set_has(const struct name_set *set, struct bytes name);
-void name_set_remove(struct name_set *set, struct bytes name); /* It may be missing. */
+void name_set_remove(struct name_set *set, struct bytes name); /* `name` may be absent. */
 void name_set_clear(struct name_set *set);

@@ -8,7 +8,7 @@ enum standby_role {
     STANDBY_ACTIVE, /* An ordinary cluster, which takes writes. */
     STANDBY_FOLLOWS,
     STANDBY_TAKING_OVER,  /* A standby that was asked for a switchover. */
-    STANDBY_HANDING_OVER, /* Its source, which has stopped taking writes. */
+    STANDBY_HANDING_OVER, /* The source in a switchover, which has stopped taking writes. */
 };
 
 /* As a number, the members are in this order of significance. All nodes adopt the highest. */
@@ -34,14 +34,14 @@ static inline uint64_t standby_epoch_number(struct standby_epoch epoch) {
 enum position_state {
     POSITION_NONE,
     POSITION_WHOLE,
-    POSITION_PARTIAL, /* Its keys are being replaced in steps, or a write has failed. */
+    POSITION_PARTIAL, /* The slot's keys are being replaced in steps, or a write has failed. */
     POSITION_HALTED,  /* Whole, but the source has lost its data. */
 };
 
 /* Which state of the source a slot has. Ids are digests of the real ones. All zero: none. */
 struct position {
     uint64_t state;  /* enum position_state */
-    uint64_t link;   /* It counts only while the epoch has this link. */
+    uint64_t link;   /* The position counts only while the epoch has this link. */
     uint64_t writer; /* The follower's process. */
     uint64_t node;   /* The source's primary. */
     uint64_t history;
@@ -60,7 +60,7 @@ static inline bool position_is_complete(const struct position *position, uint64_
            (position->state == POSITION_WHOLE || position->state == POSITION_HALTED);
 }
 
-/* Its members in order, each after a colon. */
+/* Writes the position's members in order, each after a colon. */
 void position_write(const struct position *position, struct buffer *out);
 MUST_USE bool position_read(struct bytes text, struct position *out);
 

@@ -145,8 +145,8 @@ bool cluster_confirms_writes(struct cluster *cluster);
 /* See struct lifecycle_hooks. No client may write any more. */
 bool cluster_hand_over(struct cluster *cluster, bool is_by_signal);
 
-/* The data are in memory, and cluster_note_loaded has said where they come from: begins to listen
- * on the bus port and to talk. Before the workers run. False: `error` names the address. */
+/* Starts the bus and listens on its port. Call after the load and cluster_note_loaded, before
+ * the workers run. False: `error` names the address. */
 bool cluster_start(struct cluster *cluster, char *error, size_t cap);
 /* Tells the shard that this node is about to write its last files, or that it goes on after all. A
  * replica waits up to a second to be out of the in-sync set. Everything is parked. */

@@ -145,8 +145,7 @@ struct cluster {
     bool has_stopped_cleanly;
     _Atomic bool has_other_data; /* Than it may have handed over: see bus_find_stand_in. */
     bool may_hold_backup; /* See cluster_note_last_stop. Changes while everything is parked. */
-    bool
-        may_take_back; /* It has started with the files of its hand-over, and follows nobody yet. */
+    bool may_take_back; /* This node started with its hand-over's files, and follows nobody yet. */
     uint64_t change_count;          /* For the facts; under the lock. */
     struct bus_position logged;     /* At the end of the loaded file. */
     struct bus_history log_history; /* See cluster_note_log_history. */
@@ -233,12 +232,12 @@ struct cluster {
     struct standby_state standby;
     _Atomic bool is_taking_over;   /* bus_is_taking_over, until the promotion has been applied. */
     _Atomic bool awaits_sync;      /* A replica that could not take over yet. */
-    _Atomic bool is_needed_spare;  /* It has no shard yet, and some shard lacks a node. */
+    _Atomic bool is_needed_spare;  /* This node has no shard yet, and some shard lacks a node. */
     _Atomic bool awaits_successor; /* Until a replica has taken over, or none can. */
 
     /* Changed while everything is parked. */
     struct route_node *nodes;
-    struct route_node *node_buckets[NODE_BUCKETS]; /* The same by id. */
+    struct route_node *node_buckets[NODE_BUCKETS]; /* `nodes`, hashed by id. */
     uint64_t owners_version;
     struct transfers transfers;
     struct notifications notifications;
@@ -354,8 +353,8 @@ bool links_figures(struct cluster *cluster, uint64_t link, struct link_figures *
 
 /* Writes the bus's state to nodes.conf and notes the promise. The lock is held. */
 void promises_note(struct cluster *cluster, bool must_be_durable);
-/* The same for a step. A large cluster's state is only announced: the file's thread formats it once
- * for all steps until its next write. */
+/* Like promises_note, for a step. A large cluster's state is only announced: the file's thread
+ * formats it once for all steps until its next write. */
 void promises_note_step(struct cluster *cluster, bool must_be_durable);
 /* Writes an announced state, with the result of nodes_file_put. The lock is held. */
 uint64_t promises_write(struct cluster *cluster);

@@ -65,7 +65,7 @@ enum {
     COMMAND_MODULE = 1 << 28, /* Redis has it in a module, and COMMAND says so. */
     /* A long value stays in the buffer in which it has arrived (blob_adopt), so it needs no copy. */
     COMMAND_ADOPTS_VALUE = 1 << 29,
-    /* Its handler calls consume_arguments, so a long request needs no copy. */
+    /* The command's handler calls consume_arguments, so a long request needs no copy. */
     COMMAND_CONSUMES_VALUES = 1 << 30,
 };
 

@@ -215,7 +215,7 @@ enum watch_state {
 
 struct watch {
     enum watch_state state;
-    struct lane *lane;  /* Its stream may have watched keys. NULL: none has. */
+    struct lane *lane;  /* The lane whose stream may have watched keys, or NULL. */
     uint64_t number;    /* Grows with each NOTE_WATCH, so that late answers are ignored. */
     struct buffer keys; /* As in NOTE_WATCH. */
     uint32_t key_count;

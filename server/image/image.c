@@ -84,7 +84,7 @@ static bool admit_commands(void *context, size_t bytes) {
 
 static void flush_commands(void *context, struct bytes first, struct bytes rest, uint32_t count) {
     const struct image_batch batch = {first.len + rest.len, count};
-    (void)flush_output(context, bytes_of(&batch, sizeof(batch))); // It can't fail.
+    (void)flush_output(context, bytes_of(&batch, sizeof(batch))); // flush_output can't fail.
     (void)flush_output(context, first);
     (void)flush_output(context, rest);
 }

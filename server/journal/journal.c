@@ -265,7 +265,8 @@ static void note_size(struct journal *journal, uint64_t begin) {
 
 /* -- the lock and the window -- */
 
-/* Waits for the copies into the window, and adds their bytes to the last block and to the log. */
+/* Locks the journal, which waits for the writers that copy into the window. Then adds their
+ * bytes to the lengths of the last block and of the log. */
 static void lock(struct journal *journal) {
     slot_lock_acquire(&journal->lock);
     const struct window *window = &journal->window;

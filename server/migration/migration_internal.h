@@ -61,8 +61,8 @@ struct slot_moves {
     uint64_t export_count;     /* Since the start: the number of the last one. */
     _Atomic bool is_posted;    /* The node's loop will look at the exports. */
     void (*work)(void *moves); /* What it runs then. */
-    uint64_t
-        settled_ms; /* Monotonic: when labels were last looked at while keys were being deleted. */
+    /* Monotonic time of the last check of the labels, which is throttled during deletions. */
+    uint64_t settled_ms;
     uint64_t old_arrivals; /* The last replication_old_arrivals. */
     /* Changed while everything is parked. */
     struct slot_stream *streams[BUS_SLOT_COUNT]; /* Where changes of a slot go; NULL: nowhere. */

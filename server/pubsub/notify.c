@@ -110,7 +110,7 @@ struct event {
     struct pubsub *pubsub;
     unsigned db;
     enum message_source source;
-    bool is_dropped; /* Its texts don't fit into memory, so its subscribers are closed. */
+    bool is_dropped; /* The event's texts don't fit into memory, so its subscribers are closed. */
 };
 
 /* `bytes` is what the texts of the event take while they are put together. */

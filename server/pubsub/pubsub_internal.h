@@ -63,7 +63,7 @@ void pubsub_leave_kind(struct pubsub *pubsub, const struct session *session,
 void pubsub_list_own(struct pubsub *pubsub, const struct session *session,
                      enum subscription_kind kind, struct name_list *out);
 
-/* Where else a message appears. A client of the forwarding port must get it once. */
+/* Tells which node delivers a message, so that a client of the forwarding port gets it once. */
 enum message_source {
     MESSAGE_EVERYWHERE, /* PUBLISH: it gets it from its own node. */
     MESSAGE_ORIGINAL,   /* SPUBLISH or a keyspace event: it gets it from this node, */

@@ -60,7 +60,7 @@ struct snapshot_pass {
     _Atomic uint64_t headroom_at_ms; /* When the process's memory was last looked at. */
 
     /* For the pass's thread. */
-    struct pass_scanner main; /* Its writer is the main lane. */
+    struct pass_scanner main; /* The scanner that writes the main lane. */
     struct stash_tail main_tail;
     struct stash_tail string_tail;
     pthread_t pump;

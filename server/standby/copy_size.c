@@ -31,7 +31,7 @@ static uint64_t bulk_bytes(uint64_t len) {
     return count_digits(len) + len + sizeof("$\r\n\r\n") - 1;
 }
 
-/* It ends early once the value alone is longer than the copy. */
+/* Measures the value, but stops early once the value alone is longer than the copy. */
 static uint64_t measure_value(struct measurement *measurement, const struct record *record) {
     const struct data_type *type = databases_type(measurement->databases, record);
     struct rdb_writer *writer = &measurement->writer;

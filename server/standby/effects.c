@@ -98,7 +98,7 @@ static void run_effect(struct command_context *context, struct session *session,
         return;
     }
     resolve(context, effect);
-    effect->has_key = false; // It was hashed before the SELECTs had run.
+    effect->has_key = false; // The key was hashed before the SELECTs had run.
     dispatch_run_foreign(context, session, effect);
     if (UNLIKELY(session->reply.error_count != errors) && !loads_functions(effect->entry->row))
         databases_positions(context->databases)[find_slot(context, session->db, effect)].state =
@@ -106,7 +106,7 @@ static void run_effect(struct command_context *context, struct session *session,
 }
 
 bool effects_run(struct command_context *context, struct bytes text, uint32_t *db) {
-    struct command_batch ahead = {0}; // It prefetches the keys.
+    struct command_batch ahead = {0}; // This batch prefetches the keys.
     struct buffer replies = {0};
     struct buffer error = {0};
     struct session session;

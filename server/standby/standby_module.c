@@ -13,7 +13,7 @@ static void append_number(struct buffer *out, const char *name, uint64_t value) 
     buffer_append_format(out, "%s:%llu\r\n", name, (unsigned long long)value);
 }
 
-/* The same for any order of the libraries. */
+/* The digest does not depend on the order of the libraries. */
 static uint64_t digest_functions(const struct command_modules *modules) {
     const struct libraries *libraries = scripts_libraries(modules->scripts);
     uint64_t sum = 0;

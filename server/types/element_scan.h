@@ -40,8 +40,8 @@ void element_scan_reply_table(struct command_context *context, struct element_sc
                               const struct table *table, const struct table_hasher *hasher,
                               void (*visit)(void *arg, struct record *record), void *arg);
 
-/* The same for another structure. `seed` is that of its order. `step` visits about scan->count
- * elements from scan->place on and returns the place after them. */
+/* Like element_scan_reply_table, for another structure. `seed` is that of the structure's order.
+ * `step` visits about scan->count elements from scan->place on and returns the place after them. */
 void element_scan_reply_step(struct command_context *context, struct element_scan *scan,
                              uint64_t seed, uint64_t (*step)(void *arg, struct element_scan *scan),
                              void *arg);

@@ -22,7 +22,7 @@ struct push {
     struct blob *shared; /* SHARED_PART, which each worker and each loan borrows; or NULL. */
     size_t bytes;
     uint16_t worker;
-    bool is_dropped; /* Its content did not fit. */
+    bool is_dropped; /* The push's content did not fit into memory. */
     uint32_t count;
     uint64_t ids[];
 };

@@ -1130,7 +1130,7 @@ def documents_load_without_room_for_their_text(run):
         run.node.kill()
         run.start(folder=run.node.folder)
         assert run.client.call('MEMORY', 'USAGE', 'k') > 64 * MB
-        if root == '[]':  # There is no room for a copy either.
+        if root == '[]':  # A copy does not fit into memory either.
             assert run.client.call('JSON.MSET', 'k', '$[9]', 1, 'k', '$[0:2]', 1) == b'OK'
         run.node.kill()
 

@@ -98,7 +98,8 @@ static void prepare_zipf(struct key_picker *picker) {
     picker->first_edge = 2 - place_of(skew, area_at(skew, 2.5) - exp(-skew * log(2)));
 }
 
-/* A permutation of the keys: one of the next power of two, applied until it hits a key again. */
+/* Maps a rank to a key by cycle walking: repeats a permutation of the next power of two until
+ * the result is a valid key. */
 static uint64_t scatter(const struct key_picker *picker, uint64_t rank) {
     do {
         rank = (rank * 0x9e3779b97f4a7c15u + 0x1234567u) & picker->mask;

@@ -153,7 +153,8 @@ bool rdb_keys_has_checksum(const struct rdb_keys *keys) {
 
 bool rdb_keys_is_intact(const struct rdb_keys *keys) {
     if (keys->bytes.len <= CHECKSUM_BYTES) return false;
-    if (rdb_unreadable_file(keys->bytes.data) != NULL) return true; // Its checksum is inside.
+    // A compressed file has its checksum inside.
+    if (rdb_unreadable_file(keys->bytes.data) != NULL) return true;
     size_t len = keys->bytes.len - CHECKSUM_BYTES;
     uint64_t stored = 0;
     for (unsigned i = 0; i < CHECKSUM_BYTES; i++)

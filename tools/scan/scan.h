@@ -21,7 +21,7 @@
 #include "server/base/compiler.h"
 #include "tools/client/client.h"
 
-/* The questions about each key; a set. */
+/* Bit flags: what to fetch for each key. */
 enum scan_question {
     SCAN_TYPE = 1,
     SCAN_LENGTH = 2, /* In the units of key_type.h. Needs SCAN_TYPE. */

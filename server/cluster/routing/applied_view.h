@@ -14,7 +14,7 @@
 struct cluster;
 
 struct applied_node {
-    struct bus_node_view view; /* Its pointers lead to `texts` and `slots`. */
+    struct bus_node_view view; /* The view points into `texts` and `slots`. */
     uint64_t digest;           /* See bus_node_digest_at. */
     bool is_in_log;
     struct bus_member_view member; /* With is_in_log. */

@@ -266,7 +266,8 @@ static void apply_one(struct cluster *cluster, struct dispatch_worker *worker,
         protect_own_data(cluster);
         session_host_retry_paused(modules->host); // Paused writers are redirected now.
         atomic_store(&cluster->follow_number, effect->follow_number);
-        loop_post(cluster->loop, cluster->drivers->tick, cluster); // It returns the read lease.
+        // The tick returns the read lease.
+        loop_post(cluster->loop, cluster->drivers->tick, cluster);
         break;
     case BUS_EFFECT_BECOME_PRIMARY:
         replication_promote(modules->replication);

@@ -70,7 +70,7 @@ struct replay_job {
     struct worker_clock clock; /* All its commands have one time. */
     uint32_t lock_holder;      /* The caller's number in the slots' locks. */
     bool is_logged;
-    bool is_load; /* It fails at the memory limit. */
+    bool is_load; /* The batch is part of a load, which fails at the memory limit. */
     _Atomic uint64_t needed_bytes;
     _Atomic bool has_errors;
 } CACHE_ALIGNED;

@@ -121,7 +121,7 @@ struct session {
     bool is_no_touch;
     bool takes_redirects;  /* CLIENT CAPA redirect: a replica may send it to the primary. */
     bool is_import_source; /* CLIENT IMPORT-SOURCE: see ADMISSION_IMPORT. */
-    bool can_wait;         /* SESSION_PRIMARY: its writes may be put aside. */
+    bool can_wait;         /* SESSION_PRIMARY: the stream's writes may be postponed. */
     bool is_monitor;
     bool is_unix_socket;
     bool is_encrypted; /* Came over TLS. */

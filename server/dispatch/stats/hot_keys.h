@@ -25,7 +25,7 @@
 enum { HOT_KEYS_SET = 8 }; /* Places of a set. */
 
 struct hot_key {
-    uint64_t order; /* With slot and db it identifies the key. */
+    uint64_t order; /* Part of the key's hash; identifies the key together with slot and db. */
     uint32_t db;
     uint16_t slot;
     uint16_t name_len; /* Of the stored part. */

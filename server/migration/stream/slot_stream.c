@@ -314,7 +314,8 @@ static void leave_slot(struct slot_stream *stream) {
     stream->slot++;
 }
 
-/* Its output is incomplete, so the walk must not leave the slot before the move is aborted. */
+/* A failed stream's output is incomplete, so the walk must not leave the slot before the move is
+ * aborted. */
 static bool has_failed(const struct slot_stream *stream) {
     return (stream->has_lost_parts || stream->store.is_cancelled) && !stream->is_aborted;
 }

@@ -189,7 +189,7 @@ struct bytes file_peek(struct replica *replica) {
 /* How a replica gets its snapshot. */
 enum sync_way {
     /* Below this, an enum rdb_dialect: directly from a pass in it, together with others. */
-    SYNC_OF_SLOTS = RDB_DIALECT_COUNT, /* The same for followers, with the slots that they lack. */
+    SYNC_OF_SLOTS = RDB_DIALECT_COUNT, /* From a pass over the slots that followers lack. */
     SYNC_BY_FILE,                      /* From the dump file, together with others. */
     SYNC_WITHOUT_KEYS                  /* Libraries alone, or nothing: made at once, for itself. */
 };

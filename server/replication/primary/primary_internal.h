@@ -132,7 +132,7 @@ struct sync_file {
  * and WAIT still counts them. */
 struct hand_over_acks {
     uint64_t demoted_ms; /* Monotonic. 0: this node has not become a replica that way. */
-    uint64_t deposed_ms; /* Its last demotion without a hand-over, which may have lost writes. */
+    uint64_t deposed_ms; /* This node's last demotion without a hand-over; writes may be lost. */
     bool is_recording;
     uint32_t count;
     struct last_ack {

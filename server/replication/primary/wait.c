@@ -305,7 +305,7 @@ static struct audience find_audience(struct replication *replication) {
     for (REPLICAS_EACH(replica, replication)) {
         if (!replica_is_listed(replica) || replica->purpose != PURPOSE_STREAM) continue;
         audience.all_know_vrestore &= replica_can(replica, CAPA_VRESTORE);
-        if (!replica_can(replica, CAPA_PSYNC)) continue; // It runs no commands.
+        if (!replica_can(replica, CAPA_PSYNC)) continue; // Such a reader runs no commands.
         audience.all_know_setslot &= follows_slots(replica);
         if (!follows_slots(replica)) continue;
         audience.count++;

@@ -329,7 +329,7 @@ static size_t apply(struct replication *replication, struct bytes bytes) {
     primary->has_getack = false;
     dispatch_batch_begin(replication->worker);
     size_t replayed = 0;
-    // A single command comes first: under maxmemory it makes room.
+    // One command runs before each batch, so that eviction runs under maxmemory.
     while (!primary_link_is_stale(primary) &&
            apply_one(replication, &primary->request, &is_broken)) {
         if (turn_should_yield(turn)) turn_yield(turn);

@@ -20,7 +20,7 @@ enum {
     RETRY_MS = 2000,
 };
 
-/* Its name follows. */
+/* The key's name follows this struct. */
 struct copied_key {
     struct bytes value; /* In the mapped file. */
     int64_t expires_at_ms;

@@ -57,7 +57,7 @@ struct link {
 void link_lock(struct link *link); /* Also sets the follower's clock. */
 void link_unlock(struct link *link);
 void link_sleep(const struct link *link, unsigned ms); /* Or until the link ends. */
-enum link_message { LINK_NOTICE, LINK_WARNING, LINK_FAILURE /* It ends the link. */ };
+enum link_message { LINK_NOTICE, LINK_WARNING, LINK_FAILURE /* A failure ends the link. */ };
 /* Prints a line. The lock may be held. */
 void link_say(struct link *link, enum link_message kind, const char *format, ...) PRINTF_LIKE(3, 4);
 /* A nameless file in $TMPDIR. -1 ends the link, as does false from the next. */
@@ -79,7 +79,8 @@ void heartbeats_stop(struct link *link); /* The link is ending. */
 
 /* Fetches the stream's slots in doubt, and sends the next of them. The lock is held. */
 void copy_advance(struct reader *reader);
-void copy_destroy(struct copy *copy); /* It is fetched, or the link is ending. NULL is fine. */
+/* The copy must be fetched, or the link ending. NULL is fine. */
+void copy_destroy(struct copy *copy);
 
 /* -- shared_state.c: the main thread, just after site_read -- */
 

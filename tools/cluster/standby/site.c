@@ -168,7 +168,7 @@ struct client *site_route(struct site *site, unsigned slot) {
     if (site->clients[index] == NULL)
         site->clients[index] = dial_member(site, site->view.items[index]);
     if (site->clients[index] == NULL)
-        site->clients[index] = client_create(); // It is not tried again.
+        site->clients[index] = client_create(); // An unconnected client prevents another dial.
     return site->clients[index];
 }
 

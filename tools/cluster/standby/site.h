@@ -38,7 +38,7 @@ struct site {
     struct unsharded unsharded;
     struct site_node *nodes;
     unsigned node_count;
-    struct slot_set unserved; /* Their owners have failed, so nobody was asked. */
+    struct slot_set unserved; /* Slots whose owners have failed, and so were not asked. */
     struct slot_set known;
     struct slot_set stable;
     uint16_t owners[CLUSTER_SLOTS];

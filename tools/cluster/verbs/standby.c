@@ -192,7 +192,7 @@ static int promote(struct executor *executor, struct site *site) {
                   "[OK] This cluster is no standby, and takes writes. Nothing has changed.\n");
         return CLUSTER_DONE;
     }
-    // It overrides any step that a follower has taken in this link meanwhile.
+    // The promotion overrides any step that a follower has taken in this link meanwhile.
     site->epoch = standby_epoch_number((struct standby_epoch){.link = epoch.link + 1}) - 1;
     if (!site_set_epoch(site, epoch_with_role(epoch, STANDBY_ACTIVE, 0)))
         return fail(executor, "The promotion was not confirmed. Run it again. ", site);
@@ -209,7 +209,7 @@ static int promote(struct executor *executor, struct site *site) {
             executor,
             "The cluster is promoted, but lacks nodes. Start those that --cluster check names: ",
             site);
-    if (epoch.role == STANDBY_HANDING_OVER) return status; // It has its own data.
+    if (epoch.role == STANDBY_HANDING_OVER) return status; // The source has its own data.
     report_promotion(executor, status, find_complete(site, epoch.link, &incomplete), &incomplete);
     return status;
 }

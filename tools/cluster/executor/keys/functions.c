@@ -147,8 +147,8 @@ static bool load_on(struct executor *executor, const struct member *member, stru
     if (is_denied)
         fprintf(executor->context->err, "*** A library of functions is not copied to %s:%d: %.*s\n",
                 member->node->host, member->node->port, BYTES_PRINTED(reply->text));
-    bool is_standby =
-        is_optional && executor_is_error(reply, "READONLY"); // Its follower brings them.
+    // A standby gets its libraries from the follower.
+    bool is_standby = is_optional && executor_is_error(reply, "READONLY");
     if (is_denied || is_standby ||
         (on_conflict == SENDER_SKIP && executor_is_error(reply, "already exists"))) {
         reply_destroy(reply);

@@ -1,5 +1,5 @@
-/* Another shape for nodes that still wait to form their cluster, such as one that was too large for
- * its machines. A new shape restarts no node, so they would go on waiting for the old number. */
+/* Changes `cluster-bootstrap-expect` on nodes that still wait to form their cluster, such as one
+ * too large for its machines. A new shape restarts no node, so they would keep the old number. */
 #pragma once
 
 #include "tools/cluster/executor/executor.h"

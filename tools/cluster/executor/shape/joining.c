@@ -55,7 +55,7 @@ static void look_at_one(void *context, size_t i) {
 }
 
 /* Reads the views of all nodes that answer, and says whether they agree and know each other.
- * `views` has room for all nodes; in a large cluster only some incomplete views are kept. */
+ * `views` has an entry per node; in a large cluster only some incomplete views are kept. */
 static bool look_at_all(struct executor *executor, struct node_view *views, size_t *out_count,
                         size_t *out_known_count) {
     size_t cap = executor->nodes.count + 1;

@@ -22,7 +22,7 @@
 /* Open slots that have not changed for this long were left by a run that ended. */
 #define LEFT_OVER_MS 10000u
 
-/* What one call has seen so far. */
+/* The state of one run of ensure. */
 struct course {
     struct ensure_wish wish;
     struct gathering gathering;

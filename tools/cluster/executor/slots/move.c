@@ -47,7 +47,7 @@ struct job {
     struct slot_mover mover; /* The job's thread's, but for moved_keys. */
     _Atomic uint64_t bytes_per_key;
     atomic_bool is_export; /* The servers move the slots. */
-    unsigned exported_end; /* They have moved the step's slots below this one. */
+    unsigned exported_end; /* The servers have moved the step's slots below this one. */
 
     /* Guarded by the pool's lock. */
     size_t moved_count;

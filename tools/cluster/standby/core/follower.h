@@ -28,7 +28,7 @@ struct heartbeat {
     /* When it started, if it has had no data but its own writes; else 0. */
     uint64_t started_empty_ms;
     uint64_t config_epoch;
-    bool is_ok;             /* It serves. */
+    bool is_ok;             /* The node serves requests. */
     struct slot_set owned;  /* Empty on a replica. */
     struct slot_set stable; /* Those that are not open. */
 };
@@ -85,7 +85,7 @@ struct follower {
         struct position position; /* As it is once all batches have succeeded. */
         uint64_t changed; /* No write to the slot lies between this offset and the position. */
         uint64_t held_until_ms; /* Another follower is at work, or the standby has refused. */
-        uint16_t target;        /* Its node in the standby; NO_INDEX: it takes no batch now. */
+        uint16_t target;        /* The slot's node in the standby; NO_INDEX: send no batch now. */
         uint16_t stream;        /* NO_INDEX: it is stable at no primary. */
         bool is_known;
     } slots[CLUSTER_SLOTS];
