@@ -29,6 +29,7 @@ struct thread_ledger {
     _Atomic uint64_t reserved_until;
     size_t granted_bytes; /* The largest reservation of its command, */
     int64_t granted_data; /* and its share of data if all of that becomes data. */
+    size_t set_aside_bytes;
     bool is_ending;
     struct thread_ledger *next;
 };
@@ -256,7 +257,7 @@ void ledger_end_command(void) {
     STORE(thread->command_depth, LOAD(thread->command_depth) - 1);
     step_sequence(thread);
     STORE(thread->reserved_until, 0);
-    thread->granted_bytes = 0;
+    thread->granted_bytes = thread->set_aside_bytes = 0;
 }
 
 void ledger_reserve(size_t bytes) {
@@ -270,6 +271,10 @@ void ledger_reserve(size_t bytes) {
     thread->granted_data = own_share(thread, LEDGER_DATA) + (int64_t)bytes;
 }
 
+void ledger_set_aside(size_t bytes) {
+    this_thread.set_aside_bytes = bytes;
+}
+
 size_t ledger_own_reservation(void) {
     const struct thread_ledger *thread = own_ledger();
     int64_t left = thread->granted_data - own_share(thread, LEDGER_DATA);
@@ -280,7 +285,8 @@ size_t ledger_own_reservation(void) {
 
 void ledger_read(struct ledger_totals *out) {
     int64_t sums[LEDGER_ACCOUNT_COUNT];
-    out->command_bytes = out->reserved_bytes = out->fresh_bytes = 0;
+    out->command_bytes = out->fresh_bytes = 0;
+    out->reserved_bytes = this_thread.set_aside_bytes;
     lock_threads();
     memcpy(sums, counted.ended, sizeof(sums));
     for (const struct thread_ledger *thread = counted.threads; thread != NULL;
@@ -319,6 +325,10 @@ int64_t ledger_thread_bytes(enum ledger_account account) {
 
 int64_t mem_thread_bytes(void) {
     return net_bytes(own_ledger());
+}
+
+int64_t mem_thread_allocated_bytes(void) {
+    return (int64_t)LOAD(*own_ledger()->counters.allocated);
 }
 
 const char *ledger_account_name(enum ledger_account account) {

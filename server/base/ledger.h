@@ -73,6 +73,8 @@ void ledger_end_command(void);
 /* The calling thread has been granted so many bytes. Other threads see them as reserved until it has
  * allocated them, its command ends, or it passes 0. */
 void ledger_reserve(size_t bytes);
+/* So much of its reservation is for the end of its command. The thread itself sees that as reserved, too. */
+void ledger_set_aside(size_t bytes);
 /* The part that has not become data yet. Output for other clients must leave it to the command. */
 size_t ledger_own_reservation(void);
 
@@ -82,7 +84,7 @@ struct ledger_totals {
     size_t bytes[LEDGER_ACCOUNT_COUNT];
     size_t used_bytes;     /* Their sum. */
     size_t command_bytes;  /* The part of clients that running commands hold; it may become data. */
-    size_t reserved_bytes; /* By other threads; not a part of used_bytes. */
+    size_t reserved_bytes; /* By other threads, or set aside; not a part of used_bytes. */
     size_t fresh_bytes; /* Allocated from their last reservations, and perhaps not written yet. */
 };
 

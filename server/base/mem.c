@@ -70,9 +70,9 @@ static _Thread_local struct {
 #endif
 
 #ifdef DUNLIN_DEBUG_ASSERTS
-#define WATCH(block, size) mem_watch_check(block, size)
+#define WATCH(call) call
 #else
-#define WATCH(block, size) ((void)0)
+#define WATCH(call) ((void)0)
 #endif
 
 static NORETURN void out_of_memory(size_t size) {
@@ -87,7 +87,7 @@ void *mem_alloc(size_t size) {
 }
 
 void *mem_alloc_zero(size_t size) {
-    WATCH(NULL, size);
+    WATCH(mem_watch_alloc(size));
     void *block = calloc(1, size);
     if (UNLIKELY(block == NULL)) out_of_memory(size);
     COUNT(allocated, block);
@@ -95,7 +95,7 @@ void *mem_alloc_zero(size_t size) {
 }
 
 void *mem_alloc_aligned(size_t size, size_t alignment) {
-    WATCH(NULL, size);
+    WATCH(mem_watch_alloc(size));
     void *block = NULL;
     if (posix_memalign(&block, alignment, size) != 0) out_of_memory(size);
     COUNT(allocated, block);
@@ -103,14 +103,14 @@ void *mem_alloc_aligned(size_t size, size_t alignment) {
 }
 
 void *mem_try_alloc(size_t size) {
-    WATCH(NULL, size);
+    WATCH(mem_watch_alloc(size));
     void *block = malloc(size);
     COUNT(allocated, block);
     return block;
 }
 
 void *mem_try_alloc_zero(size_t size) {
-    WATCH(NULL, size);
+    WATCH(mem_watch_alloc(size));
     void *block = calloc(1, size);
     COUNT(allocated, block);
     return block;
@@ -118,7 +118,7 @@ void *mem_try_alloc_zero(size_t size) {
 
 void *mem_try_realloc(void *block, size_t size) {
     if (block == NULL) return mem_try_alloc(size); // jemalloc's realloc has no fast path for this.
-    WATCH(block, size);
+    WATCH(mem_watch_alloc(size));
 #ifdef DUNLIN_JEMALLOC
     if (UNLIKELY(size > MOVE_STEP_BYTES)) return resize_large(block, size);
 #endif
@@ -135,6 +135,7 @@ void *mem_realloc(void *block, size_t size) {
 }
 
 void mem_free(void *block) {
+    WATCH(mem_watch_free(block));
     COUNT(freed, block);
     free(block);
 }

@@ -272,3 +272,10 @@ void context_arity_error(struct command_context *context);
 void context_misuse_error(struct command_context *context);
 /* Answers the HELP of a container. */
 void context_help(struct command_context *context, const char *const *lines);
+
+static inline size_t context_arguments_len(const struct command_context *context) {
+    size_t len = 0;
+    for (uint32_t i = 0; i < context->argc; i++)
+        len += context->argv[i].len;
+    return len;
+}

@@ -84,7 +84,7 @@ struct worker_clock {
 struct worker_room {
     struct eviction_effort effort;
     int64_t began_at;       /* mem_thread_bytes before the command, */
-    int64_t granted_until;  /* and up to where it may grow without asking again. */
+    int64_t granted_until;  /* and the total of allocations at which it must ask again. */
     bool is_metered;        /* A request runs under maxmemory, so those two are valid. */
     bool has_asked;         /* It has queued up for the headroom, */
     bool is_first;          /* and has set dispatcher_room.is_taken. */
@@ -100,6 +100,7 @@ struct worker_room {
     const struct command_context *script; /* The running EVAL or FCALL, or NULL. */
     const struct session *repeating;      /* Its read runs again; or NULL. */
     uint64_t script_read_bytes;           /* The replies that the last script has got. */
+    size_t effects_end;    /* The length of the unit with the effects that were announced. */
     size_t woken_bytes;    /* Taken for woken clients since the last check of the headroom. */
     uint8_t *spared_slots; /* NULL, or a bit for each slot that the evictor leaves alone. */
 };

@@ -10,6 +10,7 @@
 #include "server/base/fault_stack.h"
 #include "server/base/log.h"
 #include "server/base/mem.h"
+#include "server/base/mem_watch.h"
 #include "server/base/spill_file.h"
 #include "server/base/thread.h"
 
@@ -205,6 +206,7 @@ struct stash_state stash_state(const struct stash *stash) {
 /* -- bytes -- */
 
 static void add_chunk(struct stash *stash, struct stash_tail *tail) {
+    mem_watch_allow(CHUNK_BYTES); // The stash's owner keeps it within the bound of its account.
     struct stash_chunk *chunk = ledger_alloc(stash->account, sizeof(*chunk));
     *chunk = (struct stash_chunk){.data = ledger_alloc(stash->account, CHUNK_BYTES)};
     pthread_mutex_lock(&stash->lock);

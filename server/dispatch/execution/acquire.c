@@ -132,14 +132,13 @@ NOINLINE enum outcome acquire_memory(struct dispatch_worker *worker, struct sess
     ledger_begin_command();
     worker->room.is_metered = true;
     worker->room.began_at = mem_thread_bytes();
-    worker->room.granted_until = worker->room.began_at + COMMAND_ROOM_STEP;
-#ifdef DUNLIN_DEBUG_ASSERTS
+    worker->room.granted_until = mem_thread_allocated_bytes() + COMMAND_ROOM_STEP;
+#if defined(DUNLIN_DEBUG_ASSERTS) && defined(DUNLIN_JEMALLOC)
     if (worker->room.unasked_bytes > 0 && session->kind == SESSION_NORMAL &&
         (plan->flags & COMMAND_PROTECTED) == 0) {
-        enum { ARGUMENT_BYTES = 64 };
-        mem_watch_begin(worker->data_before_bytes, worker->room.unasked_bytes);
-        size_t asked = request->wire.len + (size_t)request->argc * ARGUMENT_BYTES; // By its client.
-        if (asked >= DISPATCH_LARGE_WRITE_BYTES) mem_watch_allow(asked);
+        mem_watch_begin(worker->room.unasked_bytes);
+        if (request->wire.len >= COMMAND_ROOM_LONG_BYTES || session->transaction != NULL)
+            mem_watch_allow(ledger_own_reservation()); // Its client has asked for that.
     }
 #endif
     return OUTCOME_RUN;

@@ -119,9 +119,10 @@ static inline void release_guard(struct dispatch_worker *worker, const struct pl
     if ((plan->flags & (COMMAND_WRITE | COMMAND_MAY_REPLICATE)) != 0) note_released_data(worker);
     ledger_end_command();
 #ifdef DUNLIN_DEBUG_ASSERTS
-    mem_watch_begin(0, 0);
+    mem_watch_end();
 #endif
     worker->room.is_metered = false;
+    worker->room.effects_end = 0;
     if (UNLIKELY(worker->room.has_asked || worker->room.spared_slots != NULL))
         command_room_end(worker);
 }

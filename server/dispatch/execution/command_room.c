@@ -7,7 +7,6 @@
 #include "server/base/crc.h"
 #include "server/base/ledger.h"
 #include "server/base/mem.h"
-#include "server/base/mem_watch.h"
 #include "server/base/minmax.h"
 #include "server/base/pressure/pressure.h"
 #include "server/base/slot_set.h"
@@ -288,9 +287,10 @@ static bool fits_last_margin(const struct command_context *context, size_t bytes
            pressure_fits(PRESSURE_FINISH, bytes + (context->is_journaled ? COMMAND_ROOM_STEP : 0));
 }
 
-/* The reader of history has asked for its effects. */
+/* The reader of history has asked for the effects that it has read. */
 static size_t effect_bytes(const struct command_context *context, size_t len) {
-    return context->is_from_primary && context->session->kind != SESSION_IMPORTER
+    return context->is_from_primary && context->worker->room.effects_end == 0 &&
+                   context->session->kind != SESSION_IMPORTER
                ? 0
                : command_room_effect_bytes(context->worker->dispatcher->modules, len);
 }
@@ -298,24 +298,32 @@ static size_t effect_bytes(const struct command_context *context, size_t len) {
 /* A write's own effect is made after its handler, which must leave the memory for it. */
 static size_t own_effect_bytes(const struct command_context *context) {
     if (!context->is_journaled || context->has_effects ||
+        context->worker->room.effects_end > context->unit->bytes.len ||
         (context->command->flags & COMMAND_WRITE) == 0)
         return 0;
     size_t len = context->request->wire.len;
-    for (uint32_t i = 0; context->request->wire.len == 0 && i < context->argc; i++)
-        len += context->argv[i].len;
+    if (len == 0) len = context_arguments_len(context);
     bool is_consumed = context->worker->consumed.request != NULL && !context->in_transaction;
     return sub_or_zero(effect_bytes(context, len), is_consumed ? len - context->argv[1].len : 0);
+}
+
+/* The announced effects that are not written yet, and the copies that the commit will make of all. */
+static size_t commit_bytes(const struct command_context *context) {
+    size_t len = context->worker->unit.bytes.len;
+    return sub_or_zero(effect_bytes(context, max_u64(len, context->worker->room.effects_end)), len);
 }
 
 static bool make_room(const struct command_context *context, size_t bytes) {
     if (!pressure_is_limited()) return true;
     if (context == NULL) return pressure_fits(PRESSURE_WORK, bytes);
-    size_t effects = context->worker->unit.bytes.len; // The commit will copy them.
-    bytes += sub_or_zero(effect_bytes(context, effects), effects);
-    bytes += own_effect_bytes(context);
-    if (!evict_for(context, bytes) && !fits_last_margin(context, bytes)) return false;
-    if (context->worker->room.is_metered) ledger_reserve(bytes);
-    return true;
+    size_t for_commit = commit_bytes(context);
+    bytes += for_commit + own_effect_bytes(context);
+    ledger_set_aside(0);
+    bool fits = evict_for(context, bytes) || fits_last_margin(context, bytes);
+    if (!context->worker->room.is_metered) return fits;
+    ledger_set_aside(for_commit);
+    if (fits) ledger_reserve(bytes);
+    return fits;
 }
 
 static COLD bool refuse(const struct command_context *context) {
@@ -328,9 +336,7 @@ void command_room_make_for_heap(size_t bytes) {
     const struct command_context *context = running_command();
     if (context == NULL || context->is_from_primary || !may_evict_beside(context)) return;
     const struct worker_room *room = &context->worker->room;
-    uint64_t input_bytes = room->script_read_bytes;
-    for (uint32_t i = 0; i < context->argc; i++)
-        input_bytes += context->argv[i].len;
+    uint64_t input_bytes = room->script_read_bytes + context_arguments_len(context);
     int64_t wanted = mem_thread_bytes() - room->began_at + (int64_t)bytes;
     // The other workers may be running the same script.
     if (wanted > (int64_t)(pressure_headroom(PRESSURE_WORK, bytes) /
@@ -365,6 +371,7 @@ static bool expects_memory(void) {
     struct ledger_totals totals;
     ledger_read(&totals);
     return !pressure_fits(PRESSURE_BUFFER, 0) ||
+           pressure_get(GAUGE_RESULT_BYTES) + pressure_get(GAUGE_OVERDRAWN_BYTES) > 0 ||
            totals.bytes[LEDGER_FREEING] + totals.reserved_bytes >= pressure_share(SHARE_UNASKED);
 }
 
@@ -393,29 +400,46 @@ static bool loses_turn(const struct command_context *context, size_t bytes) {
            (worker->room.waited_ms > 0 || !fits_each_worker(worker, bytes)) && !queue_up(worker, 0);
 }
 
-/* A script that deletes as much as it writes does not grow, but the freed memory may stay resident. */
-static void use_grant(const struct command_context *context, size_t bytes) {
-    context->worker->room.granted_until -= (int64_t)min_u64(bytes, COMMAND_ROOM_STEP);
-}
-
-bool command_room_require(const struct command_context *context, size_t bytes) {
-    use_grant(context, bytes);
-    if (LIKELY(bytes < COMMAND_ROOM_STEP)) return true;
-    if (loses_turn(context, bytes)) return defer(context);
+static bool require(const struct command_context *context, size_t bytes) {
+    if (loses_turn(context, bytes + commit_bytes(context))) return defer(context);
     bool may_wait = expects_memory(); // It may come back just after the answer.
     if (make_room(context, bytes)) return true;
     return may_wait || expects_memory() ? defer(context) : refuse(context);
 }
 
-static bool is_granted(const struct worker_room *room, size_t bytes) {
-    return !room->is_metered || LIKELY(mem_thread_bytes() + (int64_t)bytes < room->granted_until);
+bool command_room_require(const struct command_context *context, size_t bytes) {
+    return LIKELY(bytes < COMMAND_ROOM_STEP) || require(context, bytes);
+}
+
+bool command_room_require_effects(const struct command_context *context, size_t len, size_t bytes) {
+    struct worker_room *room = &context->worker->room;
+    if (LIKELY(len < COMMAND_ROOM_LONG_BYTES) || !context->is_journaled || !room->is_metered ||
+        !pressure_is_limited())
+        return command_room_require(context, bytes);
+    room->effects_end = context->unit->bytes.len + len;
+    if (require(context, bytes)) return true;
+    room->effects_end = 0;
+    ledger_set_aside(commit_bytes(context));
+    return false;
+}
+
+/* Freed memory may stay resident, so it is not deducted. Effects are written into spare capacity and
+ * copied later, so no count of allocations shows them. */
+static int64_t grown_bytes(const struct dispatch_worker *worker) {
+    enum { EFFECT_COPIES = 3 };
+    return mem_thread_allocated_bytes() + EFFECT_COPIES * (int64_t)worker->unit.bytes.len;
+}
+
+static bool is_granted(const struct dispatch_worker *worker, size_t bytes) {
+    return !worker->room.is_metered ||
+           LIKELY(grown_bytes(worker) + (int64_t)bytes < worker->room.granted_until);
 }
 
 static bool grow(const struct command_context *context, size_t bytes) {
     struct worker_room *room = &context->worker->room;
-    if (is_granted(room, bytes)) return true;
+    if (is_granted(context->worker, bytes)) return true;
     if (!make_room(context, bytes + COMMAND_ROOM_STEP)) return false;
-    room->granted_until = mem_thread_bytes() + (int64_t)bytes + COMMAND_ROOM_STEP;
+    room->granted_until = grown_bytes(context->worker) + (int64_t)bytes + COMMAND_ROOM_STEP;
     return true;
 }
 
@@ -423,7 +447,7 @@ bool command_room_grow(size_t bytes) {
     const struct command_context *context = running_command();
     if (context == NULL) return true;
     struct worker_room *room = &context->worker->room;
-    if (room->is_refused || is_granted(room, bytes)) return !room->is_refused;
+    if (room->is_refused || is_granted(context->worker, bytes)) return !room->is_refused;
     room->has_lost_turn = loses_turn(context, bytes + COMMAND_ROOM_STEP);
     room->is_refused = room->has_lost_turn || !grow(context, bytes);
     return !room->is_refused;
@@ -433,7 +457,7 @@ bool command_room_grow_buffer(const struct buffer *buffer, size_t len) {
     const struct command_context *context = running_command();
     if (context != NULL &&
         (buffer->len + len) / COMMAND_ROOM_STEP != buffer->len / COMMAND_ROOM_STEP)
-        context->worker->room.granted_until = mem_thread_bytes();
+        context->worker->room.granted_until = 0;
     return command_room_grow(len);
 }
 
@@ -450,7 +474,7 @@ bool command_room_reserve_aside(const struct reply_writer *reply, size_t len) {
 bool command_room_keep_ahead(size_t bytes) {
     const struct command_context *context = running_command();
     if (context == NULL || context->is_from_primary || grow(context, bytes)) return true;
-    context->worker->room.granted_until = mem_thread_bytes() + COMMAND_ROOM_STEP;
+    context->worker->room.granted_until = grown_bytes(context->worker) + COMMAND_ROOM_STEP;
     return false;
 }
 
@@ -496,19 +520,16 @@ NOINLINE bool command_room_admit(const struct command_context *context) {
 
 bool command_room_admit_inner(const struct command_context *context) {
     const struct command *row = context->command;
+    context->worker->room.effects_end = 0;
     command_room_spare_keys(context);
     if (!pressure_is_limited() || (row->flags & (COMMAND_WRITE | COMMAND_MAY_REPLICATE)) == 0)
         return true;
     // Subscribers pay for their messages.
     if ((row->flags & COMMAND_PUBSUB) != 0 && context->unit->bytes.len < COMMAND_ROOM_STEP)
         return true;
-    size_t len = 0;
-    for (uint32_t i = 0; i < context->argc; i++)
-        len += context->argv[i].len;
+    size_t len = context_arguments_len(context);
     size_t bytes = command_value_bytes(row, context->argv, context->argc,
                                        context->session->input == NULL ? SIZE_MAX : LOAN_MIN_BYTES);
-    if (context->session->input != NULL) mem_watch_allow(len); // An adopted value becomes data.
-    use_grant(context, bytes);
     return grow(running_command(),
                 bytes + effect_bytes(context, len) + expiry_effect_bytes(context, len)) ||
            refuse(context);

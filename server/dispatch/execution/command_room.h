@@ -13,6 +13,7 @@
 enum {
     COMMAND_ROOM_STEP = 1 << 20, /* Less than this fits into the margin without asking, */
     COMMAND_ROOM_LONG_BYTES = COMMAND_ROOM_STEP / 4, /* and less than this with all its copies. */
+    ARGUMENT_FRAME_BYTES = 16,                       /* The most that RESP adds to an argument. */
     DELETION_FRAME_BYTES = 64, /* The effect of a deletion, without the name. */
 };
 
@@ -20,6 +21,11 @@ enum {
  * answered with an error. History, and a script or transaction that has written,
  * are refused only where the kernel would end the process. */
 MUST_USE bool command_room_require(const struct command_context *context, size_t bytes);
+
+/* The same for a write whose effects may be longer than its request: up to `len` bytes. Whatever it
+ * asks for afterwards, such as its reply, leaves them their memory. */
+MUST_USE bool command_room_require_effects(const struct command_context *context, size_t len,
+                                           size_t bytes);
 
 /* For one of an unknown number of allocations. False: `bytes` don't fit. Some microseconds. */
 bool command_room_make(size_t bytes);

@@ -1,3 +1,4 @@
+#include "server/base/ledger.h"
 #include "server/dispatch/execution/commit_internal.h"
 #include "server/dispatch/stats/slot_costs.h"
 
@@ -25,6 +26,8 @@ void dispatch_commit_unit(struct dispatch_worker *worker, struct session *sessio
     struct journal *journal = dispatcher->modules->journal;
     uint64_t before = UNLIKELY((admission & ADMISSION_ACKS) != 0) ? journal_offset(journal) : 0;
     struct journal_mark mark;
+    worker->room.effects_end = 0;
+    ledger_set_aside(0); // It was for these copies.
     journal_append(journal, &worker->unit, targets, &mark);
     session->write_offset = mark.offset;
     session->write_position = mark.log_position;

@@ -411,6 +411,7 @@ const char *scripted_call(struct scripted *scripted, const struct bytes *argv, u
         journal_unit_restrict(context.unit, effects_before, scripted->targets);
     struct reply_writer *reply = &scripted->session.reply;
     if (LIKELY(!reply->is_cut)) return NULL;
+    if (reply->lacking_bytes > 0) pressure_note_refusal("a reply to a script");
     reply->is_cut = reply->is_muted = false;
     reply->lacking_bytes = 0;
     return refuse(worker, NULL, "ERR The reply of a command called from script is too large");

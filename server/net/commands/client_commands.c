@@ -94,7 +94,9 @@ struct list_walk {
 
 static void list_one(void *arg, struct session *session) {
     struct list_walk *walk = arg;
-    if (!command_room_grow(session->name == NULL ? 0 : strlen(session->name))) return;
+    if (!command_room_grow(walk->text.cap / 8 +
+                           (session->name == NULL ? 0 : strlen(session->name))))
+        return;
     client_describe(walk->network, session, &walk->text);
     buffer_append_u8(&walk->text, '\n');
 }

@@ -267,9 +267,7 @@ void bitmap_bitop(struct command_context *context) {
         is_fine = is_fine && command_room_check(context);
         if (is_fine && operands[i].len > len) len = operands[i].len;
     }
-    size_t effect_bytes =
-        command_room_effect_bytes(context_modules(context), operation > BITS_NOT ? len : 0);
-    if (is_fine && command_room_require(context, len + effect_bytes))
+    if (is_fine && command_room_require_effects(context, operation > BITS_NOT ? len : 0, len))
         store_result(context, operands, count, len, operation);
     for (uint32_t i = 0; copies != NULL && i < count; i++)
         mem_free(copies[i]);

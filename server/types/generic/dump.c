@@ -68,6 +68,22 @@ static void free_payload(void *data) {
     ledger_free(LEDGER_CLIENTS, data);
 }
 
+bool generic_try_payload(struct command_context *context, const struct record *record,
+                         struct buffer *out) {
+    const struct data_type *type = databases_type(context->databases, record);
+    struct rdb_writer writer;
+    rdb_writer_init(&writer, &(struct rdb_writer_options){
+                                 .sink = {append_if_it_fits, out},
+                                 .has_checksum = true,
+                                 .is_compressing = true,
+                                 .dialect = generic_payload_dialect(type, record, context->types),
+                             });
+    write_value(type, record, &writer);
+    rdb_writer_flush(&writer);
+    rdb_writer_deinit(&writer);
+    return command_room_check(context);
+}
+
 void generic_dump(struct command_context *context) {
     struct key key = context_key(context, 0);
     const struct record *record = context_find(context, &key);
@@ -76,18 +92,7 @@ void generic_dump(struct command_context *context) {
         return;
     }
     struct buffer payload = {0};
-    const struct data_type *type = databases_type(context->databases, record);
-    struct rdb_writer writer;
-    rdb_writer_init(&writer, &(struct rdb_writer_options){
-                                 .sink = {append_if_it_fits, &payload},
-                                 .has_checksum = true,
-                                 .is_compressing = true,
-                                 .dialect = generic_payload_dialect(type, record, context->types),
-                             });
-    write_value(type, record, &writer);
-    rdb_writer_flush(&writer);
-    rdb_writer_deinit(&writer);
-    if (!command_room_check(context)) return buffer_deinit(&payload);
+    if (!generic_try_payload(context, record, &payload)) return buffer_deinit(&payload);
     // A smaller reply can wait for memory, but this one might not fit twice.
     if (payload.len > pressure_cap(LEDGER_CLIENTS, UINT64_MAX)) {
         ledger_charge_buffer(LEDGER_CLIENTS, &payload);

@@ -48,6 +48,9 @@ void generic_object_refcount(struct command_context *context);
 void generic_object_help(struct command_context *context);
 
 /* dump.c */
+/* As generic_write_payload, but asks for the memory. False after an error reply. */
+bool generic_try_payload(struct command_context *context, const struct record *record,
+                         struct buffer *out);
 void generic_dump(struct command_context *context);
 void generic_restore(struct command_context *context);
 

@@ -31,12 +31,15 @@ static bool has_eval(const struct command_context *context) {
     return command_table_find(context_modules(context)->commands, BYTES_LITERAL("EVAL")) != NULL;
 }
 
+bool guarded_effect_is_needed(const struct command_context *context) {
+    return context->is_journaled && journal_has_foreign_readers(context_modules(context)->journal);
+}
+
 static void begin(struct guarded_effect *effect, struct command_context *context, struct bytes key,
                   const struct bytes *argv, uint32_t argc, bool is_own) {
     *effect = (struct guarded_effect){.context = context, .key = key, .form = GUARD_DONE};
-    const struct journal *journal = context_modules(context)->journal;
-    bool is_guarded = (context->is_journaled && journal_has_foreign_readers(journal)) ||
-                      (is_own && context_log_own_effects(context));
+    bool is_guarded =
+        guarded_effect_is_needed(context) || (is_own && context_log_own_effects(context));
     if (!is_guarded) {
         context_propagate(context, argv, argc);
         return;

@@ -40,3 +40,6 @@ void guarded_effect_propagate(struct command_context *context, struct bytes key,
  * Redis may load. */
 void guarded_effect_propagate_own(struct command_context *context, struct bytes key,
                                   const struct bytes *argv, uint32_t argc);
+
+/* Whether effects get a guard and their fallbacks now. */
+bool guarded_effect_is_needed(const struct command_context *context);

@@ -114,38 +114,34 @@ static struct record *copy_record(struct command_context *context, const struct 
 
 /* Redis can't copy a vector set, which is a module's value there. So its replicas and the
  * append-only file get a RESTORE. */
-static void propagate_copy(struct command_context *context, const struct key *target,
-                           const struct record *copy) {
-    const struct data_type *type = databases_type(context->databases, copy);
-    if (type->rdb_type(copy) != RDB_TYPE_MODULE) return;
+static bool is_copied_by_restore(struct command_context *context, const struct record *record) {
+    if (databases_type(context->databases, record)->rdb_type(record) != RDB_TYPE_MODULE)
+        return false;
     bool has_foreign_readers =
         context->is_journaled && journal_has_foreign_readers(context_modules(context)->journal);
-    if (!has_foreign_readers && !context_log_own_effects(context)) return;
-    struct buffer payload = {0};
+    return has_foreign_readers || context_log_own_effects(context);
+}
+
+static void propagate_copy(struct command_context *context, const struct key *target,
+                           const struct record *copy, struct bytes payload) {
     char digits[NUMBER_TEXT_MAX];
-    generic_write_payload(type, copy, context->types, &payload);
     const struct bytes words[] = {
         BYTES_LITERAL("RESTORE"),
         target->name,
         bytes_of(digits, number_format_i64(record_deadline_ms(copy), digits)),
-        buffer_view(&payload),
+        payload,
         BYTES_LITERAL("REPLACE"),
         BYTES_LITERAL("ABSTTL")};
     context_propagate(context, words, ARRAY_COUNT(words));
-    buffer_deinit(&payload);
 }
 
 /* Measuring reads the whole value, so it is done only under a memory limit. */
-static bool has_room_for_copy(struct command_context *context, const struct record *record) {
+static bool has_room_for_copy(struct command_context *context, const struct record *record,
+                              size_t payload_len) {
     if (!pressure_is_limited()) return true;
     const struct data_type *type = databases_type(context->databases, record);
-    size_t bytes = type->memory_used(record, 0);
-    const struct command_modules *modules = context_modules(context);
-    // See propagate_copy.
-    if (type->rdb_type(record) == RDB_TYPE_MODULE && context->is_journaled &&
-        (journal_has_foreign_readers(modules->journal) || journal_is_logged(modules->journal)))
-        bytes += command_room_effect_bytes(modules, bytes);
-    return command_room_require(context, bytes);
+    return command_room_require_effects(context, payload_len + context_arguments_len(context),
+                                        type->memory_used(record, 0) + context->argv[2].len);
 }
 
 void generic_copy(struct command_context *context) {
@@ -169,14 +165,19 @@ void generic_copy(struct command_context *context) {
         reply_integer(context->reply, 0);
         return;
     }
-    if (!has_room_for_copy(context, record)) return;
+    struct buffer payload = {0};
+    if ((is_copied_by_restore(context, record) &&
+         !generic_try_payload(context, record, &payload)) ||
+        !has_room_for_copy(context, record, payload.len))
+        return buffer_deinit(&payload);
     struct record *copy = copy_record(context, record, target.name);
     context->keyspace = other;
     struct table_entry entry;
     bool was_there = context_find_for_write(context, &target, &entry);
     unsigned old_type = was_there ? record_type(entry.record) : 0;
     if (was_there) generic_delete(context, &target, &entry, context->types->lazy_server_del);
-    propagate_copy(context, &target, copy);
+    if (payload.len > 0) propagate_copy(context, &target, copy, buffer_view(&payload));
+    buffer_deinit(&payload);
     context_insert_take(context, &target, copy);
     context_changed(context, &target, EVENT_GENERIC, "copy_to");
     if (was_there) context_overwritten(context, &target, old_type, record_type(copy));

@@ -175,8 +175,8 @@ static void store_found(struct command_context *context, const struct search *se
     struct record *result = zset_builder_try_finish(&builder, context);
     if (result == NULL) return;
     zset_settle(result, context->types);
-    if (search->corners != NULL) zset_propagate_result(context, &target, result); // Redis lacks it.
-    zset_store_take(context, &target, event, result);
+    zset_store_take(context, &target, event, result,
+                    search->corners != NULL); // Redis lacks polygons.
 }
 
 static void run(struct command_context *context, struct search *search, const struct record *record,

@@ -1,4 +1,5 @@
 /* JSON.DEL, JSON.FORGET and JSON.CLEAR. */
+#include "server/base/pressure/pressure.h"
 #include "server/types/json/json_internal.h"
 #include "server/types/json/json_write.h"
 
@@ -61,8 +62,21 @@ static void remove_matches(struct json_write *write) {
     }
 }
 
+/* What remove_matches notes. */
+static size_t names_len(const struct json_write *write) {
+    size_t len = 0;
+    for (size_t i = 0; i < json_write_count(write) && json_write_match(write, i)->depth > 0; i++) {
+        struct json_address parent = parent_of(write, i);
+        len +=
+            json_entry_at(json_resolve(write->editor.root, parent), parent.positions[parent.depth])
+                .name.len;
+    }
+    return len;
+}
+
 static const char *delete_values(struct json_write *write) {
     const char *error = find_outer_matches(write);
+    if (error == NULL && pressure_is_limited()) error = json_write_require(write, names_len(write));
     if (error != NULL) return error;
     write->is_deleted = leaves_nothing(write);
     if (!write->is_deleted) remove_matches(write);

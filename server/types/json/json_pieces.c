@@ -9,6 +9,7 @@ struct walk {
     uint64_t from;
     uint64_t to;
     struct json_buffer *text;
+    struct rdb_writer *writer;       /* Takes the text during a long name; or NULL. */
     struct command_writer *commands; /* NULL: the output is `text`. */
     struct json_buffer path;         /* Of the value that is being visited; only for commands. */
     size_t appending_len;            /* That of the path of the open JSON.ARRAPPEND, or 0. */
@@ -43,12 +44,25 @@ static void write_string_leaf(struct walk *walk, struct bytes bytes) {
     add_text_argument(walk);
 }
 
+/* A name is one piece however long it is, and its copy might not fit into memory. */
+static void write_name(struct walk *walk, struct bytes name) {
+    enum { STEP_BYTES = 64 << 10 };
+    json_buffer_append_u8(walk->text, '"');
+    for (; walk->writer != NULL && name.len > STEP_BYTES; name = bytes_from(name, STEP_BYTES)) {
+        json_print_escaped(walk->text, bytes_of(name.data, STEP_BYTES));
+        rdb_write_raw(walk->writer, json_buffer_view(walk->text));
+        walk->text->len = 0;
+    }
+    json_print_escaped(walk->text, name);
+    json_buffer_append(walk->text, BYTES_LITERAL("\":"));
+}
+
 /* Writes the entry, or only its beginning. */
 static void write_entry(struct walk *walk, struct json_entry entry, size_t parent_len,
                         bool is_whole) {
     if (walk->commands == NULL) {
         if (entry.position > 0) json_buffer_append_u8(walk->text, ',');
-        if (entry.name.data != NULL) json_print_name(walk->text, entry.name, NULL);
+        if (entry.name.data != NULL) write_name(walk, entry.name);
     } else if (entry.name.data != NULL || parent_len == 0) {
         begin_command(walk, "JSON.SET", walk->path.len);
     } else if (walk->appending_len != parent_len) {
@@ -112,6 +126,15 @@ void json_pieces_print(const struct json *root, uint64_t from, uint64_t to,
                        struct json_buffer *out) {
     struct walk walk = {.from = from, .to = to, .text = out};
     visit_entry(&walk, (struct json_entry){.value = root}, 0);
+}
+
+void json_pieces_save(const struct json *root, uint64_t from, uint64_t to, struct rdb_writer *out) {
+    struct json_buffer text;
+    struct walk walk = {.from = from, .to = to, .text = &text, .writer = out};
+    json_buffer_init(&text);
+    visit_entry(&walk, (struct json_entry){.value = root}, 0);
+    rdb_write_raw(out, json_buffer_view(&text));
+    json_buffer_deinit(&text);
 }
 
 void json_pieces_rebuild(const struct json *root, uint64_t from, uint64_t to,

@@ -57,6 +57,9 @@ static const char *admit_matches(struct json_call *call, const struct json_layou
     uint64_t before = call->reply_bytes_left;
     const char *error = spend_on_matches(call, layout, level);
     size_t len = before - call->reply_bytes_left;
+    // The brackets around the matches, and the name of the next path, have lines of their own.
+    if (layout != NULL)
+        len += 2 * (layout->newline.len + level * layout->indent.len) + layout->space.len;
     if (error != NULL || len <= call->text.cap - call->text.len) return error;
     error = json_call_require_room(call, call->text.len + len);
     if (error == NULL) json_buffer_reserve(&call->text, len);
@@ -187,6 +190,9 @@ static const char *print_paths(struct json_call *call, struct get *get) {
         if (error == NULL)
             error = json_call_spend_reply(
                 call, 2 * (get->texts.newline.len + get->texts.indent.len) + get->texts.space.len);
+        if (error == NULL && i == 0)
+            error = json_call_require_room(call, get->texts.newline.len + get->texts.indent.len +
+                                                     get->texts.space.len);
         if (error != NULL) return error;
         json_buffer_append_u8(&call->text, i == 0 ? '{' : ',');
         json_print_line_break(&call->text, get->layout, 1);

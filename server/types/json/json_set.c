@@ -1,5 +1,6 @@
 /* JSON.SET, JSON.MSET and JSON.MERGE: commands that put a value at a path. */
 #include "server/base/minmax.h"
+#include "server/dispatch/execution/command_room.h"
 #include "server/dispatch/execution/consume.h"
 #include "server/types/json/json_internal.h"
 #include "server/types/json/json_trial.h"
@@ -252,7 +253,7 @@ static const char *try_triples(struct json_write *write, const struct sort_item 
 
 /* Checks the triples of one key against its document as it is. */
 static const char *check_key(struct json_write *write, const struct sort_item *items, size_t count,
-                             uint64_t *out_added) {
+                             uint64_t *out_added, uint64_t *inout_repeated) {
     struct json_call *call = &write->call;
     bool needs_trial = false;
     const char *error = json_write_open(write, triple_of(write, items[0]));
@@ -263,6 +264,8 @@ static const char *check_key(struct json_write *write, const struct sort_item *i
         if (error == NULL) error = find_target(write, ALWAYS, &target);
         if (error == NULL) error = admit(write, target);
         if (error != NULL) return error;
+        *inout_repeated += sub_or_zero(write->needs.effects_len, write->needs.added_len);
+        write->needs = (struct json_needs){0};
         if (call->is_of_valkey && call->path.first == 0 && write->deadline_ms != 0)
             return "it may have removed the expiry time";
         // Earlier triples may give this one other matches. A static path has one at most.
@@ -283,18 +286,22 @@ static const char *check_triples(struct json_write *write) {
         items[i] = (struct sort_item){context->keys[i].slot, (void *)&context->keys[i]};
     merge_sort(items, count, compare_keys, NULL);
     uint64_t total = 0;
+    uint64_t repeated = 0; // What the effects have besides the new values.
     for (size_t first = 0, end = 0; first < count; first = end) {
         while (end < count && compare_keys(items[first].element, items[end].element, NULL) == 0)
             end++;
         uint64_t added;
-        const char *error = check_key(write, items + first, end - first, &added);
+        const char *error = check_key(write, items + first, end - first, &added, &repeated);
         if (error != NULL) return error;
         total += added;
         if (total > INT32_MAX && !write->call.is_replayed) return JSON_TOO_LARGE;
     }
-    return json_call_require_room(
-        &write->call,
-        context->is_journaled ? 2 * total : sub_or_zero(total, consume_expected_bytes(context)));
+    if (!context->is_journaled || write->call.is_replayed)
+        return json_call_require_room(&write->call,
+                                      sub_or_zero(total, consume_expected_bytes(context)));
+    return command_room_require_effects(context, total + repeated, 2 * total + repeated / 2)
+               ? NULL
+               : JSON_ANSWERED;
 }
 
 /* Adds the triple's places to the results: a condition, a static path for each, and null. */
@@ -487,10 +494,12 @@ static const char *patch_matches(struct json_write *write) {
         if (!json_budget_spend(&call->budget, change_count * (json_write_match(write, i)->depth +
                                                               call->input.deepest)))
             return call->budget.error;
+    write->needs.change_count *= 1 + change_count;
+    write->needs.frames_len *= 1 + change_count;
     const char *error = json_write_admit(write, added_text_len(write, MATCHES), 0);
     if (error == NULL)
-        error = json_call_require_room(
-            call, json_write_copied_bytes(write, change_count * json_write_count(write)));
+        error = json_write_require(
+            write, json_write_copied_bytes(write, change_count * json_write_count(write)));
     if (error != NULL) return error;
     struct merge merge;
     merge.write = write;

@@ -113,8 +113,7 @@ static bool save_range(const struct json *root, uint64_t from, uint64_t to,
         rdb_write_module_string(writer, json_buffer_view(&text));
     } else {
         if (from == 0) rdb_write_module_string_head(writer, json_text_len(root));
-        json_pieces_print(root, from, to, &text);
-        rdb_write_raw(writer, json_buffer_view(&text));
+        json_pieces_save(root, from, to, writer);
     }
     json_buffer_deinit(&text);
     bool is_done = is_small(root) || to >= json_text_len(root);

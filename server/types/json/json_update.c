@@ -283,8 +283,8 @@ static const char *append_to_strings(struct json_write *write) {
     if (json_kind(suffix) != JSON_STRING) return JSON_EXPECTED "string";
     error = json_write_admit(write, json_write_count(write) * (json_text_len(suffix) - 2), 0);
     if (error == NULL)
-        error = json_call_require_room(
-            call, 3 * (size_t)json_count(suffix)); // It is joined, appended and split.
+        error = json_write_require(
+            write, 3 * (size_t)json_count(suffix)); // It is joined, appended and split.
     if (error != NULL) return error;
     for (size_t i = json_write_count(write); i-- > 0;) {
         add_number_result(
@@ -340,8 +340,7 @@ static const char *insert_values(struct json_write *write, uint32_t first_argume
     error = json_write_admit(
         write, json_write_count(write) * json_entries_text_len(JSON_ARRAY, values), 0);
     if (error == NULL) // Leaves are not full.
-        error =
-            json_call_require_room(call, json_write_count(write) * (values.len + values.len / 4));
+        error = json_write_require(write, json_write_count(write) * (values.len / 4));
     if (error != NULL) return error;
     for (size_t i = json_write_count(write); i-- > 0;) {
         uint32_t count = json_count(value_now(write, i));
@@ -386,17 +385,20 @@ static bool parse_pop_index(const struct json_call *call, struct bytes text, int
     return true;
 }
 
-/* The text of the longest element that will be popped: each is printed before it is answered. */
-static size_t longest_popped(const struct json_write *write, int64_t index) {
+/* All popped elements are gathered, and then each is printed before it is answered. */
+static size_t popped_bytes(const struct json_write *write, int64_t index) {
     size_t longest = 0;
+    size_t gathered = 0;
     for (size_t i = 0; i < json_write_count(write); i++) {
         const struct json *array = json_write_match(write, i)->value;
-        if (json_tree(array) == NULL) continue;
-        const struct json_node *tree =
-            json_tree(json_entry_at(array, json_clamp(index, json_count(array))).value);
+        if (json_count(array) == 0) continue;
+        const struct json *element =
+            json_entry_at(array, json_clamp(index, json_count(array))).value;
+        const struct json_node *tree = json_tree(element);
         if (tree != NULL && tree->text_len > longest) longest = tree->text_len;
+        gathered += json_size(element);
     }
-    return longest;
+    return gathered + 2 * longest;
 }
 
 static const char *pop_from_arrays(struct json_write *write) {
@@ -413,7 +415,7 @@ static const char *pop_from_arrays(struct json_write *write) {
         !parse_pop_index(call, context->argv[path_argument + 1], &index))
         error = "ERR value is not an integer or out of range";
     if (error == NULL) error = begin_moving_elements(write, path_argument);
-    if (error == NULL) error = json_call_require_room(call, 2 * longest_popped(write, index));
+    if (error == NULL) error = json_write_require(write, popped_bytes(write, index));
     if (error != NULL) return error;
     size_t offsets_len = write->results.len;
     for (size_t i = json_write_count(write); i-- > 0;) {

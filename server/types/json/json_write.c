@@ -1,6 +1,9 @@
 #include "server/types/json/json_write.h"
 
+#include "server/base/minmax.h"
 #include "server/base/number.h"
+#include "server/base/pressure/pressure.h"
+#include "server/dispatch/execution/command_room.h"
 #include "server/image/image.h"
 #include "server/types/json/json_record.h"
 
@@ -25,6 +28,8 @@ void json_write_run(struct command_context *context,
 }
 
 /* -- effects -- */
+
+enum { FRAME_BYTES = 48 }; /* The command's name, and RESP. */
 
 /* Its numbers follow the path, and then its values. */
 struct effect {
@@ -58,7 +63,6 @@ static size_t print_argument(struct json_buffer *text, const struct json *value)
 }
 
 static void send_effect(struct json_write *write, const struct effect *effect) {
-    enum { FRAME_BYTES = 48 }; // The command's name, and RESP.
     json_write_print_path(write, effect->address, effect->entry);
     struct json_buffer *text = &write->call.text;
     struct json_buffer memory;
@@ -124,6 +128,7 @@ const char *json_write_open(struct json_write *write, uint32_t key_index) {
     write->is_changed = write->is_replaced = write->is_deleted = false;
     write->has_effects = context->is_journaled;
     write->effect_bytes = 0;
+    write->needs = (struct json_needs){0};
     return NULL;
 }
 
@@ -200,18 +205,64 @@ size_t json_write_copied_bytes(const struct json_write *write, uint64_t change_c
     return leaves < all ? leaves : all;
 }
 
+const char *json_write_require(struct json_write *write, size_t bytes) {
+    struct json_call *call = &write->call;
+    struct json_needs *needs = &write->needs;
+    needs->bytes += bytes;
+    if (!write->has_effects || call->budget.require_room == NULL || call->budget.error != NULL)
+        return json_call_require_room(call, needs->bytes);
+    // See note_change: a document that follows the effects is no longer than they would have been.
+    uint64_t document_len = JSON_VALUE_MAX + tree_text_len(write);
+    uint64_t len = min_u64(needs->frames_len, document_len + needs->frame_max) + needs->added_len;
+    bool may_send_document =
+        needs->change_count > 1 && needs->frames_len + needs->matched_len > document_len;
+    uint64_t printed_len =
+        may_send_document
+            ? len
+            : needs->frame_max + needs->added_len / max_u64(json_write_count(write), 1);
+    needs->effects_len = may_send_document ? 2 * len : len;
+    if (!command_room_require_effects(call->context, needs->effects_len,
+                                      needs->bytes + printed_len))
+        json_budget_fail(&call->budget, JSON_ANSWERED);
+    return call->budget.error;
+}
+
+static uint64_t path_len(const struct json *value, struct json_address address) {
+    enum { STEP_BYTES = 8 };
+    uint64_t len = 0;
+    for (uint32_t i = 0; i < address.depth; i++) {
+        struct json_entry entry = json_entry_at(value, address.positions[i]);
+        len += STEP_BYTES + json_entries_text_len(JSON_STRING, entry.name);
+        value = entry.value;
+    }
+    return len;
+}
+
+static void measure_matches(struct json_write *write) {
+    const struct json_matches *matches = &write->call.matches;
+    struct json_needs *needs = &write->needs;
+    *needs = (struct json_needs){.change_count = json_match_count(matches)};
+    if (!write->has_effects || !pressure_is_limited()) return;
+    for (size_t i = 0; i < json_match_count(matches); i++) {
+        const struct json_match *match = json_match_at(matches, i);
+        uint64_t len = FRAME_BYTES + write->key.name.len +
+                       path_len(write->editor.root, json_match_address(matches, match));
+        needs->frames_len += len;
+        needs->frame_max = max_u64(needs->frame_max, len);
+        needs->matched_len += json_text_len(match->value);
+    }
+}
+
 const char *json_write_select(struct json_write *write) {
-    enum { BYTES_PER_MATCH = 64 }; // For sorting, and for its result.
+    enum { SORT_BYTES = 2 * sizeof(struct sort_item), RESULT_BYTES = 32 };
     struct json_matches *matches = &write->call.matches;
     const char *error = json_call_select(&write->call, write->editor.root);
+    if (error != NULL) return error;
     size_t count = json_match_count(matches);
-    if (error == NULL && count > 1) {
-        size_t effect_bytes = count * (BYTES_PER_MATCH + write->key.name.len);
-        if (effect_bytes > tree_text_len(write)) effect_bytes = 3 * tree_text_len(write);
-        error = json_call_require_room(&write->call, count * BYTES_PER_MATCH +
-                                                         json_write_copied_bytes(write, count) +
-                                                         (write->has_effects ? effect_bytes : 0));
-    }
+    measure_matches(write);
+    error = json_write_require(write, count * (SORT_BYTES + RESULT_BYTES) +
+                                          json_write_copied_bytes(write, count));
+    write->needs.bytes -= count * SORT_BYTES; // That is taken here.
     if (error != NULL) return error;
     write->order.len = 0;
     struct sort_item *items = json_buffer_extend(&write->order, count * sizeof(*items));
@@ -258,16 +309,16 @@ const char *json_write_admit(struct json_write *write, uint64_t added, uint64_t 
         uint64_t max = write->call.is_replayed ? INT32_MAX : JSON_DOCUMENT_BYTES_MAX;
         if ((root == NULL ? 0 : json_text_len(root)) + added - removed > max) return JSON_TOO_LARGE;
     }
+    write->needs.added_len = added;
     if (added < JSON_VALUE_MAX) return NULL;
     // A short request can ask for a copy at each of many matches.
     uint64_t maxmemory = write->call.context->types->memory.max_bytes;
     if (json_write_count(write) > 1 && maxmemory != 0 && added > maxmemory &&
         !write->call.is_replayed)
         return "OOM the values for all matches do not fit into 'maxmemory'.";
-    // The first copy shares the input's trees. An effect is printed, and then copied.
+    // The first copy shares the input's trees.
     uint64_t shared = json_trees_memory(json_buffer_view(&write->call.input.values));
-    return json_call_require_room(&write->call, (added > shared ? added - shared : 0) +
-                                                    (write->has_effects ? 2 * added : 0));
+    return json_write_require(write, sub_or_zero(added, shared));
 }
 
 /* -- changes -- */

@@ -9,6 +9,17 @@
 #include "server/types/json/json_call.h"
 #include "server/types/json/json_edit.h"
 
+/* The most that the changes at one path will take. Each check adds to it, and asks for all of it. */
+struct json_needs {
+    uint64_t bytes;
+    uint64_t change_count;
+    uint64_t added_len;   /* The text of the new values. */
+    uint64_t matched_len; /* The text that may be removed. */
+    uint64_t frames_len;  /* The effects without their values, */
+    uint64_t frame_max;   /* and the longest of those. */
+    uint64_t effects_len; /* Follows from the others. */
+};
+
 struct json_write {
     struct json_call call;
     struct json_buffer
@@ -26,6 +37,7 @@ struct json_write {
     bool
         has_effects; /* Changes are propagated one by one. If not, the commit sends the document. */
     size_t effect_bytes;
+    struct json_needs needs;
     struct json_editor editor; /* Its root is NULL for a missing key. */
 };
 
@@ -81,6 +93,9 @@ static inline bool json_write_fits_depth(const struct json_write *write, uint32_
 
 /* False if the text can surely grow by so much. O(1) */
 bool json_write_is_near_limit(const struct json_write *write, uint64_t added);
+
+/* Asks for `bytes`, on top of the write's needs so far. */
+const char *json_write_require(struct json_write *write, size_t bytes);
 
 /* Checks size and memory before the text grows by up to `added` bytes, and loses `removed`. */
 const char *json_write_admit(struct json_write *write, uint64_t added, uint64_t removed);

@@ -113,7 +113,7 @@ static void compress_leaf(struct leaf_place *place) {
     if (len < COMPRESS_FROM || len > UINT32_MAX) return;
     // Decompression can't fail, so under a memory limit a very long leaf stays as it is.
     if (UNLIKELY(len >= COMMAND_ROOM_STEP) && pressure_is_limited() &&
-        (len > pressure_share(SHARE_REQUEST) || !pressure_fits(PRESSURE_WORK, len)))
+        (len > pressure_share(SHARE_LAST_MARGIN) || !pressure_fits(PRESSURE_WORK, len)))
         return;
     struct compressed_leaf *compressed = mem_alloc(sizeof(*compressed) + len);
     // Compression that saves nothing is not used.

@@ -80,9 +80,9 @@ static void pop_batch(struct command_context *context, const struct key *key,
 
 /* Scattered members free no pages for their reply. */
 static bool has_room_to_pop(const struct command_context *context, size_t bytes,
-                            size_t copied_bytes) {
-    return command_room_require(
-        context, bytes + copied_bytes + command_room_effect_bytes(context_modules(context), bytes));
+                            size_t copied_bytes, size_t effect_count) {
+    return command_room_require_effects(context, bytes + effect_count * context->argv[1].len,
+                                        bytes + copied_bytes);
 }
 
 /* Removes `count` random members, fewer than the set has. A full server has no room for a copy of
@@ -97,7 +97,9 @@ static void pop_some(struct command_context *context, const struct key *key,
             1 + data_type_save_effort(databases_type(context->databases, record), record) /
                     set_count(record);
         batch = min_u64(batch, 1 + COMMAND_ROOM_STEP / each);
-        if (!has_room_to_pop(context, count * each, min_u64(batch, count) * each)) return;
+        if (!has_room_to_pop(context, count * each, min_u64(batch, count) * each,
+                             count / batch + 1))
+            return;
     }
     reply_set(context->reply, count);
     for (size_t done = 0; done < count; done += batch)
@@ -109,7 +111,7 @@ static void pop_some(struct command_context *context, const struct key *key,
 static void pop_one(struct command_context *context, const struct key *key,
                     struct table_entry *entry) {
     struct listpack_value member = set_random(entry->record, context->rng);
-    if (!has_room_to_pop(context, member.text.len, member.text.len)) return;
+    if (!has_room_to_pop(context, member.text.len, member.text.len, 1)) return;
     struct member_list list = {.ends = mem_alloc(sizeof(size_t))};
     note_member(&list, &member);
     set_remove(entry->record, member_at(&list, 0));

@@ -4,6 +4,7 @@
 
 #include "server/base/mem.h"
 #include "server/base/merge_sort.h"
+#include "server/base/minmax.h"
 #include "server/base/number.h"
 #include "server/dispatch/execution/access.h"
 #include "server/dispatch/execution/command_room.h"
@@ -135,13 +136,20 @@ static bool parse(struct command_context *context, bool may_store, struct sort_o
 
 /* -- elements -- */
 
+enum { COPIED_MAX = 128 }; /* Short texts are compared faster if they lie together. */
+
 struct element {
-    size_t text_at; /* Offset in `texts`. */
+    union {
+        size_t text_at;      /* Offset in `texts`, */
+        const uint8_t *text; /* or in place. */
+    };
     size_t text_len;
     double score;
     size_t by_at; /* ALPHA: the text that it is sorted by. */
     size_t by_len;
     bool has_by;
+    bool is_in_place;
+    bool is_by_itself;
 };
 
 struct elements {
@@ -152,29 +160,29 @@ struct elements {
     struct sort_item *sorted; /* NULL: the items keep their order. */
 };
 
-/* A full buffer doubles, and is then filled without another allocation. */
-static size_t growth_of(const struct buffer *texts, size_t len) {
-    return texts->len + len > texts->cap ? texts->cap + len : len;
-}
-
-static void add_element(struct elements *elements, struct bytes text) {
-    if (!command_room_grow(growth_of(&elements->texts, text.len) +
-                           elements->count * 2 * sizeof(struct sort_item)))
+/* `stays`: the text is part of the value, and not of a buffer or of a form that is about to change. */
+static void add_element(struct elements *elements, struct bytes text, bool stays) {
+    bool is_copied = !stays || text.len <= COPIED_MAX;
+    if (!command_room_grow(elements->count * 2 * sizeof(struct sort_item)) ||
+        (is_copied && !command_room_grow_buffer(&elements->texts, text.len)))
         return;
     if (elements->count == elements->cap) {
         elements->cap = elements->cap == 0 ? 16 : elements->cap * 2;
         elements->items = mem_realloc(elements->items, elements->cap * sizeof(struct element));
     }
     elements->items[elements->count++] =
-        (struct element){.text_at = elements->texts.len, .text_len = text.len};
-    buffer_append_bytes(&elements->texts, text);
+        is_copied ? (struct element){.text_at = elements->texts.len, .text_len = text.len}
+                  : (struct element){.text = text.data, .text_len = text.len, .is_in_place = true};
+    if (is_copied) buffer_append_bytes(&elements->texts, text);
 }
 
 static struct bytes text_of(const struct elements *elements, const struct element *element) {
-    return bytes_of(elements->texts.data + element->text_at, element->text_len);
+    return bytes_of(element->is_in_place ? element->text : elements->texts.data + element->text_at,
+                    element->text_len);
 }
 
 static struct bytes by_text_of(const struct elements *elements, const struct element *element) {
+    if (element->is_by_itself) return text_of(elements, element);
     return bytes_of(elements->texts.data + element->by_at, element->by_len);
 }
 
@@ -190,7 +198,7 @@ static void elements_deinit(struct elements *elements) {
 
 static void add_member(void *arg, const struct listpack_value *member) {
     char scratch[NUMBER_TEXT_MAX];
-    add_element(arg, element_text(member, scratch));
+    add_element(arg, element_text(member, scratch), true);
 }
 
 /* The part that LIMIT selects. */
@@ -227,7 +235,8 @@ static void collect_list(const struct record *record, struct span span, struct e
     char scratch[NUMBER_TEXT_MAX];
     list_cursor_begin(&cursor, record, span.start);
     for (size_t i = 0; i < span.count; i++) {
-        add_element(elements, list_cursor_text(&cursor, scratch));
+        struct bytes text = list_cursor_text(&cursor, scratch);
+        add_element(elements, text, cursor.opened == NULL);
         if (span.is_reversed) {
             list_cursor_previous(&cursor);
         } else {
@@ -251,7 +260,8 @@ static void collect_zset(const struct record *record, struct span span, struct e
     zset_cursor_begin(&cursor, record, span.start);
     for (size_t i = 0; i < span.count; i++) {
         struct zset_element element = zset_cursor_get(&cursor);
-        add_member(elements, &element.member);
+        char scratch[NUMBER_TEXT_MAX];
+        add_element(elements, element_text(&element.member, scratch), zset_is_table(record));
         if (span.is_reversed) {
             zset_cursor_previous(&cursor);
         } else {
@@ -310,6 +320,7 @@ static bool look_up(struct command_context *context, struct bytes pattern, struc
         field = bytes_from(behind, i + 2);
         behind.len = i;
     }
+    if (!command_room_grow(pattern.len + element.len)) return false;
     struct buffer name = {0};
     buffer_append(&name, pattern.data, before);
     buffer_append_bytes(&name, element);
@@ -338,6 +349,7 @@ static bool parse_score(struct bytes text, double *out) {
         *out = (double)integer;
         return true;
     }
+    if (!command_room_grow(text.len)) return false;
     char *copy = bytes_copy_text(text);
     char *end;
     errno = 0;
@@ -355,12 +367,12 @@ static bool weigh(struct command_context *context, const struct sort_options *op
     for (size_t i = 0; i < elements->count; i++) {
         struct element *element = &elements->items[i];
         struct bytes by = text_of(elements, element);
-        element->by_at = element->text_at;
+        element->is_by_itself = options->by.data == NULL;
         if (options->by.data != NULL) {
             buffer_clear(&value);
             if (!look_up(context, options->by, by, &value)) continue;
             by = buffer_view(&value);
-            if (!command_room_grow(growth_of(&elements->texts, by.len))) break;
+            if (!command_room_grow_buffer(&elements->texts, by.len)) break;
             element->by_at = elements->texts.len;
             if (options->is_alphabetical) buffer_append_bytes(&elements->texts, by);
         }
@@ -461,18 +473,20 @@ static void put_reply(void *arg, bool is_there, struct bytes value) {
     }
 }
 
+enum { VALUES_AT_ONCE = 1024 }; /* In one effect. */
+
 struct list_output {
     struct record *record;
     const struct command_context *context;
     size_t effect_len;
+    size_t longest;
 };
 
 static void put_in_list(void *arg, bool is_there, struct bytes value) {
-    enum { FRAME_BYTES = 16 };
     struct list_output *output = arg;
-    output->effect_len += value.len + FRAME_BYTES;
-    if (command_room_grow(value.len + command_room_effect_bytes(context_modules(output->context),
-                                                                output->effect_len)))
+    output->effect_len += value.len + ARGUMENT_FRAME_BYTES;
+    output->longest = max_u64(output->longest, value.len);
+    if (command_room_grow(value.len))
         list_push(output->record, is_there ? value : BYTES_LITERAL(""), false,
                   output->context->types);
 }
@@ -481,7 +495,6 @@ static void put_in_list(void *arg, bool is_there, struct bytes value) {
  * fields as expired, or refuse patterns. */
 static void propagate_result(struct command_context *context, const struct key *target,
                              const struct record *record) {
-    enum { VALUES_AT_ONCE = 1024 };
     struct bytes words[2 + VALUES_AT_ONCE] = {BYTES_LITERAL("DEL"), target->name};
     struct buffer texts = {0};
     struct list_cursor cursor;
@@ -509,9 +522,13 @@ static void propagate_result(struct command_context *context, const struct key *
 static void store(struct command_context *context, const struct sort_options *options,
                   const struct elements *elements, size_t first, size_t count) {
     struct key target = context_key(context, 1);
-    struct list_output output = {list_record_create(target.name), context, 0};
+    struct list_output output = {list_record_create(target.name), context, 0, 0};
     put_results(context, options, elements, first, count, put_in_list, &output);
-    if (!command_room_check(context)) {
+    size_t effect_count =
+        2 + list_count(output.record) / VALUES_AT_ONCE + output.effect_len / COMMAND_ROOM_STEP;
+    if (!command_room_check(context) ||
+        !command_room_require_effects(context, output.effect_len + effect_count * target.name.len,
+                                      context->is_journaled ? output.longest : 0)) {
         list_type.destroy(output.record);
         return record_free(output.record);
     }

@@ -304,7 +304,8 @@ void stream_xadd(struct command_context *context) {
         error = "ERR The ID specified in XADD is equal or smaller than the target stream top item";
     }
     if (error != NULL) reply_error(context->reply, error);
-    if (error != NULL || !check_size(context, first_field)) {
+    if (error != NULL || !check_size(context, first_field) ||
+        !stream_admit_trim(context, target, &options.trim, options.policy)) {
         if (is_new) stream_free(target);
         return;
     }
@@ -328,6 +329,8 @@ void stream_xtrim(struct command_context *context) {
     struct stream *stream;
     if (!parse_add_options(context, false, &options) ||
         !stream_find_for_write(context, 0, &key, &stream))
+        return;
+    if (stream != NULL && !stream_admit_trim(context, stream, &options.trim, options.policy))
         return;
     bool has_policy = options.policy != POLICY_UNSET;
     uint64_t removed = 0;

@@ -1,6 +1,9 @@
 /* Deletions that take the groups into account: XDELEX, XACKDEL, and trims with DELREF or ACKED.
  * They are propagated as XACK, XDEL and XTRIM, which all servers have. */
+#include "server/base/minmax.h"
 #include "server/base/number.h"
+#include "server/base/pressure/pressure.h"
+#include "server/dispatch/execution/command_room.h"
 #include "server/types/generic/guarded_effect.h"
 #include "server/types/stream/stream_internal.h"
 
@@ -55,6 +58,17 @@ static void acknowledge_in_all(const struct deletion *deletion, struct stream_id
         acknowledge(deletion, deletion->stream->groups[i], id);
 }
 
+/* Of acknowledge_in_all. */
+static size_t acknowledgements_len(const struct stream *stream, struct bytes key,
+                                   struct stream_id id) {
+    size_t len = 0;
+    for (uint32_t i = 0; i < stream->group_count; i++) {
+        if (stream_pel_find(&stream->groups[i]->pel, id) != NULL)
+            len += STREAM_DELETION_BYTES + key.len + stream->groups[i]->name.len;
+    }
+    return len;
+}
+
 /* -- XDELEX, XACKDEL -- */
 
 static bool parse_options(struct deletion *deletion, uint32_t from) {
@@ -103,9 +117,14 @@ static enum deletion_result delete_entry(const struct deletion *deletion, struct
 static void delete_all(const struct deletion *deletion, struct stream_group *group) {
     struct command_context *context = deletion->context;
     struct stream_id id;
+    size_t effects_len = 0;
     for (uint32_t i = 0; i < deletion->id_count; i++) {
         if (!stream_argument_id(context, deletion->first_id + i, &id)) return;
+        if (context->is_journaled && pressure_is_limited())
+            effects_len += STREAM_DELETION_BYTES + deletion->key.name.len +
+                           acknowledgements_len(deletion->stream, deletion->key.name, id);
     }
+    if (!command_room_require_effects(context, effects_len, 0)) return;
     uint64_t deleted = 0;
     reply_array(context->reply, deletion->id_count);
     for (uint32_t i = 0; i < deletion->id_count; i++) {
@@ -212,6 +231,40 @@ static void propagate_trim(const struct trimming *trimming) {
     guarded_effect_begin(&effect, deletion->context, deletion->key.name, argv, ARRAY_COUNT(argv));
     if (guarded_effect_wants_fallback(&effect)) add_gaps_as_deletions(trimming, &effect);
     guarded_effect_end(&effect);
+}
+
+bool stream_admit_trim(const struct command_context *context, const struct stream *stream,
+                       const struct stream_trim *trim, enum stream_policy policy) {
+    if (policy < POLICY_DELETE_REFERENCES || trim->strategy == TRIM_NONE ||
+        !context->is_journaled || !pressure_is_limited())
+        return true;
+    uint64_t left = trim->strategy == TRIM_LEN ? sub_or_zero(stream_len(stream) + 1, trim->max_len)
+                                               : UINT64_MAX;
+    if (trim->limit > 0) left = min_u64(left, trim->limit);
+    size_t len = 0;
+    size_t gap_count = 0;
+    bool has_kept = false;
+    struct stream_cursor cursor;
+    struct stream_entry entry;
+    stream_cursor_begin(&cursor, stream, STREAM_ID_MIN, STREAM_ID_MAX, false);
+    while (left > 0 && stream_cursor_next(&cursor, &entry)) {
+        if (trim->strategy == TRIM_ID && stream_id_compare(entry.id, trim->min_id) >= 0) break;
+        if (policy == POLICY_ACKED && is_unread(stream, entry.id)) break;
+        size_t own_len = acknowledgements_len(stream, context->argv[1], entry.id);
+        if (policy == POLICY_ACKED && own_len > 0) {
+            has_kept = true;
+            continue;
+        }
+        len += own_len;
+        gap_count += has_kept;
+        left--;
+    }
+    size_t fallback_len = guarded_effect_is_needed(context)
+                              ? gap_count * (STREAM_DELETION_BYTES + context->argv[1].len)
+                              : 0;
+    return command_room_require_effects(context,
+                                        context_arguments_len(context) + len + fallback_len,
+                                        gap_count * sizeof(struct stream_id) + 2 * fallback_len);
 }
 
 uint64_t stream_trim_by_policy(struct command_context *context, const struct key *key,

@@ -1,6 +1,7 @@
 /* Consumer groups: create and set them; acknowledge, list and claim entries. */
 #include "server/base/mem.h"
 #include "server/base/number.h"
+#include "server/dispatch/execution/command_room.h"
 #include "server/types/stream/stream_internal.h"
 
 /* -- shared -- */
@@ -415,6 +416,11 @@ struct claim {
     bool was_propagated; /* An XCLAIM was propagated, and it contains the group's last id. */
 };
 
+/* Of the key, the group and the consumer. */
+static size_t names_len(const struct command_context *context) {
+    return context->argv[1].len + context->argv[2].len + context->argv[3].len;
+}
+
 static void reply_claimed(struct command_context *context, const struct claim *claim,
                           struct stream_id id) {
     struct stream_cursor cursor;
@@ -437,8 +443,8 @@ static void propagate_claim(struct command_context *context, struct claim *claim
 /* The entry is pending, but was deleted from the stream: it is not delivered again. */
 static void drop_deleted(struct command_context *context, struct claim *claim,
                          struct stream_pending *pending) {
-    // A released entry has no consumer whom the effect could name.
-    if (pending->consumer == NULL)
+    // A released entry has no consumer whom the effect could name, and a long name was not asked for.
+    if (pending->consumer == NULL || pending->consumer->name.len > STREAM_DELETION_BYTES)
         stream_hand_pending(claim->group, pending, claim->consumer, context->now_ms);
     propagate_claim(context, claim, pending);
     stream_remove_pending(claim->group, pending);
@@ -522,6 +528,11 @@ void stream_xclaim(struct command_context *context) {
     while (ids_end < context->argc && stream_id_parse(context->argv[ids_end], 0, true, &id, NULL))
         ids_end++;
     if (!parse_claim_options(context, ids_end, &claim, &last)) return;
+    size_t id_count = ids_end - 5;
+    if (!command_room_require_effects(context,
+                                      (id_count + 1) * (STREAM_CLAIM_BYTES + names_len(context)),
+                                      claim.is_forced ? id_count * STREAM_PENDING_BYTES : 0))
+        return;
     bool has_new_last = stream_id_compare(last, claim.group->last) > 0;
     if (has_new_last) claim.group->last = last;
     if (claim.delivered_ms < 0 || claim.delivered_ms > context->now_ms)
@@ -553,6 +564,11 @@ static void claim_idle(struct command_context *context, struct claim *claim,
     size_t claimed = 0;
     stream_pel_seek(&claim->group->pel, *cursor, &at);
     while (at.has && attempts-- > 0 && count > 0) {
+        // The caller copies the entries and the deleted ids into the reply.
+        if (claim->was_propagated &&
+            !stream_may_deliver(context, names_len(context),
+                                context->reply->out->len + 2 * deleted->len))
+            break;
         struct stream_pending *pending = stream_pel_at(&at);
         struct stream_id id = pending->id;
         if (!stream_has_entry(claim->stream, id)) {

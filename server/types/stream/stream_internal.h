@@ -380,6 +380,13 @@ void stream_reply_unknown_group(struct command_context *context, struct bytes ke
 /* Finds the consumer, or creates it (and propagates that). Records that it was seen. */
 struct stream_consumer *stream_use_consumer(struct command_context *context, const struct key *key,
                                             struct stream_group *group, struct bytes name);
+/* About the length of an effect for one entry, without the names of its key, group and consumer. */
+enum { STREAM_CLAIM_BYTES = 220, STREAM_DELETION_BYTES = 80 };
+/* A pending entry with its places in the lists. */
+#define STREAM_PENDING_BYTES (2 * sizeof(struct stream_pending))
+/* Before an entry goes to a consumer, in a command that may end early. False: its effect, its reply
+ * and so many more `bytes` might not fit into memory. */
+bool stream_may_deliver(const struct command_context *context, size_t names_len, size_t bytes);
 /* Propagates the state of a pending entry as an XCLAIM. */
 void stream_propagate_claim(struct command_context *context, const struct key *key,
                             const struct stream_group *group, const struct stream_pending *pending);
@@ -391,6 +398,9 @@ void stream_propagate_group(struct command_context *context, const struct key *k
 enum stream_policy { POLICY_UNSET, POLICY_KEEP_REFERENCES, POLICY_DELETE_REFERENCES, POLICY_ACKED };
 /* POLICY_UNSET when the argument names none. */
 enum stream_policy stream_argument_policy(const struct command_context *context, uint32_t argument);
+/* Asks for the effects of stream_trim_by_policy. False after an error reply. */
+bool stream_admit_trim(const struct command_context *context, const struct stream *stream,
+                       const struct stream_trim *trim, enum stream_policy policy);
 /* Trims, and propagates that as commands of its own. Returns how many entries were removed. */
 uint64_t stream_trim_by_policy(struct command_context *context, const struct key *key,
                                struct stream *stream, const struct stream_trim *trim,

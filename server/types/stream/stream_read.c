@@ -205,12 +205,22 @@ static void reply_stream_header(struct command_context *context, uint32_t index)
 }
 
 /* Delivered entries can't be taken back, so the memory limit ends a batch as COUNT does. */
-static bool may_deliver_more(const struct command_context *context,
-                             const struct read_request *request, uint64_t replied) {
-    if (request->count != 0 && replied >= request->count) return false;
+bool stream_may_deliver(const struct command_context *context, size_t names_len, size_t bytes) {
+    // The effect of the entry repeats the names, and so does the last effect of the command.
+    if (UNLIKELY(2 * names_len >= COMMAND_ROOM_LONG_BYTES))
+        bytes += command_room_effect_bytes(context_modules(context), 2 * names_len);
     // A script copies the reply. A client's buffer grows by an eighth.
     size_t len = reply_written_bytes(context->reply);
-    return replied == 0 || command_room_keep_ahead(context->in_script ? len : len / 8);
+    return command_room_keep_ahead(bytes + (context->in_script ? len : len / 8));
+}
+
+static bool may_deliver_more(const struct command_context *context,
+                             const struct read_request *request, const struct key *key,
+                             uint64_t replied) {
+    if (request->count != 0 && replied >= request->count) return false;
+    return replied == 0 ||
+           stream_may_deliver(context, key->name.len + request->group.len + request->consumer.len,
+                              0);
 }
 
 /* Makes an entry that is being delivered pending for the consumer. */
@@ -242,7 +252,8 @@ static void reply_new(struct command_context *context, const struct read_request
         stream_cursor_begin(&cursor, stream, start, STREAM_ID_MAX, false);
     else
         cursor.at = 0;
-    while (may_deliver_more(context, request, replied) && stream_cursor_next(&cursor, &entry)) {
+    while (may_deliver_more(context, request, key, replied) &&
+           stream_cursor_next(&cursor, &entry)) {
         struct stream_id id = entry.id;
         stream_group_advance(stream, group, id, replied == claimed);
         if (request->is_claiming) {
@@ -271,7 +282,8 @@ static void reply_history(struct command_context *context, const struct read_req
     size_t mark = reply_begin(context->reply);
     cursor.has = stream_id_next(&behind);
     if (cursor.has) stream_pel_seek(&consumer->pel, behind, &cursor);
-    for (; cursor.has && may_deliver_more(context, request, replied); stream_pel_next(&cursor)) {
+    for (; cursor.has && may_deliver_more(context, request, key, replied);
+         stream_pel_next(&cursor)) {
         struct stream_pending *pending = stream_pel_at(&cursor);
         struct stream_cursor at;
         struct stream_entry entry;
@@ -389,6 +401,23 @@ static void read_all(struct command_context *context, const struct read_request 
     if (!request->is_blocking || !wait_for_more(context, request)) reply_null_array(context->reply);
 }
 
+/* Each stream may get a new consumer and an index for CLAIM, and delivers one entry in any case. */
+static bool admit_group(struct command_context *context, const struct read_request *request) {
+    enum { EFFECTS = 3, INDEX_BYTES = 2 * sizeof(void *) };
+    size_t len = 0;
+    size_t bytes = request->stream_count * request->consumer.len;
+    for (uint32_t i = 0; i < request->stream_count; i++) {
+        struct key key = context_key(context, i);
+        len += EFFECTS *
+               (STREAM_CLAIM_BYTES + key.name.len + request->group.len + request->consumer.len);
+        if (!request->is_claiming) continue;
+        const struct stream_group *group =
+            stream_find_group(stream_of(context_peek(context, &key)), request->group);
+        if (!group->tracks_delivered) bytes += stream_pel_count(&group->pel) * INDEX_BYTES;
+    }
+    return command_room_require_effects(context, len, bytes);
+}
+
 static void read_streams(struct command_context *context, bool is_group) {
     struct read_request request = {.is_group = is_group};
     if (!parse_options(context, &request)) return;
@@ -399,7 +428,7 @@ static void read_streams(struct command_context *context, bool is_group) {
         is_fine = check_stream(context, &request, i, &stream) &&
                   parse_id(context, &request, i, stream, &request.streams[i]);
     }
-    if (is_fine) read_all(context, &request);
+    if (is_fine && (!is_group || admit_group(context, &request))) read_all(context, &request);
     mem_free(request.streams);
 }
 

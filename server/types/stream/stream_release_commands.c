@@ -1,6 +1,7 @@
 /* Pending entries that go to another consumer without XCLAIM: XNACK releases them, and XREADGROUP
  * CLAIM takes the released and the idle ones. */
 #include "server/base/number.h"
+#include "server/dispatch/execution/command_room.h"
 #include "server/types/generic/guarded_effect.h"
 #include "server/types/stream/stream_internal.h"
 
@@ -125,6 +126,13 @@ void stream_xnack(struct command_context *context) {
     for (uint32_t i = 0; i < release.id_count; i++) {
         if (!stream_argument_id(context, release.first_id + i, &id)) return;
     }
+    // A guarded effect has a script and two commands.
+    size_t effect_count = (size_t)release.id_count * (guarded_effect_is_needed(context) ? 3 : 1);
+    if (!command_room_require_effects(
+            context,
+            effect_count * (STREAM_CLAIM_BYTES + release.key.name.len + release.group->name.len),
+            release.is_forced ? release.id_count * STREAM_PENDING_BYTES : 0))
+        return;
     uint32_t released = 0;
     for (uint32_t i = 0; i < release.id_count; i++) {
         (void)stream_id_parse(context->argv[release.first_id + i], 0, true, &id, NULL);
@@ -180,10 +188,11 @@ uint64_t stream_claim_idle(struct command_context *context, const struct key *ke
                            struct stream_consumer *consumer, int64_t min_idle_ms, uint64_t count) {
     struct stream_pel *queues[] = {&group->released, &group->delivered};
     uint64_t last_order = group->last_order; // Later ones were claimed by this call.
+    size_t names_len = key->name.len + group->name.len + consumer->name.len;
     uint64_t claimed = 0;
     for (size_t i = 0; i < ARRAY_COUNT(queues); i++) {
         struct stream_id from = STREAM_ID_MIN;
-        while (count == 0 || claimed < count) {
+        while (claimed == 0 || (claimed != count && stream_may_deliver(context, names_len, 0))) {
             struct stream_pending *pending = next_existing(stream, queues[i], from);
             if (pending == NULL || pending->order > last_order ||
                 (pending->consumer != NULL && idle_ms(context, pending) < min_idle_ms))

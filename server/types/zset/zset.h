@@ -83,14 +83,10 @@ MUST_USE struct record *zset_builder_try_finish(struct zset_builder *builder,
 void zset_settle(struct record *record, const struct data_type_options *options);
 
 /* Stores a result under the key, or deletes the key when the result is empty. Replies with its
- * size. Takes the result. */
+ * size. Takes the result. `propagates_result`: the effect is the result itself, for replicas that do not
+ * know how it was computed. If that does not fit into memory, the command fails. */
 void zset_store_take(struct command_context *context, const struct key *key, const char *event,
-                     struct record *result);
-
-/* Propagates the result itself, for replicas that do not know how it was computed. Call it before
- * zset_store_take. */
-void zset_propagate_result(struct command_context *context, const struct key *key,
-                           const struct record *result);
+                     struct record *result, bool propagates_result);
 
 /* ZADD with the context's arguments. */
 void zset_zadd(struct command_context *context);

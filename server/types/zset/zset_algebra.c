@@ -286,8 +286,8 @@ static void answer(struct command_context *context, const struct request *reques
     }
     static const char *const events[] = {"zunionstore", "zinterstore", "zdiffstore"};
     zset_settle(result, context->types);
-    if (request->aggregate == COUNT) zset_propagate_result(context, &target, result);
-    zset_store_take(context, &target, events[request->operation], result);
+    zset_store_take(context, &target, events[request->operation], result,
+                    request->aggregate == COUNT);
 }
 
 /* `numkeys` is the index of the argument that counts the keys. */

@@ -1,6 +1,8 @@
 /* Commands that add, remove and look up members, and what the other command files share. */
 #include <math.h>
 
+#include "server/base/pressure/pressure.h"
+#include "server/dispatch/execution/command_room.h"
 #include "server/dispatch/execution/consume.h"
 #include "server/types/conversion.h"
 #include "server/types/distinct_words.h"
@@ -24,11 +26,25 @@ void zset_delete_if_empty(struct command_context *context, const struct key *key
     context_event(context, key, EVENT_GENERIC, "del");
 }
 
-void zset_propagate_result(struct command_context *context, const struct key *key,
-                           const struct record *result) {
-    enum { BATCH = 64 };
-    if (!context->is_journaled || (zset_count(result) == 0 && context_peek(context, key) == NULL))
-        return;
+enum { BATCH = 64 }; /* Members in one effect. */
+
+static size_t effects_len(const struct key *key, const struct record *result) {
+    size_t len = (zset_count(result) / BATCH + 2) * (key->name.len + DELETION_FRAME_BYTES);
+    if (zset_count(result) == 0) return len;
+    struct zset_cursor cursor;
+    for (zset_cursor_begin(&cursor, result, 0); zset_cursor_has(&cursor);
+         zset_cursor_next(&cursor)) {
+        char text[NUMBER_SHORTEST_TEXT_MAX];
+        struct zset_element element = zset_cursor_get(&cursor);
+        len += element_text(&element.member, text).len + ARGUMENT_FRAME_BYTES;
+        len += number_format_shortest(element.score, text);
+    }
+    return len;
+}
+
+static void propagate_result(struct command_context *context, const struct key *key,
+                             const struct record *result) {
+    if (zset_count(result) == 0 && context_peek(context, key) == NULL) return;
     struct bytes words[2 + 2 * BATCH] = {BYTES_LITERAL("DEL"), key->name};
     char scores[BATCH][NUMBER_SHORTEST_TEXT_MAX];
     char members[BATCH][NUMBER_TEXT_MAX];
@@ -49,7 +65,13 @@ void zset_propagate_result(struct command_context *context, const struct key *ke
 }
 
 void zset_store_take(struct command_context *context, const struct key *key, const char *event,
-                     struct record *result) {
+                     struct record *result, bool propagates_result) {
+    if (propagates_result && context->is_journaled) {
+        if (pressure_is_limited() &&
+            !command_room_require_effects(context, effects_len(key, result), 0))
+            return zset_record_free(result);
+        propagate_result(context, key, result);
+    }
     struct table_entry entry;
     bool was_there = context_find_for_write(context, key, &entry);
     size_t count = zset_count(result);

@@ -437,8 +437,8 @@ void zset_zrangestore(struct command_context *context) {
     struct record *result = zset_builder_try_finish(&builder, context);
     if (result == NULL) return;
     zset_settle(result, context->types);
-    if (is_ambiguous(record, command.range.kind)) zset_propagate_result(context, &target, result);
-    zset_store_take(context, &target, "zrangestore", result);
+    zset_store_take(context, &target, "zrangestore", result,
+                    is_ambiguous(record, command.range.kind));
 }
 
 /* -- counting -- */
