@@ -172,10 +172,11 @@ void journal_unit_mark_own(struct journal_unit *unit, uint32_t count) {
 }
 
 void journal_unit_clear(struct journal_unit *unit) {
-    enum { KEPT_BYTES = 1 << 20, KEPT_EFFECTS = 1 << 12 };
+    enum { KEPT_MIN = 64 << 10, KEPT_BYTES = 1 << 20, KEPT_EFFECTS = 1 << 12 };
     unit->count = 0;
     buffer_clear(&unit->bytes);
-    if (unit->bytes.cap > KEPT_BYTES) buffer_deinit(&unit->bytes);
+    if (unit->bytes.cap > KEPT_MIN && unit->bytes.cap > pressure_cap(SHARE_KEPT, KEPT_BYTES))
+        buffer_deinit(&unit->bytes);
     if (unit->cap > KEPT_EFFECTS) {
         ledger_free(LEDGER_REPLICATION, unit->effects);
         unit->effects = NULL;

@@ -110,9 +110,10 @@ struct client_room {
     uint32_t delivered_bytes;
     uint32_t stalled_ms;
     struct pace pace;
-    uint32_t unsent_bytes; /* These two were in its socket at the last look, */
-    uint32_t unread_bytes;
+    uint32_t unsent_bytes;  /* In its socket at the last look, */
     uint32_t written_bytes; /* and this was written since. */
+    uint32_t socket_bytes;  /* Its part of GAUGE_SOCKET_BYTES. */
+    uint16_t overdrawn_by;  /* 1 + the index in network_room.overdrawn_by; or 0. */
     uint16_t output_steps;  /* The size of its output at the last message, in steps; it wraps. */
     uint8_t overdrawn;      /* enum transfer */
     bool has_small_buffers;
@@ -142,7 +143,11 @@ struct overdrawn_group {
     _Atomic uint64_t needed_ms;    /* as a waiting client has said at this time. */
 };
 
+enum { OVERDRAWN_COMMANDS = 1024 };
+
 struct network_room {
+    /* For each command: the clients that are overdrawn by a reply of it that could not wait. */
+    _Atomic uint32_t overdrawn_by[OVERDRAWN_COMMANDS];
     struct overdrawn_group overdrawn[TRANSFER_COUNT]; /* TRANSFER_NONE: those within the bound. */
     _Atomic bool is_taken;                            /* A client has the overdraft. */
     _Atomic uint64_t moved_ms;                        /* When a client last took it. */
@@ -249,6 +254,8 @@ struct worker {
     uint64_t needs_offset;        /* Replicas must have this for the replies that wait; 0: none. */
     _Atomic uint64_t gated_count; /* Clients in `gated`. */
     struct client *by_id[ID_BUCKETS];
+    uint64_t
+        flushed_position; /* In the journal, when it last had that written ahead of its replies. */
     struct buffer spares[SPARE_BUFFERS];
     uint32_t spare_count;
     struct loop_timer *cron;

@@ -3,6 +3,7 @@
 #include <string.h>
 
 #include "server/base/ledger.h"
+#include "server/base/minmax.h"
 #include "server/base/pressure/pressure.h"
 #include "server/dispatch/execution/command_room.h"
 #include "server/dispatch/execution/running.h"
@@ -52,6 +53,9 @@ static uint64_t fitting_bytes(const struct interpreter *interpreter, size_t extr
     uint64_t room = scripts_room(interpreter->scripts);
     if (room == UINT64_MAX) return UINT64_MAX;
     uint64_t used = interpreter->used;
+    // The script's own writes may have taken the headroom on which the bound rests.
+    if ((used + extra) / COMMAND_ROOM_STEP > interpreter->shown / COMMAND_ROOM_STEP)
+        room = min_u64(room, pressure_headroom(PRESSURE_FINISH, 2 * (extra + COMMAND_ROOM_STEP)));
     if (interpreter->run != NULL && used + extra > interpreter->ceiling_min + room / 2) {
         command_room_make_for_heap(extra + used / 8);
         uint64_t headroom = pressure_headroom(PRESSURE_WORK, extra + used / 4);
@@ -97,7 +101,10 @@ static bool may_take(struct interpreter *interpreter, size_t size, size_t extra)
     // Other workers take memory meanwhile, and the script may have written since.
     if (UNLIKELY(wanted > interpreter->shown + SHOW_BYTES || wanted > interpreter->ceiling))
         set_ceiling(interpreter, extra);
-    if (size > BLOCK_MAX || wanted > interpreter->ceiling) return false;
+    if (size > BLOCK_MAX || wanted > interpreter->ceiling) {
+        if (wanted > interpreter->target) pressure_note_refusal("memory to a script");
+        return false;
+    }
     if (wanted > collection_mark(interpreter)) {
         hurry_collector(interpreter);
         interpreter->least_used = wanted;
@@ -215,7 +222,8 @@ void interpreter_settle(struct interpreter *interpreter) {
         lua_gc(interpreter->lua, LUA_GCRESTART, 0);
         interpreter->has_tuned_collector = false;
     }
-    if (interpreter->used > interpreter->settled * 2 + GARBAGE_MIN)
+    uint64_t garbage = sub_or_zero(interpreter->used, interpreter->settled * 2);
+    if (garbage > SHOW_BYTES && garbage > pressure_cap(SHARE_KEPT, GARBAGE_MIN))
         interpreter_collect(interpreter);
 }
 

@@ -32,7 +32,7 @@ _Atomic uint32_t pressure_word CACHE_ALIGNED;
 
 static struct {
     _Atomic uint64_t limit_bytes, max_bytes;
-    _Atomic bool is_limited, is_loading, is_cache;
+    _Atomic bool is_limited, is_loading, is_cache, exempts_tcp;
     _Atomic uint64_t gauges[GAUGE_COUNT] CACHE_ALIGNED;
     struct brake brake CACHE_ALIGNED;
     _Atomic uint64_t waste_bytes; /* When no other thread had fresh blocks. */
@@ -77,6 +77,10 @@ static struct pressure_facts read_facts(void) {
         min_u64(pressure_get(GAUGE_UNTOUCHED_BYTES), facts.totals.bytes[LEDGER_CLIENTS]);
     facts.totals.bytes[LEDGER_CLIENTS] -= untouched;
     facts.totals.used_bytes -= untouched;
+    // A reply may refer to a value that is still data, as that of GETEX does.
+    facts.result_bytes =
+        min_u64(facts.result_bytes, sub_or_zero(facts.totals.bytes[LEDGER_CLIENTS],
+                                                facts.connection_bytes + facts.overdraft_bytes));
     return facts;
 }
 
@@ -261,6 +265,7 @@ void pressure_set_limits(struct pressure_limits limits) {
     process.is_cache = limits.is_cache;
     process.group = (struct memory_group){0};
     if (limits.has_container) memory_limit_find_group("", &process.group);
+    process.exempts_tcp = process.group.folder[0] != '\0' && !process.group.is_unified;
     mem_reuse_set_limit(pressure_cap(SHARE_REUSE, MEM_REUSE_MAX_BYTES));
     ledger_set_bound(LEDGER_DATA, limits.max_bytes);
     if (!limits.is_limited) {
@@ -278,6 +283,10 @@ void pressure_set_limits(struct pressure_limits limits) {
 
 bool pressure_is_limited(void) {
     return atomic_load_explicit(&process.is_limited, memory_order_relaxed);
+}
+
+bool pressure_counts_tcp(void) {
+    return !process.exempts_tcp;
 }
 
 uint64_t pressure_share(unsigned share) {
@@ -321,17 +330,19 @@ static bool applies_to(enum pressure_kind kind) {
 
 uint64_t pressure_headroom(enum pressure_kind kind, uint64_t wanted_bytes) {
     if (!applies_to(kind)) return UINT64_MAX;
-    mem_watch_allow(wanted_bytes);
     const struct pressure_facts facts = measure(kind, wanted_bytes);
+    if (rules_headroom(&facts, kind) > 0)
+        mem_watch_allow(min_u64(wanted_bytes, rules_headroom(&facts, kind)));
     return rules_headroom(&facts, kind);
 }
 
 enum pressure_verdict pressure_ask(struct pressure_claim claim) {
     if (!applies_to(claim.kind)) return PRESSURE_GO;
-    if (claim.kind != PRESSURE_BUFFER) mem_watch_allow(claim.bytes);
+    enum pressure_level level = pressure_level();
     bool is_by_bound =
         claim.kind == PRESSURE_BUFFER &&
-        (pressure_level() == PRESSURE_NORMAL || claim.bytes <= pressure_share(SHARE_SMALL_BUFFER));
+        (level == PRESSURE_NORMAL ||
+         claim.bytes <= (level == PRESSURE_TIGHT ? pressure_share(SHARE_SMALL_BUFFER) : 0));
     struct pressure_facts facts = is_by_bound ? read_facts() : measure(claim.kind, claim.bytes);
     // A command can use up the headroom before the next review, which others must learn at once.
     if (claim.kind == PRESSURE_WORK && pressure_level() == PRESSURE_NORMAL &&
@@ -340,6 +351,7 @@ enum pressure_verdict pressure_ask(struct pressure_claim claim) {
     facts.has_unmet_claim =
         claim.kind == PRESSURE_RETAIN && clock_monotonic_ms() < process.unmet_until_ms;
     enum pressure_verdict verdict = rules_judge(&facts, &claim);
+    if (verdict == PRESSURE_GO && !is_by_bound) mem_watch_allow(claim.bytes);
     if (verdict != PRESSURE_GO &&
         (claim.kind == PRESSURE_OVERDRAFT || claim.kind == PRESSURE_STREAM ||
          (claim.kind == PRESSURE_WORK && claim.may_evict)))

@@ -15,6 +15,8 @@ static inline bool pressure_is_on(void) {
 enum pressure_level pressure_level(void);
 enum pressure_level pressure_measure_level(void); /* Also publishes it. Some microseconds. */
 bool pressure_is_limited(void);                   /* Whether there is a memory limit. */
+/* Whether the buffers of TCP sockets count for that limit: cgroup v1 leaves them out. */
+bool pressure_counts_tcp(void);
 
 /* As rules_share. Without a memory limit only data and "freeing" have bounds, and the others are 0. */
 uint64_t pressure_share(unsigned share);

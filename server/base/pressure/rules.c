@@ -29,6 +29,7 @@ enum {
     ARRIVED,
     BYPASS,
     LATE_BYPASS,
+    QUEUE_HEAD,
     SLOW_RATE,
     LOAD_MARGIN
 };
@@ -43,6 +44,7 @@ static const struct fraction {
     [SHARE_LAST_MARGIN] = {OF_LIMIT, 1, 96, 7 * MB / 2},
     [SHARE_UNASKED] = {OF_LIMIT, 1, 48, 4 * MB},
     [SHARE_PURGE] = {OF_LIMIT, 1, 256, 0},
+    [SHARE_KEPT] = {OF_LIMIT, 1, 512, 0},
     [SHARE_DATA_MIN] = {OF_LIMIT, 1, 4, 0},
     [SHARE_DATA_LAST] = {OF_LIMIT, 1, 16, 8 * MB},
     [SHARE_SCRIPT_DATA_MIN] = {OF_MAXMEMORY, 3, 4, 0},
@@ -54,6 +56,7 @@ static const struct fraction {
     [SHARE_REQUEST] = {OF_LIMIT, 1, 16, 0},
     [SHARE_REQUEST_BESIDE_DATA] = {OF_REST, 1, 16, MB / 2},
     [SHARE_SLOW_CLIENTS] = {OF_LIMIT, 1, 8, 0},
+    [SHARE_CROWD] = {OF_LIMIT, 1, 64, 0},
     [SHARE_SMALL_BUFFER] = {LEDGER_CLIENTS, 1, 16, 0},
     [SHARE_LARGE_BUFFERS] = {LEDGER_CLIENTS, 3, 4, 0},
     [SHARE_UNREAD_OUTPUT] = {LEDGER_CLIENTS, 1, 2, 0},
@@ -82,6 +85,8 @@ static const struct fraction {
     [ARRIVED] = {OF_ARGUMENT, 1, 20, 0}, // Of a request so far; see could_fit.
     [BYPASS] = {OF_ARGUMENT, 1, 8, 0},   // Of the headroom: a client of this size need not queue.
     [LATE_BYPASS] = {OF_ARGUMENT, 1, 2, 0}, // The same for a request that has waited.
+    [QUEUE_HEAD] = {OF_LIMIT, 1, 64,
+                    2 * MB},                // The part of the margin for the first queued request.
     [SLOW_RATE] = {OF_ARGUMENT, 1, 4, 0},   // Of the writers' full rate.
     [LOAD_MARGIN] = {OF_ARGUMENT, 3, 4, 0}, // Of the last margin.
 };
@@ -151,7 +156,9 @@ uint64_t rules_headroom(const struct pressure_facts *facts, enum pressure_kind k
 enum pressure_level rules_level(const struct pressure_facts *facts) {
     if (rules_headroom(facts, PRESSURE_WORK) < rules_share(facts, SHARE_LAST_MARGIN))
         return PRESSURE_CRITICAL;
-    return rules_headroom(facts, PRESSURE_BURST) == 0 ? PRESSURE_TIGHT : PRESSURE_NORMAL;
+    bool is_crowded = facts->queued_bytes >= rules_share(facts, SHARE_CROWD);
+    return is_crowded || rules_headroom(facts, PRESSURE_BURST) == 0 ? PRESSURE_TIGHT
+                                                                    : PRESSURE_NORMAL;
 }
 
 /* -- the plan -- */
@@ -164,10 +171,10 @@ static uint64_t data_min(const struct pressure_facts *facts, uint64_t complete_b
 }
 
 uint64_t rules_data_floor(const struct pressure_facts *facts, const struct pressure_claim *claim) {
-    // The smallest pool holds a margin's worth of queued requests, and of connections.
+    // The smallest pool holds a margin's worth of connections.
     uint64_t margin = rules_share(facts, SHARE_MARGIN);
     uint64_t size = claim->held_bytes + claim->bytes + facts->overdrawn_bytes +
-                    facts->result_bytes + sub_or_zero(facts->queued_bytes, margin);
+                    facts->result_bytes + facts->queued_bytes;
     uint64_t most = sub_or_zero(facts->max_bytes, sub_or_zero(fixed_bytes(facts), margin));
     // With a higher maxmemory, data still leaves the margin, the smallest pool and some waste.
     uint64_t full = sub_or_zero(facts->limit_bytes, 3 * margin + fixed_bytes(facts));
@@ -295,12 +302,23 @@ static bool could_finish(const struct pressure_facts *facts, const struct pressu
                      claim->held_bytes + claim->bytes + claim->later_bytes);
 }
 
+/* What clients hold beyond their bound counts twice against a further claim. Otherwise a crowd would grow
+ * into all that is evicted for it, and leave no memory for any of its requests to finish. */
+static uint64_t burst_bytes(const struct pressure_facts *facts,
+                            const struct pressure_claim *claim) {
+    uint64_t bytes = max_u64(facts->queued_bytes,
+                             sub_or_zero(rules_client_bytes(facts), facts->bounds[LEDGER_CLIENTS]));
+    bool is_short = claim->held_bytes + rules_claim_bytes(claim) <= MB / 4;
+    return is_short && (claim->is_reply || facts->queued_bytes < rules_share(facts, SHARE_CROWD))
+               ? 0
+               : bytes;
+}
+
 /* A client takes only a part of the headroom, so a crowd of slow ones leaves some for smaller claims. */
 static bool may_bypass(const struct pressure_facts *facts, const struct pressure_claim *claim) {
     bool is_late = !claim->is_reply && claim->waited_ms >= BYPASS_PATIENCE_MS;
     uint64_t headroom = sub_or_zero(rules_headroom(facts, PRESSURE_WORK), MB / 2);
-    // Or the queued requests would all grow into what was evicted for the first of them.
-    if (claim->held_bytes > MB / 4) headroom = sub_or_zero(headroom, facts->queued_bytes);
+    headroom = sub_or_zero(headroom, burst_bytes(facts, claim));
     return claim->may_evict && claim->held_bytes + rules_claim_bytes(claim) <=
                                    part(is_late ? LATE_BYPASS : BYPASS, headroom);
 }
@@ -326,8 +344,11 @@ enum pressure_verdict rules_judge(const struct pressure_facts *facts,
     bool is_small = bytes <= rules_share(facts, SHARE_SMALL_BUFFER);
     switch (claim->kind) {
     case PRESSURE_BUFFER:
-        if (!is_small && claim->bytes > headroom)
-            return PRESSURE_WAIT; // The overdraft may have taken it.
+        // The overdraft or another account may have taken the headroom.
+        if (is_small)
+            headroom =
+                sub_or_zero(rules_headroom(facts, PRESSURE_FINISH), rules_share(facts, QUEUE_HEAD));
+        if (claim->bytes > headroom) return PRESSURE_WAIT;
         headroom = is_small ? facts->bounds[LEDGER_CLIENTS]
                             : sub_or_zero(rules_share(facts, SHARE_LARGE_BUFFERS),
                                           facts->totals.reserved_bytes);
@@ -336,8 +357,9 @@ enum pressure_verdict rules_judge(const struct pressure_facts *facts,
         if (may_bypass(facts, claim)) return PRESSURE_GO;
         bool is_due = (is_small && claim->may_evict) || claim->waited_ms >= BURST_PATIENCE_MS;
         uint64_t evicted_for_overdraft = sub_or_zero(facts->claimed_bytes, pooled_bytes(facts));
-        return is_due && bytes + MB + evicted_for_overdraft <= headroom ? PRESSURE_GO
-                                                                        : PRESSURE_WAIT;
+        return is_due && bytes + MB + evicted_for_overdraft + burst_bytes(facts, claim) <= headroom
+                   ? PRESSURE_GO
+                   : PRESSURE_WAIT;
     }
     case PRESSURE_OVERDRAFT:
         if (bytes > 0 && !could_finish(facts, claim)) return PRESSURE_REFUSE;

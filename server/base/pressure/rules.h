@@ -15,7 +15,7 @@
 
 enum pressure_level {
     PRESSURE_NORMAL,
-    PRESSURE_TIGHT,    /* The headroom no longer covers what the accounts were promised. */
+    PRESSURE_TIGHT,    /* The headroom no longer covers what was promised, or a crowd waits. */
     PRESSURE_CRITICAL, /* The headroom is nearly gone. */
 };
 
@@ -26,6 +26,7 @@ enum pressure_share {
     SHARE_LAST_MARGIN, /* The part of the margin that nothing may take. */
     SHARE_UNASKED,     /* A command may grow by this much without asking. */
     SHARE_PURGE,       /* Fewer free pages are not worth a purge. */
+    SHARE_KEPT,        /* A worker's buffer or garbage that stays for the next command. */
     SHARE_DATA_MIN, /* Evictions leave this much data, counting a request that has arrived whole, */
     SHARE_DATA_LAST,       /* and this much in any case. */
     SHARE_SCRIPT_DATA_MIN, /* A script that may never end evicts no data below this. */
@@ -36,6 +37,7 @@ enum pressure_share {
     SHARE_REQUEST,             /* The request size that is promised if keys can be evicted. */
     SHARE_REQUEST_BESIDE_DATA, /* The request size that is promised otherwise. */
     SHARE_SLOW_CLIENTS,        /* What slow clients may hold beyond the bound; see pace.h. */
+    SHARE_CROWD,               /* If queued requests hold more, short requests have to ask, too. */
     SHARE_SMALL_BUFFER,        /* Only claims up to this size may fill the bound of clients. */
     SHARE_LARGE_BUFFERS,       /* Larger claims stop here. */
     SHARE_UNREAD_OUTPUT,       /* Clients with unread replies stop here. */

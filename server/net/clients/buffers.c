@@ -8,7 +8,9 @@ static void take_spare(struct worker *worker, struct buffer *buffer) {
 
 void worker_return_buffer(struct worker *worker, struct buffer *buffer) {
     buffer_clear(buffer);
-    if (buffer->cap > 0 && worker->spare_count < SPARE_BUFFERS && buffer->cap <= SPARE_BUFFER_MAX) {
+    if (buffer->cap > 0 && worker->spare_count < SPARE_BUFFERS && buffer->cap <= SPARE_BUFFER_MAX &&
+        (LIKELY(!pressure_is_on()) ||
+         worker->spare_count * buffer->cap < pressure_share(SHARE_KEPT))) {
         worker->spares[worker->spare_count++] = *buffer;
         *buffer = NO_BUFFER;
     } else {
@@ -51,6 +53,7 @@ void client_return_output_buffer(struct client *client) {
 
 /* Keeps input that was read and not run. */
 void client_keep_input(struct client *client, struct bytes input) {
-    take_spare(client->worker, &client->in);
+    // A client that waits would keep a large buffer for a few bytes.
+    if (client_may_run(client)) take_spare(client->worker, &client->in);
     buffer_append_bytes(&client->in, input);
 }

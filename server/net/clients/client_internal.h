@@ -63,8 +63,12 @@ void client_set_wait(struct client *client, enum client_wait wait);
 /* The client holds `bytes` beyond the bound of clients, or nothing with TRANSFER_NONE. */
 void overdrawn_set(struct client *client, enum transfer transfer, size_t bytes);
 void overdrawn_note_asking(struct client *client); /* Before it takes such memory. */
+/* A reply of this command has taken such memory without waiting for it. */
+void overdrawn_note_reply(struct client *client, const struct command_entry *entry);
+bool overdrawn_has_command(const struct network *network, const struct command_entry *entry);
 /* Whether the client may take such memory, beside those that have some. */
 bool overdrawn_lets_pass(const struct client *client, enum transfer transfer);
+bool overdrawn_lets_waiter_pass(const struct client *client);
 /* Has the timers close slow clients of one group. A client repeats this for as long as it waits. */
 void overdrawn_close_slow(struct network *network, enum transfer transfer, size_t bytes);
 
@@ -89,15 +93,12 @@ void socket_memory_measure(struct client *client);
 bool socket_memory_note_write(struct client *client, size_t len);
 void socket_memory_forget(struct client *client);
 
-static inline size_t client_socket_bytes(const struct client *client) {
-    return (size_t)client->room.unsent_bytes + client->room.unread_bytes;
-}
-
 /* -- room.c -- */
 
 enum {
-    ROOM_FREE_BYTES = 16384, /* A client may have so much without asking. */
-    ROOM_STALLED_MS = 3000,  /* So long without progress, it may be closed for others. */
+    ROOM_FREE_BYTES = 16384,   /* A client may have so much without asking. */
+    ROOM_CROWDED_BYTES = 1024, /* In its place while room_is_crowded. */
+    ROOM_STALLED_MS = 3000,    /* So long without progress, it may be closed for others. */
     ROOM_PATIENCE_MS = 2 * ROOM_STALLED_MS,
     ROOM_LARGE_BYTES = 256 << 10, /* The copies of a smaller request fit into the margin. */
     ROOM_RETRY_MS = 1,
@@ -119,12 +120,16 @@ static inline bool client_has_backlog(const struct client *client) {
 enum pressure_level room_level(void);
 /* Whether clients can hold so much more, and still leave half their bound to the commands of others. */
 bool room_is_ample(uint64_t growth_bytes);
+/* Whether the small buffers that each client takes without asking have added up to too much. */
+bool room_is_crowded(void);
+/* What will be freed even if no queued client goes on. */
+uint64_t room_returning_bytes(void);
+bool room_can_evict(const struct network *network);
 /* Asks for a buffer; the claim's kind, held bytes and wait are filled in. With PRESSURE_WAIT the client
  * is queued, and will be resumed. Nothing is locked, and the turn may be yielded. */
 enum pressure_verdict room_claim(struct client *client, struct pressure_claim claim);
 /* The same for a client that can't wait: its worker evicts until the claim fits. */
 bool room_claim_now(struct client *client, struct pressure_claim claim);
-bool room_may_take_overdraft(const struct client *client);
 /* Has slow clients closed, since nothing else frees `bytes`. Only readers go for a claim that is not
  * within the guaranteed size. */
 void room_close_slow(struct network *network, size_t bytes, bool is_guaranteed);
@@ -149,6 +154,8 @@ bool room_brake_delays(const struct client *client, const struct command_request
 /* Before a command. A small one outside a transaction needs no call at the normal level. */
 enum pressure_verdict room_for_command(struct client *client,
                                        const struct command_request *request);
+/* After a command that has added more than ROOM_FREE_BYTES to the output. */
+void room_note_reply(struct client *client, const struct command_entry *entry);
 /* After a command that was put aside because its reply lacked memory. */
 void room_note_lack(struct client *client);
 /* For reply_writer.reserve. */

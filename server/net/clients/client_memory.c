@@ -148,6 +148,8 @@ static bool messages_fill_process(struct client *client, size_t bytes) {
 /* One command may push to thousands of clients, and can't wait for the timer to close the heaviest. */
 bool client_fills_account(struct client *client) {
     if (LIKELY(!pressure_is_limited())) return false;
+    // Any other output has asked for its memory.
+    if (!client->room.has_pushes && client->session.forwarding != FORWARDING_CLIENT) return false;
     size_t bytes = client_unsent_bytes(client) + client->session.behind.len;
     if (messages_fill_process(client, bytes)) return true;
     bool may_be_critical =
@@ -175,21 +177,17 @@ static uint64_t connection_bytes(enum connection_kind kind) {
 
 enum pressure_verdict client_ask_for_connection(struct network *network,
                                                 enum connection_kind kind) {
-    const struct dispatch_hooks *hooks = dispatcher_hooks(network->dispatcher);
     enum { ASK_EVERY = 32 }; /* At the normal level. */
     if (!pressure_is_limited() ||
         (pressure_level() == PRESSURE_NORMAL && pressure_get(GAUGE_CONNECTIONS) % ASK_EVERY != 0))
         return PRESSURE_GO;
-    return pressure_ask(
-        (struct pressure_claim){.kind = PRESSURE_CONNECTION,
-                                .bytes = connection_bytes(kind),
-                                .may_evict = hooks->has_victims(hooks->make_room_state)});
+    return pressure_ask((struct pressure_claim){.kind = PRESSURE_CONNECTION,
+                                                .bytes = connection_bytes(kind),
+                                                .may_evict = room_can_evict(network)});
 }
 
 bool client_may_keep_more(struct client *client) {
-    const struct dispatch_hooks *hooks = dispatcher_hooks(client->worker->network->dispatcher);
-    if (client->session.forwarding == FORWARDING_CLIENT ||
-        !hooks->has_victims(hooks->make_room_state))
+    if (client->session.forwarding == FORWARDING_CLIENT || !room_can_evict(client->worker->network))
         return room_level() == PRESSURE_NORMAL;
     count_as_connection(client, listening_bytes(&client->session));
     return pressure_fits(PRESSURE_WORK, pressure_share(SHARE_LAST_MARGIN));

@@ -119,8 +119,7 @@ static void read_and_run(struct client *client) {
     struct worker *worker = client->worker;
     size_t kept = client->in.len;
     if (!client_may_run(client) || kept > READ_BUFFER / 2 || client->in_need > READ_BUFFER ||
-        (UNLIKELY(pressure_is_on()) && pressure_level() == PRESSURE_CRITICAL &&
-         room_applies(client))) {
+        (UNLIKELY(pressure_is_on()) && room_applies(client) && room_is_crowded())) {
         read_into_own(client);
         return;
     }

@@ -2,6 +2,7 @@
  * those that wait for them. */
 #include "server/base/clock.h"
 #include "server/base/minmax.h"
+#include "server/command/entry.h"
 #include "server/net/clients/client_internal.h"
 
 static struct overdrawn_group *group_of(const struct client *client, enum transfer transfer) {
@@ -21,8 +22,16 @@ static void raise_to(_Atomic uint64_t *word, uint64_t value) {
     }
 }
 
+static void set_command(struct client *client, uint16_t number) {
+    _Atomic uint32_t *counts = client->worker->network->room.overdrawn_by;
+    if (number != 0) counts[number - 1]++;
+    if (client->room.overdrawn_by != 0) counts[client->room.overdrawn_by - 1]--;
+    client->room.overdrawn_by = number;
+}
+
 void overdrawn_set(struct client *client, enum transfer transfer, size_t bytes) {
     struct client_room *room = &client->room;
+    if (transfer != TRANSFER_REPLY) set_command(client, 0);
     // A request is counted only after it has had to give the overdraft up.
     bool is_slow =
         transfer == TRANSFER_REQUEST ||
@@ -48,6 +57,16 @@ void overdrawn_note_asking(struct client *client) {
     if (room->overdrawn != TRANSFER_NONE) return;
     room->overdrew_us = has_waited ? room->since_us : clock_monotonic_us();
     if (room->pace.record == PACE_PROMPT) room->overdrew_us = 0; // It is no sample of its crowd.
+}
+
+void overdrawn_note_reply(struct client *client, const struct command_entry *entry) {
+    overdrawn_note_asking(client);
+    overdrawn_set(client, TRANSFER_REPLY, client->out.cap);
+    set_command(client, (uint16_t)(1 + entry->id % OVERDRAWN_COMMANDS));
+}
+
+bool overdrawn_has_command(const struct network *network, const struct command_entry *entry) {
+    return network->room.overdrawn_by[entry->id % OVERDRAWN_COMMANDS] > 0;
 }
 
 void overdrawn_close_slow(struct network *network, enum transfer transfer, size_t bytes) {
@@ -106,4 +125,8 @@ bool overdrawn_lets_pass(const struct client *client, enum transfer transfer) {
     enum pace_turn turn = turn_of(client, &ahead, transfer);
     if (turn == PACE_CLOSE_SLOW) overdrawn_close_slow(client->worker->network, transfer, 1);
     return turn == PACE_GO && !has_newer_rival(client, &ahead, transfer);
+}
+
+bool overdrawn_lets_waiter_pass(const struct client *client) {
+    return overdrawn_lets_pass(client, awaited_transfer(client));
 }

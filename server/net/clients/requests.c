@@ -183,12 +183,15 @@ static size_t run_batch(struct client *client, const uint8_t *input_end) {
     bool must_ask = client->last_wait != WAIT_NONE || (is_unusual && pressure_is_limited());
     for (const struct command_request *request = batch->commands; request <= last; request++) {
         size_t reply_from = client->out.len;
+        size_t unsent = client_unsent_bytes(client);
         if (!client_may_run(client) || !run_request(client, request, must_ask)) break;
         end += request->wire.len;
         // The replies to a pipeline count before its last command has run.
         bool has_much = UNLIKELY(client_unsent_bytes(client) > UNAUTHENTICATED_OUTPUT_MAX);
         if (has_much && (client->session.reply.uses_headroom || is_result(client, reply_from)))
             client_keep_results(client);
+        if (has_much && client_unsent_bytes(client) > unsent + ROOM_FREE_BYTES)
+            room_note_reply(client, request->entry);
         // A request that comes later must not add to a large result either.
         bool has_more = end < input_end || client->session.reply.uses_headroom;
         if (has_much && !client->is_dying && client_is_over_output_limit(client)) {
@@ -240,6 +243,12 @@ size_t client_run_requests(struct client *client, struct bytes input) {
             at = input.len;
         }
     }
+    // The writes of one event-loop iteration can fill the process on their way to the append-only file.
+    if (UNLIKELY(session->write_position > worker->flushed_position + ROOM_LARGE_BYTES) &&
+        pressure_is_limited()) {
+        worker->flushed_position = session->write_position;
+        network_prepare_replies(worker->network);
+    }
     if (client->is_dying) return input.len;
     // Queued commands, watched keys and the like use memory as unprocessed input does.
     bool has_kept =
@@ -265,8 +274,13 @@ static void remove_input(struct client *client, size_t used) {
     buffer_consume(&client->in, used);
     if (client->in.len == 0) {
         worker_return_buffer(client->worker, &client->in);
-    } else if (used > READ_BUFFER && used > client->in.len && room_applies(client)) {
-        buffer_set_cap(&client->in, client->in.len); // Others may wait for this memory.
+    } else if (room_applies(client) &&
+               (used > READ_BUFFER
+                    ? used > client->in.len
+                    : !client_may_run(client) &&
+                          client->in.cap > 4 * (client->in.len + LAST_ARGUMENTS_ROOM))) {
+        buffer_set_cap(&client->in,
+                       client->in.len + LAST_ARGUMENTS_ROOM); // Others may wait for this memory.
     }
 }
 

@@ -24,6 +24,18 @@ bool room_is_ample(uint64_t growth_bytes) {
                                          pressure_share(SHARE_UNREAD_OUTPUT);
 }
 
+bool room_is_crowded(void) {
+    uint64_t queued = pressure_get(GAUGE_QUEUED_BYTES);
+    if (pressure_level() == PRESSURE_CRITICAL)
+        return queued > 0 || !pressure_fits(PRESSURE_BUFFER, 0);
+    return queued > 0 && queued >= pressure_share(SHARE_CROWD);
+}
+
+bool room_can_evict(const struct network *network) {
+    const struct dispatch_hooks *hooks = dispatcher_hooks(network->dispatcher);
+    return hooks->has_victims(hooks->make_room_state);
+}
+
 /* -- the queue -- */
 
 void room_start_timer(struct worker *worker, uint64_t period_ms) {
@@ -44,7 +56,7 @@ static void count_waiter(struct client *client, bool is_waiting) {
     shared->waiting_count += (uint32_t)(is_waiting - client->room.is_waiting);
     size_t bytes =
         is_blameless && !client->room.has_overdraft && client->room.overdrawn == TRANSFER_NONE
-            ? held_bytes(client) + client->room.unread_bytes
+            ? held_bytes(client) + client->room.socket_bytes
             : 0;
     pressure_add(GAUGE_QUEUED_BYTES, (int64_t)(bytes - client->room.queued_bytes));
     client->room.queued_bytes = bytes;
@@ -100,15 +112,10 @@ void room_count_overdraft(const struct client *client) {
                  sub_or_zero(mem_usable_size(client->in.data), client->in.cap));
 }
 
-bool room_may_take_overdraft(const struct client *client) {
-    return overdrawn_lets_pass(client,
-                               client->room.reply_bytes > 0 ? TRANSFER_REPLY : TRANSFER_REQUEST);
-}
-
 static bool take_overdraft(struct client *client) {
     struct client_room *room = &client->room;
     if (room->has_overdraft) return true;
-    if (!room_may_take_overdraft(client) ||
+    if (!overdrawn_lets_pass(client, room->reply_bytes > 0 ? TRANSFER_REPLY : TRANSFER_REQUEST) ||
         atomic_exchange(&client->worker->network->room.is_taken, true))
         return false;
     room->has_overdraft = true;
@@ -124,13 +131,20 @@ static enum pressure_verdict overdraw(struct client *client, struct pressure_cla
     const struct dispatch_hooks *hooks = dispatcher_hooks(client->worker->network->dispatcher);
     claim.kind = PRESSURE_OVERDRAFT;
     claim.held_bytes = held_bytes(client);
-    claim.may_evict = claim.may_evict && hooks->has_victims(hooks->make_room_state);
+    claim.may_evict = claim.may_evict && room_can_evict(client->worker->network);
     room_count_overdraft(client);
     enum pressure_verdict verdict = pressure_ask(claim);
+    client->room.uses_overdraft = false;
+    if (verdict == PRESSURE_WAIT &&
+        !hooks->relieve(hooks->make_room_state, client->worker->dispatch))
+        verdict = PRESSURE_REFUSE;
+    // The queue may hold the headroom, and frees it only by moving.
+    if (verdict == PRESSURE_REFUSE && client->room.is_guaranteed && client->room.has_overdraft &&
+        pressure_get(GAUGE_QUEUED_BYTES) > 0 &&
+        pressure_fits(PRESSURE_FINISH, rules_claim_bytes(&claim)))
+        verdict = PRESSURE_GO;
     client->room.uses_overdraft = verdict == PRESSURE_GO;
-    if (verdict != PRESSURE_WAIT) return verdict;
-    return hooks->relieve(hooks->make_room_state, client->worker->dispatch) ? PRESSURE_WAIT
-                                                                            : PRESSURE_REFUSE;
+    return verdict;
 }
 
 void room_hand_over(struct client *client) {
@@ -154,8 +168,10 @@ void room_release(struct client *client) {
     give_overdraft_up(client, TRANSFER_NONE);
 }
 
+/* The overdraft lasts until the request has run. Otherwise each of a crowd would use it for one step. */
 static bool has_long_input(const struct client *client) {
-    return client->in.cap > 2 * (size_t)READ_BUFFER || client->session.transaction != NULL;
+    return client->in.cap > 2 * (size_t)READ_BUFFER || client->session.transaction != NULL ||
+           (client->in.len >= ROOM_CROWDED_BYTES && client->in_need > client->in.len);
 }
 
 static enum transfer transfer_of(const struct client *client) {
@@ -197,14 +213,22 @@ void room_close_slow(struct network *network, size_t bytes, bool is_guaranteed) 
         overdrawn_close_slow(network, TRANSFER_RESULT, bytes);
 }
 
+uint64_t room_returning_bytes(void) {
+    return sub_or_zero(pressure_client_bytes(), pressure_get(GAUGE_QUEUED_BYTES)) + exempt_bytes() +
+           ledger_bytes(LEDGER_FREEING);
+}
+
 /* Memory comes back a little late, and that of stalled clients or of a snapshot only when they end. */
 static bool has_waited_enough(const struct client *client) {
-    uint64_t others = pressure_client_bytes() + exempt_bytes() + ledger_bytes(LEDGER_FREEING);
     uint64_t ms = waited_ms(client);
-    // The time in the queue is no reason to refuse what is guaranteed.
-    if (client->room.is_guaranteed)
+    // The time in the queue is no reason to refuse what is guaranteed, unless the queue's sockets
+    // are about to end the process.
+    if (client->room.is_guaranteed &&
+        (pressure_get(GAUGE_SOCKET_BYTES) < pressure_share(SHARE_MARGIN) ||
+         pressure_fits(PRESSURE_FINISH, 1)))
         ms = min_u64(ms, clock_monotonic_ms() - client->worker->network->room.moved_ms);
-    return ms >= (others > pressure_share(SHARE_HEAVY_CLIENT) ? ROOM_PATIENCE_MS : ROOM_LOOK_MS);
+    return ms >= (room_returning_bytes() > pressure_share(SHARE_HEAVY_CLIENT) ? ROOM_PATIENCE_MS
+                                                                              : ROOM_LOOK_MS);
 }
 
 static enum pressure_verdict ask(struct client *client, struct pressure_claim claim) {

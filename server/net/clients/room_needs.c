@@ -17,8 +17,6 @@ enum {
     GROWTH_SHARE = 8, /* A large buffer grows by this part of its size. */
     LAST_ARGUMENTS_SHARE = 10,
     INPUT_STEP = 256 << 10,
-    CRITICAL_FREE_BYTES =
-        1024, /* In place of ROOM_FREE_BYTES, which adds up over thousands of clients. */
     LISTENER_BYTES =
         256, /* For a channel or key that a client subscribes to, watches or waits for. */
 };
@@ -39,10 +37,6 @@ static bool copies_arguments(const struct command *row) {
 static size_t copy_bytes(const struct client *client, size_t len, size_t value_bytes) {
     if (client->session.forwarding == FORWARDING_CLIENT) return len + min_u64(len, value_bytes);
     return value_bytes + command_room_effect_bytes(client->worker->network->modules, len);
-}
-
-static bool is_critical_for_clients(void) {
-    return pressure_level() == PRESSURE_CRITICAL && !pressure_fits(PRESSURE_BUFFER, 0);
 }
 
 /* A client may send a whole transaction before it reads, and its queue asks for more than QUEUED takes. */
@@ -66,7 +60,7 @@ static void make_resident(const struct buffer *buffer) {
 
 /* For the buffer of a long request to grow to `cap`. */
 static struct pressure_claim claim_of_long_request(struct client *client, size_t cap) {
-    enum { ARGUMENT_MIN_BYTES = sizeof("$0\r\n\r\n") - 1, ARGUMENT_FRAME_MAX = 16 };
+    enum { ARGUMENT_MIN_BYTES = sizeof("$0\r\n\r\n") - 1 };
     size_t whole = client->in_need + LAST_ARGUMENTS_ROOM;
     const struct request_outline outline = request_outline(buffer_view(&client->in));
     // The worker's vector already has the arguments that it has parsed.
@@ -94,7 +88,7 @@ static struct pressure_claim claim_of_long_request(struct client *client, size_t
     // maxmemory will refuse this write, so no key may be evicted for it.
     const struct memory_options *limits = &client->worker->network->types->memory;
     if ((row->flags & COMMAND_DENY_OOM) != 0 && limits->max_bytes > 0 &&
-        sub_or_zero(client->in_need, outline.argc * ARGUMENT_FRAME_MAX) > limits->max_bytes &&
+        sub_or_zero(client->in_need, outline.argc * ARGUMENT_FRAME_BYTES) > limits->max_bytes &&
         !pressure_fits(PRESSURE_BURST, claim.bytes + claim.later_bytes))
         claim.copy_bytes = limits->max.whole_bytes;
     if (consume_copies_each(row) && value == 0)
@@ -121,7 +115,7 @@ bool room_for_stream_input(struct client *client, size_t len) {
     size_t cap = max_u64(next_cap(client, in->len + len), in->len + len);
     if (!room_claim_now(client, claim_of_long_request(client, cap))) return false;
     buffer_set_cap(in, cap);
-    if (client->room.has_overdraft) make_resident(in);
+    make_resident(in);
     room_count_overdraft(client);
     return true;
 }
@@ -143,9 +137,9 @@ enum pressure_verdict room_for_input(struct client *client) {
                        is_small ? 3 * in->len + 4 * (size_t)INPUT_STEP : in->len + INPUT_STEP);
         claim = claim_of_long_request(client, cap);
     }
-    bool is_crowded = is_critical_for_clients();
+    bool is_crowded = client->room.has_overdraft || room_is_crowded();
     if (is_crowded && in->cap == 0) {
-        cap = CRITICAL_FREE_BYTES;
+        if (!client->room.has_overdraft) cap = ROOM_CROWDED_BYTES;
     } else if (is_crowded || cap > 2 * (size_t)ROOM_FREE_BYTES) {
         // More input does not help a client whose commands wait, unless it sends all before it reads.
         bool is_needed = client_may_run(client) || !input_may_evict(client);
@@ -166,7 +160,7 @@ enum pressure_verdict room_for_input(struct client *client) {
         if (verdict != PRESSURE_GO) return verdict;
     }
     buffer_set_cap(in, cap);
-    if (client->room.has_overdraft) make_resident(in);
+    make_resident(in);
     room_count_overdraft(client);
     return PRESSURE_GO;
 }
@@ -207,13 +201,6 @@ static bool may_repeat(struct session *session) {
             only_reads(context->command));
 }
 
-static bool is_running_compound(const struct client *client) {
-    const struct command_context *context = running_command();
-    return client->session.is_answering && client->is_in_command && !client->is_dying &&
-           context != NULL &&
-           (context->in_transaction || context->command->class == COMMAND_CLASS_SCRIPT);
-}
-
 bool room_for_reply(const struct reply_writer *reply, size_t len) {
     struct client *client = owner_of(reply);
     struct session *session = &client->session;
@@ -223,7 +210,8 @@ bool room_for_reply(const struct reply_writer *reply, size_t len) {
     bool is_of_read = session->is_answering && reply == &session->reply && client->is_in_command &&
                       room_applies(client) && !reply->is_of_write;
     bool may_fail = is_of_read && min_u64(reply_bytes, bytes) > ROOM_FREE_BYTES;
-    if ((may_fail || (is_of_read && bytes > CRITICAL_FREE_BYTES && is_critical_for_clients())) &&
+    if ((may_fail || (is_of_read && bytes > ROOM_CROWDED_BYTES &&
+                      pressure_level() == PRESSURE_CRITICAL && room_is_crowded())) &&
         may_repeat(session)) {
         if (grow_within_bound(client, len)) return true;
         session->reply.may_repeat = true;
@@ -231,19 +219,22 @@ bool room_for_reply(const struct reply_writer *reply, size_t len) {
     }
     // Asking also gives back the pages of what a write has removed.
     size_t growth = len + client->out.cap / GROWTH_SHARE;
-    bool is_heavy = bytes > pressure_share(SHARE_HEAVY_CLIENT);
+    bool is_heavy = bytes > pressure_cap(SHARE_HEAVY_CLIENT, COMMAND_ROOM_STEP);
     if (is_heavy && !has_room(client, growth) &&
         (may_fail || !pressure_fits(PRESSURE_FINISH, growth)))
         return false;
     buffer_grow(&client->out, len);
     if (is_heavy) make_resident(&client->out);
     // The short replies of one pipeline can fill the process before its worker looks again.
-    if (bytes > ROOM_LARGE_BYTES && room_level() != PRESSURE_NORMAL &&
-        reply_bytes > ROOM_LARGE_BYTES && is_running_compound(client)) {
-        overdrawn_note_asking(client);
-        overdrawn_set(client, TRANSFER_REPLY, client->out.cap);
-    }
+    if (bytes > ROOM_FREE_BYTES) room_level();
     return true;
+}
+
+/* Measures the level, since the replies of one event-loop iteration can fill the process. */
+void room_note_reply(struct client *client, const struct command_entry *entry) {
+    if (room_applies(client) && !client->is_dying && entry != NULL && !only_reads(entry->row) &&
+        room_level() != PRESSURE_NORMAL)
+        overdrawn_note_reply(client, entry);
 }
 
 void room_note_lack(struct client *client) {
@@ -291,7 +282,8 @@ static bool transaction_only_reads(const struct session *session) {
 
 static enum pressure_verdict claim_queue(struct client *client, size_t len) {
     size_t queued = transaction_bytes(&client->session);
-    if (transaction_queued(&client->session) == 0) client->room.queue_bytes = ROOM_FREE_BYTES;
+    if (transaction_queued(&client->session) == 0)
+        client->room.queue_bytes = room_is_crowded() ? ROOM_CROWDED_BYTES : ROOM_FREE_BYTES;
     if (queued + len <= client->room.queue_bytes || transaction_view(&client->session).is_failed)
         return PRESSURE_GO;
     size_t step =
@@ -304,11 +296,9 @@ static enum pressure_verdict claim_queue(struct client *client, size_t len) {
     enum pressure_verdict verdict = room_claim(client, claim);
     if (verdict != PRESSURE_GO) return verdict;
     client->room.queue_bytes = queued + step;
+    ledger_reserve(len);
     // Or the command would be larger than the bound of data that its own claim has left.
-    if (len >= pressure_share(LEDGER_DATA) / 2) {
-        ledger_reserve(len);
-        room_hand_over(client);
-    }
+    if (len >= pressure_share(LEDGER_DATA) / 2) room_hand_over(client);
     return verdict;
 }
 
@@ -397,22 +387,27 @@ static enum pressure_verdict claim_copies(struct client *client,
     return verdict;
 }
 
-/* While unread replies take the headroom, their clients add no more. The reply of a script or of a
- * transaction that writes can't be taken back, so a crowd of large ones must take turns. */
-static bool must_wait_for_readers(struct client *client, const struct command *row) {
+/* While unread replies take the headroom, their clients add no more. Only the reply of a read can be
+ * taken back. So once a reply of another command has exceeded the bound, its further calls take turns. */
+static bool must_wait_for_readers(struct client *client, const struct command_entry *entry) {
+    const struct command *row = entry->row;
     const struct session *session = &client->session;
     bool is_behind =
         (client_has_backlog(client) || client->room.unsent_bytes > 0) && !is_queueing(client);
     bool is_compound = session->transaction == NULL
                            ? row->class == COMMAND_CLASS_SCRIPT
                            : command_is_exec(row) && !transaction_only_reads(session);
-    if (!(is_behind || is_compound) || room_level() == PRESSURE_NORMAL) return false;
-    bool is_in_crowd = is_compound && !client->room.has_overdraft &&
-                       (!overdrawn_lets_pass(client, TRANSFER_REPLY) ||
-                        (pressure_level() == PRESSURE_CRITICAL &&
-                         !pressure_fits(PRESSURE_FINISH, 2 * (size_t)COMMAND_ROOM_STEP)));
-    if (!is_behind && !is_in_crowd) return false;
-    return room_wait(client, 0) < ROOM_PATIENCE_MS || is_behind;
+    bool takes_turns = (session->transaction == NULL || is_compound) &&
+                       overdrawn_has_command(client->worker->network, entry);
+    takes_turns = takes_turns && !client->room.has_overdraft;
+    if ((is_behind || takes_turns) && room_level() != PRESSURE_NORMAL &&
+        (is_behind || !overdrawn_lets_pass(client, TRANSFER_REPLY)))
+        return room_wait(client, 0) < ROOM_PATIENCE_MS || is_behind;
+    // command_room_admit_writes would refuse it, for memory that other clients will give back.
+    return is_compound && pressure_level() == PRESSURE_CRITICAL &&
+           room_returning_bytes() > ROOM_LARGE_BYTES &&
+           !pressure_fits(PRESSURE_FINISH, 3 * (size_t)COMMAND_ROOM_STEP / 2) &&
+           room_wait(client, 0) < ROOM_PATIENCE_MS;
 }
 
 /* A client may send a whole pipeline before it reads. Its reads are then cheaper to keep than their
@@ -484,14 +479,16 @@ enum pressure_verdict room_for_command(struct client *client,
     client->room.complete_bytes = request->wire.len + request->argc * sizeof(struct bytes) +
                                   (command_is_exec(row) ? transaction_bytes(session) : 0);
     room_count_overdraft(client);
-    if (pressure_level() != PRESSURE_NORMAL && must_wait_for_readers(client, row))
+    if (pressure_level() != PRESSURE_NORMAL && must_wait_for_readers(client, request->entry))
         return PRESSURE_WAIT;
     if (overfills_session(client, request))
         return room_wait(client, 0) < ROOM_PATIENCE_MS || session->awaits_owners ? PRESSURE_WAIT
                                                                                  : PRESSURE_REFUSE;
     if (pressure_level() == PRESSURE_CRITICAL && session->forwarding != FORWARDING_CLIENT &&
         overfills_data(row))
-        return PRESSURE_REFUSE;
+        return room_can_evict(client->worker->network) && room_wait(client, 0) < ROOM_PATIENCE_MS
+                   ? PRESSURE_WAIT
+                   : PRESSURE_REFUSE;
     if (session->transaction == NULL) {
         session->reply.may_repeat = only_reads(row);
         if (client->out.len > READ_BUFFER && only_reads(row) && must_keep_request(client))

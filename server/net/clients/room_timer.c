@@ -39,7 +39,7 @@ static bool is_held_up(const struct client *client) {
 /* `awaited_bytes` is the size of a value that the client reads, and that a write waits for. */
 static void note_progress(struct client *client, uint64_t elapsed_ms, size_t awaited_bytes) {
     struct client_room *room = &client->room;
-    if (has_output(client) || room->unread_bytes > 0 || room->link != NULL)
+    if (has_output(client) || room->socket_bytes > 0 || room->link != NULL)
         socket_memory_measure(client);
     uint32_t input = (uint32_t)client->input_bytes;
     uint32_t output = (uint32_t)(client->output_bytes - room->unsent_bytes);
@@ -73,7 +73,7 @@ static bool may_close(const struct client *client) {
 }
 
 static size_t freed_bytes(const struct client *client) {
-    return client_memory(client) - sizeof(*client) + client_socket_bytes(client);
+    return client_memory(client) - sizeof(*client) + client->room.socket_bytes;
 }
 
 static bool is_slow(const struct client *client) {
@@ -160,7 +160,8 @@ static bool look_at_clients(struct worker *worker, uint64_t elapsed_ms) {
         note_progress(client, elapsed_ms, awaited_bytes);
         room_settle(client);
         bool is_overdrawn = room->has_overdraft || room->overdrawn != TRANSFER_NONE;
-        has_backlog |= awaited_bytes > 0 || is_overdrawn || client_socket_bytes(client) > 0;
+        has_backlog |=
+            awaited_bytes > 0 || is_overdrawn || room->unsent_bytes + room->socket_bytes > 0;
         size_t bytes = stalled_bytes(client, is_critical);
         bool is_too_long = room->stalled_ms >= LONG_STALLED_MS;
         // A client that sends on without reading its results would wait for ever.
@@ -200,22 +201,32 @@ static void retry(struct session *session, void *arg) {
     room_level(); // For the next one.
 }
 
+/* Asking for each of thousands of waiters would take longer than the timer's period. */
+static bool fits(uint64_t bytes, uint64_t *inout_refused_bytes) {
+    if (bytes >= *inout_refused_bytes) return false;
+    if (pressure_fits(PRESSURE_BUFFER, bytes)) return true;
+    *inout_refused_bytes = bytes;
+    return false;
+}
+
 /* Resumes those that have a chance, in their order. */
 static void retry_waiting(struct worker *worker, bool retries_all) {
     struct network *network = worker->network;
     uint64_t bytes = 0;
+    uint64_t refused_bytes = UINT64_MAX;
     bool has_overdraft = !atomic_load(&network->room.is_taken);
+    bool may_reply = true; // For a command that waits for the replies of its earlier calls.
     bool is_short = room_level() != PRESSURE_NORMAL;
     for (struct client *client = worker->waiting.first; client != NULL;
          client = client->room.next) {
         size_t wanted = client->room.wanted_bytes;
+        bool *has_turn = wanted > 0 ? &has_overdraft : &may_reply;
         if (client->wait == WAIT_BRAKE) {
             // The command itself asks the brake.
-        } else if (wanted == 0 ? !is_short : pressure_fits(PRESSURE_BUFFER, bytes + wanted)) {
+        } else if (wanted == 0 ? !is_short : fits(bytes + wanted, &refused_bytes)) {
             bytes += wanted;
-        } else if (has_overdraft && wanted > 0 && !has_output(client) &&
-                   room_may_take_overdraft(client)) {
-            has_overdraft = false;
+        } else if (*has_turn && !has_output(client) && overdrawn_lets_waiter_pass(client)) {
+            *has_turn = false;
         } else if (!retries_all && !client->room.has_overdraft) {
             continue;
         }

@@ -24,11 +24,13 @@ void socket_memory_limit(struct client *client) {
 }
 
 static void set_bytes(struct client *client, uint32_t unsent, uint32_t unread) {
-    int64_t change = (int64_t)unsent + unread - (int64_t)client_socket_bytes(client);
+    bool is_counted = pressure_counts_tcp() || client->session.is_unix_socket;
+    uint32_t bytes = is_counted ? unsent + unread : 0;
+    int64_t change = (int64_t)bytes - client->room.socket_bytes;
     pressure_add(GAUGE_SOCKET_BYTES, change);
     client->worker->sums.must_look |= change > 0;
     client->room.unsent_bytes = unsent;
-    client->room.unread_bytes = unread;
+    client->room.socket_bytes = bytes;
     client->room.written_bytes = 0;
 }
 
