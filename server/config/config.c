@@ -295,8 +295,7 @@ void config_derive_default(struct config *config, const char *name,
 static void format_in_force(const struct config *config, const struct config_entry *entry,
                             struct buffer *out) {
     const void *field = config_field(config, entry);
-    if (entry->adjust == NULL || entry->is_loaded || entry->is_set)
-        return value_format(entry->row, field, out);
+    if (entry->adjust == NULL) return value_format(entry->row, field, out);
     void *copy = memcpy(mem_alloc(entry->row->field.size), field, entry->row->field.size);
     entry->adjust(entry->adjust_context, copy);
     value_format(entry->row, copy, out);

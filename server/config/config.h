@@ -175,7 +175,7 @@ bool config_get_one(const struct config *config, const char *name, struct buffer
 /* Whether a file, the command line or CONFIG SET has named the option, with whatever value. */
 bool config_is_given(const struct config *config, const char *name);
 
-/* For a default that depends on the server. While the option is not given, config_get shows a copy of
+/* For an option whose default or limit depends on the server. config_get shows a copy of
  * its member that `adjust` has changed to the value in force. The member must own no memory. */
 void config_derive_default(struct config *config, const char *name,
                            void (*adjust)(void *context, void *field), void *context);

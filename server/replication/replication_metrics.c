@@ -2,6 +2,7 @@
 #include <stdio.h>
 
 #include "server/base/clock.h"
+#include "server/base/pressure/pressure.h"
 #include "server/replication/primary/primary_internal.h"
 #include "server/replication/replica/replica_internal.h"
 
@@ -284,7 +285,7 @@ static void read_history(void *state, struct metric_samples *out) {
     sample->offset = journal_offset(replication->journal);
     sample->second_offset = replication->second_offset;
     journal_backlog_read(replication->journal, &sample->backlog);
-    sample->backlog_size = replication_backlog_size(replication);
+    sample->backlog_size = pressure_cap(SHARE_BACKLOG, replication_backlog_size(replication));
 }
 
 #define OF(member) METRIC_VALUE(struct history_sample, member)
@@ -310,7 +311,8 @@ static const struct metric history_rows[] = {
     {.name = "repl_backlog_size",
      .value = OF(backlog_size),
      .unit = UNIT_BYTES,
-     .help = "The option `repl-backlog-size`, or what its default has grown to."},
+     .help = "The size in force: `repl-backlog-size` or its grown default, as far as the memory "
+             "limit allows."},
     {.name = "repl_backlog_first_byte_offset",
      .value = OF(backlog.first_byte_offset),
      .unit = UNIT_BYTES,
