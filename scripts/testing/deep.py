@@ -111,6 +111,7 @@ def memory(stage: Stage) -> None:
         seconds = os.environ.get('DUNLIN_MEMORY_SECONDS', str(MEMORY_SECONDS))
         stage.check(sys.executable, 'tests/memory/run.py', '--seconds', seconds, DUNLIN_BUILD=PLAIN.folder)
         stage.check(sys.executable, 'tests/memory/scenarios.py', DUNLIN_BUILD=PLAIN.folder)
+        stage.check(sys.executable, 'tests/memory/crowds.py', '--seconds', str(int(seconds) // 2), DUNLIN_BUILD=PLAIN.folder)
         for limit in ('64', '128', '256', '512'):
             stage.check(sys.executable, 'tests/together/run.py', '--limit-mb', limit, '--seconds', str(int(seconds) // 4),
                         DUNLIN_BUILD=PLAIN.folder)

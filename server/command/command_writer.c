@@ -16,11 +16,14 @@ static void append_header(struct buffer *out, uint8_t kind, size_t length) {
     buffer_append(out, "\r\n", 2);
 }
 
+bool command_writer_admit(const struct command_writer *writer, size_t bytes) {
+    return LIKELY(bytes < COMMAND_WRITER_LONG_BYTES) || writer->sink.admit == NULL ||
+           writer->sink.admit(writer->sink.arg, bytes);
+}
+
 void command_writer_add(struct command_writer *writer, struct bytes argument) {
     size_t len = writer->arguments.len + argument.len;
-    if (UNLIKELY(len >= COMMAND_WRITER_LONG_BYTES) && len > writer->arguments.cap &&
-        writer->sink.admit != NULL && !writer->sink.admit(writer->sink.arg, len))
-        argument.len = 0;
+    if (len > writer->arguments.cap && !command_writer_admit(writer, len)) argument.len = 0;
     buffer_reserve(&writer->arguments, argument.len + FRAME_MAX_BYTES);
     append_header(&writer->arguments, '$', argument.len);
     buffer_append_bytes(&writer->arguments, argument);

@@ -42,6 +42,9 @@ void command_writer_begin(struct command_writer *writer, const char *name);
 void command_writer_begin_subcommand(struct command_writer *writer, const char *name,
                                      const char *subcommand);
 
+/* Before the caller builds an argument in a buffer of its own. False as for the sink's `admit`. */
+bool command_writer_admit(const struct command_writer *writer, size_t bytes);
+
 /* Add an argument to the open command. */
 void command_writer_add(struct command_writer *writer, struct bytes argument);
 void command_writer_add_text(struct command_writer *writer, const char *argument);

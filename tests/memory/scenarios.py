@@ -574,6 +574,17 @@ def values_that_do_not_fit_twice_are_dumped(run):
 
 
 @scenario
+def garbage_of_scripts_leaves_the_guaranteed_size(run):
+    run.group = run.stack.enter_context(Cgroup('small', 64 * MB))
+    run.start_full()
+    run.stack.callback(run.node.kill)
+    run.client.call_all([['SET', 'k', PAGE[:10 ** 6]], ['CONFIG', 'SET', 'maxmemory-policy', 'noeviction']])
+    for _ in range(24):
+        assert run.connect().call('EVAL', "return redis.call('GET', KEYS[1])", 1, 'k') == PAGE[:10 ** 6]
+    assert int(run.node.info('memory')['mem_account_scripts']) < MB
+
+
+@scenario
 def state_that_maxmemory_does_not_stop(run):
     script = "redis.call('DEL', 0) redis.call('SET', ARGV[1], 1)"
     for words in ['WATCH'], ['SUBSCRIBE'], ['ACL', 'SETUSER'], ['EVAL', script, 0]:
@@ -958,6 +969,15 @@ def long_elements_move_to_another_node(run):
             assert (target if has_moved else run.node).call('DEBUG', 'DIGEST-VALUE', 'k') == digest, add
             run.node.kill()
             target.kill()
+
+
+@scenario
+def vector_set_with_long_names_moves(run):
+    target = start_source_of_move(run)
+    for n in range(40):
+        run.client.call('VADD', 'k', 'VALUES', 2, n, 1, (PAGE * 2)[200 + n:])
+    digest = run.client.call('DEBUG', 'DIGEST-VALUE', 'k')
+    assert move_slot_of_k(run, target) and target.call('DEBUG', 'DIGEST-VALUE', 'k') == digest
 
 
 @scenario

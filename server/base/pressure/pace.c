@@ -18,6 +18,10 @@ void pace_update(struct pace *pace, struct pace_sample sample) {
     pace->is_midway = sample.is_midway;
 }
 
+enum pace_record pace_record_after(const struct pace *pace, uint64_t waited_ms) {
+    return waited_ms >= PACE_CROWD_MS ? PACE_PROMPT : (enum pace_record)pace->record;
+}
+
 enum pace_turn pace_take_turn(const struct pace_overdrawn *ahead, enum pace_record record,
                               uint64_t asked_us) {
     if (ahead->prompt_count > 0) return PACE_WAIT;

@@ -3,7 +3,7 @@
  *
  * A client is overdrawn while it holds memory beyond the bound of clients. Others wait for it as long as
  * it is prompt. Once it is slow, only those wait that may be slow as well: a crowd that has asked
- * together can't be told apart before each has its memory. The caller sets an end to that wait.
+ * together can't be told apart before each has its memory. That wait ends after PACE_CROWD_MS.
  */
 #pragma once
 
@@ -11,9 +11,10 @@
 #include <stdint.h>
 
 enum {
-    PACE_MS = 4000,           /* A prompt client sends or reads as much as it holds in this time. */
-    PACE_SLOW_MS = 150,       /* With this lag, others no longer wait for it, */
-    PACE_CLOSE_MS = 1000,     /* and with this lag it is closed if they need its memory. */
+    PACE_MS = 4000,       /* A prompt client sends or reads as much as it holds in this time. */
+    PACE_SLOW_MS = 150,   /* With this lag, others no longer wait for it, */
+    PACE_CLOSE_MS = 1000, /* and with this lag it is closed if they need its memory. */
+    PACE_CROWD_MS = 6000,
     PACE_PROOF_BYTES = 16384, /* A shorter transfer shows nothing. */
 };
 
@@ -48,6 +49,9 @@ enum pace_turn {
     PACE_WAIT,
     PACE_CLOSE_SLOW, /* Wait until a slow client was closed. */
 };
+
+/* The record that counts for a waiter. It may be the one prompt client of its crowd, so its wait has an end. */
+enum pace_record pace_record_after(const struct pace *pace, uint64_t waited_ms);
 
 /* For a client that has asked for memory beyond the bound at `asked_us`. */
 enum pace_turn pace_take_turn(const struct pace_overdrawn *ahead, enum pace_record record,

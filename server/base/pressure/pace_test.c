@@ -72,3 +72,9 @@ Test(pace, only_those_wait_for_a_slow_client_that_may_be_slow_too) {
     cr_expect_eq(pace_take_turn(&ahead, PACE_UNKNOWN, 6), PACE_CLOSE_SLOW);
     cr_expect_eq(pace_take_turn(&ahead, PACE_UNKNOWN, 4), PACE_WAIT);
 }
+
+Test(pace, the_wait_in_a_crowd_has_an_end) {
+    const struct pace unknown = {0};
+    cr_expect_eq(pace_record_after(&unknown, PACE_CROWD_MS - 1), PACE_UNKNOWN);
+    cr_expect_eq(pace_record_after(&unknown, PACE_CROWD_MS), PACE_PROMPT);
+}

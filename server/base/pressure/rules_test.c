@@ -117,7 +117,11 @@ Test(rules, queued_requests_do_not_grow_into_what_was_evicted_for_the_first) {
     cr_expect_eq(rules_judge(&facts, &claim), PRESSURE_GO);
     facts.queued_bytes = MB(100);
     cr_expect_eq(rules_judge(&facts, &claim), PRESSURE_WAIT);
-    claim.held_bytes = 0;
+    claim.held_bytes = 0; // It would join the queue after its first step.
+    cr_expect_eq(rules_judge(&facts, &claim), PRESSURE_WAIT);
+    claim.bytes = MB(1) / 8;
+    cr_expect_eq(rules_judge(&facts, &claim), PRESSURE_WAIT);
+    claim.is_reply = true;
     cr_expect_eq(rules_judge(&facts, &claim), PRESSURE_GO);
 }
 

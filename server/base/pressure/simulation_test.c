@@ -154,8 +154,8 @@ static bool has_turn(struct model *model, const struct client *client) {
             ahead.slow_asked_us = max_u64(ahead.slow_asked_us, other->since_ms * 1000);
         }
     }
-    enum pace_turn turn =
-        pace_take_turn(&ahead, (enum pace_record)client->pace.record, client->since_ms * 1000);
+    enum pace_record record = pace_record_after(&client->pace, model->now_ms - client->since_ms);
+    enum pace_turn turn = pace_take_turn(&ahead, record, client->since_ms * 1000);
     model->needs_slow_closed |= turn == PACE_CLOSE_SLOW;
     model->turns[turn]++;
     INVARIANT(9, turn == PACE_GO || client->pace.record != PACE_PROMPT ||

@@ -3,6 +3,7 @@
  */
 #pragma once
 
+#include "server/base/clock.h"
 #include "server/base/ledger.h"
 #include "server/base/pressure/pressure.h"
 #include "server/net/network_internal.h"
@@ -109,6 +110,10 @@ enum {
 static inline bool room_applies(const struct client *client) {
     return pressure_is_limited() && client->session.kind == SESSION_NORMAL &&
            client->session.forwarding != FORWARDING_TUNNEL;
+}
+
+static inline uint64_t room_waited_ms(const struct client *client) {
+    return client->room.is_waiting ? (clock_monotonic_us() - client->room.since_us) / 1000 : 0;
 }
 
 /* Replies that a client has not read are no reason to evict keys, or to close others. */

@@ -74,16 +74,14 @@ void overdrawn_close_slow(struct network *network, enum transfer transfer, size_
     network->room.overdrawn[transfer].needed_ms = clock_monotonic_ms();
 }
 
-/* A waiting script wants no bytes yet. */
+/* A command that waits for its turn wants no bytes yet. */
 static enum transfer awaited_transfer(const struct client *client) {
     return client->room.reply_bytes > 0 || client->room.wanted_bytes == 0 ? TRANSFER_REPLY
                                                                           : TRANSFER_REQUEST;
 }
 
-/* It may be the one prompt client of its crowd, so its wait has an end. */
-static bool is_overdue(const struct client *client) {
-    return client->room.is_waiting &&
-           clock_monotonic_us() >= client->room.since_us + (uint64_t)ROOM_PATIENCE_MS * 1000;
+static enum pace_record record_of(const struct client *client) {
+    return pace_record_after(&client->room.pace, room_waited_ms(client));
 }
 
 static enum pace_turn turn_of(const struct client *client, const struct pace_overdrawn *ahead,
@@ -92,22 +90,18 @@ static enum pace_turn turn_of(const struct client *client, const struct pace_ove
     // Two requests above the guaranteed size might each keep the other from finishing.
     bool may_pass =
         !client_has_backlog(client) && (transfer == TRANSFER_REPLY || room->is_guaranteed);
-    enum pace_record record =
-        is_overdue(client) ? PACE_PROMPT : (enum pace_record)room->pace.record;
-    return pace_take_turn(ahead, may_pass ? record : PACE_SLOW,
+    return pace_take_turn(ahead, may_pass ? record_of(client) : PACE_SLOW,
                           room->is_waiting ? room->since_us : UINT64_MAX);
 }
 
 /* Beside a slow client the newest goes first. If that one is slow too, all before it keep waiting. */
 static bool has_newer_rival(const struct client *client, const struct pace_overdrawn *ahead,
                             enum transfer transfer) {
-    if (ahead->slow_bytes == 0 || client->room.pace.record == PACE_PROMPT || is_overdue(client) ||
-        client->room.link == NULL)
+    if (ahead->slow_bytes == 0 || record_of(client) == PACE_PROMPT || client->room.link == NULL)
         return false;
     for (const struct client *rival = client->room.next; rival != NULL; rival = rival->room.next) {
-        if (rival->room.is_blameless && rival->room.pace.record == PACE_UNKNOWN &&
-            !is_overdue(rival) && awaited_transfer(rival) == transfer &&
-            turn_of(rival, ahead, transfer) != PACE_WAIT)
+        if (rival->room.is_blameless && record_of(rival) == PACE_UNKNOWN &&
+            awaited_transfer(rival) == transfer && turn_of(rival, ahead, transfer) != PACE_WAIT)
             return true;
     }
     return false;

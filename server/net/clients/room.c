@@ -76,17 +76,13 @@ void room_enqueue(struct client *client) {
     room_start_timer(client->worker, ROOM_RETRY_MS);
 }
 
-static uint64_t waited_ms(const struct client *client) {
-    return client->room.is_waiting ? (clock_monotonic_us() - client->room.since_us) / 1000 : 0;
-}
-
 uint64_t room_wait(struct client *client, size_t bytes) {
     if (client->is_dying) return 0;
     if (!client->room.is_waiting) client->room.since_us = clock_monotonic_us();
     client->room.wanted_bytes = bytes;
     count_waiter(client, true);
     room_enqueue(client);
-    return waited_ms(client);
+    return room_waited_ms(client);
 }
 
 void room_end_wait(struct client *client) {
@@ -220,7 +216,7 @@ uint64_t room_returning_bytes(void) {
 
 /* Memory comes back a little late, and that of stalled clients or of a snapshot only when they end. */
 static bool has_waited_enough(const struct client *client) {
-    uint64_t ms = waited_ms(client);
+    uint64_t ms = room_waited_ms(client);
     // The time in the queue is no reason to refuse what is guaranteed, unless the queue's sockets
     // are about to end the process.
     if (client->room.is_guaranteed &&
@@ -242,7 +238,7 @@ static enum pressure_verdict ask(struct client *client, struct pressure_claim cl
     if (!is_next || !take_overdraft(client)) {
         claim.kind = PRESSURE_BURST;
         claim.held_bytes = held_bytes(client);
-        claim.waited_ms = waited_ms(client);
+        claim.waited_ms = room_waited_ms(client);
         return pressure_ask(claim);
     }
     enum pressure_verdict verdict = overdraw(client, claim);

@@ -221,7 +221,8 @@ bool room_for_reply(const struct reply_writer *reply, size_t len) {
     size_t growth = len + client->out.cap / GROWTH_SHARE;
     bool is_heavy = bytes > pressure_cap(SHARE_HEAVY_CLIENT, COMMAND_ROOM_STEP);
     if (is_heavy && !has_room(client, growth) &&
-        (may_fail || !pressure_fits(PRESSURE_FINISH, growth)))
+        ((may_fail && reply_bytes > pressure_request_size()) ||
+         !pressure_fits(PRESSURE_FINISH, growth)))
         return false;
     buffer_grow(&client->out, len);
     if (is_heavy) make_resident(&client->out);

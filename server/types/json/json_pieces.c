@@ -91,6 +91,9 @@ static uint64_t visit_entry(struct walk *walk, struct json_entry entry, uint64_t
     bool is_whole = tree == NULL || (offset >= walk->from && end < walk->to) ||
                     (walk->commands != NULL && parent_len + entry.name.len > REPEATED_PATH_MAX);
     if (is_whole && offset < walk->from) return end;
+    if (walk->commands != NULL &&
+        !command_writer_admit(walk->commands, 2 * entry.name.len + (is_whole ? end - offset : 0)))
+        return end;
     if (walk->commands != NULL && parent_len == 0) json_buffer_append_u8(&walk->path, '$');
     if (walk->commands != NULL && parent_len > 0) json_print_step(&walk->path, entry);
     if (offset >= walk->from) write_entry(walk, entry, parent_len, is_whole);

@@ -440,11 +440,27 @@ static void write_piece(struct command_writer *writer, const struct cow_part *pa
     rdb_writer_deinit(&piece);
 }
 
+/* Names and attributes may be long, so a piece also ends by its size. */
+static void write_pieces(struct command_writer *writer, const struct cow_part *part,
+                         bool has_attributes, struct bytes head) {
+    const struct vectorset *set = part->source;
+    for (struct cow_part piece = *part; piece.first < part->end; piece.first = piece.end) {
+        size_t len = piece.first == 0 ? head.len : 0;
+        piece.end = piece.first;
+        do {
+            uint32_t node = (uint32_t)piece.end++;
+            len += vectorset_name(set, node).len + vectorset_attributes(set, node).len +
+                   set->graph.shape.bytes;
+        } while (piece.end < part->end && len < COMMAND_WRITER_LONG_BYTES);
+        if (command_writer_admit(writer, len)) write_piece(writer, &piece, has_attributes, head);
+    }
+}
+
 /* `arg`: a byte that says whether nodes have attributes; for commands then the head. */
 static void encode_nodes(struct image_output *out, const struct cow_part *part, struct bytes arg) {
     bool has_attributes = arg.data[0] != 0;
     if (out->is_commands)
-        return write_piece(&out->commands, part, has_attributes, bytes_from(arg, 1));
+        return write_pieces(&out->commands, part, has_attributes, bytes_from(arg, 1));
     for (uint32_t node = (uint32_t)part->first; node < part->end; node++)
         save_node(part->source, node, (uint32_t)part->total, has_attributes, &out->rdb);
 }

@@ -28,6 +28,23 @@ def test_a_result_that_can_not_fit_is_refused(lab, addition, commands):
     assert node.info('memory')['mem_refusals'] == str(len(commands)) and 'Refused a' in node.log_text()
 
 
+@pytest.mark.parametrize('addition', [['RPUSH', 'k'], ['SADD', 'k'], ['ZADD', 'k', 1]], ids=lambda words: words[0])
+def test_long_elements_are_sorted_without_a_copy(lab, addition):
+    elements = [random.randbytes(size).hex().encode() for size in [49000] * 360 + [9] * 20]
+    with start(lab, {'maxmemory-policy': 'noeviction'}).connect() as connection:
+        connection.call_all([*addition, element] for element in elements)
+        assert connection.call('SORT', 'k', 'ALPHA', 'LIMIT', 5, 20) == sorted(elements)[5:25]
+
+
+@pytest.mark.parametrize('script', ["return #string.rep('x', 1e8)", "return #redis.call('LRANGE', 'k', 0, -1)"])
+def test_a_script_that_lacks_memory_is_counted(lab, script):
+    node = start(lab, {'maxmemory-policy': 'noeviction'})
+    with node.connect() as connection, pytest.raises(ReplyError, match='not enough memory|too large'):
+        connection.call_all(['RPUSH', 'k', bytes(98000)] for _ in range(360))
+        connection.call('EVAL', script, 0)
+    assert node.info('memory')['mem_refusals'] != '0' and 'to a script' in node.log_text()
+
+
 def test_a_search_asks_for_its_lowercase_copy(lab):
     with start(lab).connect() as connection:
         connection.call('ARSET', 'k', 0, b'x' * 8 * MB + b'Y')
@@ -144,3 +161,10 @@ def test_config_get_shows_the_defaults_that_have_grown(lab):
     assert b'slave %d %d 60' % (512 * MB, 128 * MB) in node.call('CONFIG', 'GET', 'client-output-buffer-limit')[1]
     node.call('CONFIG', 'SET', 'repl-backlog-size', '10mb')
     assert int(node.call('CONFIG', 'GET', 'repl-backlog-size')[1]) == 10 * MB
+
+
+def test_a_backlog_that_the_limit_lowers_is_shown_and_not_saved(lab):
+    node = start(lab, {'repl-backlog-size': '1gb'})
+    assert int(node.call('CONFIG', 'GET', 'repl-backlog-size')[1]) < LIMIT > int(node.info('replication')['repl_backlog_size'])
+    node.call('CONFIG', 'REWRITE')
+    assert 'repl-backlog-size 1gb' in pathlib.Path(node.conf_path).read_text()
