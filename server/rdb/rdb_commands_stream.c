@@ -130,6 +130,7 @@ static enum status read_pending(struct rdb_commands *commands, struct buffer *ou
             return corrupt(commands, "Global PEL entries of a consumer group are not in order");
         above = pending.id;
         buffer_append(out, &pending, sizeof(pending));
+        status = rdb_reader_expect_memory(commands->reader, sizeof(pending));
     }
     return status;
 }

@@ -58,6 +58,7 @@ SHAPES = {
     'COMMAND DOCS': lambda v: ([], [['COMMAND', 'DOCS']]),
     'pipeline that reads': lambda v: ([['HSET', 'k', 'f', v[:len(v) // 30]]], [['HGET', 'k', 'f']] * 30),
     'pipeline that writes': lambda v: ([], [['SET', 'k', part] for part in parts(v)]),
+    'BLMOVE': lambda v: ([['RPUSH', 'new', v]], [['BLMOVE', 'k', 'k', 'LEFT', 'RIGHT', 0]]),
     'XREAD BLOCK': lambda v: ([['XADD', 'new', '*', 'f', v]], [['XREAD', 'BLOCK', 0, 'STREAMS', 'k', 0]]),
 }
 
@@ -140,7 +141,7 @@ class Round:
         if self.is_full:
             self.fill(client, size)
         keys, began = client.call('DBSIZE'), time.monotonic()
-        if self.shape == 'XREAD BLOCK':
+        if self.shape in ('BLMOVE', 'XREAD BLOCK'):
             harness.wait_for(lambda: crowd.step() and node.info('clients')['blocked_clients'] == str(self.count), 'all block')
             client.call('RENAME', 'new', 'k')
         while crowd.step():

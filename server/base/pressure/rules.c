@@ -193,8 +193,10 @@ static uint64_t plan_data(const struct pressure_facts *facts, uint64_t pool_min)
     uint64_t most = sub_or_zero(usable, pool_min + fixed_bytes(facts));
     uint64_t bound = sub_or_zero(
         most, lasting_waste + sub_or_zero(facts->result_bytes, part(REQUEST_POOL, pool_min)));
-    // Waste and results may be gone in a moment, but evicted keys don't come back.
-    if (rules_headroom(facts, PRESSURE_WORK) > 0) {
+    // Waste and results may be gone in a moment, but evicted keys don't come back. Without evictions
+    // nothing would bring back the memory for requests.
+    if (rules_headroom(facts, PRESSURE_WORK) >
+        (facts->is_cache ? 0 : part(REQUEST_POOL, pool_min))) {
         double step = (double)facts->max_bytes * (double)facts->elapsed_us / YIELD_ALL_US;
         bound =
             max_u64(bound, min_u64(most, sub_or_zero(facts->bounds[LEDGER_DATA], (uint64_t)step)));
@@ -309,7 +311,8 @@ static uint64_t burst_bytes(const struct pressure_facts *facts,
     uint64_t bytes = max_u64(facts->queued_bytes,
                              sub_or_zero(rules_client_bytes(facts), facts->bounds[LEDGER_CLIENTS]));
     bool is_short = claim->held_bytes + rules_claim_bytes(claim) <= MB / 4;
-    return is_short && (claim->is_reply || facts->queued_bytes < rules_share(facts, SHARE_CROWD))
+    return is_short && (claim->is_reply || claim->is_last ||
+                        facts->queued_bytes < rules_share(facts, SHARE_CROWD))
                ? 0
                : bytes;
 }

@@ -112,6 +112,7 @@ struct pressure_claim {
     uint64_t waited_ms;
     bool may_evict;
     bool is_reply;
+    bool is_last;        /* The request can run without a further claim, if it is short. */
     bool may_be_endless; /* A script that has not written. */
 };
 

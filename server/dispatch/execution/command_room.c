@@ -282,8 +282,13 @@ static bool fits_last_margin(const struct command_context *context, size_t bytes
     if (context->is_from_primary) return fits_history(context, bytes);
     bool must_finish = context->session->has_written ||
                        (context->worker->executed != NULL && context->reply->is_of_write);
+    // A command that adds no data gives the margin back when its reply is sent.
+    bool is_transient = context->command->class == COMMAND_CLASS_KEYS && !context->in_transaction &&
+                        !command_is_exec(context->command) &&
+                        (context->command->flags & COMMAND_DENY_OOM) == 0 &&
+                        !command_room_expects_memory();
     // The effects of its next step will be copied, too.
-    return must_finish &&
+    return (must_finish || is_transient) &&
            pressure_fits(PRESSURE_FINISH, bytes + (context->is_journaled ? COMMAND_ROOM_STEP : 0));
 }
 
@@ -366,8 +371,7 @@ bool command_room_for_deletion(struct dispatch_worker *worker, size_t name_len, 
     return false;
 }
 
-/* Deleted keys, running commands and clients above their bound soon give their memory back. */
-static bool expects_memory(void) {
+bool command_room_expects_memory(void) {
     struct ledger_totals totals;
     ledger_read(&totals);
     return !pressure_fits(PRESSURE_BUFFER, 0) ||
@@ -385,10 +389,13 @@ static bool can_defer(const struct command_context *context) {
            context->worker->room.waited_ms < DEFER_MAX_MS;
 }
 
-/* Returns false, as refuse does. */
+/* Returns false, as refuse does. A woken client is postponed as if its reply had lacked memory. */
 static COLD bool defer(const struct command_context *context) {
-    if (!can_defer(context)) return refuse(context);
-    context->worker->room.is_deferred = context->reply->may_repeat = true;
+    if (can_defer(context)) {
+        context->worker->room.is_deferred = context->reply->may_repeat = true;
+    } else if (context->waiter == NULL || context->changes > 0) {
+        return refuse(context);
+    }
     context->reply->lacking_bytes = 1;
     return false;
 }
@@ -402,9 +409,9 @@ static bool loses_turn(const struct command_context *context, size_t bytes) {
 
 static bool require(const struct command_context *context, size_t bytes) {
     if (loses_turn(context, bytes + commit_bytes(context))) return defer(context);
-    bool may_wait = expects_memory(); // It may come back just after the answer.
+    bool may_wait = command_room_expects_memory(); // It may come back just after the answer.
     if (make_room(context, bytes)) return true;
-    return may_wait || expects_memory() ? defer(context) : refuse(context);
+    return may_wait || command_room_expects_memory() ? defer(context) : refuse(context);
 }
 
 bool command_room_require(const struct command_context *context, size_t bytes) {

@@ -90,6 +90,9 @@ void command_room_stop_evictor(struct dispatcher *dispatcher); /* No command run
 
 /* -- for dispatch -- */
 
+/* Whether deleted keys, running commands or clients above their bound will soon give memory back. */
+bool command_room_expects_memory(void);
+
 /* Before the handler of a script or of a long request. False as for command_room_require. */
 MUST_USE bool command_room_admit(const struct command_context *context);
 

@@ -20,8 +20,11 @@ static COLD enum outcome take_reply_back(const struct command_context *context, 
     if (!reply->may_repeat) pressure_note_refusal("a reply");
     // An error would deny the command's effects, so the reply stays cut and the client is closed.
     if (!reply->may_repeat &&
-        (command_is_exec(context->command) || context->changes > 0 || session->has_written))
+        (command_is_exec(context->command) || context->changes > 0 || session->has_written)) {
+        reply->lacking_bytes =
+            0; // Or the next command would take the cut back, as if it were its own.
         return OUTCOME_RUN;
+    }
     reply_take_back(reply, session->reply_from, lent_bytes);
     if (reply->may_repeat) return OUTCOME_PUT_ASIDE;
     reply->lacking_bytes = 0;

@@ -429,7 +429,7 @@ static COLD bool postpone_reply(struct dispatch_worker *worker, struct key_waite
     uint64_t now_ms = clock_monotonic_ms();
     if (waiter->lacks_memory_ms == 0) waiter->lacks_memory_ms = now_ms;
     buffer_deinit(&waiter->out);
-    if (pressure_fits(PRESSURE_BUFFER, 0) || now_ms >= waiter->lacks_memory_ms + MEMORY_PATIENCE_MS)
+    if (!command_room_expects_memory() || now_ms >= waiter->lacks_memory_ms + MEMORY_PATIENCE_MS)
         return false;
     struct reply_writer *reply = &waiter->proxy.reply;
     reply->lacking_bytes = 0;

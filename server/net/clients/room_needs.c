@@ -120,6 +120,13 @@ bool room_for_stream_input(struct client *client, size_t len) {
     return true;
 }
 
+/* Whether at most a few options follow the argument that is arriving. */
+static bool is_at_last_value(const struct client *client) {
+    enum { OPTIONS_MAX = 4 };
+    return client->session.transaction == NULL && request_outline(buffer_view(&client->in)).argc <=
+                                                      client->room.argument_count + 1 + OPTIONS_MAX;
+}
+
 /* An announced size can't be trusted, so keys are evicted only for what has arrived. */
 enum pressure_verdict room_for_input(struct client *client) {
     struct buffer *in = &client->in;
@@ -137,6 +144,7 @@ enum pressure_verdict room_for_input(struct client *client) {
                        is_small ? 3 * in->len + 4 * (size_t)INPUT_STEP : in->len + INPUT_STEP);
         claim = claim_of_long_request(client, cap);
     }
+    claim.is_last = is_one_request && is_at_last_value(client);
     bool is_crowded = client->room.has_overdraft || room_is_crowded();
     if (is_crowded && in->cap == 0) {
         if (!client->room.has_overdraft) cap = ROOM_CROWDED_BYTES;

@@ -94,7 +94,8 @@ void generic_dump(struct command_context *context) {
     struct buffer payload = {0};
     if (!generic_try_payload(context, record, &payload)) return buffer_deinit(&payload);
     // A smaller reply can wait for memory, but this one might not fit twice.
-    if (payload.len > pressure_cap(LEDGER_CLIENTS, UINT64_MAX)) {
+    if (pressure_is_limited() &&
+        payload.len > pressure_cap(LEDGER_CLIENTS, pressure_request_size())) {
         ledger_charge_buffer(LEDGER_CLIENTS, &payload);
         return reply_bulk_take(context->reply, buffer_view(&payload), free_payload, payload.data);
     }

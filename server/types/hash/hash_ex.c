@@ -1,6 +1,9 @@
 /* Values and deadlines in one command: HSETEX, HGETEX, HGETDEL. */
 #include "server/base/mem.h"
+#include "server/base/minmax.h"
 #include "server/base/number.h"
+#include "server/base/pressure/pressure.h"
+#include "server/dispatch/execution/command_room.h"
 #include "server/dispatch/execution/consume.h"
 #include "server/types/distinct_words.h"
 #include "server/types/hash/hash_write_internal.h"
@@ -257,6 +260,24 @@ static bool reply_value(struct command_context *context, const struct record *re
     return is_there;
 }
 
+/* A reply that found no memory midway would lose the values that are deleted by then. */
+static bool admit_values(struct command_context *context, const struct record *record,
+                         uint32_t first, bool deletes) {
+    enum {
+        OWN_PAGES_BYTES = 16 << 10
+    }; // The reply's next value gets the memory of such a deleted one.
+    size_t len = 0;
+    size_t longest = 0;
+    for (uint32_t i = first; record != NULL && pressure_is_limited() && i < context->argc; i++) {
+        struct listpack_value value;
+        if (!hash_get(record, context->argv[i], context_hidden_until_ms(context), &value)) continue;
+        bool frees_pages = deletes && value.text.len >= OWN_PAGES_BYTES;
+        if (frees_pages) longest = max_u64(longest, value.text.len);
+        len += (frees_pages ? 0 : value.text.len) + value.text.len / 8 + ARGUMENT_FRAME_BYTES;
+    }
+    return command_room_require(context, len + longest);
+}
+
 /* Sets the deadline of a field (0: removes it). True when that changed something. */
 static bool change_deadline(struct hash_write *write, struct bytes field, int64_t deadline_ms) {
     int64_t current_ms;
@@ -271,6 +292,7 @@ static void get_and_expire(struct command_context *context, const struct ex_opti
     int64_t deadline_ms;
     if (!hash_begin_write(context, &write)) return;
     if (!read_deadline(context, options, &deadline_ms)) return;
+    if (!admit_values(context, write.record, options->first, deadline_ms == MET_ALREADY)) return;
     struct hash_fields changed = hash_fields_create(context);
     reply_array(context->reply, context->argc - options->first);
     for (uint32_t i = options->first; i < context->argc; i++) {
@@ -311,7 +333,7 @@ void hash_hgetex(struct command_context *context) {
 void hash_hgetdel(struct command_context *context) {
     if (!hash_parse_fields(context, 2, 1, HASH_WRONG_COUNT)) return;
     struct hash_write write;
-    if (!hash_begin_write(context, &write)) return;
+    if (!hash_begin_write(context, &write) || !admit_values(context, write.record, 4, true)) return;
     struct hash_fields deleted = hash_fields_create(context);
     reply_array(context->reply, context->argc - 4);
     for (uint32_t i = 4; i < context->argc; i++) {

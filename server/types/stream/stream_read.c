@@ -255,12 +255,16 @@ static void reply_new(struct command_context *context, const struct read_request
     while (may_deliver_more(context, request, key, replied) &&
            stream_cursor_next(&cursor, &entry)) {
         struct stream_id id = entry.id;
-        stream_group_advance(stream, group, id, replied == claimed);
+        size_t len = listpack_bytes(entry.block);
+        if (replied > 0 && len >= COMMAND_ROOM_LONG_BYTES && !stream_may_deliver(context, 0, len))
+            break;
         if (request->is_claiming) {
             stream_reply_claimed_entry(context->reply, &entry, 0, 0);
         } else {
             stream_reply_entry(context->reply, &entry);
         }
+        if (context->reply->lacking_bytes > 0) break; // The entry stays undelivered.
+        stream_group_advance(stream, group, id, replied == claimed);
         replied++;
         if (request->has_no_ack) continue;
         const struct stream_pending *pending = deliver(context, group, consumer, id);
@@ -320,10 +324,13 @@ static bool read_for_group(struct command_context *context, const struct read_re
         (!stream_edge_id(stream, true, &top) || stream_id_compare(top, group->last) <= 0))
         return false;
     reply_stream_header(context, index);
+    struct stream_id last = group->last;
     if (is_history) {
         reply_history(context, request, &key, stream, group, consumer, wanted->id);
     } else {
         reply_new(context, request, &key, stream, group, consumer);
+        if (!can_claim && stream_id_compare(last, group->last) == 0)
+            return true; // Its reply lacks memory.
     }
     // Counts as a change, but not one for clients that watch or wait for the key.
     context->changes++;

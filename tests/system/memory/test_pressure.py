@@ -5,7 +5,7 @@ import random
 import pytest
 
 from harness import wait_for
-from resp import ReplyError, encode
+from resp import Closed, ReplyError, encode
 from test_account_bounds import LIMIT, start
 from test_memory_accounts import MB
 
@@ -43,6 +43,35 @@ def test_a_script_that_lacks_memory_is_counted(lab, script):
         connection.call_all(['RPUSH', 'k', bytes(98000)] for _ in range(360))
         connection.call('EVAL', script, 0)
     assert node.info('memory')['mem_refusals'] != '0' and 'to a script' in node.log_text()
+
+
+def test_values_that_do_not_fit_into_a_reply_are_not_deleted(lab):
+    with start(lab, {'maxmemory-policy': 'noeviction'}).connect() as connection:
+        connection.call_all([['CLIENT', 'NO-EVICT', 'ON'], ['HSET', 'k', 0, 0], ['HSET', 'k', 1, bytes(31 * MB)]])
+        for words in ['HGETDEL', 'k'], ['HGETEX', 'k', 'PXAT', 1]:
+            with pytest.raises(ReplyError, match='OOM the request or its reply'):
+                connection.call(*words, 'FIELDS', 2, 0, 1)
+        assert connection.call('HDEL', 'k', 0, 1) == 2
+        connection.call_all(['HSET', 'k', n, bytes(98000)] for n in range(360))
+        assert connection.call('HGETDEL', 'k', 'FIELDS', 360, *range(360)) == [bytes(98000)] * 360
+
+
+def test_an_entry_that_does_not_fit_into_a_reply_is_not_delivered(lab):
+    read = ['XREADGROUP', 'GROUP', 'g', 'c', 'NOACK', 'STREAMS', 'k', '>']
+    with start(lab, {'maxmemory-policy': 'noeviction'}).connect() as connection:
+        connection.call_all([['CLIENT', 'NO-EVICT', 'ON'], ['XADD', 'k', 1, 'f', 1], ['XADD', 'k', 2, 'f', bytes(31 * MB)],
+                             ['XGROUP', 'CREATE', 'k', 'g', 0]])
+        assert connection.call(*read) == [[b'k', [[b'1-0', [b'f', b'1']]]]]
+        with pytest.raises(ReplyError, match='OOM the request or its reply'):
+            connection.call(*read)
+        assert b'1-0' in connection.call('XINFO', 'GROUPS', 'k')[0]
+
+
+def test_no_reply_follows_one_that_was_cut(lab):
+    script = "redis.call('SET', 'k', 1) local s = string.rep('x', 1e7) return {s, s, s, s, s, s, s, s}"
+    with start(lab).connect() as connection, pytest.raises((Closed, ConnectionError)):
+        connection.send_raw(encode('EVAL', script, 0) + encode('PING') * 9)
+        connection.read()
 
 
 def test_a_search_asks_for_its_lowercase_copy(lab):
