@@ -70,6 +70,7 @@ static void add_kept(struct scripts *scripts, struct kept_script *kept) {
     cache->recent_bytes += kept->bytes;
     atomic_fetch_add(&scripts->count, 1);
     atomic_fetch_add(&scripts->text_bytes, kept->text_len);
+    scripts_report_kept(scripts);
 }
 
 static void pin(struct script_cache *cache, struct kept_script *kept) {
@@ -346,4 +347,5 @@ void scripts_flush(struct scripts *scripts) {
     cache->recent_bytes = cache->loaded_bytes = 0;
     atomic_store(&scripts->count, 0);
     atomic_store(&scripts->text_bytes, 0);
+    scripts_report_kept(scripts);
 }

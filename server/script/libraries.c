@@ -63,6 +63,7 @@ void scripts_note_libraries(struct scripts *scripts) {
     atomic_store(&scripts->function_count, libraries->function_count);
     atomic_store(&scripts->library_count, libraries->count);
     atomic_store(&scripts->library_bytes, bytes);
+    scripts_report_kept(scripts);
 }
 
 void scripts_adopt_libraries(struct scripts *scripts, struct libraries *taken) {

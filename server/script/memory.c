@@ -158,6 +158,11 @@ FLATTEN void *interpreter_allocate(void *state, void *block, size_t old_size, si
 
 /* -- the limit -- */
 
+void scripts_report_kept(const struct scripts *scripts) {
+    pressure_set(GAUGE_SCRIPT_BYTES,
+                 scripts->text_bytes + scripts->library_memory + scripts->library_bytes);
+}
+
 bool scripts_may_keep(const struct scripts *scripts, size_t bytes) {
     return script_must_finish() ||
            scripts_room(scripts) >= bytes + pressure_share(SHARE_SCRIPT_RUNNING);
@@ -212,6 +217,7 @@ void interpreter_collect(struct interpreter *interpreter) {
     block_cache_clear(&interpreter->blocks);
     interpreter->settled = interpreter->used;
     interpreter_show_memory(interpreter);
+    scripts_report_kept(interpreter->scripts);
 }
 
 void interpreter_settle(struct interpreter *interpreter) {

@@ -220,6 +220,8 @@ void interpreter_settle(struct interpreter *interpreter);
 void interpreter_collect(struct interpreter *interpreter); /* Frees all garbage. */
 /* Whether `bytes` more may be kept for good: half of the bound stays free for running scripts. */
 bool scripts_may_keep(const struct scripts *scripts, size_t bytes);
+/* After scripts or libraries have changed: the bound of data leaves them their memory. */
+void scripts_report_kept(const struct scripts *scripts);
 #define SCRIPTS_FULL_TEXT                                                                          \
     "The memory that is left for scripts and functions is used up. SCRIPT FLUSH or FUNCTION "      \
     "DELETE frees some."

@@ -585,6 +585,17 @@ def garbage_of_scripts_leaves_the_guaranteed_size(run):
 
 
 @scenario
+def cache_fills_beside_large_libraries(run):
+    run.start()
+    for n in range(190):
+        run.client.call('FUNCTION', 'LOAD', f"#!lua name=a{n}\nlocal t = {{}} for i = 1, 5000 do t[i] = i end "
+                        f"redis.register_function('f{n}', function() return #t end)")
+    wait_for(lambda: int(run.node.info('memory')['mem_bound_data']) < 96 * MB, 'data leaves them their memory')
+    repeat(run.client, "'SET', n, ARGV[2], 'EX', 9999", 60000, PAGE[:2000])
+    assert run.client.call('SET', 'k', PAGE * 7) == b'OK'
+
+
+@scenario
 def state_that_maxmemory_does_not_stop(run):
     script = "redis.call('DEL', 0) redis.call('SET', ARGV[1], 1)"
     for words in ['WATCH'], ['SUBSCRIBE'], ['ACL', 'SETUSER'], ['EVAL', script, 0]:

@@ -31,7 +31,7 @@ struct pace_sample {
     uint64_t elapsed_ms; /* Since the last one, without the time in which the server held it up. */
     uint64_t moved_bytes;
     uint64_t held_bytes;
-    bool is_midway; /* It has unread replies, or a part of a request or transaction. */
+    bool is_midway; /* The client has unread replies, or a part of a request or transaction. */
 };
 
 void pace_update(struct pace *pace, struct pace_sample sample);
@@ -50,7 +50,7 @@ enum pace_turn {
     PACE_CLOSE_SLOW, /* Wait until a slow client was closed. */
 };
 
-/* The record that counts for a waiter. It may be the one prompt client of its crowd, so its wait has an end. */
+/* The record that counts for a waiter. The waiter may be the one prompt client of its crowd, so its wait has an end. */
 enum pace_record pace_record_after(const struct pace *pace, uint64_t waited_ms);
 
 /* For a client that has asked for memory beyond the bound at `asked_us`. */

@@ -77,6 +77,8 @@ static struct pressure_facts read_facts(void) {
         min_u64(pressure_get(GAUGE_UNTOUCHED_BYTES), facts.totals.bytes[LEDGER_CLIENTS]);
     facts.totals.bytes[LEDGER_CLIENTS] -= untouched;
     facts.totals.used_bytes -= untouched;
+    facts.script_bytes =
+        min_u64(pressure_get(GAUGE_SCRIPT_BYTES), facts.totals.bytes[LEDGER_SCRIPTS]);
     // A reply may refer to a value that is still data, as that of GETEX does.
     facts.result_bytes =
         min_u64(facts.result_bytes, sub_or_zero(facts.totals.bytes[LEDGER_CLIENTS],

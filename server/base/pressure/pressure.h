@@ -24,7 +24,7 @@ uint64_t pressure_share(unsigned share);
 uint64_t pressure_request_size(void);
 /* `bytes`, or the share if there is one and it is less. */
 uint64_t pressure_cap(unsigned share, uint64_t bytes);
-/* The same for a queue whose producer can wait. It is very short while the level is critical. */
+/* pressure_cap for a queue whose producer can wait. The queue is very short while the level is critical. */
 uint64_t pressure_cap_queue(unsigned share, uint64_t bytes);
 
 /* -- asking: each call takes some microseconds, and may give free pages back to the kernel -- */
@@ -54,6 +54,7 @@ enum pressure_gauge {
     GAUGE_UNTOUCHED_BYTES, /* The allocator's rounding of the overdraft's input: never resident. */
     GAUGE_CONSUMED_BYTES,  /* Input that running commands have given back. */
     GAUGE_QUEUED_BYTES,
+    GAUGE_SCRIPT_BYTES,
     GAUGE_REFUSALS, /* For metrics: requests and connections. */
     GAUGE_COUNT,
 };

@@ -84,7 +84,7 @@ static const struct fraction {
     [FULL_GAPS] = {OF_ARGUMENT, 1, 32, 0},
     [ARRIVED] = {OF_ARGUMENT, 1, 20, 0}, // Of a request so far; see could_fit.
     [BYPASS] = {OF_ARGUMENT, 1, 8, 0},   // Of the headroom: a client of this size need not queue.
-    [LATE_BYPASS] = {OF_ARGUMENT, 1, 2, 0}, // The same for a request that has waited.
+    [LATE_BYPASS] = {OF_ARGUMENT, 1, 2, 0}, // BYPASS for a request that has waited.
     [QUEUE_HEAD] = {OF_LIMIT, 1, 64,
                     2 * MB},                // The part of the margin for the first queued request.
     [SLOW_RATE] = {OF_ARGUMENT, 1, 4, 0},   // Of the writers' full rate.
@@ -128,6 +128,11 @@ static uint64_t pooled_bytes(const struct pressure_facts *facts) {
 /* Connections, and the kernel's memory that no client can give back by reading. */
 static uint64_t fixed_bytes(const struct pressure_facts *facts) {
     return facts->connection_bytes + sub_or_zero(facts->kernel_bytes, facts->socket_bytes);
+}
+
+/* The part of the pool that data has to leave for good. */
+static uint64_t lasting_bytes(const struct pressure_facts *facts) {
+    return fixed_bytes(facts) + sub_or_zero(facts->script_bytes, MB);
 }
 
 uint64_t rules_client_bytes(const struct pressure_facts *facts) {
@@ -175,9 +180,9 @@ uint64_t rules_data_floor(const struct pressure_facts *facts, const struct press
     uint64_t margin = rules_share(facts, SHARE_MARGIN);
     uint64_t size = claim->held_bytes + claim->bytes + facts->overdrawn_bytes +
                     facts->result_bytes + facts->queued_bytes;
-    uint64_t most = sub_or_zero(facts->max_bytes, sub_or_zero(fixed_bytes(facts), margin));
+    uint64_t most = sub_or_zero(facts->max_bytes, sub_or_zero(lasting_bytes(facts), margin));
     // With a higher maxmemory, data still leaves the margin, the smallest pool and some waste.
-    uint64_t full = sub_or_zero(facts->limit_bytes, 3 * margin + fixed_bytes(facts));
+    uint64_t full = sub_or_zero(facts->limit_bytes, 3 * margin + lasting_bytes(facts));
     uint64_t least = data_min(facts, facts->complete_bytes);
     if (claim->may_be_endless)
         least = max_u64(
@@ -190,7 +195,7 @@ uint64_t rules_data_floor(const struct pressure_facts *facts, const struct press
 static uint64_t plan_data(const struct pressure_facts *facts, uint64_t pool_min) {
     uint64_t usable = sub_or_zero(facts->limit_bytes, rules_share(facts, SHARE_MARGIN));
     uint64_t lasting_waste = sub_or_zero(waste_bytes(facts), facts->fragmented_bytes);
-    uint64_t most = sub_or_zero(usable, pool_min + fixed_bytes(facts));
+    uint64_t most = sub_or_zero(usable, pool_min + lasting_bytes(facts));
     uint64_t bound = sub_or_zero(
         most, lasting_waste + sub_or_zero(facts->result_bytes, part(REQUEST_POOL, pool_min)));
     // Waste and results may be gone in a moment, but evicted keys don't come back. Without evictions
@@ -377,7 +382,7 @@ enum pressure_verdict rules_judge(const struct pressure_facts *facts,
             return PRESSURE_REFUSE;
         return bytes <= headroom ? PRESSURE_GO : PRESSURE_WAIT;
     case PRESSURE_STREAM: {
-        // It lets a snapshot or the reclaimer catch up before it takes a part of the margin.
+        // The stream lets a snapshot or the reclaimer catch up before it takes a part of the margin.
         const size_t *held = facts->totals.bytes;
         uint64_t margin = rules_share(facts, SHARE_LAST_MARGIN);
         if (held[LEDGER_SNAPSHOT] + held[LEDGER_FREEING] > margin &&

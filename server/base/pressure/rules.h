@@ -71,6 +71,7 @@ struct pressure_facts {
     struct ledger_totals totals;
     uint64_t resident_bytes;
     uint64_t fragmented_bytes; /* The waste that defragmentation can recover. */
+    uint64_t script_bytes; /* Loaded scripts and functions: no bound can take their memory back. */
     uint64_t kernel_bytes;
     uint64_t socket_bytes;     /* The part of kernel_bytes that waits in the sockets of clients. */
     uint64_t queued_bytes;     /* What has arrived of the requests that wait for memory. */
@@ -79,7 +80,7 @@ struct pressure_facts {
     uint64_t result_bytes;     /* unsent replies of writes, */
     uint64_t overdrawn_bytes;  /* the buffers of clients that have given the overdraft up, */
     uint64_t overdraft_bytes;  /* and the buffers of the one client that has the overdraft. */
-    uint64_t complete_bytes;   /* Its request, once that has arrived whole. */
+    uint64_t complete_bytes;   /* That client's request, once it has arrived whole. */
     uint64_t request_bytes;    /* overdraft_bytes with that client's last claim. */
     uint64_t claimed_bytes;    /* The whole pool with that claim; 0: the claim evicts nothing. */
 };

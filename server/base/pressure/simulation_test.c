@@ -135,7 +135,7 @@ static void look_at_clients(struct model *model) {
         client->moved_bytes = 0;
         if (!model->needs_slow_closed || client->pace.lag_ms < PACE_CLOSE_MS) continue;
         finish(model, client);
-        *client = (struct client){.never_reads = client->never_reads}; // It connects again.
+        *client = (struct client){.never_reads = client->never_reads}; // A new connection.
     }
     model->needs_slow_closed = false;
 }
