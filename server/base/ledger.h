@@ -73,7 +73,7 @@ void ledger_end_command(void);
 /* The calling thread has been granted so many bytes. Other threads see them as reserved until it has
  * allocated them, its command ends, or it passes 0. */
 void ledger_reserve(size_t bytes);
-/* So much of its reservation is for the end of its command. The thread itself sees that as reserved, too. */
+/* Marks a part of the reservation for the command's commit. The thread itself sees that as reserved, too. */
 void ledger_set_aside(size_t bytes);
 /* The part that has not become data yet. Output for other clients must leave it to the command. */
 size_t ledger_own_reservation(void);

@@ -60,7 +60,7 @@ size_t mem_used_bytes(void);
 /* What the calling thread has allocated more than it has freed: a difference of two calls says how
  * much it took meanwhile. Some nanoseconds. */
 int64_t mem_thread_bytes(void);
-int64_t mem_thread_allocated_bytes(void); /* Whether it has freed them or not. */
+int64_t mem_thread_allocated_bytes(void); /* Frees are not deducted. */
 
 /* Resident set size of the process, from the kernel. */
 size_t mem_resident_bytes(void);

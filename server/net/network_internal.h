@@ -60,10 +60,10 @@ struct newcomer {
     uint64_t id;
     bool is_unix;
     bool is_forwarding;
-    bool has_priority;      /* Its address is in priority-subnets. */
+    bool has_priority;      /* The peer is in priority-subnets. */
     struct tls_stream *tls; /* After its handshake; NULL: not encrypted. */
     const char *refusal;    /* An error that is its only reply; a literal, or NULL. */
-    char peer[56];          /* Its address and port, unless it is of a unix socket. */
+    char peer[56];          /* The peer's address and port; not for a unix socket. */
 };
 
 #define SEND_QUEUE_UNKNOWN UINT32_MAX
@@ -71,7 +71,7 @@ struct newcomer {
 /* Why a client's next command does not run. CLIENT LIST shows it. */
 enum client_wait {
     WAIT_NONE,
-    WAIT_OUTPUT, /* It must read its replies first. */
+    WAIT_OUTPUT, /* The client must read its replies first. */
     /* For the others, the server has put the command aside. */
     WAIT_PAUSE,  /* A pause, or keys that are in use. */
     WAIT_READER, /* A write waits for a long reply of its key. */
@@ -97,30 +97,30 @@ struct client_room {
     uint64_t since_us;
     uint64_t overdrew_us; /* When it asked for the memory that it holds beyond the bound. */
     size_t wanted_bytes;
-    size_t kept_bytes;        /* Its watches and subscriptions in GAUGE_CONNECTION_BYTES. */
-    size_t complete_bytes;    /* Its request that has arrived whole, until that has run. */
-    size_t queued_bytes;      /* Its part of GAUGE_QUEUED_BYTES. */
-    size_t overdrawn_bytes;   /* Its part of GAUGE_OVERDRAWN_BYTES. */
-    size_t slow_bytes;        /* Its part of overdrawn_group.slow_bytes. */
+    size_t kept_bytes;        /* Watches and subscriptions in GAUGE_CONNECTION_BYTES. */
+    size_t complete_bytes;    /* The request that has arrived whole, until it has run. */
+    size_t queued_bytes;      /* Counted in GAUGE_QUEUED_BYTES. */
+    size_t overdrawn_bytes;   /* Counted in GAUGE_OVERDRAWN_BYTES. */
+    size_t slow_bytes;        /* Counted in overdrawn_group.slow_bytes. */
     size_t reply_bytes;       /* What the reply of its next command has lacked. */
     size_t queue_bytes;       /* Its transaction may grow to this size without asking. */
     struct request_skip skip; /* Of a request that is refused while it arrives. */
     uint32_t argument_count;  /* Of its last long request, as far as that has arrived. */
-    uint32_t received_bytes;  /* Its totals at the timer's last look; they wrap. */
+    uint32_t received_bytes;  /* The client's totals at the timer's last look; they wrap. */
     uint32_t delivered_bytes;
     uint32_t stalled_ms;
     struct pace pace;
     uint32_t unsent_bytes;  /* In its socket at the last look, */
     uint32_t written_bytes; /* and this was written since. */
-    uint32_t socket_bytes;  /* Its part of GAUGE_SOCKET_BYTES. */
+    uint32_t socket_bytes;  /* Counted in GAUGE_SOCKET_BYTES. */
     uint16_t overdrawn_by;  /* 1 + the index in network_room.overdrawn_by; or 0. */
     uint16_t output_steps;  /* The size of its output at the last message, in steps; it wraps. */
     uint8_t overdrawn;      /* enum transfer */
     bool has_small_buffers;
     bool is_waiting;    /* Counted in waiting_count. */
-    bool is_blameless;  /* It waits, and has read its replies. */
-    bool is_guaranteed; /* Its last claim was within the guaranteed size. */
-    bool has_pushes;    /* Its output has messages, whose senders can't wait. */
+    bool is_blameless;  /* The client waits, and has read its replies. */
+    bool is_guaranteed; /* The last claim was within the guaranteed size. */
+    bool has_pushes;    /* The output has messages, whose senders can't wait. */
     bool has_overdraft;
     bool uses_overdraft; /* Its last claim was granted. */
     bool has_asked;      /* Since the timer has resumed it. */
@@ -208,7 +208,7 @@ struct client {
     uint64_t input_bytes;
     uint64_t output_bytes;
     uint64_t counted_bytes; /* The amount that is included in its worker's sums. */
-    uint64_t result_bytes;  /* Its part of GAUGE_RESULT_BYTES. */
+    uint64_t result_bytes;  /* Counted in GAUGE_RESULT_BYTES. */
     bool is_counted_evictable;
     bool is_counted_blocked;      /* It is included in its worker's blocked_count. */
     size_t unauthenticated_bytes; /* The amount that is included in the network's sum. */
@@ -255,7 +255,7 @@ struct worker {
     _Atomic uint64_t gated_count; /* Clients in `gated`. */
     struct client *by_id[ID_BUCKETS];
     uint64_t
-        flushed_position; /* In the journal, when it last had that written ahead of its replies. */
+        flushed_position; /* In the append-only file, at the last write ahead of the replies. */
     struct buffer spares[SPARE_BUFFERS];
     uint32_t spare_count;
     struct loop_timer *cron;

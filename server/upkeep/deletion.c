@@ -119,7 +119,7 @@ bool upkeep_delete_key(struct dispatch_worker *worker, uint32_t db, struct bytes
     if (entry.record == NULL) return false;
     if (databases_have_positions(databases))
         databases_positions(databases)[key.slot] = (struct position){0};
-    (void)command_room_for_deletion(worker, key.name.len, true); // It must go in any case.
+    (void)command_room_for_deletion(worker, key.name.len, true); // The key must go in any case.
     dispatch_drop_key(worker, &session, &key, &entry, false, 0, NULL);
     dispatch_end_changes(worker);
     dispatch_worker_stats(worker)->changes++;

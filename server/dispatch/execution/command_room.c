@@ -198,7 +198,7 @@ NOINLINE void command_room_end(struct dispatch_worker *worker) {
     struct dispatcher_room *shared = &worker->dispatcher->room;
     if (worker->room.script_id != 0) note_script(shared, &worker->room);
     if (worker->room.is_first) {
-        mem_give_back_cache(); // Its freed blocks would keep pages from the next command.
+        mem_give_back_cache(); // Cached blocks would keep pages from the next command.
         pthread_mutex_lock(&shared->lock);
         shared->is_taken = false;
         pthread_cond_signal(&shared->is_free);
@@ -409,7 +409,7 @@ static bool loses_turn(const struct command_context *context, size_t bytes) {
 
 static bool require(const struct command_context *context, size_t bytes) {
     if (loses_turn(context, bytes + commit_bytes(context))) return defer(context);
-    bool may_wait = command_room_expects_memory(); // It may come back just after the answer.
+    bool may_wait = command_room_expects_memory(); // Memory may come back just after the answer.
     if (make_room(context, bytes)) return true;
     return may_wait || command_room_expects_memory() ? defer(context) : refuse(context);
 }

@@ -1,6 +1,6 @@
 /* Memory for a command that finds out only while it runs how much it needs (docs/internals/memory.md).
  *
- * If the process has no room under its memory limit, the command stands still while keys of other slots
+ * If the process is at its memory limit, the command stands still while keys of other slots
  * are evicted. These functions concern the calling thread's running command, which holds no leaf lock.
  */
 #pragma once
@@ -22,8 +22,8 @@ enum {
  * are refused only where the kernel would end the process. */
 MUST_USE bool command_room_require(const struct command_context *context, size_t bytes);
 
-/* The same for a write whose effects may be longer than its request: up to `len` bytes. Whatever it
- * asks for afterwards, such as its reply, leaves them their memory. */
+/* command_room_require for a write whose effects may be longer than its request: up to `len` bytes.
+ * The command's later claims, such as for its reply, leave the effects their memory. */
 MUST_USE bool command_room_require_effects(const struct command_context *context, size_t len,
                                            size_t bytes);
 
@@ -37,7 +37,7 @@ void command_room_make_for_heap(size_t bytes);
 /* For a loop that builds a result, before each round. `bytes` is what the round and the loop's end will
  * allocate. False, from then on: the loop must stop. Some nanoseconds, except once in a step. */
 MUST_USE bool command_room_grow(size_t bytes);
-/* The same for a round that appends `len` bytes to `buffer`. Its spare capacity takes memory as it is
+/* command_room_grow for a round that appends `len` bytes to `buffer`. Spare capacity takes memory as it is
  * written, which no count of allocations shows. */
 MUST_USE bool command_room_grow_buffer(const struct buffer *buffer, size_t len);
 /* After such a loop. False: it was stopped, and this has answered with an error. */

@@ -20,7 +20,7 @@ static inline void consume_arguments(const struct command_context *context,
         consume_arguments_slowly(context, first->data, first, count);
 }
 
-/* The same for a key and the value behind it. The key can be read until the next call. */
+/* consume_arguments for a key and the value behind it. The key can be read until the next call. */
 static inline void consume_value_of_key(const struct command_context *context,
                                         const struct bytes *key) {
     if (UNLIKELY(context->session->input != NULL))

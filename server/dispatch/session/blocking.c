@@ -36,7 +36,7 @@ struct key_waiter {
     _Atomic bool is_queued;    /* Written with all its slots locked, or with the first one. */
     _Atomic bool has_gone;     /* Its client; it is about to be taken out of its queues. */
     _Atomic bool is_held_up;   /* It may go on, but would write a key that is held. */
-    _Atomic bool is_postponed; /* Its worker must serve it and its successors soon. */
+    _Atomic bool is_postponed; /* The owner must soon serve this waiter and later ones. */
     struct dispatch_worker *owner;
     struct session_host *host;
     struct session *session; /* Lives while queued. Other threads read only its rights. */
@@ -193,7 +193,7 @@ static void serve_successors(void *arg) {
     waiter_destroy(waiter);
 }
 
-/* It has left its queues. Others may have stayed behind it while it was postponed or asked for. */
+/* The waiter has left its queues. Others may have stayed behind it while it was postponed or asked for. */
 static void waiter_free(struct key_waiter *waiter) {
     if (waiter->is_timed) atomic_fetch_sub(&waiter->owner->dispatcher->timed_clients, 1);
     if (atomic_load(&waiter->presence) == PRESENCE_ASKED || waiter->is_postponed) {

@@ -98,7 +98,7 @@ void socket_memory_forget(struct client *client);
 
 enum {
     ROOM_FREE_BYTES = 16384,   /* A client may have so much without asking. */
-    ROOM_CROWDED_BYTES = 1024, /* In its place while room_is_crowded. */
+    ROOM_CROWDED_BYTES = 1024, /* ROOM_FREE_BYTES while room_is_crowded. */
     ROOM_STALLED_MS = 3000,    /* So long without progress, it may be closed for others. */
     ROOM_PATIENCE_MS = 2 * ROOM_STALLED_MS,
     ROOM_LARGE_BYTES = 256 << 10, /* The copies of a smaller request fit into the margin. */
@@ -133,14 +133,14 @@ bool room_can_evict(const struct network *network);
 /* Asks for a buffer; the claim's kind, held bytes and wait are filled in. With PRESSURE_WAIT the client
  * is queued, and will be resumed. Nothing is locked, and the turn may be yielded. */
 enum pressure_verdict room_claim(struct client *client, struct pressure_claim claim);
-/* The same for a client that can't wait: its worker evicts until the claim fits. */
+/* room_claim for a client that can't wait: its worker evicts until the claim fits. */
 bool room_claim_now(struct client *client, struct pressure_claim claim);
 /* Has slow clients closed, since nothing else frees `bytes`. Only readers go for a claim that is not
  * within the guaranteed size. */
 void room_close_slow(struct network *network, size_t bytes, bool is_guaranteed);
 /* Has the timer resume the client. */
 void room_enqueue(struct client *client);
-/* The same for a client that lacks `bytes`. Returns how long it has waited. */
+/* room_enqueue for a client that lacks `bytes`. Returns how long it has waited. */
 uint64_t room_wait(struct client *client, size_t bytes);
 void room_end_wait(struct client *client);
 /* Its request is about to become data, for which the command makes room by itself. */

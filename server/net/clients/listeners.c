@@ -163,8 +163,8 @@ static void send_to_worker(struct adoption *adoption) {
 static void on_greeted(void *arg, struct tls_stream *stream) {
     struct adoption *adoption = arg;
     adoption->newcomer.tls = stream;
-    if (adoption->newcomer.refusal !=
-        NULL) { // It has taken no client's place during its handshake.
+    // A refused connection did not count for maxclients during its handshake.
+    if (adoption->newcomer.refusal != NULL) {
         adoption->network->room.refusing_count--;
         atomic_fetch_add(&adoption->network->client_count, 1);
     }

@@ -46,7 +46,7 @@ void overdrawn_set(struct client *client, enum transfer transfer, size_t bytes) 
     room->overdrawn = (uint8_t)transfer;
     room->slow_bytes = slow_bytes;
     if (room->has_overdraft || client->result_bytes > 0)
-        bytes = 0; // They have gauges of their own.
+        bytes = 0; // The overdraft and results have gauges of their own.
     pressure_add(GAUGE_OVERDRAWN_BYTES, (int64_t)(bytes - room->overdrawn_bytes));
     room->overdrawn_bytes = bytes;
 }
@@ -56,7 +56,8 @@ void overdrawn_note_asking(struct client *client) {
     bool has_waited = room->is_waiting || client->last_wait == WAIT_MEMORY;
     if (room->overdrawn != TRANSFER_NONE) return;
     room->overdrew_us = has_waited ? room->since_us : clock_monotonic_us();
-    if (room->pace.record == PACE_PROMPT) room->overdrew_us = 0; // It is no sample of its crowd.
+    // A client that was chosen for its record tells nothing about those that asked with it.
+    if (room->pace.record == PACE_PROMPT) room->overdrew_us = 0;
 }
 
 void overdrawn_note_reply(struct client *client, const struct command_entry *entry) {
@@ -108,7 +109,7 @@ static bool has_newer_rival(const struct client *client, const struct pace_overd
 }
 
 bool overdrawn_lets_pass(const struct client *client, enum transfer transfer) {
-    if (client->room.slow_bytes > 0) return true; // It must be able to finish.
+    if (client->room.slow_bytes > 0) return true; // A slow client must be able to finish.
     const struct overdrawn_group *group = group_of(client, transfer);
     const struct pace_overdrawn ahead = {
         .prompt_count = group->prompt_count,

@@ -315,7 +315,7 @@ static size_t request_copy_bytes(struct client *client, const struct command_req
     const struct command *row = request->entry->row;
     size_t len = request->wire.len;
     bool runs_here = client->session.forwarding != FORWARDING_CLIENT;
-    if (runs_here && row->group == GROUP_CONNECTION) len = 0; // It has no effect.
+    if (runs_here && row->group == GROUP_CONNECTION) len = 0; // Such commands have no effect.
     if (runs_here && !copies_arguments(row)) {
         size_t key_bytes =
             (row->flags & COMMAND_DENY_OOM) != 0 && request->argc > 1 ? request->argv[1].len : 0;

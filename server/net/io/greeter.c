@@ -33,7 +33,7 @@ enum {
 
 enum guest_state {
     GUEST_AWAITS_HELLO,
-    GUEST_QUEUED, /* Its hello is in the socket. It waits for this thread, so it can't time out. */
+    GUEST_QUEUED, /* The hello waits in the socket for this thread, so the guest can't time out. */
     GUEST_SHAKES_HANDS,
 };
 
@@ -43,7 +43,7 @@ struct guest {
     enum guest_state state;
     TAILQ_ENTRY(guest) link;
     TAILQ_ENTRY(guest) queue_link;
-    uint64_t since_ms;    /* Its arrival, later the start of its handshake. */
+    uint64_t since_ms;    /* The guest's arrival, later the start of its handshake. */
     uint32_t most_others; /* The most guests that were there beside it. */
     int awaited_bytes;    /* The socket has its next event when so many are there; 0: with any. */
     greeter_done *greeted;

@@ -7,7 +7,7 @@
 
 /* An open container moves its entries to its tree when they have so many bytes. So little exists twice. */
 enum { JSON_BUILDER_PENDING_BYTES = 2 << 20 };
-enum { JSON_BUILDER_TEXT_BYTES = 32 << 10 }; /* The same for a string in parts. */
+enum { JSON_BUILDER_TEXT_BYTES = 32 << 10 }; /* That size for a string in parts. */
 
 struct json_open_container {
     enum json_kind kind;

@@ -100,7 +100,7 @@ const struct json *json_function_operate(const struct json_arguments *arguments,
         (are_integers && (a.digits | b.digits) > INT64_MAX))
         json_search_refuse_for_redis(search);
     if (json_compute_integer(operation, a, b, &exact)) return make_number(search, exact);
-    if (are_integers && b.digits != 0) json_search_refuse_for_redis(search); // It has overflowed.
+    if (are_integers && b.digits != 0) json_search_refuse_for_redis(search); // An overflow.
     return make_double(search, json_compute_double(operation, a, b));
 }
 

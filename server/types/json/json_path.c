@@ -236,7 +236,8 @@ static NOINLINE void parse_container(struct parser *parser, uint8_t *out) {
     json_builder_init(&builder, parser->syntax.seed, JSON_DEPTH_MAX);
     note_extension(parser);
     build_value(parser, &builder);
-    if (parser->literals_len > literals_len) parser->path->is_ambiguous = true; // It has escapes.
+    // Only a literal with escapes adds to the length.
+    if (parser->literals_len > literals_len) parser->path->is_ambiguous = true;
     parser->literals_len = literals_len;
     *out = JSON_TAG_NULL;
     if (!parser->has_failed) {
@@ -352,7 +353,7 @@ static uint32_t parse_query(struct parser *parser, enum json_term_kind kind) {
     if (!is_in_name) return add_call(parser, BYTES_LITERAL("keys"), query);
     uint32_t keys = add_call(parser, BYTES_LITERAL("keys"),
                              add_around(parser, kind, strip_tilde(parser, steps)));
-    parser->path->is_ambiguous = true; // It depends on Redis's version.
+    parser->path->is_ambiguous = true; // The meaning depends on Redis's version.
     return add_binary(parser, (struct json_term){.kind = JSON_OPERAND_TILDE}, query, keys);
 }
 

@@ -32,7 +32,7 @@ struct json_search {
 struct json_operand {
     size_t start;
     size_t end;
-    bool is_list; /* Its one value is an array that stands for its elements, as from keys(). */
+    bool is_list; /* The one value is an array that stands for its elements, as from keys(). */
 };
 
 static inline const struct json *json_search_value(const struct json_search *search, size_t index) {

@@ -330,7 +330,7 @@ static bool read_for_group(struct command_context *context, const struct read_re
     } else {
         reply_new(context, request, &key, stream, group, consumer);
         if (!can_claim && stream_id_compare(last, group->last) == 0)
-            return true; // Its reply lacks memory.
+            return true; // The reply lacks memory.
     }
     // Counts as a change, but not one for clients that watch or wait for the key.
     context->changes++;
