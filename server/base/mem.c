@@ -21,17 +21,9 @@
 #define QUOTE(number) #number
 #define OVERSIZE_OPTION(bytes) "oversize_threshold:" QUOTE(bytes)
 
-/* By default each block of 16 KB or more would take a further page, for a random offset. */
-#if JEMALLOC_VERSION_MAJOR * 100 + JEMALLOC_VERSION_MINOR >= 503
-#define PADDING_OPTION ",cache_oblivious:false"
-#else
-#define PADDING_OPTION ""
-#endif
-
 /* Read by the allocator when it starts. By default it would split no free run that is 64 times as
  * large as a request, and would take fresh pages from the kernel while that run stays resident. */
-const char *malloc_conf =
-    OVERSIZE_OPTION(MEM_REUSE_MAX_BYTES) ",lg_extent_max_active_fit:16" PADDING_OPTION;
+const char *malloc_conf = OVERSIZE_OPTION(MEM_REUSE_MAX_BYTES) ",lg_extent_max_active_fit:16";
 
 enum { MOVE_STEP_BYTES = 512 << 10, OUTGROWN_MIN_BYTES = 8 << 20 };
 

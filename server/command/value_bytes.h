@@ -35,7 +35,7 @@ static inline size_t command_stored_bytes(const struct command *row, const struc
         block += argv[index - 1].len;
     size_t count = row->group == GROUP_LIST ? max_u64(LEAF / block, 1) : 1;
     size_t size = mem_good_size(count * block);
-    // A large block ends inside a page, and its unused pages are not resident.
+    // A large block begins and ends inside a page, and its unused pages are not resident.
     size_t page = (size_t)getpagesize();
     return len + (size >= LARGE_PAGES * page ? page : size / count - block);
 }

@@ -86,7 +86,8 @@ enum transfer {
     TRANSFER_NONE,
     TRANSFER_REQUEST,
     TRANSFER_REPLY,
-    TRANSFER_RESULT, /* Only for closing: replies of writes, which are lost with their client. */
+    TRANSFER_FORWARDED, /* A request that its owner has not answered yet. */
+    TRANSFER_RESULT,    /* Only for closing: replies of writes, which are lost with their client. */
     TRANSFER_COUNT,
 };
 

@@ -1,6 +1,6 @@
 """A round in a real control group: every command of one group runs on a large value in a full server, beside saves, a replica
-and a subscriber that does not read. Administrative commands follow, the server starts again from its files, and the value may move.
-No process may end by itself, so a debug build also fails a command that grows without asking. Needs root."""
+and a subscriber that does not read. Administrative commands follow, the server starts again from its files, and the value
+may move. No process may end by itself, so a debug build also fails a command that grows without asking. Needs root."""
 import collections
 import contextlib
 import random
@@ -44,7 +44,8 @@ class Round:
 
     def __str__(self):
         return (f'seed {self.seed}: {self.limit // MB} MB, maxmemory {self.maxmemory}, {self.policy}, {self.value}, {self.file}' +
-                ', full' * self.is_full + f', a {self.partner}' * bool(self.partner) + ''.join(f', {name}' for name in self.features))
+                ', full' * self.is_full + f', a {self.partner}' * bool(self.partner) +
+                ''.join(f', {name}' for name in self.features))
 
     def call(self, *words):
         return self.node.call(*words, timeout=PATIENCE_S)
@@ -94,7 +95,8 @@ class Round:
                 self.send([['PUBLISH', 'news', bytes(self.limit >> 9)], *lines.wrapped([line])])
                 if self.value_size() < size / 2:
                     size = self.build()
-        self.send([['EVAL', "redis.call('RESTORE', KEYS[2], 0, redis.call('DUMP', KEYS[1]))", 2, self.value.key, self.value.target]])
+        self.send([['EVAL', "redis.call('RESTORE', KEYS[2], 0, redis.call('DUMP', KEYS[1]))", 2,
+                    self.value.key, self.value.target]])
 
     def run_other_commands(self, table):
         lines = LongLines(self.rng, table, self.value)

@@ -108,8 +108,17 @@ static bool has_newer_rival(const struct client *client, const struct pace_overd
     return false;
 }
 
+/* A forwarded request needs more memory before it frees any, perhaps on this node. Its owner may also
+ * be slow or gone, so the wait is short. */
+static bool follows_forwarded_request(const struct client *client) {
+    return client->session.forwarding == FORWARDING_CLIENT &&
+           group_of(client, TRANSFER_FORWARDED)->prompt_count > 0 &&
+           clock_monotonic_ms() < client->worker->network->room.moved_ms + PACE_SLOW_MS;
+}
+
 bool overdrawn_lets_pass(const struct client *client, enum transfer transfer) {
     if (client->room.slow_bytes > 0) return true; // A slow client must be able to finish.
+    if (transfer == TRANSFER_REQUEST && follows_forwarded_request(client)) return false;
     const struct overdrawn_group *group = group_of(client, transfer);
     const struct pace_overdrawn ahead = {
         .prompt_count = group->prompt_count,

@@ -173,7 +173,8 @@ static bool has_long_input(const struct client *client) {
 static enum transfer transfer_of(const struct client *client) {
     if (!room_applies(client) || room_is_ample(0)) return TRANSFER_NONE;
     if (has_long_input(client) && !client_has_backlog(client)) return TRANSFER_REQUEST;
-    return client->out.len > 0 ? TRANSFER_REPLY : TRANSFER_NONE;
+    if (client->out.len > 0) return TRANSFER_REPLY;
+    return client->session.awaits_owners ? TRANSFER_FORWARDED : TRANSFER_NONE;
 }
 
 static bool others_wait(const struct client *client) {

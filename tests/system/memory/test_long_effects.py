@@ -48,7 +48,8 @@ def test_effects_that_do_not_fit_are_refused(lab, fill, commands):
 
 
 @pytest.mark.parametrize('words', [['XAUTOCLAIM', KEY, 'g', 'd', 0, 0, 'COUNT', COUNT],
-                                   ['XREADGROUP', 'GROUP', 'g', 'd', 'CLAIM', 0, 'STREAMS', KEY, '>']], ids=lambda words: words[0])
+                                   ['XREADGROUP', 'GROUP', 'g', 'd', 'CLAIM', 0, 'STREAMS', KEY, '>']],
+                         ids=lambda words: words[0])
 def test_a_claim_of_idle_entries_takes_as_many_as_fit(lab, words):
     with start(lab, OPTIONS).connect() as connection:
         add_pending_entries(connection)
