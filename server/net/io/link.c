@@ -361,6 +361,8 @@ static void on_readable(struct ev_loop *ev, ev_io *watcher, int events) {
     for (int i = 0; i < READS_A_TURN && total < READ_MAX_A_TURN && !link->is_paused; i++) {
         // Long messages are read with larger reads.
         size_t chunk = link->in.len > READ_CHUNK ? link->in.len : READ_CHUNK;
+        // So is a fast stream whose receiver takes each piece at once, such as one that is spooled.
+        if (chunk < total) chunk = total;
         if (chunk < link->read_bytes) chunk = link->read_bytes;
         if (chunk > READ_CHUNK_MAX) chunk = READ_CHUNK_MAX;
         size_t before = link->in.len;
