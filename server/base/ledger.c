@@ -285,8 +285,8 @@ size_t ledger_own_reservation(void) {
 
 void ledger_read(struct ledger_totals *out) {
     int64_t sums[LEDGER_ACCOUNT_COUNT];
-    out->command_bytes = out->fresh_bytes = 0;
-    out->reserved_bytes = this_thread.set_aside_bytes;
+    out->command_bytes = out->reserved_bytes = out->fresh_bytes = 0;
+    out->set_aside_bytes = this_thread.set_aside_bytes;
     lock_threads();
     memcpy(sums, counted.ended, sizeof(sums));
     for (const struct thread_ledger *thread = counted.threads; thread != NULL;

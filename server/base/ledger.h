@@ -73,7 +73,7 @@ void ledger_end_command(void);
 /* The calling thread has been granted so many bytes. Other threads see them as reserved until it has
  * allocated them, its command ends, or it passes 0. */
 void ledger_reserve(size_t bytes);
-/* Marks a part of the reservation for the command's commit. The thread itself sees that as reserved, too. */
+/* Marks a part of the reservation for the command's commit. The thread's other claims must leave that free. */
 void ledger_set_aside(size_t bytes);
 /* The part that has not become data yet. Output for other clients must leave it to the command. */
 size_t ledger_own_reservation(void);
@@ -84,7 +84,8 @@ struct ledger_totals {
     size_t bytes[LEDGER_ACCOUNT_COUNT];
     size_t used_bytes;     /* Their sum. */
     size_t command_bytes;  /* The part of clients that running commands hold; it may become data. */
-    size_t reserved_bytes; /* By other threads, or set aside; not a part of used_bytes. */
+    size_t reserved_bytes; /* By other threads; not a part of used_bytes. */
+    size_t set_aside_bytes; /* By the calling thread. */
     size_t fresh_bytes; /* Allocated from their last reservations, and perhaps not written yet. */
 };
 

@@ -19,7 +19,7 @@ sys.path[:0] = [os.path.join(os.path.dirname(os.path.abspath(__file__)), '..', '
 import harness  # noqa: E402
 from cgroup import Cgroup  # noqa: E402
 from harness import wait_for  # noqa: E402
-from resp import ReplyError, encode  # noqa: E402
+from resp import Connection, ReplyError, encode  # noqa: E402
 from standby_pair import Pair  # noqa: E402
 
 MB = 1 << 20
@@ -947,10 +947,10 @@ def standby_copies_a_value_that_does_not_fit_twice(run):
         pair.wait_current()
 
 
-def start_source_of_move(run):
+def start_source_of_move(run, own_options=None):
     """Returns the target, which has no memory limit."""
     options = {'cluster-enabled': 'yes', 'cluster-node-timeout': PATIENCE_S * 1000, 'enable-debug-command': 'yes'}
-    run.start(options)
+    run.start({**options, **(own_options or {})})
     run.client.call('CLUSTER', 'ADDSLOTSRANGE', 0, 16383)
     target = run.lab.node(options)
     target.call('CLUSTER', 'MEET', '127.0.0.1', run.node.port)
@@ -1056,6 +1056,18 @@ def replica_of_a_larger_primary(run):
     run.node.follow(primary, PATIENCE_S)
     repeat(run.connect(primary), "'SET', n, ARGV[2]", 75000, PAGE[:2000])
     wait_for(lambda: run.node.info('memory')['mem_refusals'] != '0', 'it refuses the stream', PATIENCE_S)
+
+
+@scenario
+def crowd_of_forwarded_messages(run):
+    port = run.lab.ports.take()
+    start_source_of_move(run, {'cluster-forwarding-port': port})
+    repeat(run.client, "'SET', n, ARGV[2], 'EX', 9999", 52000, PAGE[:2000])
+    run.keys = run.client.call('DBSIZE')
+    clients = [run.stack.enter_context(Connection(port=port, timeout=PATIENCE_S)) for _ in range(100)]
+    with concurrent.futures.ThreadPoolExecutor(len(clients)) as pool:
+        list(pool.map(expect(0, ['PUBLISH', 'news', PAGE * 2], times=2), clients))
+    assert run.evicted_mb() < 16, run.evicted_mb()
 
 
 @scenario

@@ -73,6 +73,7 @@ static struct pressure_facts read_facts(void) {
     for (int account = 0; account < LEDGER_ACCOUNT_COUNT; account++)
         facts.bounds[account] = ledger_bound((enum ledger_account)account);
     ledger_read(&facts.totals);
+    facts.totals.reserved_bytes += facts.totals.set_aside_bytes;
     uint64_t untouched =
         min_u64(pressure_get(GAUGE_UNTOUCHED_BYTES), facts.totals.bytes[LEDGER_CLIENTS]);
     facts.totals.bytes[LEDGER_CLIENTS] -= untouched;

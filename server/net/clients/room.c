@@ -122,6 +122,15 @@ static bool take_overdraft(struct client *client) {
     return true;
 }
 
+/* A last resort. The queue may hold the headroom, and frees it only by moving. A single reply gives the
+ * margin back when it is sent. */
+static bool may_use_margin(const struct client *client, const struct pressure_claim *claim) {
+    bool unblocks_queue = client->room.is_guaranteed && pressure_get(GAUGE_QUEUED_BYTES) > 0;
+    bool is_single_reply = claim->is_reply && !client_has_backlog(client) && exempt_bytes() == 0;
+    return client->room.has_overdraft && (unblocks_queue || is_single_reply) &&
+           pressure_fits(PRESSURE_FINISH, rules_claim_bytes(claim));
+}
+
 /* Frees some of the claim's memory, if it has to wait. */
 static enum pressure_verdict overdraw(struct client *client, struct pressure_claim claim) {
     const struct dispatch_hooks *hooks = dispatcher_hooks(client->worker->network->dispatcher);
@@ -134,11 +143,7 @@ static enum pressure_verdict overdraw(struct client *client, struct pressure_cla
     if (verdict == PRESSURE_WAIT &&
         !hooks->relieve(hooks->make_room_state, client->worker->dispatch))
         verdict = PRESSURE_REFUSE;
-    // The queue may hold the headroom, and frees it only by moving.
-    if (verdict == PRESSURE_REFUSE && client->room.is_guaranteed && client->room.has_overdraft &&
-        pressure_get(GAUGE_QUEUED_BYTES) > 0 &&
-        pressure_fits(PRESSURE_FINISH, rules_claim_bytes(&claim)))
-        verdict = PRESSURE_GO;
+    if (verdict == PRESSURE_REFUSE && may_use_margin(client, &claim)) verdict = PRESSURE_GO;
     client->room.uses_overdraft = verdict == PRESSURE_GO;
     return verdict;
 }

@@ -177,6 +177,7 @@ static const char *compute_results(struct json_write *write, enum json_operation
     struct scanned_array last = {0};
     const struct json *previous = NULL;
     struct json_number number = {0};
+    uint64_t added = 0;
     for (size_t i = json_write_count(write); i-- > 0;) {
         const struct json *value = json_write_match(write, i)->value;
         if (value != previous) number = json_number_of(value); // A repeated match changes again.
@@ -187,8 +188,11 @@ static const char *compute_results(struct json_write *write, enum json_operation
             error = check_for_redis(write, i, old, number, &last);
         if (error != NULL) return error;
         add_number_result(write, i, number);
+        // One result is not worth measuring.
+        added += i == 0 ? JSON_NUMBER_TEXT_MAX
+                        : json_text_len(result_of(write, json_write_match(write, i)));
     }
-    return json_write_admit(write, json_write_count(write) * JSON_NUMBER_TEXT_MAX, 0);
+    return json_write_admit(write, added, 0);
 }
 
 static void reply_as_one_text(struct json_write *write) {

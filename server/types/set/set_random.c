@@ -111,14 +111,14 @@ static void pop_some(struct command_context *context, const struct key *key,
 static void pop_one(struct command_context *context, const struct key *key,
                     struct table_entry *entry) {
     struct listpack_value member = set_random(entry->record, context->rng);
-    if (!has_room_to_pop(context, member.text.len, member.text.len, 1)) return;
-    struct member_list list = {.ends = mem_alloc(sizeof(size_t))};
-    note_member(&list, &member);
-    set_remove(entry->record, member_at(&list, 0));
-    reply_bulk(context->reply, member_at(&list, 0));
+    char scratch[NUMBER_TEXT_MAX];
+    struct bytes text = element_text(&member, scratch);
+    if (!has_room_to_pop(context, text.len, 0, 1)) return;
+    reply_bulk(context->reply, text);
+    if (context->reply->lacking_bytes > 0) return;
+    context_propagate(context, (struct bytes[]){BYTES_LITERAL("SREM"), key->name, text}, 3);
+    set_remove(entry->record, text); // This frees the text.
     context_changed(context, key, EVENT_SET, "spop");
-    propagate_removal(context, key, &list);
-    member_list_deinit(&list);
     if (set_count(entry->record) > 0) return;
     context_delete(context, key, entry);
     context_event(context, key, EVENT_GENERIC, "del");
