@@ -86,10 +86,13 @@ static bool has_block_option(const struct command_request *command) {
 }
 
 /* Such a pop might take an element that was pushed after the client left. A pop that was put aside
- * itself does run: it waited for the value that it takes from, so the element was there. */
+ * itself does run, unless it waited for memory: it waited for the value that it takes from, so the
+ * element was there. */
 bool disconnect_forbids(const struct client *client, const struct command_request *command) {
     const uint32_t pops = COMMAND_BLOCKING | COMMAND_WRITE;
-    if (!client->has_left_in_delay || client->last_wait != WAIT_NONE) return false;
+    if (!client->has_left_in_delay ||
+        (client->last_wait != WAIT_NONE && client->last_wait != WAIT_MEMORY))
+        return false;
     if (command->entry == NULL || client->session.transaction != NULL) return false;
     const struct command *row = command->entry->row;
     if ((row->flags & pops) != pops) return false;

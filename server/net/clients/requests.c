@@ -270,17 +270,18 @@ size_t client_run_requests(struct client *client, struct bytes input) {
     return at;
 }
 
+/* After a long request, or while the client waits. Others may need that memory. */
+static bool has_idle_capacity(const struct client *client, size_t used) {
+    if (used > READ_BUFFER) return used > client->in.len;
+    return !client_may_run(client) && client->in.cap / 4 > client->in.len + LAST_ARGUMENTS_ROOM;
+}
+
 static void remove_input(struct client *client, size_t used) {
     buffer_consume(&client->in, used);
     if (client->in.len == 0) {
         worker_return_buffer(client->worker, &client->in);
-    } else if (room_applies(client) &&
-               (used > READ_BUFFER
-                    ? used > client->in.len
-                    : !client_may_run(client) &&
-                          client->in.cap > 4 * (client->in.len + LAST_ARGUMENTS_ROOM))) {
-        buffer_set_cap(&client->in,
-                       client->in.len + LAST_ARGUMENTS_ROOM); // Others may wait for this memory.
+    } else if (room_applies(client) && has_idle_capacity(client, used)) {
+        buffer_set_cap(&client->in, client->in.len + LAST_ARGUMENTS_ROOM);
     }
 }
 

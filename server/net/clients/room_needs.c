@@ -407,12 +407,12 @@ static bool must_wait_for_readers(struct client *client, const struct command_en
                            ? row->class == COMMAND_CLASS_SCRIPT
                            : command_is_exec(row) && !transaction_only_reads(session);
     bool takes_turns = (session->transaction == NULL || is_compound) &&
+                       !client->room.has_overdraft &&
                        overdrawn_has_command(client->worker->network, entry);
-    takes_turns = takes_turns && !client->room.has_overdraft;
     if ((is_behind || takes_turns) && room_level() != PRESSURE_NORMAL &&
         (is_behind || !overdrawn_lets_pass(client, TRANSFER_REPLY)))
         return room_wait(client, 0) < ROOM_PATIENCE_MS || is_behind;
-    // command_room_admit_writes would refuse it, for memory that other clients will give back.
+    // command_room_admit_writes would refuse the command, for memory that other clients will give back.
     return is_compound && pressure_level() == PRESSURE_CRITICAL &&
            room_returning_bytes() > ROOM_LARGE_BYTES &&
            !pressure_fits(PRESSURE_FINISH, 3 * (size_t)COMMAND_ROOM_STEP / 2) &&

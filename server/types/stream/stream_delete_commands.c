@@ -241,6 +241,10 @@ bool stream_admit_trim(const struct command_context *context, const struct strea
     uint64_t left = trim->strategy == TRIM_LEN ? sub_or_zero(stream_len(stream) + 1, trim->max_len)
                                                : UINT64_MAX;
     if (trim->limit > 0) left = min_u64(left, trim->limit);
+    // The walk below could pass many more pending entries than such a short trim does.
+    if (policy == POLICY_ACKED &&
+        left < COMMAND_ROOM_LONG_BYTES / (STREAM_DELETION_BYTES + context->argv[1].len))
+        return true;
     size_t len = 0;
     size_t gap_count = 0;
     bool has_kept = false;

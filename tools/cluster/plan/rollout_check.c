@@ -205,7 +205,7 @@ static bool check_limit(const struct rollout *rollout, struct report *report) {
             room >= before - before / 1000)
             continue;
         report_error(report,
-                     "[ERR] %s:%d holds %.1f MB, and the new memory limit allows only %.1f MB. "
+                     "[ERR] %s:%d holds %.1f MB, and the new memory limit leaves only %.1f MB. "
                      "Choose a higher limit, or first add shards or %s.\n",
                      host_of(at), at->node->port, megabytes(data_bytes(at)), megabytes(room),
                      evicts ? "lower only maxmemory" : "delete keys");
