@@ -203,9 +203,9 @@ static struct record *restore_value(struct command_context *context, struct byte
     return NULL;
 }
 
-/* Effects as commands: not all servers can read a payload with deadlines inside. */
-static void propagate_field_deadlines(struct command_context *context,
-                                      const struct rdb_dump *dump) {
+static void walk_timed_fields(const struct rdb_dump *dump,
+                              void (*visit)(void *arg, struct bytes field, int64_t deadline_ms),
+                              void *arg) {
     struct rdb_reader reader;
     struct rdb_pairs pairs;
     struct bytes field;
@@ -213,18 +213,48 @@ static void propagate_field_deadlines(struct command_context *context,
     rdb_reader_init_memory(&reader, bytes_from(dump->content, 1));
     bool is_read = rdb_pairs_init(&pairs, &reader, dump->content.data[0]) == STATUS_OK;
     while (is_read && rdb_pairs_next(&pairs, &field, &value) == STATUS_OK) {
-        if (pairs.deadline_ms == 0) continue;
-        char digits[NUMBER_TEXT_MAX];
-        struct bytes words[] = {BYTES_LITERAL("HPEXPIREAT"),
-                                context->argv[1],
-                                bytes_of(digits, number_format_i64(pairs.deadline_ms, digits)),
-                                BYTES_LITERAL("FIELDS"),
-                                BYTES_LITERAL("1"),
-                                field};
-        context_propagate(context, words, ARRAY_COUNT(words));
+        if (pairs.deadline_ms != 0) visit(arg, field, pairs.deadline_ms);
     }
     if (is_read) rdb_pairs_deinit(&pairs);
     rdb_reader_deinit(&reader);
+}
+
+/* Effects as commands: not all servers can read a payload with deadlines inside. */
+static void propagate_field_deadline(void *arg, struct bytes field, int64_t deadline_ms) {
+    struct command_context *context = arg;
+    char digits[NUMBER_TEXT_MAX];
+    struct bytes words[] = {BYTES_LITERAL("HPEXPIREAT"),
+                            context->argv[1],
+                            bytes_of(digits, number_format_i64(deadline_ms, digits)),
+                            BYTES_LITERAL("FIELDS"),
+                            BYTES_LITERAL("1"),
+                            field};
+    context_propagate(context, words, ARRAY_COUNT(words));
+}
+
+struct effects_size {
+    size_t key_len;
+    size_t len;
+};
+
+static void measure_field_deadline(void *arg, struct bytes field, int64_t deadline_ms UNUSED) {
+    enum { FRAME_BYTES = 80 };
+    struct effects_size *size = arg;
+    size->len += FRAME_BYTES + size->key_len + field.len;
+}
+
+/* Asks for the memory of propagate_restore. False after an error reply. */
+static bool admit_effects(struct command_context *context, const struct rdb_dump *dump,
+                          const struct record *record) {
+    if (!context->is_journaled || !pressure_is_limited() ||
+        dump->version <= rdb_dialect_version(RDB_DIALECT_COMMON))
+        return true;
+    // A guarded effect has two payloads, and is gathered in a buffer.
+    bool is_guarded = record_type(record) == RECORD_STREAM && guarded_effect_is_needed(context);
+    size_t len = context_arguments_len(context);
+    struct effects_size size = {context->argv[1].len, is_guarded ? 2 * len : len};
+    if (record_has_timed_parts(record)) walk_timed_fields(dump, measure_field_deadline, &size);
+    return command_room_require_effects(context, size.len, is_guarded ? 3 * len : len);
 }
 
 /* Sends RESTORE with a payload of this server's making. A stream with state that only Redis 8.6 and
@@ -273,7 +303,7 @@ static void propagate_restore(struct command_context *context, const struct rdb_
     } else {
         context_propagate(context, words, count);
     }
-    if (record_has_timed_parts(record)) propagate_field_deadlines(context, dump);
+    if (record_has_timed_parts(record)) walk_timed_fields(dump, propagate_field_deadline, context);
     mem_free(words);
 }
 
@@ -309,6 +339,8 @@ void generic_restore(struct command_context *context) {
     struct record *record = restore_value(context, key.name, &dump);
     context_note_payload(context);
     if (!record) return;
+    if (!admit_effects(context, &dump, record))
+        return keyspace_destroy_record(context->databases, record, false);
 
     struct table_entry entry;
     bool was_there = context_find_for_write(context, &key, &entry);

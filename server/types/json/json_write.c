@@ -96,6 +96,7 @@ static uint64_t tree_text_len(const struct json_write *write) {
 
 /* Before the change. Effects end once they are longer than the document, which bounds them. */
 static inline void note_change(struct json_write *write, struct effect effect) {
+    if (write->is_changed) command_room_keep_ahead(0); // Leaves that move leave gaps behind.
     write->is_changed = true;
     if (write->has_effects)
         write->has_effects = write->effect_bytes <= JSON_VALUE_MAX + tree_text_len(write);
@@ -196,13 +197,17 @@ static int compare_matches(const void *left, const void *right, void *matches) {
     return left > right ? -1 : 1;
 }
 
+/* The most memory that the leaves of so many changes have. */
+static size_t leaves_bytes(const struct json_write *write, uint64_t change_count) {
+    return min_u64(change_count * 2 * JSON_VALUE_MAX,
+                   json_trees_memory(json_bytes(write->editor.root)));
+}
+
 size_t json_write_copied_bytes(const struct json_write *write, uint64_t change_count) {
     const struct record *record = write->entry.record;
     const struct json_document *document = record == NULL ? NULL : json_record_document(record);
     if (document == NULL || document->readers == NULL) return 0;
-    size_t all = json_trees_memory(json_bytes(write->editor.root));
-    size_t leaves = change_count * 2 * JSON_VALUE_MAX;
-    return leaves < all ? leaves : all;
+    return leaves_bytes(write, change_count);
 }
 
 const char *json_write_require(struct json_write *write, size_t bytes) {
@@ -318,7 +323,10 @@ const char *json_write_admit(struct json_write *write, uint64_t added, uint64_t 
         return "OOM the values for all matches do not fit into 'maxmemory'.";
     // The first copy shares the input's trees.
     uint64_t shared = json_trees_memory(json_buffer_view(&write->call.input.values));
-    return json_write_require(write, sub_or_zero(added, shared));
+    // A leaf that grows may move to a size class that is a quarter larger.
+    size_t count = json_write_count(write);
+    size_t rounding = root == NULL || count < 2 ? 0 : leaves_bytes(write, count) / 4;
+    return json_write_require(write, sub_or_zero(added, shared) + rounding);
 }
 
 /* -- changes -- */

@@ -59,6 +59,15 @@ def test_a_claim_of_idle_entries_takes_as_many_as_fit(lab, words):
         assert connection.call('XPENDING', KEY, 'g')[3] == [[b'c', b'%d' % (COUNT - count)], [b'd', b'%d' % count]]
 
 
+def test_a_restore_asks_for_the_effects_of_its_fields(lab):
+    with start(lab, OPTIONS).connect() as connection:
+        connection.call_all(['HSETEX', 'h', 'EX', 9999, 'FIELDS', 1, n, 1] for n in range(COUNT))
+        payload = connection.call('DUMP', 'h')
+        with pytest.raises(ReplyError, match='OOM the request or its reply'):
+            connection.call('RESTORE', KEY, 0, payload)
+        assert connection.call('EXISTS', KEY) == 0 and connection.call('RESTORE', 'new', 0, payload) == b'OK'
+
+
 def test_a_long_name_in_a_document_is_dumped_in_pieces(lab):
     text = json.dumps({'"x' * MB: [1]}, separators=(',', ':')).encode()
     with lab.node().connect() as connection:
