@@ -108,6 +108,7 @@ static bool must_skip_request(struct client *client, size_t input_bytes) {
 void network_stream_input(struct session *session, struct bytes input) {
     struct client *client = client_of(session);
     if (network_is_closing(session)) return;
+    client->input_bytes += input.len;
     client->is_in_work = true;
     if (client->in.len == 0 && client_may_run(client)) {
         size_t used = client_run_requests(client, input);

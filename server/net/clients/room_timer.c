@@ -50,7 +50,8 @@ static void note_progress(struct client *client, uint64_t elapsed_ms, size_t awa
     // A client that leaves its replies unread makes no progress by sending a little.
     bool has_sent = has_output(client) ? input / READ_BUFFER != room->received_bytes / READ_BUFFER
                                        : received > 0;
-    if (delivered > 0 || has_sent || is_held_up(client)) {
+    bool was_idle = is_midway(client) && !room->pace.is_midway;
+    if (was_idle || delivered > 0 || has_sent || is_held_up(client)) {
         room->stalled_ms = 0;
     } else if (room->stalled_ms < LONG_STALLED_MS) {
         room->stalled_ms += (uint32_t)elapsed_ms;
