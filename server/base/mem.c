@@ -16,9 +16,11 @@
 #include "server/base/mem_reuse.h"
 #include "server/base/mem_watch.h"
 #include "server/base/memory_limit.h"
+#include "server/base/minmax.h"
 
 #ifdef DUNLIN_JEMALLOC
 #define QUOTE(number) #number
+#define ARENA_STAT(arena, name) "stats.arenas." QUOTE(arena) "." name
 #define OVERSIZE_OPTION(bytes) "oversize_threshold:" QUOTE(bytes)
 
 /* Read by the allocator when it starts. By default it would split no free run that is 64 times as
@@ -199,6 +201,16 @@ void mem_stats_read(struct mem_stats *out) {
     out->muzzy_bytes = read_stat(muzzy_pages) * read_stat("arenas.page");
 }
 
+/* A block of four pages or more takes one further page, which its usable size leaves out. */
+size_t mem_padded_size(size_t bytes) {
+    enum { LARGE_PAGES = 4, UNMEASURED_BYTES = 2 << 20 };
+    if (bytes < UNMEASURED_BYTES) return bytes;
+    mem_stats_read(&(struct mem_stats){0}); // Renews the counters.
+    size_t count = read_stat(ARENA_STAT(MALLCTL_ARENAS_ALL, "large.nmalloc")) -
+                   read_stat(ARENA_STAT(MALLCTL_ARENAS_ALL, "large.ndalloc"));
+    return bytes + min_u64(bytes / LARGE_PAGES, count * read_stat("arenas.page"));
+}
+
 #define DOTTED(major, minor, patch) #major "." #minor "." #patch
 #define VERSION_TEXT(major, minor, patch) DOTTED(major, minor, patch)
 
@@ -246,6 +258,10 @@ struct mem_counters mem_own_counters(void) {
 void mem_stats_read(struct mem_stats *out) {
     size_t resident = mem_resident_bytes();
     *out = (struct mem_stats){.resident_bytes = resident};
+}
+
+size_t mem_padded_size(size_t bytes) {
+    return bytes;
 }
 
 const char *mem_allocator_name(void) {

@@ -49,6 +49,8 @@ struct mem_stats {
     size_t muzzy_bytes; /* Freed, and given back when the system asks for it. */
 };
 void mem_stats_read(struct mem_stats *out);
+/* The most resident memory that a copy of existing blocks with so many usable bytes takes. */
+size_t mem_padded_size(size_t bytes);
 
 /* The calling thread's allocations are counted from now on, until it ends: what mem_used_bytes and
  * mem_thread_bytes say. Every thread that allocates for longer than it lives calls it once. */

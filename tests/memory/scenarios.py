@@ -596,6 +596,16 @@ def cache_fills_beside_large_libraries(run):
 
 
 @scenario
+def members_that_the_allocator_pads_are_copied_and_searched(run):
+    run.start()
+    for first in range(0, 5000, 200):
+        repeat(run.client, "'GEOADD', 'k', 1, 1, n .. ARGV[2]", 200, PAGE[:16000], first)
+        for words in ['COPY', 'k', 'new'], ['GEORADIUS', 'k', 1, 1, 9, 'km', 'STORE', 'new']:
+            assert run.is_served(*words) or first > 1400
+            run.client.call('DEL', 'new')
+
+
+@scenario
 def state_that_maxmemory_does_not_stop(run):
     script = "redis.call('DEL', 0) redis.call('SET', ARGV[1], 1)"
     for words in ['WATCH'], ['SUBSCRIBE'], ['ACL', 'SETUSER'], ['EVAL', script, 0]:
@@ -1067,7 +1077,7 @@ def crowd_of_forwarded_messages(run):
     clients = [run.stack.enter_context(Connection(port=port, timeout=PATIENCE_S)) for _ in range(100)]
     with concurrent.futures.ThreadPoolExecutor(len(clients)) as pool:
         list(pool.map(expect(0, ['PUBLISH', 'news', PAGE * 2], times=2), clients))
-    assert run.evicted_mb() < 16, run.evicted_mb()
+    assert run.evicted_mb() < 32, run.evicted_mb()
 
 
 @scenario

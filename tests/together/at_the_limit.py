@@ -13,6 +13,7 @@ from plan import MB, PATIENCE_S
 from resp import Closed, ReplyError, encode
 
 SUBSCRIBER_LIMIT = 32 * MB  # The default of client-output-buffer-limit.
+PADDED_SIZE = 16000  # The allocator adds a quarter, which no count of bytes shows.
 FILES = {
     'a dump': {},
     'an append-only file': {'appendonly': 'yes'},
@@ -34,7 +35,7 @@ class Round:
         group = GROUPS[seed % len(GROUPS)]
         smallest = limit >> (15 if group in ('module', 'string', 'bitmap') else 20)
         self.value = LargeValue(rng, group, int(limit * rng.choice([0.15, 0.3, 0.5])),
-                                rng.choice([smallest, limit >> 15, limit >> 9, limit >> 4]))
+                                rng.choice([smallest, limit >> 15, PADDED_SIZE, limit >> 9, limit >> 4]))
         self.policy, self.file = rng.choice(['noeviction', 'volatile-lru']), rng.choice(list(FILES))
         self.partner, self.features = rng.choice([None, None, 'replica', 'target']), rng.choice(FEATURES)
         # Growth that was not asked for shows best where nothing is refused.

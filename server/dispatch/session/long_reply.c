@@ -146,7 +146,7 @@ static bool is_guaranteed(size_t bytes) {
 
 static bool makes_room_for_copy(const struct dispatcher *dispatcher, size_t bytes) {
     return (is_guaranteed(bytes) || pressure_fits(PRESSURE_WORK, bytes)) &&
-           dispatcher->room.make != NULL && dispatcher->room.make(bytes);
+           dispatcher->room.make != NULL && dispatcher->room.make(mem_padded_size(bytes));
 }
 
 /* At the bound of clients the readers that are left share one copy, for which a cache evicts keys as for a

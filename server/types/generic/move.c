@@ -3,6 +3,7 @@
 
 #include "server/base/check.h"
 #include "server/base/ledger.h"
+#include "server/base/mem.h"
 #include "server/base/number.h"
 #include "server/base/pressure/pressure.h"
 #include "server/dispatch/execution/command_room.h"
@@ -141,7 +142,8 @@ static bool has_room_for_copy(struct command_context *context, const struct reco
     if (!pressure_is_limited()) return true;
     const struct data_type *type = databases_type(context->databases, record);
     return command_room_require_effects(context, payload_len + context_arguments_len(context),
-                                        type->memory_used(record, 0) + context->argv[2].len);
+                                        mem_padded_size(type->memory_used(record, 0)) +
+                                            context->argv[2].len);
 }
 
 void generic_copy(struct command_context *context) {

@@ -58,7 +58,9 @@ static struct bytes found_name(const struct found *found, size_t index) {
 
 static void add_found(struct found *found, struct bytes member, double score, double distance) {
     // Sorting copies the items.
-    if (!command_room_grow(member.len + found->count * sizeof(*found->items))) return;
+    if (!command_room_grow(found->count * sizeof(*found->items)) ||
+        !command_room_grow_buffer(&found->members, member.len))
+        return;
     if (found->count == found->cap) {
         found->cap = found->cap == 0 ? 16 : found->cap * 2;
         found->items = mem_realloc(found->items, found->cap * sizeof(*found->items));
