@@ -350,6 +350,8 @@ static size_t name_bytes(const struct client *client, const struct command_reque
         row->group == GROUP_SERVER)
         return 3 * request->wire.len;
     size_t listeners = (size_t)request->argc * LISTENER_BYTES;
+    // A tracked prefix is in two tables.
+    if (row->group == GROUP_CONNECTION && request->argc > 3) return listeners + request->wire.len;
     // A blocked client keeps its command. A subscription is in two tables, and in its reply.
     const uint32_t subscribes = COMMAND_PUBSUB | COMMAND_NO_SCRIPT;
     if ((row->flags & COMMAND_BLOCKING) != 0 || (row->flags & subscribes) == subscribes)

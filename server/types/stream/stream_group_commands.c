@@ -1,6 +1,7 @@
 /* Consumer groups: create and set them; acknowledge, list and claim entries. */
 #include "server/base/mem.h"
 #include "server/base/number.h"
+#include "server/base/pressure/pressure.h"
 #include "server/dispatch/execution/command_room.h"
 #include "server/types/stream/stream_internal.h"
 
@@ -516,6 +517,26 @@ static bool claim_id(struct command_context *context, struct claim *claim, struc
     return true;
 }
 
+/* The most that the reply of XCLAIM takes for the id in this argument. */
+static size_t reply_bytes(const struct command_context *context, const struct claim *claim,
+                          uint32_t argument) {
+    struct stream_id id;
+    struct stream_cursor cursor;
+    struct stream_entry entry;
+    size_t len = STREAM_ID_TEXT_MAX;
+    (void)stream_id_parse(context->argv[argument], 0, true, &id, NULL);
+    if (claim->only_ids || (!claim->is_forced && stream_pel_find(&claim->group->pel, id) == NULL))
+        return len;
+    stream_cursor_begin(&cursor, claim->stream, id, id, false);
+    for (uint64_t i = stream_cursor_next(&cursor, &entry) ? entry.field_count : 0; i > 0; i--) {
+        struct listpack_value name;
+        struct listpack_value value;
+        stream_entry_pair(&entry, &name, &value);
+        len += name.text.len + value.text.len + ARGUMENT_FRAME_BYTES;
+    }
+    return len + len / 8;
+}
+
 void stream_xclaim(struct command_context *context) {
     struct claim claim = {.delivered_ms = -1, .retry_count = -1};
     struct stream_id last = STREAM_ID_MIN;
@@ -529,9 +550,11 @@ void stream_xclaim(struct command_context *context) {
         ids_end++;
     if (!parse_claim_options(context, ids_end, &claim, &last)) return;
     size_t id_count = ids_end - 5;
-    if (!command_room_require_effects(context,
-                                      (id_count + 1) * (STREAM_CLAIM_BYTES + names_len(context)),
-                                      claim.is_forced ? id_count * STREAM_PENDING_BYTES : 0))
+    size_t bytes = claim.is_forced ? id_count * STREAM_PENDING_BYTES : 0;
+    for (uint32_t i = 5; pressure_is_limited() && i < ids_end; i++)
+        bytes += reply_bytes(context, &claim, i);
+    if (!command_room_require_effects(
+            context, (id_count + 1) * (STREAM_CLAIM_BYTES + names_len(context)), bytes))
         return;
     bool has_new_last = stream_id_compare(last, claim.group->last) > 0;
     if (has_new_last) claim.group->last = last;

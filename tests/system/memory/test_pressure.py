@@ -62,8 +62,9 @@ def test_an_entry_that_does_not_fit_into_a_reply_is_not_delivered(lab):
         connection.call_all([['CLIENT', 'NO-EVICT', 'ON'], ['XADD', 'k', 1, 'f', 1], ['XADD', 'k', 2, 'f', bytes(31 * MB)],
                              ['XGROUP', 'CREATE', 'k', 'g', 0]])
         assert connection.call(*read) == [[b'k', [[b'1-0', [b'f', b'1']]]]]
-        with pytest.raises(ReplyError, match='OOM the request or its reply'):
-            connection.call(*read)
+        for words in read, ['XCLAIM', 'k', 'g', 'c', 0, 1, 2, 'FORCE']:
+            with pytest.raises(ReplyError, match='OOM the request or its reply'):
+                connection.call(*words)
         assert b'1-0' in connection.call('XINFO', 'GROUPS', 'k')[0]
 
 
@@ -72,6 +73,11 @@ def test_no_reply_follows_one_that_was_cut(lab):
     with start(lab).connect() as connection, pytest.raises((Closed, ConnectionError)):
         connection.send_raw(encode('EVAL', script, 0) + encode('PING') * 9)
         connection.read()
+
+
+def test_a_tracked_prefix_asks_for_both_copies(lab):
+    with start(lab).connect() as connection:
+        assert connection.call('CLIENT', 'TRACKING', 'ON', 'BCAST', 'PREFIX', b'x' * 8 * MB) == b'OK'
 
 
 def test_a_search_asks_for_its_lowercase_copy(lab):
