@@ -18,6 +18,12 @@
 #include "server/base/memory_limit.h"
 #include "server/base/minmax.h"
 
+#ifdef DUNLIN_DEBUG_ASSERTS
+#define WATCH(call) call
+#else
+#define WATCH(call) ((void)0)
+#endif
+
 #ifdef DUNLIN_JEMALLOC
 #define QUOTE(number) #number
 #define ARENA_STAT(arena, name) "stats.arenas." QUOTE(arena) "." name
@@ -56,6 +62,7 @@ static NOINLINE void *resize_large(void *block, size_t size) {
     void *grown = malloc(size);
     if (grown == NULL) return NULL;
     move_pages(grown, block, old_size);
+    WATCH(mem_watch_move(old_size));
     free(block);
     return grown;
 }
@@ -69,12 +76,6 @@ static _Thread_local struct {
 } own_bytes;
 
 #define COUNT(counter, block) (own_bytes.counter += mem_usable_size(block))
-#endif
-
-#ifdef DUNLIN_DEBUG_ASSERTS
-#define WATCH(call) call
-#else
-#define WATCH(call) ((void)0)
 #endif
 
 static NORETURN void out_of_memory(size_t size) {

@@ -70,3 +70,7 @@ void mem_watch_alloc(size_t size) {
 void mem_watch_free(const void *block) {
     if (UNLIKELY(watch.is_measuring) && mem_usable_size(block) >= CHECK_BYTES) check();
 }
+
+void mem_watch_move(size_t size) {
+    watch.granted_until[METER_FAULTS] += (int64_t)size;
+}

@@ -13,3 +13,5 @@ void mem_watch_allow(size_t bytes);
 /* For mem.c, before a block is allocated with this size, and before one is freed. */
 void mem_watch_alloc(size_t size);
 void mem_watch_free(const void *block);
+/* For mem.c: so many bytes have moved to new pages, and the old ones went back to the kernel. */
+void mem_watch_move(size_t size);
