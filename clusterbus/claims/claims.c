@@ -77,7 +77,7 @@ static void take_slot(struct bus *bus, struct claim *claim, uint16_t slot) {
     if (crossing == CROSSING_MAY_BE_OLD) message_ping_if_idle(bus, claim->node);
     /* A new epoch would outrank the claim for the slots that I am handing over. */
     claim->needs_epoch |= crossing == CROSSING_UNRELEASED && !bus->gossip->hands_slots_over;
-    if (crossing != CROSSING_NONE) return;
+    if (crossing == CROSSING_MAY_BE_OLD || crossing == CROSSING_UNRELEASED) return;
 
     struct node *owner = node_of_member(bus, slot_map_owner(bus->slots, slot));
     if (owner == bus->myself && bus->host.slot_key_count(bus->host.context, slot) > 0)
@@ -91,6 +91,7 @@ static void take_slot(struct bus *bus, struct claim *claim, uint16_t slot) {
     struct node *source = node_of_member(bus, slot_map_importing(bus->slots, slot));
     if (source != NULL && source != claim->node)
         slot_set_importing(bus, slot, node_same_shard(source, claim->node) ? claim->node : NULL);
+    if (crossing == CROSSING_UNFINISHED) slot_set_importing(bus, slot, claim->node);
     slot_assign(bus, slot, claim->node);
     bool is_new = owner == NULL && claim->node == bus->myself->primary;
     if (is_new) slot_bits_add(bus->slot_state->linked, slot); /* It has no keys yet. */

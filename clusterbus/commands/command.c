@@ -243,7 +243,9 @@ static enum bus_result set_slot_node(struct bus *bus, const struct bus_command *
         slot_set_migrating(bus, slot, NULL);
     if (target == me && owner != me && has_keys) bus->slot_state->adopted_ms = bus->now_ms;
     const struct node *source = node_of_member(bus, slot_map_importing(bus->slots, slot));
-    crossing_note_command(bus, slot, target == me ? source : NULL);
+    /* A replica's mark comes and goes with its primary's packets, which may be late. */
+    if (source == NULL && served != me && owner != served) source = owner;
+    crossing_note_command(bus, slot, target == served ? source : NULL);
     slot_assign(bus, slot, target);
     save_slot(bus, command);
     /* A replica keeps its link: the primary waits for its confirmation. Then it follows the new

@@ -19,11 +19,20 @@ static bool answers_later_ping(const struct bus *bus, uint16_t slot) {
     return bus->answered_ping_ms > bus->slot_state->commanded_ms[slot];
 }
 
-/* The source that may still claim this slot of mine; NULL: none. */
+static bool is_recent(const struct bus *bus, uint16_t slot) {
+    return bus->now_ms - bus->slot_state->commanded_ms[slot] <= bus->config.node_timeout_ms;
+}
+
+bool crossing_may_be_old(const struct bus *bus, uint16_t slot) {
+    return is_recent(bus, slot) && !answers_later_ping(bus, slot);
+}
+
+/* The source that may still claim this slot of my shard; NULL: none. */
 static const struct node *find_source(const struct bus *bus, uint16_t slot) {
     const struct slot_state *state = bus->slot_state;
-    if (!slot_set_has(&state->unreleased, slot) || i_am_bound(bus) ||
-        slot_map_owner(bus->slots, slot) != bus->myself->member)
+    const struct node *served = my_primary(bus);
+    if (!slot_set_has(&state->unreleased, slot) || i_am_bound(bus) || served == NULL ||
+        slot_map_owner(bus->slots, slot) != served->member)
         return NULL;
     return node_of_member(bus, state->came_from[slot]);
 }
@@ -35,16 +44,17 @@ static bool is_returning(const struct bus *bus, uint16_t slot, const struct node
 }
 
 enum crossing crossing_judge(struct bus *bus, uint16_t slot, const struct node *claimant) {
-    struct slot_state *state = bus->slot_state;
     const struct node *owner = node_of_member(bus, slot_map_owner(bus->slots, slot));
     if (owner == NULL || node_same_shard(owner, claimant)) return CROSSING_NONE;
-    bool is_recent = bus->now_ms - state->commanded_ms[slot] <= bus->config.node_timeout_ms;
-    if (is_recent && !answers_later_ping(bus, slot)) return CROSSING_MAY_BE_OLD;
+    if (crossing_may_be_old(bus, slot)) return CROSSING_MAY_BE_OLD;
     const struct node *source = find_source(bus, slot);
     if (source == NULL || !node_same_shard(source, claimant) || is_returning(bus, slot, source))
         return CROSSING_NONE;
+    /* A replica can't outbid the source, nor know that its primary has run the command. */
+    if (!i_am_primary(bus)) return CROSSING_UNFINISHED;
     /* Otherwise two nodes that were each given the other's slot would outbid each other forever. */
-    if (!is_recent && !bus->gossip->hands_slots_over) slot_set_remove(&state->unreleased, slot);
+    if (!is_recent(bus, slot) && !bus->gossip->hands_slots_over)
+        slot_set_remove(&bus->slot_state->unreleased, slot);
     return CROSSING_UNRELEASED;
 }
 

@@ -37,12 +37,15 @@ static void read_runs(const struct bus *bus, struct bytes runs, struct open_tabl
 }
 
 /* A slot moves away from its owner, and never to it. If the runs say something else, they were sent
- * before the slot got its owner: the replication stream, which tells of that as well, was faster. */
+ * before the slot got its owner: the replication stream, which tells of that as well, was faster.
+ * It may also have been faster with the start of an import. */
 static void set_peers(struct bus *bus, uint16_t slot, uint16_t target, uint16_t source) {
     if (slot_map_owner(bus->slots, slot) == bus->myself->primary->member) {
         source = MEMBER_NONE;
     } else {
         target = MEMBER_NONE;
+        if (source == MEMBER_NONE && crossing_may_be_old(bus, slot))
+            source = slot_map_importing(bus->slots, slot);
     }
     if (target == slot_map_migrating(bus->slots, slot) &&
         source == slot_map_importing(bus->slots, slot))

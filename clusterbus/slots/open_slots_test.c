@@ -114,6 +114,83 @@ Test(open_slots, older_news_does_not_open_a_slot_that_has_arrived) {
     fixture_end(&primary);
 }
 
+Test(open_slots, older_news_does_not_close_an_import_that_has_begun) {
+    struct fixture f;
+    struct node_id c = fixture_id('c');
+    struct bus_command import = {.type = BUS_COMMAND_SETSLOT_IMPORTING,
+                                 .from_primary_link = true,
+                                 .slot = 12000,
+                                 .node = bytes_of(c.text, NODE_ID_LENGTH)};
+    fixture_start(&f, i_am_a_replica);
+    cr_assert_eq(fixture_command(&f, import), BUS_OK);
+    hear(&f, 'b', WIRE_TELLS_OPEN_SLOTS, nothing);
+    cr_assert(is_open(&f, 12000));
+    fixture_advance(&f, FIXTURE_NT * 2 / 3);
+    hear(&f, 'b', WIRE_TELLS_OPEN_SLOTS, nothing);
+    cr_assert(!is_open(&f, 12000), "the answer to a later ping counts");
+    fixture_end(&f);
+}
+
+/* A packet of `sender` that claims slot 12000 or not, whatever this node believes. */
+static void hear_claim(struct fixture *f, char sender, bool is_claimed) {
+    struct wire_header header;
+    uint8_t slots[BUS_SLOT_BYTES];
+    fixture_header(f, sender, WIRE_PONG, &header);
+    memcpy(slots, header.slots, sizeof(slots));
+    if (is_claimed)
+        slot_bits_add(slots, 12000);
+    else
+        slot_bits_remove(slots, 12000);
+    header.slots = slots;
+    fixture_say(f, BUS_LINK_NONE, &header, nothing);
+}
+
+/* The primary has taken slot 12000, and dies before any packet says so. The source is not told yet,
+ * and repeats its claim in the answers to new pings. */
+static void hear_source_after_the_last_setslot(struct fixture *f, uint64_t primary_epoch) {
+    struct wire_header header;
+    fixture_start(f, i_am_a_replica);
+    fixture_header(f, 'b', WIRE_PONG, &header);
+    header.config_epoch = header.current_epoch = primary_epoch;
+    fixture_say(f, BUS_LINK_NONE, &header, nothing);
+    take_from_stream(f, 12000, 'b');
+    if (primary_epoch > 2) hear_claim(f, 'b', false); // It was sent before the command.
+    for (int i = 0; i < 3; i++) {
+        fixture_advance(f, 100);
+        hear_claim(f, 'c', true);
+    }
+}
+
+Test(open_slots, a_successor_gets_the_slot_that_its_source_had_claimed_again) {
+    for (uint64_t primary_epoch = 1; primary_epoch <= 3; primary_epoch += 2) {
+        struct fixture f;
+        hear_source_after_the_last_setslot(&f, primary_epoch);
+        cr_assert(fixture_owner(&f, 12000) == 'c' && is_open(&f, 12000));
+        fixture_hear_primary(&f);
+        cr_assert_eq(
+            fixture_command(&f, (struct bus_command){.type = BUS_COMMAND_FAILOVER_TAKEOVER}),
+            BUS_OK);
+        fixture_say_fail(&f, 'c', 'b');
+        for (uint64_t ms = 0; ms < FIXTURE_NT; ms += 100) {
+            fixture_advance(&f, 100);
+            hear_claim(&f, 'c', false);
+        }
+        cr_assert(fixture_owner(&f, 12000) == 'a' && !is_open(&f, 12000));
+        fixture_end(&f);
+    }
+}
+
+Test(open_slots, the_primarys_claim_closes_an_import_that_the_source_had_opened_again) {
+    struct fixture f;
+    hear_source_after_the_last_setslot(&f, 3);
+    for (int i = 0; i < 3; i++) {
+        fixture_advance(&f, 100);
+        hear_claim(&f, 'b', true);
+    }
+    cr_assert(fixture_owner(&f, 12000) == 'b' && !is_open(&f, 12000));
+    fixture_end(&f);
+}
+
 Test(open_slots, runs_that_are_none_are_skipped) {
     struct fixture f;
     uint8_t runs[96];

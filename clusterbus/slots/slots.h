@@ -38,10 +38,13 @@ enum crossing {
     CROSSING_NONE,       /* The claim counts. */
     CROSSING_MAY_BE_OLD, /* The claim counts if the answer to a new ping repeats it. */
     CROSSING_UNRELEASED, /* This node keeps the slot, and needs a higher epoch. */
+    CROSSING_UNFINISHED, /* The claim counts, and this replica's shard imports the slot again. */
 };
 
-/* Records a SETSLOT. `source` is NULL unless the command completes this node's import. */
+/* Records a SETSLOT. `source` is NULL unless the command completes an import of this node's shard. */
 void crossing_note_command(struct bus *bus, uint16_t slot, const struct node *source);
+/* Whether the current packet may have been sent before a recent SETSLOT of the slot. */
+bool crossing_may_be_old(const struct bus *bus, uint16_t slot);
 /* Judges a claim in the current packet that outranks the slot's owner. */
 enum crossing crossing_judge(struct bus *bus, uint16_t slot, const struct node *claimant);
 void crossing_note_claims(struct bus *bus, const struct node *sender, const uint8_t *claimed);
