@@ -425,7 +425,9 @@ void eviction_run_for_command(void *state, struct dispatch_worker *worker,
         uint64_t headroom = pressure_headroom(PRESSURE_WORK, claim->bytes);
         if (headroom >= wanted) effort->vain_us = vain_us;
         if (headroom >= claim->bytes) return;
-        uint64_t target = max_u64(sub_or_zero(ledger_bytes(LEDGER_DATA), wanted - headroom), floor);
+        // Scattered keys free no page until their gaps are worth a walk.
+        uint64_t bytes = max_u64(wanted - headroom, round == 0 ? 0 : COMMAND_ROOM_STEP);
+        uint64_t target = max_u64(sub_or_zero(ledger_bytes(LEDGER_DATA), bytes), floor);
         bool has_evicted = claim->may_evict && may_evict(eviction) &&
                            evict_down_to(eviction, worker, target, end_us);
         // History can't evict, so it takes any gain.
