@@ -444,9 +444,8 @@ static void propagate_claim(struct command_context *context, struct claim *claim
 /* The entry is pending, but was deleted from the stream: it is not delivered again. */
 static void drop_deleted(struct command_context *context, struct claim *claim,
                          struct stream_pending *pending) {
-    // A released entry has no consumer whom the effect could name, and a long name was not asked for.
-    if (pending->consumer == NULL || pending->consumer->name.len > STREAM_DELETION_BYTES)
-        stream_hand_pending(claim->group, pending, claim->consumer, context->now_ms);
+    // The effect names a consumer, and a released entry has none. The claim has asked for this name.
+    stream_hand_pending(claim->group, pending, claim->consumer, context->now_ms);
     propagate_claim(context, claim, pending);
     stream_remove_pending(claim->group, pending);
 }
