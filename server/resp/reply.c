@@ -344,21 +344,24 @@ size_t reply_begin(struct reply_writer *reply) {
     return reply->out->len;
 }
 
-/* Inserts the header line before what was written since the mark. */
+/* Inserts `head` before what was written since the mark. */
+static void insert(struct reply_writer *reply, size_t mark, struct bytes head) {
+    if (reply->is_muted || make_room(reply, head.len) == NULL) return;
+    struct buffer *out = reply->out;
+    memmove(out->data + mark + head.len, out->data + mark, out->len - mark);
+    memcpy(out->data + mark, head.data, head.len);
+    out->len += head.len;
+    if (takes_loans(reply)) loans_make_way(reply->loans, mark, head.len);
+}
+
 static void end_aggregate(struct reply_writer *reply, size_t mark, char type, size_t count) {
-    if (reply->is_muted) return;
     char line[LINE_CAP];
     size_t len = 0;
     line[len++] = type;
     len += number_format_u64(count, line + len);
     line[len++] = '\r';
     line[len++] = '\n';
-    if (make_room(reply, len) == NULL) return;
-    struct buffer *out = reply->out;
-    memmove(out->data + mark + len, out->data + mark, out->len - mark);
-    memcpy(out->data + mark, line, len);
-    out->len += len;
-    if (takes_loans(reply)) loans_make_way(reply->loans, mark, len);
+    insert(reply, mark, bytes_of(line, len));
 }
 
 void reply_end_array(struct reply_writer *reply, size_t mark, size_t count) {
@@ -372,6 +375,16 @@ void reply_end_map(struct reply_writer *reply, size_t mark, size_t pair_count) {
 
 void reply_end_set(struct reply_writer *reply, size_t mark, size_t count) {
     end_aggregate(reply, mark, reply_is_resp3(reply) ? '~' : '*', count);
+}
+
+void reply_end_scan(struct reply_writer *reply, size_t mark, struct bytes cursor, size_t count) {
+    struct buffer head = {0};
+    struct reply_writer writer = {.out = &head, .resp = reply->resp};
+    reply_array(&writer, 2);
+    reply_bulk(&writer, cursor);
+    reply_array(&writer, count);
+    insert(reply, mark, buffer_view(&head));
+    buffer_deinit(&head);
 }
 
 void reply_wrong_type(struct reply_writer *reply) {

@@ -90,6 +90,8 @@ size_t reply_begin(struct reply_writer *reply);
 void reply_end_array(struct reply_writer *reply, size_t mark, size_t count);
 void reply_end_map(struct reply_writer *reply, size_t mark, size_t pair_count);
 void reply_end_set(struct reply_writer *reply, size_t mark, size_t count);
+/* The reply of SCAN and its like: the cursor, and an array of what was written since the mark. */
+void reply_end_scan(struct reply_writer *reply, size_t mark, struct bytes cursor, size_t count);
 
 /* Bytes that are RESP already, as they are. */
 void reply_raw(struct reply_writer *reply, struct bytes encoded);

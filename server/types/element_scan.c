@@ -3,7 +3,6 @@
 #include "server/base/glob.h"
 #include "server/base/number.h"
 #include "server/dispatch/dispatch.h"
-#include "server/dispatch/execution/command_room.h"
 #include "server/types/generic/scan_cursor.h"
 #include "server/types/generic/scan_words.h"
 
@@ -50,11 +49,10 @@ static uint32_t mark_of_order(struct command_context *context, uint64_t seed) {
     return 1 + (uint32_t)((context_key(context, 0).order + is_loaded) % SCAN_SLOT_MAX);
 }
 
-static void reply_cursor(struct command_context *context, uint32_t mark, uint64_t place) {
-    reply_array(context->reply, 2);
-    uint64_t cursor = scan_cursor_of((struct scan_position){place == 0 ? 0 : mark, place});
+static void end_reply(const struct element_scan *scan, size_t from, struct scan_position next) {
     char digits[NUMBER_TEXT_MAX];
-    reply_bulk(context->reply, bytes_of(digits, number_format_u64(cursor, digits)));
+    size_t len = number_format_u64(next.place == 0 ? 0 : scan_cursor_of(next), digits);
+    reply_end_scan(scan->reply, from, bytes_of(digits, len), scan->reply_count);
 }
 
 const struct record *element_scan_begin(struct command_context *context, enum record_type type,
@@ -73,8 +71,7 @@ const struct record *element_scan_begin(struct command_context *context, enum re
     const struct record *record = context_find_typed(context, &key, type, &failed);
     if (failed) return NULL;
     if (record == NULL) {
-        reply_cursor(context, 0, 0);
-        reply_empty_array(context->reply);
+        end_reply(out, reply_begin(context->reply), (struct scan_position){0});
         return NULL;
     }
     return parse_options(context, type, out) ? record : NULL;
@@ -120,10 +117,9 @@ void element_scan_reply_small(struct command_context *context, struct element_sc
                               void (*walk)(const struct record *record,
                                            struct element_scan *scan)) {
     scan->is_small = true;
-    reply_cursor(context, 0, 0);
-    size_t mark = reply_begin(context->reply);
+    size_t from = reply_begin(context->reply);
     walk(record, scan);
-    reply_end_array(context->reply, mark, scan->reply_count);
+    end_reply(scan, from, (struct scan_position){0});
 }
 
 void element_scan_reply_table(struct command_context *context, struct element_scan *scan,
@@ -138,19 +134,6 @@ void element_scan_reply_step(struct command_context *context, struct element_sca
                              void *arg) {
     uint32_t mark = mark_of_order(context, seed);
     if (scan->mark != 0 && mark != 0 && scan->mark != mark) scan->place = 0;
-    // The reply begins with the cursor, which is known only after the elements.
-    struct buffer elements = {0};
-    struct reply_writer aside = *context->reply;
-    aside.loans = NULL;
-    aside.reserve = command_room_reserve_aside;
-    aside.out = &elements;
-    aside.max_len = 0; // The limit applies when the elements join the reply.
-    scan->reply = &aside;
-    uint64_t place = step(arg, scan);
-    scan->reply = context->reply;
-    if (!command_room_check(context)) return buffer_deinit(&elements);
-    reply_cursor(context, mark, place);
-    reply_array(context->reply, scan->reply_count);
-    reply_raw(context->reply, buffer_view(&elements));
-    buffer_deinit(&elements);
+    size_t from = reply_begin(context->reply);
+    end_reply(scan, from, (struct scan_position){mark, step(arg, scan)});
 }

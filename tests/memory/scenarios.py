@@ -512,6 +512,33 @@ def commands_that_grow_while_they_run(run):
 
 
 @scenario
+def commands_that_lack_little_are_served(run):
+    """Defragmentation recovers a little less than was evicted, and a few more keys free no page."""
+    run.group = run.stack.enter_context(Cgroup('little', 64 * MB))
+    for size in range(9 * MB, 13 * MB, MB // 3):
+        run.start()
+        run.stack.callback(run.node.kill)
+        run.client.call('SET', 'k', (PAGE * 13)[:size])
+        count = (47 * MB - int(run.node.info('memory')['mem_account_data'])) // 2100
+        repeat(run.client, "'SET', n, ARGV[2], 'EX', 9999", count, PAGE[:2000])
+        assert run.client.call('BITOP', 'NOT', 'new', 'k') == size
+        run.node.kill()
+
+
+@scenario
+def moves_and_scans_need_no_spare_copy(run):
+    for fill, words, reply in (([['RPUSH', 'k', PAGE * 10]], ['LMOVE', 'k', 'to', 'LEFT', 'LEFT'], PAGE * 10),
+                               ([['SADD', 'k', PAGE * 18]], ['SSCAN', 'k', 0], [b'0', [PAGE * 18]]),
+                               ([['SET', PAGE * 18, 1]], ['SCAN', 0, 'COUNT', 10 ** 6, 'MATCH', '?' * 9 + '*'], [b'0', [PAGE * 18]])):
+        run.start({'maxmemory-policy': 'noeviction'})
+        run.client.call_all(fill)
+        count = (95 * MB - int(run.node.info('memory')['mem_account_data'])) // 2100
+        repeat(run.client, "'SET', n, ARGV[2]", count, PAGE[:2000])
+        assert run.client.call(*words) == reply, words[0]
+        run.node.kill()
+
+
+@scenario
 def many_transactions_that_read_and_write(run):
     run.start_full()
     run.together(*[expect([[PAGE] * 2, b'OK'], ['MULTI'], ['HMGET', 'page', 'html', 'html'], ['SET', 'k', 1], ['EXEC'])] * 40)

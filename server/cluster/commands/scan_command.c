@@ -8,7 +8,6 @@
 #include "server/cluster/node.h"
 #include "server/cluster/routing/cluster_cursor.h"
 #include "server/cluster/routing/owners.h"
-#include "server/dispatch/execution/command_room.h"
 #include "server/types/generic/key_walk.h"
 
 struct scan {
@@ -141,9 +140,7 @@ static uint64_t number_of(const struct cluster_cursor *cursor) {
            cursor->place >> (64 - CLUSTER_SCAN_PLACE_BITS);
 }
 
-static void reply_scan(const struct scan *scan, const struct cluster_cursor *cursor,
-                       const struct buffer *names, uint64_t count) {
-    struct reply_writer *reply = scan->walk.context->reply;
+static void reply_scan(const struct scan *scan, const struct cluster_cursor *cursor, size_t mark) {
     struct buffer text = {0};
     if (cursor == NULL) {
         buffer_append_u8(&text, '0');
@@ -152,27 +149,19 @@ static void reply_scan(const struct scan *scan, const struct cluster_cursor *cur
     } else {
         cluster_cursor_write(cursor, &text);
     }
-    reply_array(reply, 2);
-    reply_bulk(reply, buffer_view(&text));
-    reply_array(reply, count);
-    reply_raw(reply, buffer_view(names));
+    reply_end_scan(scan->walk.context->reply, mark, buffer_view(&text), scan->walk.found);
     buffer_deinit(&text);
 }
 
 static void run_scan(struct command_context *context, struct scan *scan,
                      const struct cluster_cursor *from, unsigned last) {
-    struct buffer names = {0};
-    struct reply_writer names_reply = {
-        .out = &names, .resp = context->reply->resp, .reserve = command_room_reserve_aside};
-    scan->walk.reply = &names_reply;
+    size_t mark = reply_begin(context->reply);
     bool is_mine = from->maker / 2 == my_number(context, from->slot) / 2;
     struct scan_position position = {from->slot, is_mine ? from->place : 0};
     position = walk_slots(&scan->walk, position, last);
     struct cluster_cursor next = cursor_after(context, from, position);
     bool is_over = position.slot > last && next.maker == CURSOR_BY_NOBODY;
-    if (command_room_check(context))
-        reply_scan(scan, is_over ? NULL : &next, &names, scan->walk.found);
-    buffer_deinit(&names);
+    reply_scan(scan, is_over ? NULL : &next, mark);
 }
 
 /* The slots that run_scan needs for a cursor in `slot`. */
@@ -196,7 +185,6 @@ struct slot_span cluster_clusterscan_slots(struct command_context *context) {
 void cluster_command_clusterscan(struct command_context *context) {
     struct scan scan = {.walk = {.context = context, .count = KEY_WALK_COUNT}};
     struct cluster_cursor cursor;
-    const struct buffer no_names = {0};
     unsigned first;
     unsigned last;
     if (!cluster_is_enabled(context)) return;
@@ -211,11 +199,11 @@ void cluster_command_clusterscan(struct command_context *context) {
         return;
     }
     if (!find_bounds(&scan, &first, &last) || (!is_first && cursor.slot > last)) {
-        reply_scan(&scan, NULL, &no_names, 0);
+        reply_scan(&scan, NULL, reply_begin(context->reply));
     } else if (is_first || cursor.slot < first) {
         // Another node may serve the slot: the client finds it by the cursor.
         cursor = (struct cluster_cursor){(uint16_t)first, CURSOR_BY_NOBODY, 0};
-        reply_scan(&scan, &cursor, &no_names, 0);
+        reply_scan(&scan, &cursor, reply_begin(context->reply));
     } else {
         run_scan(context, &scan, &cursor, last);
     }
@@ -248,7 +236,6 @@ void cluster_scan_forwarded(struct command_context *context) {
                  .coarse_bits = UINT64_MAX >> CLUSTER_SCAN_PLACE_BITS},
         .is_forwarded = true,
     };
-    const struct buffer no_names = {0};
     uint64_t number;
     unsigned first;
     unsigned last;
@@ -262,10 +249,10 @@ void cluster_scan_forwarded(struct command_context *context) {
     uint64_t mine = my_number(context, cursor.slot);
     cursor.maker = (cursor.maker / 2 == short_maker(mine) / 2 ? mine : 0) + cursor.maker % 2;
     if (!find_bounds(&scan, &first, &last) || cursor.slot > last) {
-        reply_scan(&scan, NULL, &no_names, 0);
+        reply_scan(&scan, NULL, reply_begin(context->reply));
     } else if (cursor.slot < first) {
         cursor = (struct cluster_cursor){(uint16_t)first, CURSOR_BY_NOBODY, 0};
-        reply_scan(&scan, &cursor, &no_names, 0);
+        reply_scan(&scan, &cursor, reply_begin(context->reply));
     } else if (!is_sent_away(context, &cursor)) {
         run_scan(context, &scan, &cursor, last);
     }

@@ -474,10 +474,6 @@ bool command_room_check(const struct command_context *context) {
     return context->worker->room.has_lost_turn ? defer(context) : refuse(context);
 }
 
-bool command_room_reserve_aside(const struct reply_writer *reply, size_t len) {
-    return command_room_grow(len + reply->out->cap / 8);
-}
-
 bool command_room_keep_ahead(size_t bytes) {
     const struct command_context *context = running_command();
     if (context == NULL || context->is_from_primary || grow(context, bytes)) return true;

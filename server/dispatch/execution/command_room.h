@@ -43,9 +43,6 @@ MUST_USE bool command_room_grow_buffer(const struct buffer *buffer, size_t len);
 /* After such a loop. False: it was stopped, and this has answered with an error. */
 MUST_USE bool command_room_check(const struct command_context *context);
 
-/* command_room_grow as the `reserve` of a reply that is gathered in a buffer of the handler. */
-bool command_room_reserve_aside(const struct reply_writer *reply, size_t len);
-
 /* As command_room_grow, for a loop that can't fail. False: it should end early, if it can. */
 bool command_room_keep_ahead(size_t bytes);
 

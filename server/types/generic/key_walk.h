@@ -17,12 +17,11 @@ struct key_walk {
     struct bytes type;    /* Without data: every type. */
     /* Look at about this many keys, including those that do not match. */
     int64_t count;
-    uint64_t coarse_bits;       /* The walk stops only at places in which these bits are 0. */
-    unsigned last_slot;         /* The walk ends after this slot. */
-    struct reply_writer *reply; /* Where the names are written. */
-    uint64_t seen;              /* How many keys the walk has looked at, */
-    uint64_t found;             /* and how many it has replied. */
-    uint64_t limit;             /* Maximum number of replied keys; 0: no limit. */
+    uint64_t coarse_bits; /* The walk stops only at places in which these bits are 0. */
+    unsigned last_slot;   /* The walk ends after this slot. */
+    uint64_t seen;        /* How many keys the walk has looked at, */
+    uint64_t found;       /* and how many it has replied. */
+    uint64_t limit;       /* Maximum number of replied keys; 0: no limit. */
 };
 
 enum key_walk_option { KEY_WALK_TAKEN, KEY_WALK_REFUSED, KEY_WALK_UNKNOWN };

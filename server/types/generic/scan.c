@@ -35,7 +35,7 @@ static void visit(void *arg, struct record *record) {
     if (walk->pattern.data && !glob_matches(walk->pattern, name, false)) return;
     if (generic_is_hidden(walk->context, record)) return;
     if (walk->type.data && !type_matches(walk, record)) return;
-    reply_bulk(walk->reply, name);
+    reply_bulk(walk->context->reply, name);
     walk->found++;
 }
 
@@ -117,7 +117,7 @@ struct slot_span key_walk_slots(const struct key_walk *walk, unsigned first) {
 }
 
 static struct scan_position begin_keys(struct command_context *context, struct key_walk *out) {
-    *out = (struct key_walk){.context = context, .count = INT64_MAX, .reply = context->reply};
+    *out = (struct key_walk){.context = context, .count = INT64_MAX};
     if (!bytes_equal_text(context->argv[1], "*")) out->pattern = context->argv[1];
     return walk_begin(out, (struct scan_position){0, 0});
 }
@@ -214,23 +214,15 @@ void generic_scan(struct command_context *context) {
         context_modules(context)->scan_cluster(context);
         return;
     }
-    /* The reply begins with the cursor, which is known only after the names. */
-    struct buffer names = {0};
-    struct reply_writer names_reply = {
-        .out = &names, .resp = context->reply->resp, .reserve = command_room_reserve_aside};
-    struct key_walk walk = {.context = context, .count = KEY_WALK_COUNT, .reply = &names_reply};
+    struct key_walk walk = {.context = context, .count = KEY_WALK_COUNT};
     struct scan_position position;
     if (!begin_scan(&walk, &position)) return;
-
+    size_t mark = reply_begin(context->reply);
     position = key_walk_run(&walk, position);
-    if (!command_room_check(context)) return buffer_deinit(&names);
     char digits[NUMBER_TEXT_MAX];
     uint64_t next = key_walk_is_over(&walk, position) ? 0 : scan_cursor_of(position);
-    reply_array(context->reply, 2);
-    reply_bulk(context->reply, bytes_of(digits, number_format_u64(next, digits)));
-    reply_array(context->reply, walk.found);
-    reply_raw(context->reply, buffer_view(&names));
-    buffer_deinit(&names);
+    reply_end_scan(context->reply, mark, bytes_of(digits, number_format_u64(next, digits)),
+                   walk.found);
 }
 
 /* Replies with a random key of one slot. False when that key is hidden. */
@@ -245,7 +237,7 @@ static bool try_random_key(struct command_context *context, unsigned slot) {
 /* When nearly all keys have expired, random tries may never succeed, so the first key that is left
  * will do. */
 static bool reply_first_key(struct command_context *context) {
-    struct key_walk walk = {.context = context, .reply = context->reply, .limit = 1};
+    struct key_walk walk = {.context = context, .limit = 1};
     struct scan_position position = walk_begin(&walk, (struct scan_position){0, 0});
     while (!key_walk_is_over(&walk, position) && walk.found == 0)
         position = walk_step(&walk, position, UINT64_MAX);

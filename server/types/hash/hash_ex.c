@@ -263,9 +263,9 @@ static bool reply_value(struct command_context *context, const struct record *re
 /* A reply that found no memory midway would lose the values that are deleted by then. */
 static bool admit_values(struct command_context *context, const struct record *record,
                          uint32_t first, bool deletes) {
-    enum {
-        OWN_PAGES_BYTES = 16 << 10
-    }; // The reply's next value gets the memory of such a deleted one.
+    // The reply's next value gets the memory of a deleted value of this size.
+    enum { OWN_PAGES_BYTES = 16 << 10, GROWTH_SHARE = 8 };
+    size_t before = 0; // The previous value: the reply's buffer grows by a part of what it holds.
     size_t len = 0;
     size_t longest = 0;
     for (uint32_t i = first; record != NULL && pressure_is_limited() && i < context->argc; i++) {
@@ -273,7 +273,8 @@ static bool admit_values(struct command_context *context, const struct record *r
         if (!hash_get(record, context->argv[i], context_hidden_until_ms(context), &value)) continue;
         bool frees_pages = deletes && value.text.len >= OWN_PAGES_BYTES;
         if (frees_pages) longest = max_u64(longest, value.text.len);
-        len += (frees_pages ? 0 : value.text.len) + value.text.len / 8 + ARGUMENT_FRAME_BYTES;
+        len += (frees_pages ? 0 : value.text.len) + before / GROWTH_SHARE + ARGUMENT_FRAME_BYTES;
+        before = value.text.len;
     }
     return command_room_require(context, len + longest);
 }

@@ -147,16 +147,21 @@ static void move_element(struct command_context *context, const struct move *mov
     char scratch[NUMBER_TEXT_MAX];
     list_cursor_begin(&cursor, entry.record, move->from_head ? 0 : size - 1);
     struct bytes text = list_cursor_text(&cursor, scratch);
-    if (!command_room_require(context, 3 * text.len))
-        return list_cursor_end(&cursor); // With the reply.
-    struct buffer element = {0};         // A copy, since the list changes.
-    buffer_append_bytes(&element, text);
-    list_cursor_end(&cursor);
+    bool is_same = bytes_equal(source->name, target->name);
+    // For the reply and the new place. A push to the same list needs a copy, since it may move the text.
+    if (!command_room_require(context, (is_same ? 3 : 2) * text.len))
+        return list_cursor_end(&cursor);
+    reply_bulk(context->reply, text);
+    if (context->reply->lacking_bytes > 0) return list_cursor_end(&cursor);
+    struct buffer copy = {0};
+    if (is_same) buffer_append_bytes(&copy, text);
 
     struct table_entry target_entry;
     bool is_there = context_find_for_write(context, target, &target_entry);
     struct record *record = is_there ? target_entry.record : list_record_create(target->name);
-    list_push(record, buffer_view(&element), move->to_head, context->types);
+    list_push(record, is_same ? buffer_view(&copy) : text, move->to_head, context->types);
+    list_cursor_end(&cursor);
+    buffer_deinit(&copy);
     if (!is_there) context_insert_take(context, target, record);
     context_changed(context, target, EVENT_LIST, move->to_head ? "lpush" : "rpush");
 
@@ -164,7 +169,6 @@ static void move_element(struct command_context *context, const struct move *mov
     if (context_find_for_write(context, source, &entry)) {
         size = list_count(entry.record);
         uint64_t index = move->from_head ? 0 : size - 1;
-        bool is_same = bytes_equal(source->name, target->name);
         // In one list the new element may have shifted the old one.
         if (is_same && move->from_head && move->to_head) index = 1;
         if (is_same && !move->from_head && !move->to_head) index = size - 2;
@@ -176,8 +180,6 @@ static void move_element(struct command_context *context, const struct move *mov
         }
     }
     context->changes--; // A move counts as one change.
-    reply_bulk(context->reply, buffer_view(&element));
-    buffer_deinit(&element);
     propagate_move(context, move, source->name, target->name);
 }
 
