@@ -85,9 +85,8 @@ static bool has_block_option(const struct command_request *command) {
     return false;
 }
 
-/* Such a pop might take an element that was pushed after the client left. A pop that was put aside
- * itself does run, unless it waited for memory: it waited for the value that it takes from, so the
- * element was there. */
+/* Such a pop might take an element that was pushed after the client left. A pop that has itself
+ * waited for its value does run, since the element was there. */
 bool disconnect_forbids(const struct client *client, const struct command_request *command) {
     const uint32_t pops = COMMAND_BLOCKING | COMMAND_WRITE;
     if (!client->has_left_in_delay ||

@@ -203,3 +203,17 @@ def test_a_backlog_that_the_limit_lowers_is_shown_and_not_saved(lab):
     assert int(node.call('CONFIG', 'GET', 'repl-backlog-size')[1]) < LIMIT > int(node.info('replication')['repl_backlog_size'])
     node.call('CONFIG', 'REWRITE')
     assert 'repl-backlog-size 1gb' in pathlib.Path(node.conf_path).read_text()
+
+
+def test_a_pop_that_waits_for_memory_takes_nothing_for_a_client_that_has_left(lab):
+    node = start(lab, {'maxmemory-policy': 'noeviction'})
+    with node.connect() as connection, node.connect() as reader:
+        connection.call_all([['RPUSH', 'k', bytes(8 * MB)], ['HSET', 'page', 'f', bytes(10 * MB)], ['SET', 'more', bytes(12 * MB)]])
+        reader.call('CLIENT', 'NO-EVICT', 'ON')
+        reader.send('HGET', 'page', 'f')  # Its unread reply has the memory for which the pop waits.
+        wait_for(lambda: b'cmd=hget' in connection.call('CLIENT', 'LIST'), 'the reply is made')
+        with node.connect() as leaver:
+            leaver.send('BLMOVE', 'k', 'to', 'LEFT', 'LEFT', 0)
+            wait_for(lambda: b'wait=memory' in connection.call('CLIENT', 'LIST'), 'the pop waits')
+        wait_for(lambda: b'wait=memory' not in connection.call('CLIENT', 'LIST'), 'the client is gone')
+        assert connection.call('LLEN', 'k') == 1 and node.info('memory')['mem_refusals'] == '0'
