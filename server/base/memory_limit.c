@@ -1,6 +1,7 @@
 #include "server/base/memory_limit.h"
 
 #include <fcntl.h>
+#include <stdatomic.h>
 #include <stdlib.h>
 #include <string.h>
 #include <unistd.h>
@@ -96,12 +97,20 @@ uint64_t memory_limit_kernel_objects_max(const struct memory_group *group) {
     return bytes > 0 ? bytes : UINT64_MAX;
 }
 
+/* The file stays open: opening costs more than reading, and fails when descriptors have run out. */
+static int open_statm(void) {
+    static _Atomic int statm_fd = -1;
+    int fd = statm_fd;
+    if (fd >= 0) return fd;
+    int opened = open("/proc/self/statm", O_RDONLY | O_CLOEXEC);
+    if (opened < 0 || atomic_compare_exchange_strong(&statm_fd, &fd, opened)) return opened;
+    close(opened);
+    return fd;
+}
+
 struct resident_memory memory_limit_resident(void) {
-    int fd = open("/proc/self/statm", O_RDONLY | O_CLOEXEC);
-    if (fd < 0) return (struct resident_memory){0};
     char text[128] = {0};
-    ssize_t len = read(fd, text, sizeof(text) - 1);
-    close(fd);
+    ssize_t len = pread(open_statm(), text, sizeof(text) - 1, 0);
     char *at = len > 0 ? strchr(text, ' ') : NULL; // The second and third number, in pages.
     if (at == NULL) return (struct resident_memory){0};
     uint64_t page_bytes = (uint64_t)sysconf(_SC_PAGESIZE);

@@ -133,6 +133,7 @@ struct room_queue {
     struct loop_timer *timer;
     uint64_t period_ms; /* 0: the timer is off. */
     uint64_t looked_ms; /* At all clients. */
+    uint32_t look_count;
 };
 
 /* The first three members are those of struct pace_overdrawn. */

@@ -210,8 +210,19 @@ static bool fits(uint64_t bytes, uint64_t *inout_refused_bytes) {
     return false;
 }
 
+/* A wait may also end by its age, which only the claim can tell. A long queue is asked in parts, or
+ * asking would take all the worker's time. */
+static bool is_due(const struct client *client, uint32_t place) {
+    enum { ASKED_MAX = 64, YOUNG_MS = 2 * ROOM_LOOK_MS };
+    const struct network *network = client->worker->network;
+    uint32_t parts = 1 + network->room.waiting_count / network->host.worker_count / ASKED_MAX;
+    return (place + client->worker->waiting.look_count) % parts == 0 ||
+           room_waited_ms(client) < YOUNG_MS;
+}
+
 /* Resumes those that have a chance, in their order. */
-static void retry_waiting(struct worker *worker, bool retries_all) {
+static void retry_waiting(struct worker *worker, bool has_looked) {
+    uint32_t place = 0;
     struct network *network = worker->network;
     uint64_t bytes = 0;
     uint64_t refused_bytes = UINT64_MAX;
@@ -228,7 +239,7 @@ static void retry_waiting(struct worker *worker, bool retries_all) {
             bytes += wanted;
         } else if (*has_turn && !has_output(client) && overdrawn_lets_waiter_pass(client)) {
             *has_turn = false;
-        } else if (!retries_all && !client->room.has_overdraft) {
+        } else if (!client->room.has_overdraft && !(has_looked && is_due(client, place++))) {
             continue;
         }
         session_host_post(&network->host, client->session.id, retry, NULL);
@@ -244,6 +255,7 @@ void room_on_timer(void *arg) {
     bool goes_on = true;
     if (looks) {
         queue->looked_ms += elapsed_ms;
+        queue->look_count++;
         goes_on = pressure_is_limited() &&
                   look_at_clients(worker, elapsed_ms < LOOK_MAX_MS ? elapsed_ms : LOOK_MAX_MS);
     }
