@@ -1,5 +1,8 @@
 /* Slows the writers before a replica that works is dropped for its lag. Only its progress
- * begins or prolongs this, so a stalled replica slows nobody. */
+ * begins or prolongs this, so a stalled replica slows nobody.
+ *
+ * One burst of writes can exceed what the memory limit leaves for the stream. A replica that keeps pace is
+ * not dropped for that: writers wait until it is within the bound again. */
 #include "server/base/clock.h"
 #include "server/base/log.h"
 #include "server/base/pressure/pressure.h"
@@ -7,6 +10,8 @@
 
 enum {
     WAIT_MAX_MS = BRAKE_FULL_RATE * 3 / 4,
+    PACE_MS = SECOND_MS, /* A replica keeps pace if it takes all that it lacks in this time. */
+    STOP_MS = 100,       /* Writers stay stopped for so long after its last progress. */
     GIVE_UP_MS = 10 * 60 * SECOND_MS,
     LOG_PERIOD_MS = 60 * SECOND_MS,
 };
@@ -22,16 +27,51 @@ static double nearness(const struct replica *replica) {
     return by_size > by_time ? by_size : by_time;
 }
 
-void back_pressure_note_progress(struct replica *replica, uint64_t lasting_ms) {
-    struct replication *replication = replica->replication;
-    if (replica->state != REPLICA_ONLINE || replica->reader == NULL ||
-        !replica_is_listed(replica) || atomic_load(&replication->is_replica))
-        return;
-    double strength = (nearness(replica) - 0.5) * 4; // Full at three quarters.
-    replica->slows_writers = false;
-    if (LIKELY(strength <= 0) || !replication->options->slows_writers) return;
+static bool may_slow_writers(const struct replica *replica, uint64_t now_ms) {
+    const struct replication *replication = replica->replication;
+    return replication->options->slows_writers && replica->state == REPLICA_ONLINE &&
+           replica->reader != NULL && replica_is_listed(replica) &&
+           !atomic_load(&replication->is_replica) &&
+           now_ms >= atomic_load(&replication->downstream->slows_from_ms);
+}
+
+/* Whether only the memory limit is against the replica's lag, and the replica keeps pace. */
+static bool is_in_burst(struct replica *replica, uint64_t now_ms) {
+    uint64_t lag = journal_reader_lag(replica->reader);
+    if (lag <= replicas_lag_max(replica->replication) ||
+        lag > replicas_configured_lag_max(replica->replication))
+        return false;
+    uint64_t offset = journal_reader_offset(replica->reader);
+    if (offset >= replica->burst.end_offset) {
+        replica->burst.end_offset = offset + lag;
+        replica->burst.since_ms = now_ms;
+    }
+    return now_ms < replica->burst.since_ms + PACE_MS;
+}
+
+bool back_pressure_spares(struct replica *replica) {
     uint64_t now_ms = clock_monotonic_ms();
-    if (now_ms < atomic_load(&replication->downstream->slows_from_ms)) return;
+    // The stream may use the margin only while writers are stopped.
+    bool is_stopped = now_ms < replica->burst.stopped_until_ms;
+    return may_slow_writers(replica, now_ms) && is_in_burst(replica, now_ms) &&
+           pressure_fits(is_stopped ? PRESSURE_FINISH : PRESSURE_WORK, 1);
+}
+
+void back_pressure_note_progress(struct replica *replica, uint64_t lasting_ms) {
+    uint64_t now_ms = clock_monotonic_ms();
+    replica->slows_writers = false;
+    if (!may_slow_writers(replica, now_ms)) return;
+    if (UNLIKELY(is_in_burst(replica, now_ms))) {
+        replica->slows_writers = true;
+        replica->burst.stopped_until_ms = now_ms + STOP_MS;
+        return pressure_slow_writers(BRAKE_REPLICA, 0, STOP_MS);
+    }
+    if (UNLIKELY(now_ms < replica->burst.stopped_until_ms)) {
+        replica->burst.stopped_until_ms = 0;
+        pressure_slow_writers(BRAKE_REPLICA, BRAKE_FULL_RATE, 0);
+    }
+    double strength = (nearness(replica) - 0.5) * 4; // Full at three quarters.
+    if (LIKELY(strength <= 0)) return;
     replica->slows_writers = true;
     uint32_t wait_ms = strength >= 1 ? WAIT_MAX_MS : 1 + (uint32_t)(strength * WAIT_MAX_MS);
     pressure_slow_writers(BRAKE_REPLICA, BRAKE_FULL_RATE - wait_ms, lasting_ms);

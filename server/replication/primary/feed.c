@@ -257,11 +257,11 @@ static bool lags_by_one_unit(const struct replica *replica, uint64_t lag) {
 }
 
 /* The ledger's bound may fall below the backlog for a moment. A drop would then free nothing. */
-static bool is_over_hard_limit(const struct replica *replica, uint64_t lag) {
+static bool is_over_hard_limit(struct replica *replica, uint64_t lag) {
     if (LIKELY(lag <= replicas_lag_max(replica->replication))) return false;
     struct journal_backlog backlog;
     journal_backlog_read(replica->replication->journal, &backlog);
-    return lag > backlog.size && !lags_by_one_unit(replica, lag);
+    return lag > backlog.size && !lags_by_one_unit(replica, lag) && !back_pressure_spares(replica);
 }
 
 static bool is_over_soft_limit(struct replica *replica, uint64_t lag) {

@@ -115,6 +115,11 @@ struct replica {
     uint64_t advanced_ms;     /* When its acknowledged offset last rose. */
     uint64_t next_warning_ms; /* That it slows the writers. */
     bool slows_writers;       /* Its last progress did. */
+    struct {                  /* While it lacks more than the memory limit leaves for the stream: */
+        uint64_t end_offset;  /* the end of the stream */
+        uint64_t since_ms;    /* at this time. */
+        uint64_t stopped_until_ms; /* Writers wait for it until then. */
+    } burst;
 };
 
 static inline bool replica_can(const struct replica *replica, unsigned capabilities) {
@@ -373,5 +378,7 @@ void replica_channel_continue(struct replica *main_link, struct journal_reader *
 /* The replica has taken or applied more of the stream. If it is far behind, writers are slowed for
  * `lasting_ms`. Own worker. */
 void back_pressure_note_progress(struct replica *replica, uint64_t lasting_ms);
+/* Whether the replica stays although it lacks more than replicas_lag_max. Own worker. */
+bool back_pressure_spares(struct replica *replica);
 /* It is dropped for its lag. Own worker. */
 void back_pressure_note_drop(const struct replica *replica);
