@@ -128,6 +128,13 @@ void reply_simple(struct reply_writer *reply, const char *text) {
     append_line_text(reply, '+', bytes_of_text(text));
 }
 
+static void append_error(struct reply_writer *reply, struct bytes line) {
+    uint8_t *written = append_line_text(reply, '-', line);
+    for (size_t i = 0; written != NULL && i < line.len; i++) {
+        if (written[i] == '\r' || written[i] == '\n') written[i] = ' ';
+    }
+}
+
 NOINLINE void reply_error(struct reply_writer *reply, const char *text) {
     reply->error_count++;
     reply->has_new_error = true;
@@ -142,11 +149,12 @@ NOINLINE void reply_error(struct reply_writer *reply, const char *text) {
         if (reply->muted_error->len > 0) buffer_append_u8(reply->muted_error, '\n');
         buffer_append_text(reply->muted_error, text);
     }
-    struct bytes line = bytes_of_text(text);
-    uint8_t *written = append_line_text(reply, '-', line);
-    for (size_t i = 0; written != NULL && i < line.len; i++) {
-        if (written[i] == '\r' || written[i] == '\n') written[i] = ' ';
-    }
+    append_error(reply, bytes_of_text(text));
+}
+
+void reply_muted_outcome(struct reply_writer *reply, struct bytes muted_error) {
+    if (muted_error.len == 0) return reply_ok(reply);
+    append_error(reply, muted_error);
 }
 
 void reply_error_format(struct reply_writer *reply, const char *format, ...) {

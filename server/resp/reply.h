@@ -57,6 +57,8 @@ void reply_simple(struct reply_writer *reply, const char *text); /* "+text" */
  * replaced by spaces, because it may contain an argument of the client. */
 void reply_error(struct reply_writer *reply, const char *text);
 void reply_error_format(struct reply_writer *reply, const char *format, ...) PRINTF_LIKE(2, 3);
+/* After a command that ran muted: its error, which is counted already, or else OK. */
+void reply_muted_outcome(struct reply_writer *reply, struct bytes muted_error);
 
 void reply_integer(struct reply_writer *reply, int64_t value);
 void reply_bulk(struct reply_writer *reply, struct bytes value);

@@ -52,6 +52,27 @@ static uint64_t put_aside_ms(const struct client *client) {
     return client->last_wait == WAIT_NONE ? 0 : clock_monotonic_ms() - client->wait_since_ms;
 }
 
+/* The source of a slot move needs only the outcome of a change. A popped value would travel back, and
+ * exceed the source's limit for a reply. */
+static enum dispatch_result execute_import(struct client *client,
+                                           const struct command_request *request) {
+    struct session *session = &client->session;
+    const struct command_entry *entry = request->entry;
+    bool is_change =
+        entry != NULL && (command_is_exec(entry->row) ||
+                          (entry->has_keys && (entry->row->flags & COMMAND_WRITE) != 0));
+    if (!is_change) return dispatch_execute(client->worker->dispatch, session, request);
+    struct buffer error = {0};
+    session->reply.is_muted = true;
+    session->reply.muted_error = &error;
+    enum dispatch_result result = dispatch_execute(client->worker->dispatch, session, request);
+    session->reply.is_muted = false;
+    session->reply.muted_error = NULL;
+    if (result == DISPATCH_DONE) reply_muted_outcome(&session->reply, buffer_view(&error));
+    buffer_deinit(&error);
+    return result;
+}
+
 /* Sets the client's `wait` if the command has to wait before it is tried. */
 static NOINLINE enum dispatch_result ask_and_execute(struct client *client,
                                                      const struct command_request *request) {
@@ -72,7 +93,8 @@ static NOINLINE enum dispatch_result ask_and_execute(struct client *client,
         client->room.reply_bytes = 0;
         command_room_set_repeating(dispatch, has_run ? session : NULL);
         command_room_set_waited(dispatch, put_aside_ms(client));
-        result = dispatch_execute(dispatch, session, request);
+        result = session->kind == SESSION_IMPORTER ? execute_import(client, request)
+                                                   : dispatch_execute(dispatch, session, request);
         command_room_set_repeating(dispatch, NULL);
         command_room_set_waited(dispatch, 0);
         ledger_reserve(0);
@@ -180,7 +202,8 @@ static size_t run_batch(struct client *client, const uint8_t *input_end) {
     bool is_unusual = last->wire.data + last->wire.len - begin >= ROOM_LARGE_BYTES ||
                       client->out.len > READ_BUFFER ||
                       client->session.forwarding != FORWARDING_NONE;
-    bool must_ask = client->last_wait != WAIT_NONE || (is_unusual && pressure_is_limited());
+    bool must_ask = client->last_wait != WAIT_NONE || client->session.kind == SESSION_IMPORTER ||
+                    (is_unusual && pressure_is_limited());
     for (const struct command_request *request = batch->commands; request <= last; request++) {
         size_t reply_from = client->out.len;
         size_t unsent = client_unsent_bytes(client);

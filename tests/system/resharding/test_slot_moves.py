@@ -122,6 +122,20 @@ def stalled_move(cluster, count=5000, size=4000):
     return source, target, keys
 
 
+def test_long_values_are_popped_from_a_slot_that_moves(lab):
+    cluster = lab.cluster(3, 0, {'cluster-node-timeout': 30000})
+    source, target = cluster.primaries()[:2]
+    fill(cluster, names(1, MOVED[1], 2000), random.randbytes(10000))
+    key, value = names(0, 0, 1)[0], random.randbytes(100000)
+    source.call('RPUSH', key, *[value] * 4, 'last')
+    begin_and_stall(source, target, *MOVED)
+    with source.connect() as connection:
+        assert connection.call_all([['LPOP', key], ['MULTI'], ['LPOP', key, 2], ['LPOP', key], ['EXEC']])[-1] == [[value] * 2, value]
+    target.call('CLIENT', 'UNPAUSE')
+    wait_for_end(source)
+    assert target.call('LRANGE', key, 0, -1) == [b'last']
+
+
 def test_a_copy_is_hidden_and_goes_with_its_source(lab):
     cluster = lab.cluster(3, 0, {'cluster-node-timeout': 30000})
     source, target = cluster.primaries()[:2]
