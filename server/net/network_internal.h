@@ -115,6 +115,7 @@ struct client_room {
     uint32_t written_bytes; /* and this was written since. */
     uint32_t socket_bytes;  /* Counted in GAUGE_SOCKET_BYTES. */
     uint16_t overdrawn_by;  /* 1 + the index in network_room.overdrawn_by; or 0. */
+    uint16_t arriving;      /* The same for the command of its incomplete long request. */
     uint16_t output_steps;  /* The size of its output at the last message, in steps; it wraps. */
     uint8_t overdrawn;      /* enum transfer */
     bool has_small_buffers;
@@ -153,7 +154,8 @@ struct network_room {
     struct overdrawn_group overdrawn[TRANSFER_COUNT]; /* TRANSFER_NONE: those within the bound. */
     _Atomic bool is_taken;                            /* A client has the overdraft. */
     _Atomic uint64_t moved_ms;                        /* When a client last took it. */
-    _Atomic uint32_t waiting_count;                   /* Clients that are queued for memory. */
+    _Atomic uint64_t replied_ms;     /* When a client last joined `overdrawn_by`. */
+    _Atomic uint32_t waiting_count;  /* Clients that are queued for memory. */
     _Atomic uint32_t refusing_count; /* TLS handshakes that are made only to send an error. */
 };
 

@@ -912,6 +912,31 @@ def stalled_consumers_do_not_stop_their_producer(run):
 
 
 @scenario
+def stalled_readers_of_old_values_cost_few_keys_and_delay_no_plain_write(run):
+    run.start_full()
+    run.client.call('SET', 'old', PAGE * 6)
+    crowd = dict(stall(run, 20, encode('SET', 'old', PAGE * 6, 'GET')))
+    for _ in range(1000):  # Longer than a crowd waits for its slow members.
+        for client, rest in crowd.items():
+            with contextlib.suppress(BlockingIOError):
+                crowd[client] = rest[client.socket.send(rest):]
+        began = time.monotonic()
+        assert run.client.call('SET', 'k', 1) == b'OK' and time.monotonic() < began + 2
+        time.sleep(0.01)
+    assert run.evicted_mb() < 40, run.evicted_mb()
+
+
+@scenario
+def bursts_of_writes_drop_no_replica(run):
+    run.start_full({'repl-diskless-sync-delay': 0})
+    replica = run.lab.node()
+    replica.follow(run.node, PATIENCE_S)
+    run.together(*[expect(b'OK', ['SET', 'k', PAGE[:300000]], times=100)] * 40)
+    run.node.wait_replicated(replica, timeout=PATIENCE_S)
+    assert run.node.info('stats')['sync_full'] == '1'
+
+
+@scenario
 def woken_readers_wait_for_the_replies_of_others(run):
     run.start_full()
     readers = [run.connect() for _ in range(60)]

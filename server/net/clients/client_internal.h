@@ -66,7 +66,9 @@ void overdrawn_set(struct client *client, enum transfer transfer, size_t bytes);
 void overdrawn_note_asking(struct client *client); /* Before it takes such memory. */
 /* A reply of this command has taken such memory without waiting for it. */
 void overdrawn_note_reply(struct client *client, const struct command_entry *entry);
-bool overdrawn_has_command(const struct network *network, const struct command_entry *entry);
+/* The command of the client's incomplete long request; NULL: unknown. */
+void overdrawn_note_arriving(struct client *client, const struct command_entry *entry);
+bool overdrawn_has_command(const struct network *network, const struct command_request *request);
 /* Whether the client may take such memory, beside those that have some. */
 bool overdrawn_lets_pass(const struct client *client, enum transfer transfer);
 bool overdrawn_lets_waiter_pass(const struct client *client);

@@ -60,14 +60,31 @@ void overdrawn_note_asking(struct client *client) {
     if (room->pace.record == PACE_PROMPT) room->overdrew_us = 0;
 }
 
+static uint16_t number_of(const struct command_entry *entry) {
+    return entry == NULL ? 0 : (uint16_t)(1 + entry->id % OVERDRAWN_COMMANDS);
+}
+
+static bool has_number(const struct network *network, uint16_t number) {
+    return number != 0 && network->room.overdrawn_by[number - 1] > 0;
+}
+
 void overdrawn_note_reply(struct client *client, const struct command_entry *entry) {
     overdrawn_note_asking(client);
     overdrawn_set(client, TRANSFER_REPLY, client->out.cap);
-    set_command(client, (uint16_t)(1 + entry->id % OVERDRAWN_COMMANDS));
+    set_command(client, number_of(entry));
+    client->worker->network->room.replied_ms = clock_monotonic_ms();
 }
 
-bool overdrawn_has_command(const struct network *network, const struct command_entry *entry) {
-    return network->room.overdrawn_by[entry->id % OVERDRAWN_COMMANDS] > 0;
+void overdrawn_note_arriving(struct client *client, const struct command_entry *entry) {
+    client->room.arriving = number_of(entry);
+}
+
+bool overdrawn_has_command(const struct network *network, const struct command_request *request) {
+    const struct command *row = request->entry->row;
+    // A call that reads no value, such as SET without GET, has a short reply.
+    return has_number(network, number_of(request->entry)) &&
+           (row->key_flags == NULL ||
+            (row->key_flags(request->argv, request->argc, 0) & KEY_ACCESS) != 0);
 }
 
 void overdrawn_close_slow(struct network *network, enum transfer transfer, size_t bytes) {
@@ -81,8 +98,21 @@ static enum transfer awaited_transfer(const struct client *client) {
                                                                           : TRANSFER_REQUEST;
 }
 
+/* A long request would hold its memory while its command waits for a turn, so it waits before it arrives. */
+static bool arrives_for_turn(const struct client *client) {
+    return client->in_need > client->in.len &&
+           has_number(client->worker->network, client->room.arriving);
+}
+
+/* Replies of writes are not closed. So while they fill the share of slow clients, the wait of such a
+ * request begins anew with each of them, and a crowd adds only one at a time. */
 static enum pace_record record_of(const struct client *client) {
-    return pace_record_after(&client->room.pace, room_waited_ms(client));
+    uint64_t waited_ms = room_waited_ms(client);
+    if (arrives_for_turn(client) &&
+        pressure_get(GAUGE_RESULT_BYTES) >= pressure_share(SHARE_SLOW_CLIENTS))
+        waited_ms =
+            min_u64(waited_ms, clock_monotonic_ms() - client->worker->network->room.replied_ms);
+    return pace_record_after(&client->room.pace, waited_ms);
 }
 
 static enum pace_turn turn_of(const struct client *client, const struct pace_overdrawn *ahead,
@@ -118,7 +148,10 @@ static bool follows_forwarded_request(const struct client *client) {
 
 bool overdrawn_lets_pass(const struct client *client, enum transfer transfer) {
     if (client->room.slow_bytes > 0) return true; // A slow client must be able to finish.
-    if (transfer == TRANSFER_REQUEST && follows_forwarded_request(client)) return false;
+    if (transfer == TRANSFER_REQUEST &&
+        (follows_forwarded_request(client) ||
+         (arrives_for_turn(client) && !overdrawn_lets_pass(client, TRANSFER_REPLY))))
+        return false;
     const struct overdrawn_group *group = group_of(client, transfer);
     const struct pace_overdrawn ahead = {
         .prompt_count = group->prompt_count,

@@ -66,8 +66,10 @@ static struct pressure_claim claim_of_long_request(struct client *client, size_t
     // The worker's vector already has the arguments that it has parsed.
     size_t count = sub_or_zero(min_u64(outline.argc, cap / ARGUMENT_MIN_BYTES),
                                client->worker->batch.requests[0].argc);
-    const struct command *row =
-        command_table_find(client->worker->network->modules->commands, outline.name);
+    const struct command_table *commands = client->worker->network->modules->commands;
+    const struct command *row = command_table_find(commands, outline.name);
+    const struct command_entry *container;
+    overdrawn_note_arriving(client, command_table_resolve(commands, &outline.name, 1, &container));
     struct pressure_claim claim = {
         .bytes = cap - client->in.cap + count * sizeof(struct bytes),
         .later_bytes = sub_or_zero(whole, cap),
@@ -400,8 +402,8 @@ static enum pressure_verdict claim_copies(struct client *client,
 
 /* While unread replies take the headroom, their clients add no more. Only the reply of a read can be
  * taken back. So once a reply of another command has exceeded the bound, its further calls take turns. */
-static bool must_wait_for_readers(struct client *client, const struct command_entry *entry) {
-    const struct command *row = entry->row;
+static bool must_wait_for_readers(struct client *client, const struct command_request *request) {
+    const struct command *row = request->entry->row;
     const struct session *session = &client->session;
     bool is_behind =
         (client_has_backlog(client) || client->room.unsent_bytes > 0) && !is_queueing(client);
@@ -410,7 +412,7 @@ static bool must_wait_for_readers(struct client *client, const struct command_en
                            : command_is_exec(row) && !transaction_only_reads(session);
     bool takes_turns = (session->transaction == NULL || is_compound) &&
                        !client->room.has_overdraft &&
-                       overdrawn_has_command(client->worker->network, entry);
+                       overdrawn_has_command(client->worker->network, request);
     if ((is_behind || takes_turns) && room_level() != PRESSURE_NORMAL &&
         (is_behind || !overdrawn_lets_pass(client, TRANSFER_REPLY)))
         return room_wait(client, 0) < ROOM_PATIENCE_MS || is_behind;
@@ -486,11 +488,12 @@ enum pressure_verdict room_for_command(struct client *client,
     struct session *session = &client->session;
     if (UNLIKELY(request->entry == NULL)) return PRESSURE_GO;
     const struct command *row = request->entry->row;
+    overdrawn_note_arriving(client, NULL);
     client->room.argument_count = request->argc;
     client->room.complete_bytes = request->wire.len + request->argc * sizeof(struct bytes) +
                                   (command_is_exec(row) ? transaction_bytes(session) : 0);
     room_count_overdraft(client);
-    if (pressure_level() != PRESSURE_NORMAL && must_wait_for_readers(client, request->entry))
+    if (pressure_level() != PRESSURE_NORMAL && must_wait_for_readers(client, request))
         return PRESSURE_WAIT;
     if (overfills_session(client, request))
         return room_wait(client, 0) < ROOM_PATIENCE_MS || session->awaits_owners ? PRESSURE_WAIT
