@@ -529,7 +529,8 @@ def commands_that_lack_little_are_served(run):
 def moves_and_scans_need_no_spare_copy(run):
     for fill, words, reply in (([['RPUSH', 'k', PAGE * 10]], ['LMOVE', 'k', 'to', 'LEFT', 'LEFT'], PAGE * 10),
                                ([['SADD', 'k', PAGE * 18]], ['SSCAN', 'k', 0], [b'0', [PAGE * 18]]),
-                               ([['SET', PAGE * 18, 1]], ['SCAN', 0, 'COUNT', 10 ** 6, 'MATCH', '?' * 9 + '*'], [b'0', [PAGE * 18]])):
+                               ([['SET', PAGE * 18, 1]], ['SCAN', 0, 'COUNT', 10 ** 6, 'MATCH', '?' * 9 + '*'],
+                                [b'0', [PAGE * 18]])):
         run.start({'maxmemory-policy': 'noeviction'})
         run.client.call_all(fill)
         count = (95 * MB - int(run.node.info('memory')['mem_account_data'])) // 2100
@@ -931,6 +932,7 @@ def bursts_of_writes_drop_no_replica(run):
     run.start_full({'repl-diskless-sync-delay': 0})
     replica = run.lab.node()
     replica.follow(run.node, PATIENCE_S)
+    time.sleep(1.5)  # An idle replica acknowledges nothing new.
     run.together(*[expect(b'OK', ['SET', 'k', PAGE[:300000]], times=100)] * 40)
     run.node.wait_replicated(replica, timeout=PATIENCE_S)
     assert run.node.info('stats')['sync_full'] == '1'

@@ -11,7 +11,7 @@
 enum {
     WAIT_MAX_MS = BRAKE_FULL_RATE * 3 / 4,
     PACE_MS = SECOND_MS, /* A replica keeps pace if it takes all that it lacks in this time. */
-    STOP_MS = 100,       /* Writers stay stopped for so long after its last progress. */
+    STOP_MS = 250,       /* Writers stay stopped for so long after its last read. */
     GIVE_UP_MS = 10 * 60 * SECOND_MS,
     LOG_PERIOD_MS = 60 * SECOND_MS,
 };
@@ -35,41 +35,40 @@ static bool may_slow_writers(const struct replica *replica, uint64_t now_ms) {
            now_ms >= atomic_load(&replication->downstream->slows_from_ms);
 }
 
-/* Whether only the memory limit is against the replica's lag, and the replica keeps pace. */
-static bool is_in_burst(struct replica *replica, uint64_t now_ms) {
+bool back_pressure_spares(struct replica *replica) {
+    struct replica_burst *burst = &replica->burst;
+    uint64_t now_ms = clock_monotonic_ms();
     uint64_t lag = journal_reader_lag(replica->reader);
-    if (lag <= replicas_lag_max(replica->replication) ||
+    uint64_t offset = journal_reader_offset(replica->reader);
+    if (!may_slow_writers(replica, now_ms) ||
         lag > replicas_configured_lag_max(replica->replication))
         return false;
-    uint64_t offset = journal_reader_offset(replica->reader);
-    if (offset >= replica->burst.end_offset) {
-        replica->burst.end_offset = offset + lag;
-        replica->burst.since_ms = now_ms;
+    if (burst->read_ms == 0) burst->read_ms = now_ms;
+    if (offset >= burst->end_offset) {
+        burst->end_offset = offset + lag;
+        burst->since_ms = now_ms;
     }
-    return now_ms < replica->burst.since_ms + PACE_MS;
+    if (now_ms >= burst->since_ms + PACE_MS || now_ms >= burst->read_ms + STOP_MS ||
+        !pressure_fits(PRESSURE_FINISH, 1))
+        return false;
+    replica->slows_writers = burst->stops_writers = true;
+    pressure_slow_writers(BRAKE_REPLICA, 0, burst->read_ms + STOP_MS - now_ms);
+    return true;
 }
 
-bool back_pressure_spares(struct replica *replica) {
-    uint64_t now_ms = clock_monotonic_ms();
-    // The stream may use the margin only while writers are stopped.
-    bool is_stopped = now_ms < replica->burst.stopped_until_ms;
-    return may_slow_writers(replica, now_ms) && is_in_burst(replica, now_ms) &&
-           pressure_fits(is_stopped ? PRESSURE_FINISH : PRESSURE_WORK, 1);
+void back_pressure_note_read(struct replica *replica, uint64_t now_ms) {
+    uint64_t lag = journal_reader_lag(replica->reader);
+    replica->burst.read_ms = lag == 0 ? 0 : now_ms;
+    if (LIKELY(!replica->burst.stops_writers)) return;
+    if (lag > replicas_lag_max(replica->replication) && back_pressure_spares(replica)) return;
+    replica->burst.stops_writers = false;
+    pressure_slow_writers(BRAKE_REPLICA, BRAKE_FULL_RATE, 0);
 }
 
 void back_pressure_note_progress(struct replica *replica, uint64_t lasting_ms) {
     uint64_t now_ms = clock_monotonic_ms();
     replica->slows_writers = false;
     if (!may_slow_writers(replica, now_ms)) return;
-    if (UNLIKELY(is_in_burst(replica, now_ms))) {
-        replica->slows_writers = true;
-        replica->burst.stopped_until_ms = now_ms + STOP_MS;
-        return pressure_slow_writers(BRAKE_REPLICA, 0, STOP_MS);
-    }
-    if (UNLIKELY(now_ms < replica->burst.stopped_until_ms)) {
-        replica->burst.stopped_until_ms = 0;
-        pressure_slow_writers(BRAKE_REPLICA, BRAKE_FULL_RATE, 0);
-    }
     double strength = (nearness(replica) - 0.5) * 4; // Full at three quarters.
     if (LIKELY(strength <= 0)) return;
     replica->slows_writers = true;

@@ -202,8 +202,10 @@ static void feed_advance(void *state, size_t count) {
         break;
     case FEED_JOURNAL:
         journal_reader_advance(replica->reader, count);
+        uint64_t now_ms = clock_monotonic_ms();
+        back_pressure_note_read(replica, now_ms);
         // The kernel may take some bytes for a stalled replica, too.
-        if (clock_monotonic_ms() < replica->advanced_ms + WORKS_AFTER_ACK_MS)
+        if (now_ms < replica->advanced_ms + WORKS_AFTER_ACK_MS)
             back_pressure_note_progress(replica, WORKS_AFTER_READ_MS);
         if (LIKELY(replica->state == REPLICA_ONLINE)) break;
         atomic_store(&replica->pair.sent_offset, journal_reader_offset(replica->reader));

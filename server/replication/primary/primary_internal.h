@@ -87,6 +87,14 @@ struct replica_sync {
     size_t file_sent;
 };
 
+/* For a lag above what the memory limit leaves for the stream; see back_pressure.c. */
+struct replica_burst {
+    uint64_t read_ms;    /* When the replica last took a part of the stream. 0: it took all. */
+    uint64_t end_offset; /* Where the stream ended */
+    uint64_t since_ms;   /* at this time. */
+    bool stops_writers;
+};
+
 /* One replica link. Its worker owns it. The list, and the members that other threads read, are
  * protected by the replication's lock. */
 struct replica {
@@ -115,11 +123,7 @@ struct replica {
     uint64_t advanced_ms;     /* When its acknowledged offset last rose. */
     uint64_t next_warning_ms; /* That it slows the writers. */
     bool slows_writers;       /* Its last progress did. */
-    struct {                  /* While it lacks more than the memory limit leaves for the stream: */
-        uint64_t end_offset;  /* the end of the stream */
-        uint64_t since_ms;    /* at this time. */
-        uint64_t stopped_until_ms; /* Writers wait for it until then. */
-    } burst;
+    struct replica_burst burst;
 };
 
 static inline bool replica_can(const struct replica *replica, unsigned capabilities) {
@@ -378,7 +382,9 @@ void replica_channel_continue(struct replica *main_link, struct journal_reader *
 /* The replica has taken or applied more of the stream. If it is far behind, writers are slowed for
  * `lasting_ms`. Own worker. */
 void back_pressure_note_progress(struct replica *replica, uint64_t lasting_ms);
-/* Whether the replica stays although it lacks more than replicas_lag_max. Own worker. */
+/* After each part of the stream that its socket has taken. Own worker. */
+void back_pressure_note_read(struct replica *replica, uint64_t now_ms);
+/* For a replica that lacks more than replicas_lag_max. True: it stays, and writers stop. Own worker. */
 bool back_pressure_spares(struct replica *replica);
 /* It is dropped for its lag. Own worker. */
 void back_pressure_note_drop(const struct replica *replica);

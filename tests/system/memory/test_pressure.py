@@ -208,7 +208,8 @@ def test_a_backlog_that_the_limit_lowers_is_shown_and_not_saved(lab):
 def test_a_pop_that_waits_for_memory_takes_nothing_for_a_client_that_has_left(lab):
     node = start(lab, {'maxmemory-policy': 'noeviction'})
     with node.connect() as connection, node.connect() as reader:
-        connection.call_all([['RPUSH', 'k', bytes(8 * MB)], ['HSET', 'page', 'f', bytes(10 * MB)], ['SET', 'more', bytes(12 * MB)]])
+        connection.call_all([['RPUSH', 'k', bytes(8 * MB)], ['HSET', 'page', 'f', bytes(10 * MB)]])
+        connection.call('SET', 'more', bytes(12 * MB))
         reader.call('CLIENT', 'NO-EVICT', 'ON')
         reader.send('HGET', 'page', 'f')  # Its unread reply has the memory for which the pop waits.
         wait_for(lambda: b'cmd=hget' in connection.call('CLIENT', 'LIST'), 'the reply is made')

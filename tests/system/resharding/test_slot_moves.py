@@ -321,7 +321,10 @@ def test_imported_keys_are_neither_expired_nor_evicted_nor_flushed(lab):
         target.call('CONFIG', 'SET', 'maxmemory-policy', 'allkeys-random', 'maxmemory', 1)
         assert stream.is_silent()
         target.call('CONFIG', 'SET', 'maxmemory', 0)
-        assert stream.call('PERSIST', key) == 1
+        assert stream.call('RENAME', key, key) == b'OK'
+        stream.call('DEL', key)
+        with pytest.raises(ReplyError, match='no such key'):
+            stream.call('RENAME', key, key)
 
 
 def test_a_server_of_another_kind_is_named_as_the_reason(lab):
