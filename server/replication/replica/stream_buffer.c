@@ -25,8 +25,8 @@ static uint64_t memory_max(const struct replication *replication) {
     if (max == 0) max = replication_output_limit(replication).hard_bytes;
     if (max == 0) max = MEMORY_DEFAULT_BYTES;
     max = lower_limit(max, replication_memory_limit(replication) / SHARES_OF_MEMORY_LIMIT);
-    // The account's other half is for the backlog.
-    return pressure_cap(SHARE_SYNC_BUFFER, max);
+    // The account's other half is for the backlog. The stream may have left only the last margin.
+    return pressure_cap_queue(SHARE_SYNC_BUFFER, max);
 }
 
 void catch_up_note_change(struct replication *replication) {
