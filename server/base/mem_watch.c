@@ -60,6 +60,12 @@ void mem_watch_allow(size_t bytes) {
     }
 }
 
+void mem_watch_exempt(size_t bytes) {
+    if (!watch.is_measuring) mem_watch_allow(0);
+    for (int meter = 0; meter < METER_COUNT; meter++)
+        watch.granted_until[meter] += (int64_t)bytes;
+}
+
 void mem_watch_alloc(size_t size) {
     if (LIKELY(watch.step_bytes == 0 || (watch.unchecked_bytes += size) < CHECK_BYTES)) return;
     watch.unchecked_bytes = 0;

@@ -10,6 +10,8 @@ void mem_watch_begin(size_t step_bytes);
 void mem_watch_end(void);
 /* The thread was granted so many bytes. */
 void mem_watch_allow(size_t bytes);
+/* The thread takes so many bytes beside its grants, for an account that has its own bound. */
+void mem_watch_exempt(size_t bytes);
 /* For mem.c, before a block is allocated with this size, and before one is freed. */
 void mem_watch_alloc(size_t size);
 void mem_watch_free(const void *block);

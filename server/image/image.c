@@ -41,14 +41,17 @@ struct image {
 
 /* -- output -- */
 
+bool image_store_may_grow(void) {
+    return pressure_fits(PRESSURE_RETAIN, 3 * (size_t)APPEND_BYTES + ledger_own_reservation());
+}
+
 /* The owner cancels a store that stays above its limit. */
 void image_store_await_spill(struct image_store *store) {
-    const size_t wanted = 3 * (size_t)APPEND_BYTES;
     for (;;) {
         store->options.grown(store->options.arg);
         struct stash_state state = stash_state(store->stash);
         if (store->is_cancelled || state.over_since_ms == 0 || state.error != 0 ||
-            pressure_fits(PRESSURE_RETAIN, wanted))
+            image_store_may_grow())
             return;
         nanosleep(&(struct timespec){.tv_nsec = SPILL_POLL_NS}, NULL);
     }

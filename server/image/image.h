@@ -90,6 +90,8 @@ struct image_store {
 void image_store_init(struct image_store *store, const struct image_store_options *options);
 void image_store_deinit(struct image_store *store); /* It has no images. May wait for the disk. */
 
+/* False: the process is short of memory, counting what the calling thread's command was granted. */
+bool image_store_may_grow(void);
 /* Waits for the stash's file while the stash is above its limit and the process is short of memory. */
 void image_store_await_spill(struct image_store *store);
 

@@ -206,7 +206,7 @@ struct stash_state stash_state(const struct stash *stash) {
 /* -- bytes -- */
 
 static void add_chunk(struct stash *stash, struct stash_tail *tail) {
-    mem_watch_allow(CHUNK_BYTES); // The stash's owner keeps it within the bound of its account.
+    mem_watch_exempt(CHUNK_BYTES); // The stash's owner bounds it, and leaves the command its grant.
     struct stash_chunk *chunk = ledger_alloc(stash->account, sizeof(*chunk));
     *chunk = (struct stash_chunk){.data = ledger_alloc(stash->account, CHUNK_BYTES)};
     pthread_mutex_lock(&stash->lock);

@@ -42,7 +42,10 @@ static size_t stash_limit_bytes(const struct snapshot_pass *pass, size_t limit,
     size_t share = share_bytes(pass);
     if (share == 0 || stash_state(pass->store.stash).error != 0) return limit;
     size_t least = LIMIT_MIN_BYTES + pressure_share(SHARE_STASH_MIN);
-    bool has_room = share > orphan_bytes + least && pressure_level() != PRESSURE_CRITICAL;
+    // A write that saves old parts has still to allocate what it was granted.
+    size_t granted = ledger_own_reservation();
+    bool has_room = share > orphan_bytes + least && pressure_level() != PRESSURE_CRITICAL &&
+                    (granted == 0 || pressure_fits(PRESSURE_WORK, granted));
     size_t left = has_room ? share - orphan_bytes : least;
     return left < limit ? left : limit;
 }
@@ -64,7 +67,8 @@ static const char *reason_to_fail(struct snapshot_pass *pass, const struct stash
     bool is_over_option = atomic_load(&pass->snapshotter->size_for_buffer) == 0 && option != 0 &&
                           stash->memory_bytes > option;
     if (stash->over_since_ms != 0 && now_ms >= stash->over_since_ms + GRACE_MS &&
-        (is_over_option || !pressure_fits(PRESSURE_RETAIN, 1)))
+        (is_over_option ||
+         !(stash->error == 0 ? image_store_may_grow() : pressure_fits(PRESSURE_RETAIN, 1))))
         return stash->error != 0 ? strerror(stash->error) : "the disk is too slow";
     return pressure_fits(PRESSURE_WORK, 1) && pressure_fits(PRESSURE_FINISH, 1)
                ? NULL

@@ -223,7 +223,8 @@ static void note_growth(void *arg) {
     bool is_late =
         stash.error == 0 && clock_monotonic_ms() >= stash.over_since_ms + MEMORY_PATIENCE_MS;
     if (stash.over_since_ms != 0 &&
-        !pressure_fits(is_late ? PRESSURE_RETAIN : PRESSURE_FINISH, COMMAND_WRITER_LONG_BYTES))
+        !(is_late ? image_store_may_grow()
+                  : pressure_fits(PRESSURE_FINISH, COMMAND_WRITER_LONG_BYTES)))
         stream->store.is_cancelled = true;
     wake(stream);
 }
