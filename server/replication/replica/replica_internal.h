@@ -127,6 +127,9 @@ void stream_errors_forget(struct replication *replication); /* There is a new ta
 
 /* Before `len` bytes of the stream are applied. False: they wait (`waits_for_pass`), or the link has ended. */
 bool stream_room_admit(struct replication *replication, size_t len);
+/* The same between two of their commands, since short ones can make long values. `*inout_asked_at` is
+ * mem_thread_bytes at the last question. */
+bool stream_room_admit_more(struct replication *replication, int64_t *inout_asked_at);
 
 /* -- stream.c -- */
 

@@ -6,6 +6,7 @@
 #include "server/base/clock.h"
 #include "server/base/ledger.h"
 #include "server/base/log.h"
+#include "server/base/mem.h"
 #include "server/base/number.h"
 #include "server/replication/replica/replica_internal.h"
 #include "server/snapshot/module_data.h"
@@ -329,13 +330,14 @@ static size_t apply(struct replication *replication, struct bytes bytes) {
     primary->has_getack = false;
     dispatch_batch_begin(replication->worker);
     size_t replayed = 0;
+    int64_t asked_at = mem_thread_bytes();
     // One command runs before each batch, so that eviction runs under maxmemory.
     while (!primary_link_is_stale(primary) &&
            apply_one(replication, &primary->request, &is_broken)) {
         if (turn_should_yield(turn)) turn_yield(turn);
         if (may_apply(primary) && !skipped_keys_exist(replication->modules->snapshotter))
             replayed += apply_many(primary);
-        if (!may_apply(primary)) break;
+        if (!may_apply(primary) || !stream_room_admit_more(replication, &asked_at)) break;
     }
     primary->is_applying = false;
     primary->batch = bytes_of(NULL, 0);

@@ -6,6 +6,7 @@
 #include "server/aof/aof.h"
 #include "server/base/clock.h"
 #include "server/base/log.h"
+#include "server/base/mem.h"
 #include "server/base/minmax.h"
 #include "server/base/pressure/pressure.h"
 #include "server/dispatch/execution/command_room.h"
@@ -62,4 +63,15 @@ bool stream_room_admit(struct replication *replication, size_t len) {
     primary_link_drop(replication, true);
     stream_errors_wait(replication);
     return false;
+}
+
+bool stream_room_admit_more(struct replication *replication, int64_t *inout_asked_at) {
+    const struct primary_link *primary = &replication->primary;
+    if (LIKELY(!pressure_is_limited()) || primary->apply_at != primary->unit_at ||
+        primary->apply_at == primary->batch.len ||
+        mem_thread_bytes() < *inout_asked_at + COMMAND_ROOM_LONG_BYTES)
+        return true;
+    *inout_asked_at = mem_thread_bytes();
+    return stream_room_admit(
+        replication, max_u64(primary->batch.len - primary->apply_at, COMMAND_ROOM_LONG_BYTES));
 }
