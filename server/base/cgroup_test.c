@@ -1,7 +1,9 @@
 #include <limits.h>
 #include <stdio.h>
 #include <stdlib.h>
+#include <sys/mman.h>
 #include <sys/stat.h>
+#include <sys/wait.h>
 #include <unistd.h>
 
 #include <criterion/criterion.h>
@@ -167,4 +169,17 @@ Test(memory_limit, the_kernel_holds_what_it_can_not_take_back) {
     memory_limit_find_group(machine.root, &group);
     cr_expect(group.has_hidden_parents);
     destroy(&machine);
+}
+
+Test(memory_limit, a_child_measures_its_own_memory) {
+    enum { GROWTH_BYTES = 32 << 20 };
+    uint64_t before = memory_limit_usage();
+    pid_t child = fork();
+    if (child == 0) {
+        void *pages = mmap(NULL, GROWTH_BYTES, PROT_READ | PROT_WRITE,
+                           MAP_PRIVATE | MAP_ANONYMOUS | MAP_POPULATE, -1, 0);
+        _exit(pages == MAP_FAILED || memory_limit_usage() < before + GROWTH_BYTES / 2);
+    }
+    int status = -1;
+    cr_assert(waitpid(child, &status, 0) == child && status == 0);
 }

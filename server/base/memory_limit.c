@@ -1,6 +1,7 @@
 #include "server/base/memory_limit.h"
 
 #include <fcntl.h>
+#include <pthread.h>
 #include <stdatomic.h>
 #include <stdlib.h>
 #include <string.h>
@@ -98,14 +99,25 @@ uint64_t memory_limit_kernel_objects_max(const struct memory_group *group) {
 }
 
 /* The file stays open: opening costs more than reading, and fails when descriptors have run out. */
+static _Atomic int statm_fd = -1;
+
+/* A child, such as the daemon, would read its parent's file. */
+static void close_statm(void) {
+    int fd = atomic_exchange(&statm_fd, -1);
+    if (fd >= 0) close(fd);
+}
+
 static int open_statm(void) {
-    static _Atomic int statm_fd = -1;
     int fd = statm_fd;
     if (fd >= 0) return fd;
     int opened = open("/proc/self/statm", O_RDONLY | O_CLOEXEC);
-    if (opened < 0 || atomic_compare_exchange_strong(&statm_fd, &fd, opened)) return opened;
-    close(opened);
-    return fd;
+    if (opened < 0) return opened;
+    if (!atomic_compare_exchange_strong(&statm_fd, &fd, opened)) {
+        close(opened);
+        return fd;
+    }
+    pthread_atfork(NULL, NULL, close_statm);
+    return opened;
 }
 
 struct resident_memory memory_limit_resident(void) {
