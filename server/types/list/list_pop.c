@@ -152,7 +152,6 @@ static void move_element(struct command_context *context, const struct move *mov
     if (!command_room_require(context, (is_same ? 3 : 2) * text.len))
         return list_cursor_end(&cursor);
     reply_bulk(context->reply, text);
-    if (context->reply->lacking_bytes > 0) return list_cursor_end(&cursor);
     struct buffer copy = {0};
     if (is_same) buffer_append_bytes(&copy, text);
 
