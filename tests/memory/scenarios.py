@@ -1115,11 +1115,22 @@ def replica_gets_writes_that_do_not_fit_beside_their_copies(run):
 
 @scenario
 def replica_of_a_larger_primary(run):
-    for words, count in ("'SET', n, ARGV[2]", 75000), ("'SETRANGE', n, 4000, 'x'", 50000):
+    primary = run.lab.node({'repl-diskless-sync-delay': 0})
+    run.start()
+    run.node.follow(primary, PATIENCE_S)
+    repeat(run.connect(primary), "'SET', n, ARGV[2]", 75000, PAGE[:2000])
+    wait_for(lambda: run.node.info('memory')['mem_refusals'] != '0', 'it refuses the stream', PATIENCE_S)
+
+
+@scenario
+def replica_of_a_larger_primary_gets_a_burst(run):
+    for commands in ((['SET', n, PAGE[:2000]] for n in range(75000)), (['SETRANGE', n, 100000, 'x'] for n in range(2000))):
         primary = run.lab.node({'repl-diskless-sync-delay': 0})
         run.start()
         run.node.follow(primary, PATIENCE_S)
-        repeat(run.connect(primary), words, count, PAGE[:2000])
+        run.node.pause()  # It will get the stream in long pieces.
+        run.connect(primary).call_all(commands)
+        run.node.resume()
         wait_for(lambda: run.node.info('memory')['mem_refusals'] != '0', 'it refuses the stream', PATIENCE_S)
         run.node.kill()
 
