@@ -466,7 +466,14 @@ const char *selector_apply(struct selector *selector, const struct rule_set *rul
 
 /* -- checks -- */
 
+/* A command whose tag stands for a write to any key carries other commands, as STANDBY APPLY does. */
+static bool carries_commands(const struct command *row) {
+    return (row->keys[0].flags & (KEY_NOT_KEY | KEY_UPDATE)) == (KEY_NOT_KEY | KEY_UPDATE);
+}
+
 static bool allows_command(const struct selector *selector, const struct access_request *request) {
+    // Carried commands are not checked, so a user that lacks any command could run it this way.
+    if (carries_commands(request->row)) return selector->has_all_commands;
     if (has_command(selector, request->command_id)) return true;
     if ((request->row->flags & COMMAND_NO_AUTH) != 0) return true;
     if (request->argc < 2) return false;

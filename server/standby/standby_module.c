@@ -165,7 +165,7 @@ static const struct argument positions_arguments[] = {TEXT("positions"), {.name 
 static const struct argument status_arguments[] = {OPTIONAL("tag"), {.name = NULL}};
 
 enum { INTERNAL = COMMAND_ADMIN | COMMAND_NO_SCRIPT | COMMAND_SYSTEM };
-/* A batch may read and write any key. */
+/* A batch may run any write on any key, so the ACL demands all commands and all keys for this tag. */
 enum { TAG_OF_BATCH = KEY_NOT_KEY | KEY_RW | KEY_ACCESS | KEY_UPDATE };
 
 /* A tag only routes the command to the owner of its slot. */
@@ -263,6 +263,7 @@ static const struct command subcommands[] = {
         .group = GROUP_SERVER,
         .flags = INTERNAL | COMMAND_NO_MULTI,
         .keys = KEYS_AT(2, TAG_OF_BATCH),
+        .databases = DATABASES_ALL,
         .container = "standby",
         .handler = standby_command_stage,
         .since = "8.0.0",

@@ -342,8 +342,8 @@ def test_a_large_slot_stays_whole_if_its_copy_has_a_database_that_the_standby_la
         pair.assert_equal()
 
 
-def test_a_batch_needs_the_right_to_read_and_write_all_keys(lab):
-    with make_pair(lab) as pair:
+def test_a_batch_needs_all_commands_keys_and_databases(lab):
+    with make_pair(lab, options={'cluster-databases': 2}) as pair:
         pair.follow()
         pair.assert_equal()
         pair.kill()
@@ -351,8 +351,10 @@ def test_a_batch_needs_the_right_to_read_and_write_all_keys(lab):
         node.call('CLIENT', 'KILL', 'TYPE', 'normal')
         position = position_of(node, slot)
         requests = [['STAGE', 'a', 7, 0, 'bytes'], ['APPLY', 'a', f'{slot}-{slot}', position, position, 'REPLACE', '']]
-        for rules, is_allowed in (['~a*'], False), (['%R~*'], False), (['%W~*'], False), (['%R~*', '%W~*'], True), (['~*'], True):
-            node.call('ACL', 'SETUSER', 'follower', 'on', 'nopass', '+@all', 'resetkeys', *rules)
+        refused = '~a*', '%R~*', '%W~*', '~* -set', '~* -@all +@write +standby', '~a* (~* +standby)', '~* db=0'
+        for rules in *refused, '%R~* %W~*', '~*', '~* &*':
+            is_allowed = rules not in refused
+            node.call('ACL', 'SETUSER', 'follower', 'reset', 'on', 'nopass', '+@all', *rules.split())
             with node.connect() as connection:
                 connection.call('AUTH', 'follower', 'any')
                 assert connection.call('STANDBY', 'STATUS', 'a')
