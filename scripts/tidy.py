@@ -144,6 +144,7 @@ WRITABLE = {
     ('base', 'shared_arenas'): 'which arenas of the allocator loaders and workers share',
     ('base', 'arena_stay'): 'how long the calling thread stays in its arena',
     ('base', 'statm_fd'): 'the file that tells the resident memory of the process',
+    ('upkeep', 'logged_error'): 'why the control groups, which belong to the process, could not be read the last time',
     ('base', 'process'): 'the memory limit and what is known of its use: like the ledger, there is one a process',
     ('base', 'pressure_word'): 'the level of that memory, which each command reads',
     ('base', 'watch'): 'what the command of the calling thread has asked for, for assertions',

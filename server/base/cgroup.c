@@ -4,16 +4,37 @@
 #include <errno.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/stat.h>
 #include <unistd.h>
 
 enum { FOLDER_MAX = 3 * PATH_MAX };
+
+static void note_failure(struct cgroup *group, const char *name, int error) {
+    struct cgroup_failure *failure = group->failure;
+    if (failure == NULL || failure->error != 0) return;
+    failure->error = error;
+    snprintf(failure->path, sizeof(failure->path), "%s/%s", group->folder, name);
+}
 
 FILE *cgroup_open(struct cgroup *group, const char *name) {
     char path[FOLDER_MAX + NAME_MAX];
     snprintf(path, sizeof(path), "%s/%s", group->folder, name);
     FILE *file = fopen(path, "re");
-    if (file == NULL && errno != ENOENT && errno != EACCES) group->has_failed = true;
+    if (file == NULL && errno != ENOENT) note_failure(group, name, errno);
     return file;
+}
+
+bool cgroup_read_numbers(struct cgroup *group, const char *name, char *out_line, int cap) {
+    FILE *file = cgroup_open(group, name);
+    if (file == NULL) return false;
+    int error = fgets(out_line, cap, file) != NULL ? 0 : ferror(file) ? errno : ENODATA;
+    fclose(file);
+    if (error == 0) {
+        size_t len = strncmp(out_line, "max", 3) == 0 ? 3 : strspn(out_line, "-0123456789");
+        if (len == 0 || strchr(" \n", out_line[len]) == NULL) error = EINVAL;
+    }
+    if (error != 0) note_failure(group, name, error);
+    return error == 0;
 }
 
 /* -- the kernel's formats -- */
@@ -78,6 +99,7 @@ bool cgroup_parse_membership(const char *line, const char *controller,
 
 /* -- finding the process's group -- */
 
+/* Fills `process` for the version that `is_unified` names. */
 static bool read_membership(struct cgroup *self, const char *controller,
                             struct cgroup_hierarchy *inout) {
     FILE *file = cgroup_open(self, "cgroup");
@@ -124,50 +146,67 @@ static bool search_group(char folder[FOLDER_MAX], const char *ups, const char *p
 }
 
 /* Extends the mounted folder to that of the process's group. If the group is not below the mounted
- * one, a container has mounted its own group under another name, and the folder stays. */
-static void descend(const struct cgroup_hierarchy *hierarchy, char folder[FOLDER_MAX]) {
+ * one, a container has mounted its own group under another name, and the folder stays. Returns
+ * false if a search for the group has not found it. */
+static bool descend(const struct cgroup_hierarchy *hierarchy, char folder[FOLDER_MAX]) {
     size_t root_len = strcmp(hierarchy->root, "/") == 0 ? 0 : strlen(hierarchy->root);
     const char *below = hierarchy->process + root_len;
     if (strncmp(hierarchy->process, hierarchy->root, root_len) == 0 &&
         (*below == '/' || *below == '\0')) {
         size_t len = strlen(folder);
-        if (strncmp(below, "/..", 3) != 0) snprintf(folder + len, FOLDER_MAX - len, "%s", below);
+        if (strncmp(below, "/..", 3) == 0) return false;
+        snprintf(folder + len, FOLDER_MAX - len, "%s", below);
     } else if (strncmp(hierarchy->root, "/..", 3) == 0) {
-        search_group(folder, hierarchy->root, hierarchy->process);
+        return search_group(folder, hierarchy->root, hierarchy->process);
     }
+    return true;
 }
 
+/* Returns whether this mount shows the process's own group. */
 static bool walk_up(const char *root, const struct cgroup_hierarchy *hierarchy,
-                    void (*visit)(void *arg, struct cgroup *group), void *arg) {
+                    void (*visit)(void *arg, struct cgroup *group), void *arg,
+                    struct cgroup_failure *failure) {
     char folder[FOLDER_MAX];
     snprintf(folder, sizeof(folder), "%s%s", root, hierarchy->folder);
+    // A mount may be a single file: systemd mounts memory.pressure so, to make it writable.
+    struct stat status;
+    if (stat(folder, &status) == 0 && !S_ISDIR(status.st_mode)) return false;
     size_t top_len = strlen(folder);
-    descend(hierarchy, folder);
-    struct cgroup group = {.folder = folder, .is_unified = hierarchy->is_unified};
+    bool is_shown = descend(hierarchy, folder) && stat(folder, &status) == 0;
+    struct cgroup group = {folder, hierarchy->is_unified, failure};
     for (;;) {
         visit(arg, &group);
         char *parent = strrchr(folder, '/');
-        if (parent == NULL || strlen(folder) <= top_len) return !group.has_failed;
+        if (parent == NULL || strlen(folder) <= top_len) return is_shown;
         *parent = '\0';
     }
 }
 
-bool cgroup_walk(const char *root, const char *controller,
-                 void (*visit)(void *arg, struct cgroup *group), void *arg) {
+void cgroup_walk(const char *root, const char *controller,
+                 void (*visit)(void *arg, struct cgroup *group), void *arg,
+                 struct cgroup_failure *out_failure) {
+    out_failure->error = 0;
     char folder[FOLDER_MAX];
     snprintf(folder, sizeof(folder), "%s/proc/self", root);
-    struct cgroup self = {.folder = folder};
+    struct cgroup self = {.folder = folder, .failure = out_failure};
+    // A controller belongs to version 2 unless a hierarchy of version 1 has it.
+    struct cgroup_hierarchy hierarchy = {.is_unified = false};
+    bool is_unified = !read_membership(&self, controller, &hierarchy);
+    hierarchy.is_unified = is_unified;
+    if (is_unified && !read_membership(&self, controller, &hierarchy)) return;
+
     FILE *file = cgroup_open(&self, "mountinfo");
-    struct cgroup_hierarchy hierarchy;
-    bool is_complete = true;
+    bool is_shown = false;
     char *line = NULL;
     size_t cap = 0;
     while (file != NULL && getline(&line, &cap, file) > 0) {
-        if (cgroup_parse_mount(line, controller, &hierarchy) &&
-            read_membership(&self, controller, &hierarchy))
-            is_complete &= walk_up(root, &hierarchy, visit, arg);
+        if (cgroup_parse_mount(line, controller, &hierarchy) && hierarchy.is_unified == is_unified)
+            is_shown |= walk_up(root, &hierarchy, visit, arg, out_failure);
     }
     free(line);
     if (file != NULL) fclose(file);
-    return is_complete && !self.has_failed;
+    if (is_shown || out_failure->error != 0) return;
+    out_failure->error = ENOENT;
+    snprintf(out_failure->path, sizeof(out_failure->path), "the mount of the group %.1024s",
+             hierarchy.process);
 }

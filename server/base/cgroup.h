@@ -10,22 +10,33 @@
 #include <stdbool.h>
 #include <stdio.h>
 
+/* The first thing that a walk could not read. A limit may have been missed because of it. */
+struct cgroup_failure {
+    int error;           /* An errno; 0: the walk was complete. */
+    char path[PATH_MAX]; /* A file, or words for the mount that is missing. */
+};
+
 /* One group on the way from the process to the top. */
 struct cgroup {
     const char *folder;
-    bool is_unified; /* Version 2. */
-    bool has_failed; /* Set by cgroup_open: a file exists, but could not be opened. */
+    bool is_unified;                /* Version 2. */
+    struct cgroup_failure *failure; /* NULL: failures are not recorded. */
 };
 
-/* Calls `visit` for the process's group and each visible group above it, in every hierarchy that
- * may have `controller` ("cpu", "memory"). `root` is a prefix for the names of all files: "" except
- * in tests. Returns false if a file could not be opened for another reason than its absence, such
- * as a lack of file descriptors: a limit may have been missed then. */
-bool cgroup_walk(const char *root, const char *controller,
-                 void (*visit)(void *arg, struct cgroup *group), void *arg);
+/* Calls `visit` for the process's group and each visible group above it, in the hierarchy that has
+ * `controller` ("cpu", "memory"). `root` is a prefix for the names of all files: "" except in
+ * tests. The walk goes on after a failure. It also fails if no mount shows the process's group. */
+void cgroup_walk(const char *root, const char *controller,
+                 void (*visit)(void *arg, struct cgroup *group), void *arg,
+                 struct cgroup_failure *out_failure);
 
-/* Opens one of the group's files for reading. NULL if it can't. */
+/* Opens one of the group's files for reading. NULL if it can't, which is a failure unless the file
+ * is absent: a group has the files of its enabled controllers only. */
 FILE *cgroup_open(struct cgroup *group, const char *name);
+
+/* Reads a file that has one line of numbers, or "max" in place of the first. False if the file is
+ * absent, or after a failure. */
+bool cgroup_read_numbers(struct cgroup *group, const char *name, char *out_line, int cap);
 
 /* -- the kernel's formats -- */
 

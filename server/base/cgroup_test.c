@@ -1,3 +1,4 @@
+#include <errno.h>
 #include <limits.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -8,6 +9,7 @@
 
 #include <criterion/criterion.h>
 
+#include "server/base/cgroup.h"
 #include "server/base/cpu_quota.h"
 #include "server/base/memory_limit.h"
 
@@ -46,14 +48,19 @@ static void destroy(const struct machine *machine) {
 static const char unified_mount[] =
     "29 23 0:26 / /sys/fs/cgroup rw,nosuid shared:4 - cgroup2 cgroup2 rw,nsdelegate\n";
 
+static unsigned cpu_quota(const struct machine *machine) {
+    struct cgroup_failure failure;
+    return cpu_quota_read(machine->root, &failure);
+}
+
 Test(cpu_quota, is_none_where_nothing_says_so) {
     struct machine machine = create();
-    cr_expect_eq(cpu_quota_read(machine.root), 0);
+    cr_expect_eq(cpu_quota(&machine), 0);
     put(&machine, "/proc/self/mountinfo", unified_mount);
     put(&machine, "/proc/self/cgroup", "0::/a\n");
-    cr_expect_eq(cpu_quota_read(machine.root), 0);
+    cr_expect_eq(cpu_quota(&machine), 0);
     put(&machine, "/sys/fs/cgroup/a/cpu.max", "max 100000\n");
-    cr_expect_eq(cpu_quota_read(machine.root), 0);
+    cr_expect_eq(cpu_quota(&machine), 0);
     destroy(&machine);
 }
 
@@ -62,12 +69,11 @@ Test(cpu_quota, is_the_lowest_on_the_way_up) {
     put(&machine, "/proc/self/mountinfo", unified_mount);
     put(&machine, "/proc/self/cgroup", "0::/system.slice/a.service\n");
     put(&machine, "/sys/fs/cgroup/system.slice/a.service/cpu.max", "800000 100000\n");
-    cr_expect_eq(cpu_quota_read(machine.root), 8);
+    cr_expect_eq(cpu_quota(&machine), 8);
     put(&machine, "/sys/fs/cgroup/system.slice/cpu.max", "250000 100000\n");
-    cr_expect_eq(cpu_quota_read(machine.root), 3,
-                 "two and a half are three that rest now and then");
+    cr_expect_eq(cpu_quota(&machine), 3, "two and a half are three that rest now and then");
     put(&machine, "/sys/fs/cgroup/cpu.max", "5000 100000\n");
-    cr_expect_eq(cpu_quota_read(machine.root), 1);
+    cr_expect_eq(cpu_quota(&machine), 1);
     destroy(&machine);
 }
 
@@ -79,9 +85,9 @@ Test(cpu_quota, is_found_in_the_old_hierarchies) {
     put(&machine, "/proc/self/cgroup", "5:cpuset:/docker/x\n4:cpu,cpuacct:/docker/x\n0::/\n");
     put(&machine, "/sys/fs/cgroup/cpu,cpuacct/cpu.cfs_quota_us", "-1\n");
     put(&machine, "/sys/fs/cgroup/cpu,cpuacct/cpu.cfs_period_us", "100000\n");
-    cr_expect_eq(cpu_quota_read(machine.root), 0);
+    cr_expect_eq(cpu_quota(&machine), 0);
     put(&machine, "/sys/fs/cgroup/cpu,cpuacct/cpu.cfs_quota_us", "200000\n");
-    cr_expect_eq(cpu_quota_read(machine.root), 2);
+    cr_expect_eq(cpu_quota(&machine), 2);
     destroy(&machine);
 }
 
@@ -90,8 +96,9 @@ Test(cpu_quota, leaves_at_least_one_processor) {
 }
 
 static uint64_t memory_limit(const struct machine *machine) {
-    uint64_t bytes = 1;
-    cr_assert(memory_limit_read(machine->root, &bytes));
+    struct cgroup_failure failure;
+    uint64_t bytes = memory_limit_read(machine->root, 1, &failure);
+    cr_assert_eq(failure.error, 0, "%s", failure.path);
     return bytes;
 }
 
@@ -146,9 +153,52 @@ Test(memory_limit, is_unknown_while_a_file_fails_to_open) {
     put(&machine, "/proc/self/mountinfo", unified_mount);
     put(&machine, "/proc/self/cgroup", "0::/a\n");
     put(&machine, "/sys/fs/cgroup/a", "not a folder");
-    uint64_t bytes = 7;
-    cr_expect_not(memory_limit_read(machine.root, &bytes));
-    cr_expect_eq(bytes, 7);
+    struct cgroup_failure failure;
+    cr_expect_eq(memory_limit_read(machine.root, 7, &failure), 7);
+    cr_expect_eq(failure.error, ENOTDIR);
+    destroy(&machine);
+}
+
+Test(memory_limit, is_found_beside_the_mount_of_a_single_file) {
+    struct machine machine = create();
+    put(&machine, "/proc/self/mountinfo",
+        "29 23 0:26 / /cg ro - cgroup2 cgroup2 rw\n"
+        "30 29 0:26 /a/memory.pressure /cg/a/memory.pressure rw - cgroup2 cgroup2 rw\n");
+    put(&machine, "/proc/self/cgroup", "0::/a\n");
+    put(&machine, "/cg/a/memory.pressure", "some avg10=0.00\n");
+    put(&machine, "/cg/a/memory.max", "3000\n");
+    cr_expect_eq(memory_limit(&machine), 3000);
+    destroy(&machine);
+}
+
+Test(memory_limit, a_file_without_a_number_is_reported_and_hides_no_other_limit) {
+    struct machine machine = create();
+    struct cgroup_failure failure;
+    put(&machine, "/proc/self/mountinfo", unified_mount);
+    put(&machine, "/proc/self/cgroup", "0::/a\n");
+    put(&machine, "/sys/fs/cgroup/a/memory.max", "");
+    put(&machine, "/sys/fs/cgroup/a/cpu.max", "half 100000\n");
+    put(&machine, "/sys/fs/cgroup/memory.max", "3000\n");
+    put(&machine, "/sys/fs/cgroup/cpu.max", "200000 100000\n");
+    cr_expect_eq(memory_limit_read(machine.root, 0, &failure), 3000);
+    cr_expect(failure.error == ENODATA && strstr(failure.path, "/a/memory.max") != NULL);
+    cr_expect_eq(memory_limit_read(machine.root, 2000, &failure), 3000, "it may still rise");
+    cr_expect_eq(cpu_quota_read(machine.root, &failure), 2);
+    cr_expect(failure.error == EINVAL && strstr(failure.path, "/a/cpu.max") != NULL);
+    destroy(&machine);
+}
+
+Test(memory_limit, a_group_that_no_mount_shows_is_reported) {
+    struct machine machine = create();
+    struct cgroup_failure failure;
+    put(&machine, "/proc/self/mountinfo", unified_mount);
+    put(&machine, "/sys/fs/cgroup/cgroup.procs", "");
+    static const char *const memberships[] = {"0::/a\n", "0::/../a\n", "4:memory:/a\n0::/\n"};
+    for (size_t i = 0; i < sizeof(memberships) / sizeof(*memberships); i++) {
+        put(&machine, "/proc/self/cgroup", memberships[i]);
+        cr_expect_eq(memory_limit_read(machine.root, 7, &failure), 7);
+        cr_expect_eq(failure.error, ENOENT, "%s", memberships[i]);
+    }
     destroy(&machine);
 }
 

@@ -2,6 +2,7 @@
 
 #include <sched.h>
 #include <stdint.h>
+#include <stdlib.h>
 #include <unistd.h>
 
 #include "server/base/cgroup.h"
@@ -9,12 +10,12 @@
 /* Reads the first number of a file, and the second one when `out_second` is not NULL. */
 static bool read_numbers(struct cgroup *group, const char *name, int64_t *out_first,
                          int64_t *out_second) {
-    FILE *file = cgroup_open(group, name);
-    if (file == NULL) return false;
-    int64_t second;
-    int count = fscanf(file, "%ld %ld", out_first, out_second == NULL ? &second : out_second);
-    fclose(file);
-    return count >= (out_second == NULL ? 1 : 2); // "max 100000" means no limit.
+    char line[64];
+    if (!cgroup_read_numbers(group, name, line, sizeof(line))) return false;
+    char *rest;
+    *out_first = strtoll(line, &rest, 10); // "max 100000", which means no limit, gives 0.
+    if (out_second != NULL) *out_second = strtoll(rest, NULL, 10);
+    return true;
 }
 
 static void lower_to_quota(void *arg, struct cgroup *group) {
@@ -31,9 +32,9 @@ static void lower_to_quota(void *arg, struct cgroup *group) {
     if (*lowest == 0 || limit < *lowest) *lowest = limit;
 }
 
-unsigned cpu_quota_read(const char *root) {
+unsigned cpu_quota_read(const char *root, struct cgroup_failure *out_failure) {
     unsigned lowest = 0;
-    cgroup_walk(root, "cpu", lower_to_quota, &lowest);
+    cgroup_walk(root, "cpu", lower_to_quota, &lowest, out_failure);
     return lowest;
 }
 
@@ -42,7 +43,8 @@ unsigned cpu_count_usable(void) {
     // A set of this size is too small on a machine with more than 1024 processors.
     long count = sched_getaffinity(0, sizeof(cpus), &cpus) == 0 ? CPU_COUNT(&cpus)
                                                                 : sysconf(_SC_NPROCESSORS_ONLN);
-    unsigned quota = cpu_quota_read("");
+    struct cgroup_failure failure; // The server reports it at its start.
+    unsigned quota = cpu_quota_read("", &failure);
     if (quota != 0 && quota < count) return quota;
     return count < 1 ? 1 : (unsigned)count;
 }

@@ -1,5 +1,6 @@
 #include "server/base/memory_limit.h"
 
+#include <errno.h>
 #include <fcntl.h>
 #include <pthread.h>
 #include <stdatomic.h>
@@ -20,6 +21,16 @@ uint64_t memory_limit_parse(const char *text) {
     return bytes < UNLIMITED_BYTES ? bytes : 0;
 }
 
+static void lower_to(uint64_t bytes, uint64_t *lowest) {
+    if (bytes != 0 && (*lowest == 0 || bytes < *lowest)) *lowest = bytes;
+}
+
+static void lower_to_file(struct cgroup *group, const char *name, uint64_t *lowest) {
+    char line[32];
+    if (cgroup_read_numbers(group, name, line, sizeof(line)))
+        lower_to(memory_limit_parse(line), lowest);
+}
+
 /* Lowers the limit to the value after `label` in the first line that begins with it. */
 static void lower_to_value(struct cgroup *group, const char *name, const char *label,
                            uint64_t *lowest) {
@@ -28,8 +39,7 @@ static void lower_to_value(struct cgroup *group, const char *name, const char *l
     char line[128];
     while (fgets(line, sizeof(line), file) != NULL) {
         if (strncmp(line, label, strlen(label)) != 0) continue;
-        uint64_t bytes = memory_limit_parse(line + strlen(label));
-        if (bytes != 0 && (*lowest == 0 || bytes < *lowest)) *lowest = bytes;
+        lower_to(memory_limit_parse(line + strlen(label)), lowest);
         break;
     }
     fclose(file);
@@ -37,20 +47,24 @@ static void lower_to_value(struct cgroup *group, const char *name, const char *l
 
 static void lower_to_limits(void *lowest, struct cgroup *group) {
     if (group->is_unified) {
-        lower_to_value(group, "memory.max", "", lowest);
-        lower_to_value(group, "memory.high", "", lowest);
+        lower_to_file(group, "memory.max", lowest);
+        lower_to_file(group, "memory.high", lowest);
     } else {
-        lower_to_value(group, "memory.limit_in_bytes", "", lowest);
+        lower_to_file(group, "memory.limit_in_bytes", lowest);
         // This covers the groups above that a container does not mount.
         lower_to_value(group, "memory.stat", "hierarchical_memory_limit ", lowest);
     }
 }
 
-bool memory_limit_read(const char *root, uint64_t *out_bytes) {
+uint64_t memory_limit_read(const char *root, uint64_t known_bytes,
+                           struct cgroup_failure *out_failure) {
     uint64_t lowest = 0;
-    if (!cgroup_walk(root, "memory", lower_to_limits, &lowest)) return false;
-    *out_bytes = lowest;
-    return true;
+    cgroup_walk(root, "memory", lower_to_limits, &lowest, out_failure);
+    int error = out_failure->error;
+    // A group that is closed for good must not keep the limit of another group from rising.
+    bool is_temporary = error == EMFILE || error == ENFILE || error == ENOMEM;
+    if (error != 0 && (lowest == 0 || is_temporary)) lower_to(known_bytes, &lowest);
+    return lowest;
 }
 
 /* Only the real root lacks memory.max, and the last group of a walk is the highest visible one. */
@@ -67,7 +81,8 @@ static void note_group(void *arg, struct cgroup *group) {
 
 void memory_limit_find_group(const char *root, struct memory_group *out) {
     *out = (struct memory_group){0};
-    (void)cgroup_walk(root, "memory", note_group, out); // A part of the walk is better than none.
+    struct cgroup_failure failure; // A part of the walk is better than none.
+    cgroup_walk(root, "memory", note_group, out, &failure);
 }
 
 uint64_t memory_limit_kernel_bytes(const struct memory_group *group) {

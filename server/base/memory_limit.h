@@ -5,10 +5,14 @@
 #include <stdbool.h>
 #include <stdint.h>
 
+struct cgroup_failure;
+
 /* The lowest memory limit of the process's control groups (containers, systemd's MemoryMax and
- * MemoryHigh), in bytes; 0: there is none. `root` is as for cgroup_walk. Returns false, with
- * `out_bytes` unchanged, if the files can't be read at the moment. */
-bool memory_limit_read(const char *root, uint64_t *out_bytes);
+ * MemoryHigh), in bytes; 0: there is none. `root` and `out_failure` are as for cgroup_walk. The
+ * limits that can be read count after a failure too, and `known_bytes`, the previous result, stands
+ * in for the others. */
+uint64_t memory_limit_read(const char *root, uint64_t known_bytes,
+                           struct cgroup_failure *out_failure);
 
 /* The process's own group. */
 struct memory_group {

@@ -6,6 +6,7 @@
 #include <unistd.h>
 
 #include "server/aof/aof.h"
+#include "server/base/cgroup.h"
 #include "server/base/cpu_quota.h"
 #include "server/base/cpus.h"
 #include "server/base/log.h"
@@ -77,6 +78,15 @@ static bool check_unsharded(const struct module_settings *settings, struct start
     return false;
 }
 
+static void warn_of_unread_quota(void) {
+    struct cgroup_failure failure;
+    cpu_quota_read("", &failure);
+    if (failure.error != 0)
+        log_warning("Can't read the CPU quota of a control group (%s: %s). If there is one, set "
+                    "worker-threads to match it.",
+                    failure.path, strerror(failure.error));
+}
+
 static bool check(struct command_modules *modules, struct start_error *error) {
     const struct lifecycle_options *settings = modules->settings.lifecycle;
     enum supervisor wanted = (enum supervisor)settings->supervised;
@@ -95,6 +105,7 @@ static bool check(struct command_modules *modules, struct start_error *error) {
     network_decide_workers(modules->settings.network, cpu_count_usable());
     log_notice("Dunlin %s starts, pid=%d, %u worker thread(s), commit %s", DUNLIN_VERSION,
                (int)getpid(), modules->settings.network->worker_threads.count, version_commit);
+    warn_of_unread_quota();
     log_kept_options(modules->config);
     if (supervisor != wanted && wanted == SUPERVISOR_SYSTEMD)
         log_warning("supervised systemd: NOTIFY_SOCKET is not set, so systemd will not hear that "

@@ -1,7 +1,9 @@
 #include "server/upkeep/container.h"
 
 #include <inttypes.h>
+#include <string.h>
 
+#include "server/base/cgroup.h"
 #include "server/base/log.h"
 #include "server/base/memory_limit.h"
 #include "server/base/turn.h"
@@ -9,8 +11,16 @@
 enum { SAFE_PERCENT = 90 };
 
 uint64_t container_read_limit(uint64_t known_bytes) {
-    uint64_t bytes;
-    return memory_limit_read("", &bytes) ? bytes : known_bytes;
+    static int logged_error; // The limit is read again and again, and a failure may last.
+    struct cgroup_failure failure;
+    uint64_t bytes = memory_limit_read("", known_bytes, &failure);
+    if (failure.error != 0 && failure.error != logged_error)
+        log_warning("Can't read the memory limit of a control group (%s: %s). The kernel may "
+                    "enforce a limit that the server does not see. If this lasts, set maxmemory "
+                    "to a size.",
+                    failure.path, strerror(failure.error));
+    logged_error = failure.error;
+    return bytes;
 }
 
 void container_apply(struct memory_options *limits) {

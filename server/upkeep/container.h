@@ -4,8 +4,8 @@
 
 #include "server/keyspace/memory_options.h"
 
-/* The container's limit in bytes; 0: none. Returns `known_bytes` while it can't be read. Reads some
- * files of the kernel. */
+/* The container's limit in bytes; 0: none. While it can't be read, that is logged once and
+ * `known_bytes` stands in for it. Reads some files of the kernel, on the node's thread. */
 uint64_t container_read_limit(uint64_t known_bytes);
 
 /* Sets `max_bytes` after a change of `max` or `container_bytes`. Everything parked. */
