@@ -56,6 +56,7 @@ static void let_go_of_files(int connection) {
 static void begin_copy(struct command_context *context) {
     sigset_t none;
     prctl(PR_SET_PDEATHSIG, SIGKILL);
+    prctl(PR_SET_NAME, "dunlin-debugger"); // The process would be named after the worker.
     signal(SIGTERM, SIG_DFL);
     signal(SIGINT, SIG_DFL);
     signal(SIGALRM, SIG_DFL);

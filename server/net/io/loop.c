@@ -226,7 +226,6 @@ void loop_destroy(struct loop *loop) {
 }
 
 void loop_run(struct loop *loop) {
-    pthread_setname_np(pthread_self(), loop->name);
     loop->runner = pthread_self();
     atomic_store(&loop->is_running, true);
     if (loop->turn != NULL) turn_begin(loop->turn);
@@ -235,10 +234,13 @@ void loop_run(struct loop *loop) {
     if (loop->turn != NULL) turn_end(loop->turn);
 }
 
+/* Only a thread of the loop's own gets its name: the first thread's name is that of the process. */
 static void *thread_main(void *arg) {
+    struct loop *loop = arg;
+    pthread_setname_np(pthread_self(), loop->name);
     mem_count_thread();
     fault_stack_use();
-    loop_run(arg);
+    loop_run(loop);
     return NULL;
 }
 
