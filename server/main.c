@@ -123,10 +123,12 @@ static int run(struct command_modules *modules) {
     struct core *core = core_create(modules);
     bool is_open = modules_create(modules, &error) && open_doors(modules, &error);
     bool is_started = is_open && complete_start(modules, &error);
+    int status = 0;
     if (is_started) {
         run_until_end(modules, core);
     } else {
         refuse_start(&error);
+        status = supervisor_failure_status(lifecycle_supervisor(modules->lifecycle), error.text);
     }
     http_freeze_metrics(modules->http);
     if (is_open) {
@@ -137,7 +139,7 @@ static int run(struct command_modules *modules) {
     core_stop(core);
     modules_destroy(modules);
     core_destroy(core);
-    return is_started ? 0 : 1;
+    return status;
 }
 
 /* -- the program -- */

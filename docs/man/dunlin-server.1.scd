@@ -56,7 +56,8 @@ port 6379.
 
 # EXIT STATUS
 
-0 after an orderly end, 1 when the server could not start; the log file, or standard error, says why.
+0 after an orderly end, 1 when the server could not start; the log file, or standard error, says why. Under systemd
+it is 75 if the machine lacks an address to listen on, and the units then try again.
 
 # OTHER NAMES
 
@@ -78,7 +79,9 @@ port 7001
 cluster-enabled yes
 ```
 
-systemd is notified when the data is loaded, and waits as long as a load or a last save makes progress.
+systemd is notified when the data is loaded, and waits as long as a load makes progress. *systemctl reload* sends SIGHUP.
+
+A server that can't save refuses to stop, and the units never kill it. Remove the cause, then run *systemctl kill dunlin*.
 
 # ENVIRONMENT
 

@@ -9,6 +9,7 @@
 #include <string.h>
 #include <sys/socket.h>
 #include <sys/un.h>
+#include <sysexits.h>
 #include <time.h>
 #include <unistd.h>
 
@@ -56,6 +57,12 @@ enum supervisor supervisor_find(enum supervisor wanted) {
 const char *supervisor_name(enum supervisor supervisor) {
     static const char *const names[] = {"no", "upstart", "systemd", "unknown"};
     return names[supervisor];
+}
+
+/* The listeners of clients, the cluster bus and metrics all quote strerror. */
+int supervisor_failure_status(enum supervisor supervisor, const char *message) {
+    bool lacks_address = strstr(message, strerror(EADDRNOTAVAIL)) != NULL;
+    return supervisor == SUPERVISOR_SYSTEMD && lacks_address ? EX_TEMPFAIL : EXIT_FAILURE;
 }
 
 /* Sends one datagram, as sd_notify(3) describes it. `name` is a path, or an abstract name after an

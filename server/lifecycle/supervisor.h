@@ -19,6 +19,10 @@ enum supervisor { SUPERVISOR_NONE, SUPERVISOR_UPSTART, SUPERVISOR_SYSTEMD, SUPER
 enum supervisor supervisor_find(enum supervisor wanted);
 const char *supervisor_name(enum supervisor supervisor); /* As INFO says it. */
 
+/* The exit status after a start that failed with this message: 1, or EX_TEMPFAIL under systemd if
+ * the machine lacks an address to listen on. The units start the server again after that status. */
+int supervisor_failure_status(enum supervisor supervisor, const char *message);
+
 enum supervised_phase {
     SUPERVISED_STARTING,
     SUPERVISED_SERVING, /* Clients are served, with all data. */
