@@ -793,7 +793,7 @@ data:
   settings: "db51c728"
   has-cluster-secret: "true"
   persistence: "10737418240 "
-  revision: "c1612ca7572c"
+  revision: "a5e61f8bead5"
 
 ---
 # Source: dunlin/templates/backup.yaml
@@ -953,7 +953,7 @@ spec:
             matchLabels: {app: dunlin}
       initContainers:
         - name: configure
-          image: localhost/dunlin:0.3.0
+          image: localhost/dunlin:0.5.0
           imagePullPolicy: IfNotPresent
           securityContext:
             allowPrivilegeEscalation: false
@@ -964,7 +964,7 @@ spec:
           command: [sh, /etc/dunlin/configure]
           workingDir: /data
           env:
-            - {name: REVISION, value: "c1612ca7572c"}
+            - {name: REVISION, value: "a5e61f8bead5"}
             - {name: PLACEMENT, value: "75b2a0de"}
             - {name: RUNTIME, value: "668d94ec"}
             - {name: SERVICE, value: dunlin}
@@ -989,7 +989,7 @@ spec:
             - {name: api, mountPath: /var/run/secrets/api, readOnly: true}
       containers:
         - name: dunlin
-          image: localhost/dunlin:0.3.0
+          image: localhost/dunlin:0.5.0
           imagePullPolicy: IfNotPresent
           securityContext:
             allowPrivilegeEscalation: false
@@ -1027,7 +1027,7 @@ spec:
             - {name: run, mountPath: /run/dunlin}
             - {name: data, mountPath: /data}
         - name: access
-          image: localhost/dunlin:0.3.0
+          image: localhost/dunlin:0.5.0
           imagePullPolicy: IfNotPresent
           securityContext:
             allowPrivilegeEscalation: false
@@ -1040,7 +1040,7 @@ spec:
             preStop:
               exec: {command: [sh, -c, flock /run/dunlin/leave.lock sh /etc/dunlin/leave >/proc/1/fd/1 2>&1]}
           env:
-            - {name: REVISION, value: "c1612ca7572c"}
+            - {name: REVISION, value: "a5e61f8bead5"}
             - {name: PLACEMENT, value: "75b2a0de"}
             - {name: RUNTIME, value: "668d94ec"}
             - {name: SERVICE, value: dunlin}
@@ -1090,7 +1090,7 @@ apiVersion: batch/v1
 kind: Job
 metadata:
   # A Job can't be changed, so another content needs another name.
-  name: dunlin-backup-volume-312e2316
+  name: dunlin-backup-volume-0b2fb7e8
   labels:
     app.kubernetes.io/instance: dunlin
     app.kubernetes.io/name: dunlin
@@ -1116,7 +1116,7 @@ spec:
           type: RuntimeDefault
       containers:
         - name: check
-          image: localhost/dunlin:0.3.0
+          image: localhost/dunlin:0.5.0
           imagePullPolicy: IfNotPresent
           securityContext:
             allowPrivilegeEscalation: false
@@ -1194,7 +1194,7 @@ spec:
               type: RuntimeDefault
           containers:
             - name: backup
-              image: localhost/dunlin:0.3.0
+              image: localhost/dunlin:0.5.0
               imagePullPolicy: IfNotPresent
               securityContext:
                 allowPrivilegeEscalation: false
@@ -1322,7 +1322,7 @@ spec:
               type: RuntimeDefault
           containers:
             - name: restore
-              image: localhost/dunlin:0.3.0
+              image: localhost/dunlin:0.5.0
               imagePullPolicy: IfNotPresent
               securityContext:
                 allowPrivilegeEscalation: false
@@ -1473,11 +1473,12 @@ spec:
           affinity:
             podAntiAffinity:
               preferredDuringSchedulingIgnoredDuringExecution:
-                - weight: 1
-                  podAffinityTerm:
-                    topologyKey: kubernetes.io/hostname
-                    labelSelector:
-                      matchLabels: {app: dunlin}
+              - podAffinityTerm:
+                  labelSelector:
+                    matchLabels:
+                      app: dunlin
+                  topologyKey: kubernetes.io/hostname
+                weight: 1
           automountServiceAccountToken: false
           enableServiceLinks: false
           securityContext:
@@ -1490,7 +1491,7 @@ spec:
               type: RuntimeDefault
           containers:
             - name: spread
-              image: localhost/dunlin:0.3.0
+              image: localhost/dunlin:0.5.0
               imagePullPolicy: IfNotPresent
               securityContext:
                 allowPrivilegeEscalation: false
@@ -1600,4 +1601,4 @@ spec:
               configMap: {name: dunlin, defaultMode: 0555}
             - name: auth
               secret: {secretName: "dunlin", defaultMode: 0440, optional: false}
-# sha256 c3d1ba07421b4afa99dd6b8bece7e5d042fa54bf6a0f7dc7b3f02d60ddf97db6
+# sha256 848f92ac638b44c4b67bda5cbc755a0ba784bb2498762e6002cccadbc7cb9262

@@ -2,6 +2,7 @@
 import shutil
 
 import pytest
+import yaml
 
 from images import ROOT, run
 from lab import CHART
@@ -58,15 +59,56 @@ def test_egress_reaches_the_bucket():
     assert {'port': 9000} in policy['spec']['egress'][1]['ports']
 
 
+def test_egress_reaches_the_name_servers_of_openshift():
+    policies = find(render('networkPolicy.egress=true,standby.address=standby.test:6379'), 'NetworkPolicy')
+    for name in 'dunlin-egress', 'dunlin-follower':
+        ports = {(port['port'], port.get('protocol', 'TCP')) for port in policies[name]['spec']['egress'][1]['ports']}
+        assert {(53, 'UDP'), (53, 'TCP'), (5353, 'UDP'), (5353, 'TCP')} <= ports
+
+
+def pod_specs(tree):
+    if isinstance(tree, dict) and 'containers' in tree:
+        yield tree
+    elif isinstance(tree, (dict, list)):
+        for child in tree.values() if isinstance(tree, dict) else tree:
+            yield from pod_specs(child)
+
+
+@pytest.mark.parametrize('backups', ['backup.keep=2', BUCKET + ',backup.existingClaim=copies'])
+def test_all_pods_keep_to_the_chosen_machines_and_the_servers_still_spread(backups):
+    term = 'affinity.nodeAffinity.requiredDuringSchedulingIgnoredDuringExecution.nodeSelectorTerms[0].matchExpressions[0]'
+    pool = f'{term}.key=pool,{term}.operator=Exists'
+    pods = list(pod_specs(render(pool, backups, 'standby.address=standby.test:6379')))
+    assert len(pods) >= 9 and all('nodeAffinity' in pod['affinity'] for pod in pods)
+    assert pod_template(pool)['spec']['affinity']['podAntiAffinity'] == pod_template()['spec']['affinity']['podAntiAffinity']
+
+
+def test_an_anti_affinity_of_the_user_replaces_that_of_the_chart():
+    required = 'requiredDuringSchedulingIgnoredDuringExecution'
+    own = pod_template(f'affinity.podAntiAffinity.{required}[0].topologyKey=rack')
+    assert own['spec']['affinity'] == {'podAntiAffinity': {required: [{'topologyKey': 'rack'}]}}
+
+
+def test_aliases_with_names_of_their_own_share_no_resource(tmp_path):
+    shutil.copytree(CHART, tmp_path / 'charts' / 'dunlin')
+    aliases = [{'name': 'dunlin', 'version': '*', 'alias': alias} for alias in ('cache', 'queue')]
+    parent = {'apiVersion': 'v2', 'name': 'shop', 'version': '1.0.0', 'dependencies': aliases}
+    (tmp_path / 'Chart.yaml').write_text(yaml.dump(parent))
+    text = run('helm', 'template', 'shop', tmp_path, '--set=cache.fullnameOverride=shop-cache,queue.fullnameOverride=shop-queue')
+    names = [(one['kind'], one['metadata']['name']) for one in yaml.safe_load_all(text) if one]
+    assert len(set(names)) == len(names) and {('StatefulSet', 'shop-cache'), ('StatefulSet', 'shop-queue')} <= set(names)
+
+
 def test_a_release_without_roles_gets_none():
     resources = render('zoneLookup=false')
     assert not find(resources, 'Role') and list(find(resources, 'PodDisruptionBudget')) == ['dunlin']
 
 
-def test_the_values_of_030_mean_the_defaults(tmp_path):
-    """An upgrade with --reuse-values has only those."""
+@pytest.mark.parametrize('commit', ['43d05dd7', '2aa86df5'], ids=['0.3.0', '0.4.0'])
+def test_the_values_of_a_release_mean_the_defaults(tmp_path, commit):
+    """An upgrade with --reuse-values has only those, and must still bring the new image."""
     chart = shutil.copytree(CHART, tmp_path / 'chart')
-    (chart / 'values.yaml').write_text(run('git', '-C', ROOT, 'show', '43d05dd7:scripts/kubernetes/chart/values.yaml'))
+    (chart / 'values.yaml').write_text(run('git', '-C', ROOT, 'show', commit + ':scripts/kubernetes/chart/values.yaml'))
     same = '--set=auth.existingSecret=own,terminationGracePeriodSeconds=60'
     assert run('helm', 'template', chart, same) == run('helm', 'template', CHART, same)
 

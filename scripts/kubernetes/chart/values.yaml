@@ -51,7 +51,7 @@ image:
   # Built from scripts/container/Containerfile. `localhost/` is never pulled from a public registry: load the image into the
   # nodes, or name your own registry.
   repository: localhost/dunlin
-  # A tag, or a digest (sha256:...). Empty: the chart's appVersion.
+  # A tag, or a digest (sha256:...). Empty: the chart's appVersion, so that an upgrade of the chart is one of the servers.
   tag: ""
   pullPolicy: IfNotPresent
   pullSecrets: []
@@ -243,6 +243,7 @@ serviceAccount:
 
 clusterDomain: cluster.local
 # Empty: the release's name, followed by -dunlin unless it contains that word, in at most 36 characters.
+# A parent chart that has this one under several aliases must set it for each. Choose it at the installation: it names the volumes.
 fullnameOverride: ""
 # If the StatefulSet shrinks without the hooks, a pod has about two thirds of this time to give its slots away.
 terminationGracePeriodSeconds: 120
@@ -257,8 +258,9 @@ jobAnnotations: {}
 jobLabels: {}
 nodeSelector: {}
 tolerations: []
-# Empty: the pods prefer different machines and zones.
+# The servers prefer different machines, unless this has a podAntiAffinity of its own. Its nodeAffinity holds for all pods, Jobs too.
 affinity: {}
+# Empty: the servers prefer different zones.
 topologySpreadConstraints: []
 
 # Additions to the servers' pods, as Kubernetes writes them. `sidecars`, `initContainers` and `extraEnvVars` are accepted, too.

@@ -74,11 +74,13 @@ restartPolicy: Never
 {{- with .account }}
 serviceAccountName: {{ . }}
 {{- end }}
+{{- $affinity := pick .root.Values.affinity "nodeAffinity" }}
 {{- if .avoidsServers }}
-affinity:
-  {{- /* The scheduler also keeps servers away from this pod, by the same weight. */}}
-  {{- include "dunlin.avoidServers" (dict "root" .root "weight" 1) | nindent 2 }}
-  {{- with pick .root.Values.affinity "nodeAffinity" }}{{ toYaml . | nindent 2 }}{{ end }}
+{{- /* The scheduler also keeps servers away from this pod, by the same weight. */}}
+{{- $affinity = merge $affinity (include "dunlin.avoidServers" (dict "root" .root "weight" 1) | fromYaml) }}
+{{- end }}
+{{- with $affinity }}
+affinity: {{- toYaml . | nindent 2 }}
 {{- end }}
 {{- if include "dunlin.usesIdentity" $bucket }}
 serviceAccountName: {{ (.root.Values.backup.serviceAccount).name | default (printf "%s-backup" (include "dunlin.name" .root)) | quote }}

@@ -16,7 +16,8 @@ spec:
   serviceAccountName: {{ $name }}
   terminationGracePeriodSeconds: {{ .Values.terminationGracePeriodSeconds }}
   affinity:
-    {{- with .Values.affinity }}{{ toYaml . | nindent 4 }}{{ else }}
+    {{- with .Values.affinity }}{{ toYaml . | nindent 4 }}{{ end }}
+    {{- if not (hasKey (.Values.affinity | default dict) "podAntiAffinity") }}
     {{- include "dunlin.avoidServers" (dict "root" . "weight" 100) | nindent 4 }}
     {{- end }}
   topologySpreadConstraints:

@@ -35,6 +35,8 @@ spec:
     {{- end }}
     {{- with .Values.networkPolicy.extraIngress }}{{ toYaml . | nindent 4 }}{{ end }}
 {{- if .Values.networkPolicy.egress }}
+{{- /* A policy sees the port of the name server's pod, not that of its Service. On OpenShift that is 5353. */}}
+{{- $dns := "{port: 53, protocol: UDP}, {port: 53}, {port: 5353, protocol: UDP}, {port: 5353}" }}
 ---
 apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
@@ -51,15 +53,11 @@ spec:
         - podSelector:
             matchLabels: {app: {{ $name }}}
     # No selector can name the name server, the Kubernetes API and a bucket in every cluster.
-    - ports:
-        - {port: 53, protocol: UDP}
-        {{- $ports := list "53" "443" "6443" }}
-        {{- range compact (list (.Values.backup.s3).endpoint (.Values.restore.s3).endpoint) }}
-        {{- $ports = append $ports (regexFind ":[0-9]+$" (urlParse .).host | trimPrefix ":" | default (ternary "80" "443" (hasPrefix "http:" .))) }}
-        {{- end }}
-        {{- range uniq $ports }}
-        - {port: {{ . }}}
-        {{- end }}
+    {{- $ports := list "443" "6443" }}
+    {{- range compact (list (.Values.backup.s3).endpoint (.Values.restore.s3).endpoint) }}
+    {{- $ports = append $ports (regexFind ":[0-9]+$" (urlParse .).host | trimPrefix ":" | default (ternary "80" "443" (hasPrefix "http:" .))) }}
+    {{- end }}
+    - ports: [{{ $dns }}{{ range uniq $ports }}, {port: {{ . }}}{{ end }}]
     {{- with .Values.networkPolicy.extraEgress }}{{ toYaml . | nindent 4 }}{{ end }}
 {{- if (.Values.standby).address }}
 ---
@@ -77,7 +75,7 @@ spec:
       to:
         - podSelector:
             matchLabels: {app: {{ $name }}}
-    - ports: [{port: 53, protocol: UDP}, {port: 53}, {port: {{ splitList ":" .Values.standby.address | last }}}]
+    - ports: [{{ $dns }}, {port: {{ splitList ":" .Values.standby.address | last }}}]
     {{- with .Values.networkPolicy.extraEgress }}{{ toYaml . | nindent 4 }}{{ end }}
 {{- end }}
 {{- end }}
