@@ -61,9 +61,19 @@ def test_the_manifest_was_rendered_from_this_chart():
     assert hashlib.sha256(chart + text).hexdigest() == checksum.decode().strip(), STALE
 
 
-def test_the_chart_has_the_version_and_the_alert_rules_of_the_tree():
-    version = re.search(r"^  version: '(.*)',$", pathlib.Path(ROOT, 'meson.build').read_text(), re.M)[1]
-    assert 'appVersion: ' + version in (CHART / 'Chart.yaml').read_text().splitlines(), STALE
+def test_programs_chart_and_changelog_have_one_version():
+    version = run(SCRIPTS / 'version').stdout.strip()
+    for program in DUNLIN_SERVER, DUNLIN_CLI:
+        assert version in re.split('[ =]', run(program, '--version').stdout)
+    assert {'version: ' + version, 'appVersion: ' + version} <= set((CHART / 'Chart.yaml').read_text().splitlines()), STALE
+    assert set(re.findall('image: (.*)', (CHART.parent / 'dunlin.yaml').read_text())) == {'localhost/dunlin:' + version}, STALE
+    assert '\n  tag: ""\n' in (CHART / 'values.yaml').read_text(), 'an upgrade with --reuse-values would keep a default tag'
+    newest, *released = re.findall('^## (.*)', pathlib.Path(ROOT, 'CHANGELOG.md').read_text(), re.M)
+    assert newest == version and version not in released
+    assert f'\n### From {released[0]}\n' in pathlib.Path(ROOT, 'docs/operations/upgrade.md').read_text()
+
+
+def test_the_chart_has_the_alert_rules_of_the_tree():
     assert (CHART / 'files' / 'alerts.yaml').read_text() == (SCRIPTS / 'monitoring' / 'alerts.yaml').read_text(), STALE
 
 
