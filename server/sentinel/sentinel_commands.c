@@ -4,6 +4,7 @@
 
 #include "server/base/compiler.h"
 #include "server/base/mem.h"
+#include "server/dispatch/execution/access.h"
 #include "server/net/io/resolver.h"
 #include "server/sentinel/sentinel_internal.h"
 #include "server/waiting/session_host.h"
@@ -80,7 +81,7 @@ static void pass_on(struct sent_command *command, struct bytes resolved_ip) {
         .payload = command->word_count > 0 ? command->words[0] : (struct bytes){0},
     };
     sentinel_node_step(command->node, &input);
-    if (command->type == SENTINEL_INPUT_HELLO) // The core answers everything else.
+    if (command->type != SENTINEL_INPUT_COMMAND) // The core answers everything else.
         answer(command->node, command->client, BYTES_LITERAL(":1\r\n"));
     command_free(command);
 }
@@ -127,12 +128,26 @@ static void ask_core(struct command_context *context) {
     send_to_core(context, SENTINEL_INPUT_COMMAND, 1);
 }
 
+/* Only sentinels need this right, so it tells them from users who may just publish. */
+static bool may_ask_for_votes(const struct command_context *context) {
+    const struct command_modules *modules = context_modules(context);
+    const struct bytes argv[] = {BYTES_LITERAL("SENTINEL"),
+                                 BYTES_LITERAL("is-master-down-by-addr")};
+    const struct command_entry *container;
+    const struct command_entry *entry =
+        command_table_resolve_logged(modules->commands, argv, ARRAY_COUNT(argv), &container);
+    return entry != NULL && access_check(modules->dispatcher, context->session, 0, entry, argv,
+                                         ARRAY_COUNT(argv), ACCESS_AT_TOP, true) == ACCESS_GRANTED;
+}
+
 static void publish(struct command_context *context) {
     if (!bytes_equal_text(context->argv[1], SENTINEL_HELLO_CHANNEL)) {
         reply_error(context->reply, "ERR Only HELLO messages are accepted by Sentinel instances.");
         return;
     }
-    send_to_core(context, SENTINEL_INPUT_HELLO, 2);
+    send_to_core(
+        context,
+        may_ask_for_votes(context) ? SENTINEL_INPUT_HELLO : SENTINEL_INPUT_UNVERIFIED_HELLO, 2);
 }
 
 static void role(struct command_context *context) {

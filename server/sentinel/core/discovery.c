@@ -87,6 +87,13 @@ static bool is_our_mistake(const struct shard *shard, const struct address *prim
            follows(shard->primary, primary);
 }
 
+/* The shard's data nodes have listed the address as a replica, or follow it. */
+static bool is_reported(const struct shard *shard, const struct address *address) {
+    for (size_t i = 0; i < shard->replicas.count; i++)
+        if (follows(shard->replicas.items[i], address)) return true;
+    return address_equal(address, &shard->primary->address) || replica_at(shard, address) != NULL;
+}
+
 /* During a failover of ours, a newer configuration may name the primary that we are replacing. Then
  * it is the primary still, or again, and our failover is over. */
 static void follow_config(struct instance *peer, const struct hello *hello) {
@@ -97,6 +104,9 @@ static void follow_config(struct instance *peer, const struct hello *hello) {
     if (!address_parse(hello->primary_host, hello->primary_port, s->resolves_names, &address))
         return;
     if (hello->config_epoch == shard->config_epoch && !is_our_mistake(shard, &address)) return;
+    // A sentinel of another make passes on forged addresses, and the primary gets our password. A
+    // sentinel that has missed a real failover finds its old primary down, or a replica.
+    if (primary_looks_sane(shard) && !is_reported(shard, &address)) return;
     shard->config_epoch = hello->config_epoch;
     persist(s);
     bool is_replaced = shard->failover.state >= FAILOVER_RECONF;
@@ -131,7 +141,7 @@ static void tell_of_twin(struct sentinel *s, const struct hello *hello) {
                 sender.port);
 }
 
-void on_hello(struct sentinel *s, struct bytes payload) {
+void on_hello(struct sentinel *s, struct bytes payload, bool is_from_voter) {
     struct hello hello;
     if (!hello_parse(payload, &hello)) return;
     if (bytes_equal_text(hello.id, s->id)) {
@@ -141,9 +151,16 @@ void on_hello(struct sentinel *s, struct bytes payload) {
     if (epoch_is_made_up(s, hello.current_epoch) || epoch_is_made_up(s, hello.config_epoch)) return;
     struct shard *shard = shard_find(s, hello.shard);
     if (shard == NULL) return;
+    if (!is_from_voter && !is_signed(shard, &hello)) {
+        if (hello.config_epoch > shard->config_epoch) shard->newer_claimed_ms = s->now_ms;
+        introduce_to_sender(shard, &hello);
+        return;
+    }
     struct instance *peer = recognise_peer(shard, &hello);
     if (peer == NULL) return;
-    adopt_epoch(shard, hello.current_epoch);
+    // A config epoch above the current one would refuse every vote until the elections reach it.
+    adopt_epoch(shard, hello.current_epoch > hello.config_epoch ? hello.current_epoch
+                                                                : hello.config_epoch);
     peer->peer.hello_ms = s->now_ms;
     peer->peer.config_epoch = hello.config_epoch;
     follow_config(peer, &hello);

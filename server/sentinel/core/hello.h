@@ -1,6 +1,6 @@
 /* Hello messages: how sentinels find each other and spread who the primary is.
  *
- *     ip,port,id,current epoch,shard,primary's ip,primary's port,config epoch
+ *     ip,port,id,current epoch,shard,primary's ip,primary's port,config epoch[,signatures]
  */
 #pragma once
 
@@ -26,10 +26,20 @@ struct hello {
     struct bytes primary_host;
     uint16_t primary_port;
     uint64_t config_epoch;
+    struct bytes signed_text; /* The first eight fields. */
+    struct bytes signatures;  /* Empty: it has none. */
 };
 
-/* False for anything but eight fields with an id of SENTINEL_ID_LENGTH bytes, ports and epochs. The
+/* False for anything but these fields, with an id of SENTINEL_ID_LENGTH bytes, ports and epochs. The
  * parts of `out` point into `payload`. Source: specification 6. */
 MUST_USE bool hello_parse(struct bytes payload, struct hello *out);
 
 void hello_write(const struct hello *hello, struct buffer *out);
+
+struct hello_keys {
+    const char *passwords[2]; /* Each may be NULL. */
+};
+
+/* Appends a signature for each password to a written message. False: OpenSSL offers no HMAC. */
+MUST_USE bool hello_sign(struct buffer *payload, struct hello_keys keys);
+bool hello_is_signed(const struct hello *hello, struct hello_keys keys); /* With any of them. */

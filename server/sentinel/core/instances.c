@@ -48,11 +48,16 @@ static void detach(struct instances *list, const struct instance *instance) {
     memmove(&list->items[i], &list->items[i + 1], (list->count - i) * sizeof(struct instance *));
 }
 
+static struct instances *list_of(struct shard *shard, const struct instance *instance) {
+    if (instance->kind != KIND_PEER) return &shard->replicas;
+    return instance->peer.is_unverified ? &shard->unverified : &shard->peers;
+}
+
 void instance_forget(struct instance *instance) {
     struct shard *shard = instance->shard;
     ASSERT(instance->kind != KIND_PRIMARY && instance != shard->failover.promoted);
     if (instance == shard->failover.wanted) shard->failover.wanted = NULL;
-    detach(instance->kind == KIND_PEER ? &shard->peers : &shard->replicas, instance);
+    detach(list_of(shard, instance), instance);
     instance_destroy(instance);
 }
 
@@ -70,10 +75,14 @@ struct instance *replica_at(const struct shard *shard, const struct address *add
     return NULL;
 }
 
-struct instance *peer_find(const struct shard *shard, struct bytes id) {
-    for (size_t i = 0; i < shard->peers.count; i++)
-        if (bytes_equal_text(id, shard->peers.items[i]->run_id)) return shard->peers.items[i];
+static struct instance *find_by_id(const struct instances *list, struct bytes id) {
+    for (size_t i = 0; i < list->count; i++)
+        if (bytes_equal_text(id, list->items[i]->run_id)) return list->items[i];
     return NULL;
+}
+
+struct instance *peer_find(const struct shard *shard, struct bytes id) {
+    return find_by_id(&shard->peers, id);
 }
 
 struct instance *replica_add(struct shard *shard, const struct address *address) {
@@ -83,11 +92,13 @@ struct instance *replica_add(struct shard *shard, const struct address *address)
     return replica;
 }
 
-/* A peer that is known under another shard, at the same address, is reached over the same link. */
+/* A peer that is known under another shard, at the same address, is reached over the same link.
+ * Verified and unverified peers share none, since only one kind of link carries the password. */
 static void share_link(struct instance *peer) {
     struct sentinel *s = peer->shard->sentinel;
     for (size_t i = 0; i < s->shard_count; i++) {
-        struct instance *same = peer_find(s->shards[i], bytes_of_text(peer->run_id));
+        struct instance *same =
+            find_by_id(list_of(s->shards[i], peer), bytes_of_text(peer->run_id));
         if (same == NULL || same == peer || !address_equal(&same->address, &peer->address))
             continue;
         link_unref(s, peer->link);
@@ -97,13 +108,23 @@ static void share_link(struct instance *peer) {
     }
 }
 
-struct instance *peer_add(struct shard *shard, const struct address *address, struct bytes id) {
-    if (shard->peers.count == INSTANCES_MAX) return NULL;
+static struct instance *add_sentinel(struct shard *shard, const struct address *address,
+                                     struct bytes id, bool is_unverified) {
     struct instance *peer = instance_create(shard, KIND_PEER, address);
+    peer->peer.is_unverified = is_unverified;
     bytes_to_text(id, peer->run_id, sizeof(peer->run_id));
     share_link(peer);
-    instances_take(&shard->peers, peer);
+    instances_take(list_of(shard, peer), peer);
     return peer;
+}
+
+struct instance *peer_add(struct shard *shard, const struct address *address, struct bytes id) {
+    return shard->peers.count < INSTANCES_MAX ? add_sentinel(shard, address, id, false) : NULL;
+}
+
+struct instance *unverified_add(struct shard *shard, const struct address *address,
+                                struct bytes id) {
+    return add_sentinel(shard, address, id, true);
 }
 
 const char *shown_host(const struct instance *instance) {
@@ -143,6 +164,7 @@ void shard_destroy(struct shard *shard) {
     if (shard == NULL) return;
     destroy_all(&shard->replicas);
     destroy_all(&shard->peers);
+    destroy_all(&shard->unverified);
     instance_destroy(shard->primary);
     shard_options_deinit(&shard->options);
     mem_free(shard->name);

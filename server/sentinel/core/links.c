@@ -167,20 +167,19 @@ void link_request(struct instance *instance, enum tag_kind kind, const char *con
 
 /* ---- The first words ---- */
 
-/* We log in to peers with sentinel-pass, or else with our own password, which is usually theirs,
- * too. */
+const char *password_for_peers(const struct sentinel *s) {
+    return s->peer_password != NULL ? s->peer_password : s->own_password;
+}
+
 static void add_auth(const struct instance *instance, struct batch *batch) {
     const struct shard *shard = instance->shard;
     struct sentinel *s = shard->sentinel;
     bool is_peer = instance->kind == KIND_PEER;
     const char *user = is_peer ? s->peer_user : shard->options.auth_user;
-    const char *password = is_peer ? s->peer_password : shard->options.auth_password;
+    const char *password = is_peer ? password_for_peers(s) : shard->options.auth_password;
     const char *command = is_peer ? "AUTH" : command_name(shard, "AUTH");
-    if (is_peer && password == NULL) {
-        user = NULL;
-        password = s->own_password;
-    }
-    if (password == NULL) return;
+    if (is_peer && s->peer_password == NULL) user = NULL;
+    if (password == NULL || (is_peer && instance->peer.is_unverified)) return;
     uint64_t tag = tag_of(shard, TAG_IGNORED);
     if (user != NULL)
         batch_add(s, batch, tag, (const char *const[]){command, user, password, NULL});
@@ -231,7 +230,8 @@ static struct instance *find_in(const struct instances *list, const struct link 
 struct instance *instance_in_shard(const struct shard *shard, const struct link *link) {
     if (shard->primary->link == link) return shard->primary;
     struct instance *found = find_in(&shard->replicas, link);
-    return found != NULL ? found : find_in(&shard->peers, link);
+    if (found == NULL) found = find_in(&shard->peers, link);
+    return found != NULL ? found : find_in(&shard->unverified, link);
 }
 
 struct instance *instance_of_link(const struct sentinel *s, const struct link *link) {

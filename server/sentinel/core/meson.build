@@ -1,13 +1,13 @@
 sentinel_core_sources = files(
   'address.c', 'commands.c', 'detection.c', 'discovery.c', 'durability.c', 'effects.c',
   'election.c', 'events.c', 'failover.c', 'fencing.c', 'globals.c', 'hello.c', 'insight.c', 'instances.c',
-  'lines.c', 'links.c', 'lost_data.c', 'node_info.c', 'options.c', 'reports.c', 'roles.c', 'scripts.c',
+  'introductions.c', 'lines.c', 'links.c', 'lost_data.c', 'node_info.c', 'options.c', 'reports.c', 'roles.c', 'scripts.c',
   'selection.c', 'sentinel.c', 'settings.c', 'strangers.c', 'traffic.c')
-sentinel_core_lib = static_library('sentinel_core', sentinel_core_sources, dependencies: resp_dep)
-sentinel_core_dep = declare_dependency(link_with: sentinel_core_lib, dependencies: resp_dep)
+sentinel_core_lib = static_library('sentinel_core', sentinel_core_sources, dependencies: [resp_dep, crypto_dep])
+sentinel_core_dep = declare_dependency(link_with: sentinel_core_lib, dependencies: [resp_dep, crypto_dep])
 
 if criterion_dep.found()
-  foreach name : ['parsing', 'selection', 'durability', 'commands', 'members', 'faults']
+  foreach name : ['parsing', 'selection', 'durability', 'commands', 'members', 'faults', 'introductions']
     unit = executable(
       'sentinel_' + name + '_test', name + '_test.c', 'fixture.c',
       dependencies: [sentinel_core_dep, criterion_dep])

@@ -99,8 +99,10 @@ static void run_part(struct fixture *fixture, enum part part, struct bytes text)
         reply(fixture, 7001, TAG_INFO, &info);
         break;
     case PART_HELLO:
-        fixture_step(fixture,
-                     &(struct sentinel_input){.type = SENTINEL_INPUT_HELLO, .payload = text});
+        fixture_step(fixture, &(struct sentinel_input){.type = text.len % 3 == 0
+                                                                   ? SENTINEL_INPUT_UNVERIFIED_HELLO
+                                                                   : SENTINEL_INPUT_HELLO,
+                                                       .payload = text});
         break;
     case PART_PEER_ANSWER:
         answer_as_peer(fixture, text);

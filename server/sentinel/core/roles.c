@@ -189,6 +189,14 @@ bool config_is_confirmed(const struct shard *shard, uint64_t since_ms) {
     return count >= majority(shard);
 }
 
+/* A sentinel that is cut off from its peers hears of their failover only without proof. It must not
+ * turn their new primary, or its replicas, back to the old one. */
+static bool may_be_outdated(const struct shard *shard) {
+    const struct sentinel *s = shard->sentinel;
+    uint64_t since_ms = s->now_ms - 4 * s->periods_ms[PERIOD_PUBLISH];
+    return shard->newer_claimed_ms > since_ms && !config_is_confirmed(shard, since_ms);
+}
+
 /* An old primary that returns takes writes that will be lost, so it becomes a replica at once if a
  * majority confirms our configuration. With other nodes we wait, as a message about a newer
  * configuration may be on its way. */
@@ -200,7 +208,8 @@ static void convert_to_replica(struct instance *instance) {
         instance->node.was_primary && config_is_confirmed(shard, s->now_ms - wait_ms / 2);
     bool has_had_time =
         was_up_for(instance, wait_ms) && age_ms(s, instance->node.role_ms) > wait_ms;
-    if (!primary_looks_sane(shard) || !(is_old_primary || has_had_time)) return;
+    if (!primary_looks_sane(shard) || may_be_outdated(shard) || !(is_old_primary || has_had_time))
+        return;
     if (age_ms(s, instance->node.converted_ms) < s->periods_ms[PERIOD_PING]) return;
     instance->node.converted_ms = s->now_ms;
     send_role(instance, &shard->primary->address, TAG_IGNORED);
@@ -212,7 +221,7 @@ static void fix_replica_of_other(struct instance *instance) {
     const struct sentinel *s = shard->sentinel;
     uint64_t wait_ms = shard->options.failover_timeout_ms;
     if (follows(instance, &shard->primary->address) || !primary_looks_sane(shard)) return;
-    if (is_fed_by_replica(instance)) return;
+    if (is_fed_by_replica(instance) || may_be_outdated(shard)) return;
     if (!was_up_for(instance, wait_ms) || age_ms(s, instance->node.following_ms) <= wait_ms) return;
     send_role(instance, &shard->primary->address, TAG_IGNORED);
     instance->node.following_ms = s->now_ms;

@@ -131,6 +131,9 @@ static void tick_shard(struct shard *shard) {
         tick_instance(shard->replicas.items[i]);
     for (size_t i = 0; i < shard->peers.count; i++)
         tick_instance(shard->peers.items[i]);
+    end_introductions(shard);
+    for (size_t i = 0; i < shard->unverified.count; i++)
+        tick_instance(shard->unverified.items[i]);
     shard_advance(shard);
     if (shard->sentinel->tilt_ms != 0) return;
     fence_if_cut_off(shard);
@@ -176,7 +179,8 @@ void sentinel_step(struct sentinel *s, const struct sentinel_input *input, struc
         on_reply(s, input->link, input->tag, input->reply);
         break;
     case SENTINEL_INPUT_HELLO:
-        on_hello(s, input->payload);
+    case SENTINEL_INPUT_UNVERIFIED_HELLO:
+        on_hello(s, input->payload, input->type == SENTINEL_INPUT_HELLO);
         break;
     case SENTINEL_INPUT_COMMAND:
         ASSERT(input->word_count > 0);

@@ -97,11 +97,13 @@ enum sentinel_input_type {
     SENTINEL_INPUT_LINK_DOWN, /* link, is_refused: it ended, or could not be made. Not given for
                                * links that a CLOSE effect ended. */
     SENTINEL_INPUT_REPLY,     /* link, tag, reply */
-    SENTINEL_INPUT_HELLO,     /* payload: a client has published it to SENTINEL_HELLO_CHANNEL. */
-    SENTINEL_INPUT_COMMAND,   /* client, resp, words, resolved_ip */
-    SENTINEL_INPUT_SAVED,     /* revision, is_saved */
-    SENTINEL_INPUT_SCRIPT_STARTED, /* script, pid */
-    SENTINEL_INPUT_SCRIPT_ENDED,   /* script, exit_status, signal */
+    SENTINEL_INPUT_HELLO,     /* payload: a client that may ask for votes has published it to
+                               * SENTINEL_HELLO_CHANNEL. */
+    SENTINEL_INPUT_UNVERIFIED_HELLO, /* payload: the same from any other client. */
+    SENTINEL_INPUT_COMMAND,          /* client, resp, words, resolved_ip */
+    SENTINEL_INPUT_SAVED,            /* revision, is_saved */
+    SENTINEL_INPUT_SCRIPT_STARTED,   /* script, pid */
+    SENTINEL_INPUT_SCRIPT_ENDED,     /* script, exit_status, signal */
 };
 
 #define SENTINEL_HELLO_CHANNEL "__sentinel__:hello"
@@ -131,7 +133,7 @@ struct sentinel_input {
     /* REPLY: that of the request; 0 for a published message, which no request asked for. */
     uint64_t tag;
     const struct sentinel_reply *reply;
-    struct bytes payload; /* HELLO */
+    struct bytes payload; /* HELLO, UNVERIFIED_HELLO */
 
     /* COMMAND: the words behind SENTINEL, as typed: {"SET", "mymaster", "quorum", "2"}. The answer
      * comes in an ANSWER effect with this number, in this step or in a later one. All subcommands

@@ -123,6 +123,7 @@ struct peer {
     uint64_t config_epoch; /* In its last hello message. */
     uint64_t asked_ms;
     uint64_t answered_ms; /* When it said last whether the primary is down; 0: forgotten. */
+    bool is_unverified;   /* Only a hello message without proof names it (introductions.c). */
     bool says_down;
     bool is_denied;    /* It refuses our commands (NOPERM, NOAUTH): no vote comes from it. */
     char vote[ID_CAP]; /* Empty: none. */
@@ -239,6 +240,7 @@ struct shard {
     struct instance *primary;
     struct instances replicas;
     struct instances peers;
+    struct instances unverified; /* They get our hello messages, but no password and no vote. */
     struct shard_options options;
     uint64_t config_epoch;
     uint64_t switch_count; /* How often +switch-master was told. */
@@ -251,6 +253,8 @@ struct shard {
     uint64_t fence_began_ms;
     uint64_t fenced_ms; /* When the primary was told last to wait with writes; 0: it was not. */
     uint64_t forgot_peer_ms;
+    uint64_t
+        newer_claimed_ms; /* When a hello message without proof last had a newer config epoch. */
 };
 
 /* ---- The sentinel ---- */
@@ -419,6 +423,8 @@ enum tag_kind {
     TAG_UNPAUSE
 };
 
+/* sentinel-pass, or else our own password, which is usually that of the peers too. NULL: none. */
+const char *password_for_peers(const struct sentinel *s);
 struct link *link_create(struct sentinel *s);
 void link_unref(struct sentinel *s, struct link *link); /* The last one closes it. */
 void link_drop(struct sentinel *s, struct link *link);  /* To be dialled anew. */
@@ -459,6 +465,8 @@ struct instance *replica_at(const struct shard *shard, const struct address *add
 struct instance *peer_find(const struct shard *shard, struct bytes id);
 struct instance *replica_add(struct shard *shard, const struct address *address);
 struct instance *peer_add(struct shard *shard, const struct address *address, struct bytes id);
+struct instance *unverified_add(struct shard *shard, const struct address *address,
+                                struct bytes id);
 /* "mymaster", "10.0.0.2:6379", "[::1]:6379" or a peer's id. */
 #define INSTANCE_NAME_CAP (SENTINEL_HOST_CAP + 10u)
 const char *instance_name(const struct instance *instance, char out[INSTANCE_NAME_CAP]);
@@ -487,9 +495,19 @@ bool follows_node_of_shard(const struct instance *instance);
  * else: then false. */
 bool check_identity(struct instance *instance);
 
+/* ---- introductions.c ---- */
+
+/* Appends signatures to a hello message. False: it gets none. */
+bool sign_hello(const struct shard *shard, struct buffer *payload);
+bool is_signed(const struct shard *shard, const struct hello *hello);
+/* Has our hello messages sent to the address that a message without proof announces. */
+void introduce_to_sender(struct shard *shard, const struct hello *hello);
+void end_introductions(struct shard *shard); /* Each tick. */
+
 /* ---- discovery.c ---- */
 
-void on_hello(struct sentinel *s, struct bytes payload);
+/* `is_from_voter`: it came from a client of ours that may ask for votes. */
+void on_hello(struct sentinel *s, struct bytes payload, bool is_from_voter);
 void adopt_epoch(struct shard *shard, uint64_t epoch); /* The event names `shard`. */
 /* So far ahead that no sentinel has counted there: someone wants to use up the epochs, and without a
  * next one there are no elections. */

@@ -38,7 +38,6 @@ static void write_hello(const struct instance *to, struct buffer *out) {
         .config_epoch = shard->config_epoch,
     };
     hello_write(&hello, out);
-    buffer_append_u8(out, 0);
 }
 
 /* A node whose writes are paused doesn't answer PUBLISH either, nor any request after it: not even
@@ -54,17 +53,27 @@ static bool takes_hello(const struct instance *instance) {
     return shard->failover.paused_ms == 0 && shard->fenced_ms == 0;
 }
 
-void send_hello(struct instance *instance) {
+static void publish_hello(struct instance *instance, bool has_signatures) {
     const struct shard *shard = instance->shard;
-    if (!takes_hello(instance) || !link_takes_more(instance->link)) return;
+    const char *publish = instance->kind == KIND_PEER ? "PUBLISH" : command_name(shard, "PUBLISH");
     struct buffer payload = {0};
     write_hello(instance, &payload);
-    const char *publish = instance->kind == KIND_PEER ? "PUBLISH" : command_name(shard, "PUBLISH");
-    link_request(
-        instance, TAG_HELLO,
-        (const char *const[]){publish, SENTINEL_HELLO_CHANNEL, (const char *)payload.data, NULL});
+    if (!has_signatures || sign_hello(shard, &payload)) {
+        buffer_append_u8(&payload, 0);
+        link_request(instance, TAG_HELLO,
+                     (const char *const[]){publish, SENTINEL_HELLO_CHANNEL,
+                                           (const char *)payload.data, NULL});
+    }
     buffer_deinit(&payload);
-    instance->hello_sent_ms = shard->sentinel->now_ms;
+}
+
+void send_hello(struct instance *instance) {
+    if (!takes_hello(instance) || !link_takes_more(instance->link)) return;
+    // Other makes ignore a signed message, so a plain one follows. Peers get no signature, because an
+    // unverified one could test guesses of the password against it.
+    if (instance->kind != KIND_PEER) publish_hello(instance, true);
+    publish_hello(instance, false);
+    instance->hello_sent_ms = instance->shard->sentinel->now_ms;
 }
 
 void send_hello_to_all(struct shard *shard) {
@@ -168,7 +177,7 @@ static void on_message(struct sentinel *s, const struct sentinel_reply *reply) {
         if (reply->items[i].kind != SENTINEL_REPLY_TEXT) return;
     if (!bytes_equal_text(reply->items[0].text, "message")) return;
     if (!bytes_equal_text(reply->items[1].text, SENTINEL_HELLO_CHANNEL)) return;
-    on_hello(s, reply->items[2].text);
+    on_hello(s, reply->items[2].text, false);
 }
 
 static struct shard *shard_of_tag(const struct sentinel *s, uint64_t tag) {
@@ -227,5 +236,8 @@ void on_reply(struct sentinel *s, uint64_t wire, uint64_t tag, const struct sent
     link->reply_ms = s->now_ms;
     if (link->pending_count > 0) link->pending_count--;
     struct instance *instance = instance_of_reply(s, link, tag);
-    if (instance != NULL) on_answer(instance, (enum tag_kind)(tag & 0xff), reply);
+    if (instance == NULL) return;
+    // An unverified sender is not believed, and its refusals must not make us repeat a message at once.
+    if (instance->kind != KIND_PEER || !instance->peer.is_unverified)
+        on_answer(instance, (enum tag_kind)(tag & 0xff), reply);
 }
