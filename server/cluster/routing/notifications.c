@@ -15,9 +15,10 @@ struct news {
     const struct cluster *cluster;
     struct push_batch batch;
     uint64_t now_ms;
-    uint64_t sequence;    /* Three numbers from here on are unused. */
-    struct buffer paused; /* The slots that are paused now, as text. */
-    struct buffer gone;   /* The slots of all departures, as text. */
+    uint64_t sequence;       /* Three numbers from here on are unused. */
+    struct buffer paused;    /* The slots that are paused now, as text. */
+    struct buffer announced; /* The slots of the last round's SMIGRATING, as text. */
+    struct buffer gone;      /* The slots of all departures, as text. */
     uint32_t departure_count;
     struct departure {
         const struct route_node *target;
@@ -43,17 +44,33 @@ static bool uses_library(const struct session *session, const char *name) {
     return session->lib_name != NULL && bytes_start_with(bytes_of_text(session->lib_name), name);
 }
 
+/* The address at which this client reaches the node. */
+static struct external_address address_of(const struct news *news, const struct session *session,
+                                          const struct route_node *node) {
+    struct external_address address;
+    if (external_is_client(session->local, news->cluster->options->external_port) &&
+        external_parse(node->external, &address))
+        return address;
+    bytes_to_text(bytes_of_text(route_endpoint(news->cluster, node, session)), address.host,
+                  sizeof(address.host));
+    address.port = port_for(session, node->tcp_port, node->tls_port);
+    return address;
+}
+
 static bool gains_by(const struct news *news, const struct session *session,
                      const struct departure *departure) {
     const char *host = route_endpoint(news->cluster, departure->target, session);
     if (host[0] == '\0' || host[0] == '?') return false;
     // redis-py asks for the whole topology anyway, and closes its subscribers on a named source.
     if (uses_library(session, "redis-py")) return false;
+    if (!uses_library(session, "node-redis")) return true;
+    // node-redis splits an address at its first colon, so it misreads every form of an IPv6 address.
+    const struct external_address target = address_of(news, session, departure->target);
+    if (strchr(target.host, ':') != NULL) return false;
     // node-redis raises an error for a target that it knows as a replica. It also sends nothing to a
     // named source until all commands there have replies, and fails them after five seconds. It forgets the
     // replicas of a drained shard only when it reads the whole topology.
-    return !uses_library(session, "node-redis") ||
-           (departure->kind == TRANSFER_MOVE && !session->has_blocked && news->keeps_slots);
+    return departure->kind == TRANSFER_MOVE && !session->has_blocked && news->keeps_slots;
 }
 
 static void write_head(struct reply_writer *out, const char *type, uint64_t sequence) {
@@ -70,16 +87,19 @@ static void write_start(struct reply_writer *out, uint64_t sequence, const struc
 static void write_address(struct reply_writer *out, const struct news *news,
                           const struct session *session, const struct route_node *node) {
     struct buffer text = {0};
-    struct external_address external;
-    if (external_is_client(session->local, news->cluster->options->external_port) &&
-        external_parse(node->external, &external)) {
-        buffer_append_format(&text, "%s:%u", external.host, external.port);
-    } else {
-        buffer_append_format(&text, "%s:%u", route_endpoint(news->cluster, node, session),
-                             port_for(session, node->tcp_port, node->tls_port));
-    }
+    const struct external_address address = address_of(news, session, node);
+    buffer_append_format(&text, "%s:%u", address.host, address.port);
     reply_bulk(out, buffer_view(&text));
     buffer_deinit(&text);
+}
+
+static void write_entry(struct reply_writer *out, const struct news *news,
+                        const struct session *session, const struct route_node *owner,
+                        const struct buffer *slots) {
+    reply_array(out, 3);
+    write_address(out, news, session, news->me);
+    write_address(out, news, session, owner);
+    reply_bulk(out, buffer_view(slots));
 }
 
 static void write_end(struct reply_writer *out, const struct news *news,
@@ -93,14 +113,14 @@ static void write_end(struct reply_writer *out, const struct news *news,
         write_start(out, news->sequence, &news->gone);
     }
     write_head(out, "SMIGRATED", news->sequence + 1);
-    reply_array(out, count);
-    for (const struct departure *at = news->departures; at < end; at++) {
-        if (!gains_by(news, session, at)) continue;
-        reply_array(out, 3);
-        write_address(out, news, session, news->me);
-        write_address(out, news, session, at->target);
-        reply_bulk(out, buffer_view(&at->slots));
-    }
+    // go-redis rejects an empty list and then keeps its relaxed timeouts, so the list names this node
+    // as the owner. The two libraries that any named source would harm accept an empty list.
+    bool names_itself =
+        count == 0 && !uses_library(session, "redis-py") && !uses_library(session, "node-redis");
+    reply_array(out, count + names_itself);
+    if (names_itself) write_entry(out, news, session, news->me, &news->announced);
+    for (const struct departure *at = news->departures; at < end; at++)
+        if (gains_by(news, session, at)) write_entry(out, news, session, at->target, &at->slots);
 }
 
 static void deliver(struct session *session, const struct push_content *content) {
@@ -161,7 +181,6 @@ static void add_departure(struct news *news, const struct slot_transfer *transfe
         (transfer->kind != TRANSFER_MOVE && transfer->kind != TRANSFER_FAILOVER))
         return;
     for (const struct route_node *node = news->cluster->nodes; node != NULL; node = node->next) {
-        if (node->is_me) news->me = node;
         if (!node_id_equal(&node->id, &transfer->peer)) continue;
         struct departure *departure = &news->departures[news->departure_count++];
         *departure = (struct departure){.target = node, .kind = transfer->kind};
@@ -191,6 +210,9 @@ void notifications_follow(struct cluster *cluster) {
     if (!find_paused(cluster, &paused) && news.departure_count == 0) return;
     for (uint16_t slot = 0; slot < SLOT_COUNT && !news.keeps_slots; slot++)
         news.keeps_slots = cluster_owns_slot(cluster, slot);
+    for (news.me = cluster->nodes; !news.me->is_me;)
+        news.me = news.me->next;
+    append_slots(&news.announced, &notifications->paused);
     notifications->paused = paused;
     append_slots(&news.paused, &paused);
     news.sequence = take_sequence(notifications);
@@ -200,6 +222,7 @@ void notifications_follow(struct cluster *cluster) {
     for (uint32_t i = 0; i < news.departure_count; i++)
         buffer_deinit(&news.departures[i].slots);
     buffer_deinit(&news.gone);
+    buffer_deinit(&news.announced);
     buffer_deinit(&news.paused);
 }
 

@@ -101,3 +101,28 @@ def test_node_redis_is_left_to_find_out_that_a_shard_is_drained(lab, listen):
     node_redis = listen(source, 'node-redis')
     move_slots(cluster, source, cluster.owner_of(16383), 0, last)
     assert news(node_redis) == ('0-%d' % last, [])
+
+
+def test_a_failover_that_is_called_off_ends_with_a_list_that_each_library_takes(lab, listen):
+    cluster = lab.cluster(3, 1, {'cluster-node-timeout': 20000, 'cluster-manual-failover-timeout': 1000})
+    cluster.wait_links()
+    primary = cluster.owner_of(0)
+    replica = cluster.replica_of(primary)
+    go_redis, unknown, node_redis, redis_py = (listen(primary, name) for name in ('go-redis(,go1.24)', 'any', 'node-redis', 'redis-py'))
+    for voter in [node for node in cluster.primaries() if node is not primary]:
+        voter.pause()
+    replica.call('CLUSTER', 'FAILOVER')
+    slots, changes = news(go_redis)
+    assert changes == [[primary.address, primary.address, slots]] and news(unknown) == (slots, changes)
+    assert news(node_redis) == news(redis_py) == (slots, [])
+
+
+def test_node_redis_is_told_no_ipv6_target(lab, listen):
+    cluster = lab.cluster(3, 0, {'cluster-node-timeout': 20000, 'bind': '127.0.0.1 ::1'})
+    source, target = cluster.owner_of(0), cluster.owner_of(16383)
+    node_redis, unknown = listen(source, 'node-redis'), listen(source)
+    target.call('CONFIG', 'SET', 'cluster-announce-ip', '::1')
+    wait_for(lambda: b' ::1:%d@' % target.port in source.call('CLUSTER', 'NODES'), 'the source knows the new address')
+    source.call('CLUSTER', 'MIGRATESLOTS', 'SLOTSRANGE', 5, 9, 'NODE', target.id)
+    assert news(unknown) == ('5-9', [[source.address, '::1:%d' % target.port, '5-9']])
+    assert news(node_redis) == ('5-9', [])
