@@ -379,7 +379,8 @@ const struct option cluster_option_rows[] = {
     {
         .name = "cluster-bus-port-protected-mode",
         .field = OPTION_BOOL(struct cluster_options, needs_tls),
-        .doc = "Refuse to start as a node of a cluster unless tls-cluster protects the bus.",
+        .doc = "Refuse to start as a node of a cluster unless cluster-secret or tls-cluster "
+               "protects the bus.",
     },
     {
         .name = "cluster-preferred-endpoint-type",

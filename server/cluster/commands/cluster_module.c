@@ -1,5 +1,6 @@
 #include <stdio.h>
 
+#include "server/base/log.h"
 #include "server/cluster/answers.h"
 #include "server/cluster/cluster.h"
 #include "server/cluster/commands/log_metrics.h"
@@ -20,6 +21,18 @@ static const char *find_external_port_problem(const struct command_modules *modu
                                                               : NULL;
 }
 
+static bool bus_is_open(const struct command_modules *modules) {
+    const struct cluster_options *options = modules->settings.cluster;
+    return options->secret[0] == '\0' && options->previous_secret[0] == '\0' &&
+           !modules->settings.network->tls.encrypts_cluster;
+}
+
+static void warn_of_open_bus(const struct command_modules *modules) {
+    if (!bus_is_open(modules)) return;
+    log_warning("The cluster bus is open: anyone who reaches its port can join the cluster, and no "
+                "password prevents that. Set cluster-secret or tls-cluster on all nodes");
+}
+
 static bool check(struct command_modules *modules, struct start_error *error) {
     modules->is_cluster = modules->settings.cluster->is_enabled;
     const char *problem = find_external_port_problem(modules);
@@ -27,10 +40,9 @@ static bool check(struct command_modules *modules, struct start_error *error) {
         snprintf(error->text, sizeof(error->text), "cluster-external-port %s", problem);
         return false;
     }
-    if (modules->is_cluster && modules->settings.cluster->needs_tls &&
-        !modules->settings.network->tls.encrypts_cluster) {
+    if (modules->is_cluster && modules->settings.cluster->needs_tls && bus_is_open(modules)) {
         snprintf(error->text, sizeof(error->text),
-                 "cluster-bus-port-protected-mode needs tls-cluster");
+                 "cluster-bus-port-protected-mode needs tls-cluster or cluster-secret");
         return false;
     }
     if (!modules->is_cluster || modules->settings.replication->target.host[0] == '\0') return true;
@@ -62,8 +74,9 @@ static bool create(struct command_modules *modules, struct start_error *error) {
 }
 
 static bool start(struct command_modules *modules, struct start_error *error) {
-    return modules->cluster == NULL ||
-           cluster_start(modules->cluster, error->text, sizeof(error->text));
+    if (modules->cluster == NULL) return true;
+    warn_of_open_bus(modules);
+    return cluster_start(modules->cluster, error->text, sizeof(error->text));
 }
 
 static void stop(struct command_modules *modules) {
@@ -87,8 +100,12 @@ static void follow(struct command_modules *modules, const struct config_change *
     struct cluster *cluster = modules->cluster;
     if (cluster == NULL) return;
     cluster_apply_options(cluster);
-    if (cluster->is_started && change != NULL && concerns_bus(change))
-        cluster_apply_as_node(cluster);
+    if (!cluster->is_started || change == NULL) return;
+    if (concerns_bus(change)) cluster_apply_as_node(cluster);
+    if (config_change_has(change, "cluster-secret") ||
+        config_change_has(change, "cluster-previous-secret") ||
+        config_change_has(change, "tls-cluster"))
+        warn_of_open_bus(modules);
 }
 
 /* Tells replication how many replicas may ask for a snapshot. One that has failed will not. */

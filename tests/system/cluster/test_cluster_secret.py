@@ -2,7 +2,7 @@
 import pytest
 
 import tls_mode
-from harness import REDIS_SERVER, Cluster, StartFailed, wait_for
+from harness import DUNLIN_CLI, REDIS_SERVER, Cluster, StartFailed, run, wait_for
 from resp import ReplyError
 
 OLD, NEW = 'the-old-secret-of-the-cluster', 'the-new-secret-of-the-cluster'
@@ -95,3 +95,15 @@ def test_without_a_provider_of_openssl_a_secret_is_refused(lab, tmp_path, monkey
     for each in (usual, node):
         wait_for(lambda each=each: each.call('SET', 'a', 1), 'the key is set')
     assert node.call('DEBUG', 'DIGEST') == usual.call('DEBUG', 'DIGEST')
+
+
+@pytest.mark.parametrize('options', [{}, {'cluster-secret': OLD, 'cluster-bus-port-protected-mode': 'yes'}])
+def test_an_open_bus_is_reported(lab, options):
+    node = lab.cluster_node({**CALM, **options})
+    node.call('CLUSTER', 'ADDSLOTSRANGE', 0, 16383)
+    Cluster([node]).wait_ok()
+    is_open = not options and node.call('CONFIG', 'GET', 'tls-cluster')[1] == b'no'
+    node.call('CONFIG', 'SET', 'requirepass', 'word')
+    assert ('The cluster bus is open' in node.log_text()) == is_open
+    for words, warning in ([], 'WARNING: The cluster bus is open'), (['--json'], '"open-bus"'):
+        assert (warning in run(DUNLIN_CLI, '-a', 'word', *words, '--cluster', 'check', node.address).stdout) == is_open

@@ -135,7 +135,7 @@ void check_tell_refusals(const struct findings *findings, struct report *report)
 
 void check_tell_places(const struct findings *findings, struct report *report) {
     for (size_t i = 0; i < findings->count; i++) {
-        if (findings->items[i].code != FINDING_SINGLE_POINT) continue;
+        if (findings->items[i].code < FINDING_SINGLE_POINT) continue;
         struct buffer text = {0};
         finding_describe(&findings->items[i], &text);
         report_warning(report, "*** WARNING: %.*s.\n", BYTES_PRINTED(buffer_view(&text)));
@@ -149,7 +149,7 @@ void check_tell_places(const struct findings *findings, struct report *report) {
 void check_tell_extra(const struct findings *findings, struct report *report) {
     report_info(report, ">>> Further findings...\n");
     for (size_t i = 0; i < findings->count; i++) {
-        if (findings->items[i].code == FINDING_SINGLE_POINT) continue;
+        if (findings->items[i].code >= FINDING_SINGLE_POINT) continue;
         if (finding_is_error(&findings->items[i]) && findings->items[i].code != FINDING_DISAGREE)
             continue;
         struct buffer text = {0};

@@ -41,6 +41,7 @@ static const struct {
     [FINDING_SINGLE_POINT] =
         {"single-point-of-failure",
          "spread the primaries, and the nodes of each shard, over three or more machines or zones"},
+    [FINDING_OPEN_BUS] = {"open-bus", "set cluster-secret or tls-cluster on all nodes"},
 };
 
 /* ---- the list ---- */
@@ -403,6 +404,15 @@ static void find_single_points(const struct node_list *nodes, enum domain_kind k
     }
 }
 
+static void find_open_buses(const struct node_list *nodes, struct findings *out) {
+    struct finding *finding = NULL;
+    for (size_t i = 0; i < nodes->count; i++) {
+        if (!nodes->items[i]->has_open_bus) continue;
+        if (finding == NULL) finding = add(out, FINDING_OPEN_BUS);
+        add_node(finding, nodes->items[i]);
+    }
+}
+
 static void find_extra(const struct node_list *nodes, const struct finding_options *options,
                        struct findings *out) {
     find_nodes(nodes, FINDING_UNREACHABLE, is_unreachable, out);
@@ -443,6 +453,7 @@ void findings_collect(const struct node_list *nodes, const struct finding_option
         find_single_points(nodes, DOMAIN_MACHINE, out);
         find_single_points(nodes, DOMAIN_ZONE, out);
     }
+    find_open_buses(nodes, out);
 }
 
 /* ---- questions about findings ---- */
@@ -545,6 +556,7 @@ void finding_describe(const struct finding *finding, struct buffer *out) {
         [FINDING_AFFINITY] = "Node %1 runs in the same place as its primary %2",
         [FINDING_EPOCH_COLLISION] = "Nodes %1 and %2 have the same config epoch",
         [FINDING_VERSION_MIX] = "Nodes %1 and %2 run different versions",
+        [FINDING_OPEN_BUS] = "The cluster bus is open: set cluster-secret or tls-cluster",
     };
     switch (finding->code) {
     case FINDING_OPEN_SLOT:

@@ -41,7 +41,10 @@ enum finding_code {
                                 second node. */
     FINDING_EPOCH_COLLISION, /* Two primaries have the same config epoch. */
     FINDING_VERSION_MIX,     /* The second node runs another version than the first. */
-    FINDING_SINGLE_POINT,    /* The loss of these nodes' machine or zone would stop the cluster. */
+
+    /* These don't either, and `check` shows them without being asked for further findings. */
+    FINDING_SINGLE_POINT, /* The loss of these nodes' machine or zone would stop the cluster. */
+    FINDING_OPEN_BUS,     /* These nodes have neither cluster-secret nor tls-cluster. */
 };
 
 struct finding {

@@ -96,6 +96,7 @@ struct cluster_node {
     size_t replica_count;
     char *signature; /* Owned; of this node's view. NULL before it is known. */
     bool is_reachable;
+    bool has_open_bus; /* False also if the node was not asked. */
     struct node_facts facts;
     uint64_t *slot_keys; /* Owned; the number of keys in each of the CLUSTER_SLOTS slots, in all
                             databases. NULL: not asked for. */

@@ -31,7 +31,10 @@ int executor_run_check(struct executor *executor, size_t count, const struct byt
     executor->checks_places = profile_is_own(executor->report.profile) ||
                               executor->context->is_json ||
                               executor->context->options.shows_extra_checks;
-    if (executor->checks_places) executor_load_machines(executor);
+    if (executor->checks_places) {
+        executor_load_machines(executor);
+        executor_load_buses(executor);
+    }
     is_clean &= executor_check_into(executor, &findings);
     int status = is_clean ? CLUSTER_DONE : CLUSTER_FAILED;
     executor_write_summary(executor, &findings, &log, status);

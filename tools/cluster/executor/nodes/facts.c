@@ -153,6 +153,34 @@ void executor_load_machines(struct executor *executor) {
     parallel_for(executor->nodes.count, learn_machine, executor->members);
 }
 
+/* False also for a server that lacks the option or forbids CONFIG. */
+static bool has_option(struct client *client, const char *request, const char *value) {
+    struct reply *reply = executor_ask(client, request);
+    bool has_it =
+        !is_error(reply) && reply->count == 2 && bytes_equal_text(reply->items[1].text, value);
+    reply_destroy(reply);
+    return has_it;
+}
+
+static void learn_bus(void *context, size_t i) {
+    const struct executor *executor = context;
+    const struct member *member = &executor->members[i];
+    const char *host = member->node->host;
+    // A trial cluster on one machine, without a password, has nothing that the bus would bypass.
+    bool is_trial = executor->context->password == NULL &&
+                    (bytes_start_with(bytes_of_text(host), "127.") || strcmp(host, "::1") == 0 ||
+                     strcmp(host, "localhost") == 0);
+    member->node->has_open_bus =
+        member->node->is_reachable && !is_trial &&
+        has_option(member->client, "CONFIG GET tls-cluster", "no") &&
+        has_option(member->client, "CONFIG GET cluster-secret", "") &&
+        has_option(member->client, "CONFIG GET cluster-previous-secret", "");
+}
+
+void executor_load_buses(struct executor *executor) {
+    parallel_for(executor->nodes.count, learn_bus, executor);
+}
+
 void executor_load_log(const struct executor *executor, struct log_summary *out) {
     bool has_answer = false;
     *out = (struct log_summary){0};
