@@ -29,6 +29,8 @@ bool command_word_is_secret(const struct config *config, const struct command *r
     if (is_row(row, NULL, "hello")) return is_behind(argv, 2, index, "AUTH", 2);
     if (is_row(row, NULL, "migrate"))
         return is_behind(argv, 6, index, "AUTH", 1) || is_behind(argv, 6, index, "AUTH2", 2);
+    if (is_row(row, "cluster", "migrateslots")) // AUTH2 is refused, but may be typed by habit.
+        return is_behind(argv, 2, index, "AUTH", 2) || is_behind(argv, 2, index, "AUTH2", 2);
     if (is_row(row, "config", "set") && config != NULL && index >= 3 && index % 2 == 1)
         return config_option_is_secret(config, argv[index - 1]);
     if (is_row(row, "cluster", "config") && config != NULL && index >= 4)

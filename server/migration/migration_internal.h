@@ -158,9 +158,11 @@ void strays_work(struct slot_moves *moves);
 /* -- slot_export.c -- */
 
 /* Begins to send the slots. `target` is a primary. `name`: that of the target's request; NULL: it
- * has not asked for them. */
+ * has not asked for them. `login`: a user and a password, which are copied; NULL: masteruser and
+ * masterauth. */
 void export_start(struct slot_moves *moves, const struct node_id *target,
-                  const struct slot_set *slots, const struct bytes *name);
+                  const struct slot_set *slots, const struct bytes *name,
+                  const struct bytes *login);
 /* Ends those that have not granted the slots yet: the one with this name, or all if it is NULL.
  * Returns how many. */
 uint32_t exports_stop(struct slot_moves *moves, const struct bytes *name, enum move_input_type how,

@@ -176,6 +176,8 @@ bool history_is_secret(struct bytes line) {
         is_secret = has_auth(&words, at + 2, false);
     } else if (is_word(&words, at, "migrate")) {
         is_secret = has_auth(&words, at + 6, true);
+    } else if (is_word(&words, at, "cluster") && is_word(&words, at + 1, "migrateslots")) {
+        is_secret = has_auth(&words, at + 2, true);
     } else if (is_word(&words, at, "sentinel")) {
         is_secret = is_secret_sentinel(&words, at + 1);
     }

@@ -167,6 +167,7 @@ Test(history, knows_which_lines_carry_secrets) {
         {"hello 3 auth user pw", true},
         {"hello 3 setname x", false},
         {"migrate h 1 k 0 10 AUTH pw", true},
+        {"cluster migrateslots slotsrange 0 9 node id auth u pw", true},
         {"migrate h 1 \"\" 0 10 AUTH2 u pw KEYS a", true},
         {"migrate h 1 \"\" 0 10 KEYS auth", false},
         {"sentinel set mymaster auth-pass pw", true},

@@ -100,6 +100,12 @@ static const struct argument cluster_meet_arguments[] = {
     {.name = NULL},
 };
 
+static const struct argument slot_move_login[] = {
+    {.name = "username", .kind = ARGUMENT_STRING},
+    {.name = "password", .kind = ARGUMENT_STRING},
+    {.name = NULL},
+};
+
 static const struct argument slot_move_arguments[] = {
     {.name = "slotsrange-token", .kind = ARGUMENT_PURE_TOKEN, .token = "SLOTSRANGE"},
     {.name = "range",
@@ -108,6 +114,11 @@ static const struct argument slot_move_arguments[] = {
      .children = slot_range_arguments},
     {.name = "node-token", .kind = ARGUMENT_PURE_TOKEN, .token = "NODE"},
     {.name = "node-id", .kind = ARGUMENT_STRING},
+    {.name = "auth",
+     .kind = ARGUMENT_BLOCK,
+     .token = "AUTH",
+     .is_optional = true,
+     .children = slot_move_login},
     {.name = NULL},
 };
 

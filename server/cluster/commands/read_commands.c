@@ -182,6 +182,7 @@ void cluster_command_help(struct command_context *context) {
         "    Get acquainted with another node, and with all that it knows.",
         "MIGRATESLOTS SLOTSRANGE <start slot> <end slot> [...] NODE <node-id> [SLOTSRANGE ...]",
         "    Move slots with all their keys to other nodes.",
+        "    AUTH <username> <password> after a node's id is the login at that node.",
         "MIGRATION IMPORT <start slot> <end slot> [<start slot> <end slot> ...]",
         "    Move slots with all their keys to this node. The reply is the id of the task.",
         "MIGRATION (STATUS|CANCEL) (ID <task-id>|ALL)",

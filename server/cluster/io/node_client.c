@@ -22,7 +22,7 @@ static bool find_address(struct cluster *cluster, const struct node_id *id, char
 }
 
 struct resp_client *node_client_connect(struct cluster *cluster, const struct node_id *node,
-                                        const struct resp_client_events *events,
+                                        struct bytes auth, const struct resp_client_events *events,
                                         resp_client_answer *on_login, void *arg) {
     const struct cluster_create_options *made_of = &cluster->made_of;
     const struct tls_options *tls = &made_of->network->tls;
@@ -41,13 +41,23 @@ struct resp_client *node_client_connect(struct cluster *cluster, const struct no
         resp_client_connect(made_of->node_loop, ip, port, &options, events, arg);
     const struct resp_login login = {.user = replication->primary_user,
                                      .password = buffer_view(&replication->primary_auth)};
-    if (client != NULL) resp_client_login(client, &login, on_login, arg);
+    if (client == NULL) return NULL;
+    if (auth.len > 0)
+        resp_client_send_encoded(client, auth, on_login, arg);
+    else
+        resp_client_login(client, &login, on_login, arg);
     return client;
 }
 
 bool node_client_is_refused(const struct reply *reply) {
     return reply->kind == REPLY_ERROR &&
            !bytes_start_with(reply->text, "ERR AUTH <password> called without");
+}
+
+struct bytes node_client_refusal(const struct reply *reply) {
+    return bytes_start_with(reply->text, "ERR unknown command")
+               ? BYTES_LITERAL("ERR unknown command 'AUTH'")
+               : reply->text;
 }
 
 bool node_client_is_other_kind(const struct reply *reply) {

@@ -12,9 +12,10 @@ struct wanted {
     struct bytes node; /* As typed. */
     struct node_id target;
     struct slot_set slots;
+    const struct bytes *login; /* The user and the password among the arguments; NULL: no AUTH. */
 };
 
-/* -- MIGRATESLOTS SLOTSRANGE first last [first last ...] NODE id [SLOTSRANGE ...] -- */
+/* -- MIGRATESLOTS SLOTSRANGE first last [first last ...] NODE id [AUTH user password] ... -- */
 
 static bool refuse(struct command_context *context, const char *text) {
     reply_error(context->reply, text);
@@ -148,6 +149,10 @@ static bool read_wanted(struct command_context *context, uint32_t *at, struct wa
     }
     out->node = context->argv[*at + 1];
     *at += 2;
+    if (context_argument_is(context, *at, "AUTH") && *at + 2 < context->argc) {
+        out->login = &context->argv[*at + 1];
+        *at += 3;
+    }
     return find_target(context, out) && may_export(context, &out->slots);
 }
 
@@ -171,7 +176,7 @@ void cluster_command_migrateslots(struct command_context *context) {
         count++;
     }
     for (uint32_t i = 0; is_fine && i < count; i++)
-        export_start(moves, &wanted[i].target, &wanted[i].slots, NULL);
+        export_start(moves, &wanted[i].target, &wanted[i].slots, NULL, wanted[i].login);
     if (is_fine) reply_ok(context->reply);
     mem_free(wanted);
 }
@@ -186,7 +191,7 @@ static void obey_request(struct command_context *context, struct slot_moves *mov
     } else if (!moves->cluster->is_primary) {
         refuse(context, "ERR Slot migration can only be used on primary nodes.");
     } else if (find_target(context, &wanted) && may_export(context, &wanted.slots)) {
-        export_start(moves, &wanted.target, &wanted.slots, &context->argv[3]);
+        export_start(moves, &wanted.target, &wanted.slots, &context->argv[3], NULL);
         reply_ok(context->reply);
     }
 }

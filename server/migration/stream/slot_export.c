@@ -39,6 +39,7 @@ struct slot_export {
     struct move core;
     uint64_t number;
     struct resp_client *client; /* NULL: not connected. */
+    struct buffer auth; /* The encoded AUTH request of this move; empty: masterauth is used. */
     struct slot_stream *stream;
     struct slot_pace pace;
     uint64_t flushed_bytes; /* Of the stream, since the beginning. */
@@ -409,7 +410,8 @@ static void start_stream(struct slot_export *export) {
 static void on_login(void *arg, const struct reply *reply) {
     struct slot_export *export = arg;
     if (!is_over(export) && node_client_is_refused(reply))
-        fail_with_reply(export, "The target refuses the login", reply);
+        fail_with_reply(export, "The target refuses the login",
+                        &(struct reply){.text = node_client_refusal(reply)});
 }
 
 static void on_closed(void *arg, int reason) {
@@ -462,8 +464,8 @@ static void write_functions(const struct slot_export *export, struct buffer *out
 static void connect_target(struct slot_export *export) {
     static const struct resp_client_events events = {.closed = on_closed, .sent = on_sent};
     struct buffer functions = {0};
-    export->client = node_client_connect(export->moves->cluster, &export->move->target, &events,
-                                         on_login, export);
+    export->client = node_client_connect(export->moves->cluster, &export->move->target,
+                                         buffer_view(&export->auth), &events, on_login, export);
     if (export->client == NULL) {
         fail(export, "The target's address is unknown");
         return;
@@ -496,11 +498,15 @@ static struct slot_export *export_create(struct slot_moves *moves, const struct 
 }
 
 void export_start(struct slot_moves *moves, const struct node_id *target,
-                  const struct slot_set *slots, const struct bytes *name) {
+                  const struct slot_set *slots, const struct bytes *name,
+                  const struct bytes *login) {
     ASSERT_PARKED();
     struct slot_export *export = export_create(moves, slots, name);
     uint64_t pause_ms = moves->cluster->options->handover_pause_ms;
     export->is_requested = name != NULL;
+    if (login != NULL)
+        request_append(&export->auth, (struct bytes[]){BYTES_LITERAL("AUTH"), login[0], login[1]},
+                       3);
     export->move->target = *target;
     export->core = (struct move){
         .is_export = true,
@@ -566,6 +572,7 @@ static bool carry_on(struct slot_export *export) {
 static void export_free(struct slot_export *export) {
     resp_client_close(export->client);
     slot_stream_destroy(export->stream);
+    buffer_deinit(&export->auth);
     mem_free(export);
 }
 

@@ -199,8 +199,8 @@ static void ask_source(struct slot_request *request) {
     move->started_ms = clock_wall_ms();
     move_set_state(move, MOVE_WAITS, NULL);
     request->due_ms = clock_monotonic_ms() + SILENCE_MS;
-    request->client =
-        node_client_connect(request->moves->cluster, &source, &events, on_login, request);
+    request->client = node_client_connect(request->moves->cluster, &source, (struct bytes){0},
+                                          &events, on_login, request);
     if (request->client == NULL) {
         ask_again(request, "The source's address is unknown");
         return;

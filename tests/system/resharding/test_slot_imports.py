@@ -155,3 +155,31 @@ def test_a_source_with_a_password(lab):
     assert 'refuse' in failed['last_error'] and failed['end_time'] == -1
     target.call('CONFIG', 'SET', 'masterauth', 'secret')
     wait_for_import(target, task)
+
+
+def test_a_move_has_a_login_of_its_own_that_is_never_shown(lab):
+    cluster = lab.cluster(3, 0, {'slowlog-log-slower-than': 0, 'loglevel': 'debug'})
+    source, target, other = cluster.owner_of(0), cluster.owner_of(8000), cluster.owner_of(16383)
+    target_id = target.id
+    target.call('ACL', 'SETUSER', 'mover', 'on', '>hidden-right', '~*', '+@all')
+    target.call('ACL', 'SETUSER', 'default', '-cluster|syncslots')
+
+    def move(*words):
+        source.call('CLUSTER', 'MIGRATESLOTS', 'SLOTSRANGE', 0, 9, 'NODE', target_id, *words)
+        return wait_for(lambda: [state for state in [source.call('CLUSTER', 'GETSLOTMIGRATIONS')]
+                                 if all(b'success' in each or b'failed' in each for each in state)], 'the moves have ended')[0]
+
+    with source.connect() as monitor:
+        monitor.call('MONITOR')
+        for words in ['AUTH', 'hidden-alone'], ['AUTH2', 'mover', 'hidden-right'], ['AUTH', 'mover', 'hidden-right', 'more']:
+            with pytest.raises(ReplyError, match='syntax'):
+                move(*words)
+        assert b'failed' in move()[0]
+        assert 'WRONGPASS' in str(move('AUTH', 'mover', 'hidden-wrong')[0])
+        moves = move('auth', 'mover', 'hidden-right', 'SLOTSRANGE', 10, 19, 'NODE', other.id)
+        assert b'success' in moves[0] and b'success' in moves[1]
+        source.call('ECHO', 'end')
+        lines = list(iter(lambda: monitor.read().partition(b'] ')[2], b'"ECHO" "end"'))
+    assert 'MIGRATESLOTS' in str(source.call('SLOWLOG', 'GET', -1))
+    for node in source, target:
+        assert 'hidden' not in str([lines, moves, node.call('SLOWLOG', 'GET', -1), node.log_text()])
