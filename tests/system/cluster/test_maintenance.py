@@ -108,7 +108,8 @@ def test_a_failover_that_is_called_off_ends_with_a_list_that_each_library_takes(
     cluster.wait_links()
     primary = cluster.owner_of(0)
     replica = cluster.replica_of(primary)
-    go_redis, unknown, node_redis, redis_py = (listen(primary, name) for name in ('go-redis(,go1.24)', 'any', 'node-redis', 'redis-py'))
+    go_redis, unknown, node_redis, redis_py = (
+        listen(primary, name) for name in ('go-redis(,go1.24)', 'any', 'node-redis', 'redis-py'))
     for voter in [node for node in cluster.primaries() if node is not primary]:
         voter.pause()
     replica.call('CLUSTER', 'FAILOVER')

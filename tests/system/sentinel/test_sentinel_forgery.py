@@ -15,7 +15,8 @@ PUBLISHER = 'publisher on >word &* +publish'
 def wait_acquainted(sentinels):
     def knows_all(sentinel):
         peers = sentinel.describe('SENTINELS', NAME)
-        return {int(peer['port']) for peer in peers if peer['flags'] == 'sentinel'} | {sentinel.port} == {each.port for each in sentinels}
+        known = {int(peer['port']) for peer in peers if peer['flags'] == 'sentinel'}
+        return known == {each.port for each in sentinels if each is not sentinel}
     wait_for(lambda: all(knows_all(each) and sees_replica(each) for each in sentinels), 'the sentinels know each other', 30)
 
 
