@@ -86,6 +86,7 @@ struct cluster_options {
     char *announce_machine;
     char *announce_external;
     uint64_t external_port;
+    char *standby_redirect;
     char *deployment_tags; /* Only tools read it. */
     uint64_t announce_client_port;
     uint64_t announce_client_tls_port;

@@ -489,6 +489,15 @@ const struct option cluster_option_rows[] = {
                "cluster-external-port. Empty: they are told the same as other clients.",
     },
     {
+        .name = "cluster-standby-redirect",
+        .field = OPTION_STRING(struct cluster_options, standby_redirect),
+        .check = check_external,
+        .live = true,
+        .doc = "HOST:PORT of the cluster that takes writes while this one is a standby. Writes "
+               "then get MOVED to it, CLUSTER SLOTS names it for all slots, and the forwarding "
+               "port closes a connection that writes. Empty: writes get READONLY.",
+    },
+    {
         .name = "cluster-announce-deployment",
         .field = OPTION_STRING(struct cluster_options, deployment_tags),
         .live = true,

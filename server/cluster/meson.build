@@ -9,7 +9,7 @@ cluster_lib = static_library(
   'files/promises.c',
 
   'routing/applied_view.c', 'routing/apply.c', 'routing/standby_role.c', 'routing/cluster_cursor.c', 'routing/external.c', 'routing/owners.c',
-  'routing/redirect.c',
+  'routing/redirect.c', 'routing/standby_redirect.c',
   'routing/notifications.c', 'routing/transfers.c',
 
   'commands/cluster_metrics.c', 'commands/cluster_module.c', 'commands/cluster_rows.c', 'commands/log_metrics.c',

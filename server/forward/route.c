@@ -2,6 +2,8 @@
 #include "server/base/clock.h"
 #include "server/base/ledger.h"
 #include "server/base/number.h"
+#include "server/base/standby.h"
+#include "server/cluster/routing/standby_redirect.h"
 #include "server/dispatch/session/tracking.h"
 #include "server/dispatch/session/transaction.h"
 #include "server/forward/pipeline_internal.h"
@@ -374,6 +376,11 @@ enum forward_verdict route_request(struct forward_worker *worker, struct session
                               .request = request,
                               .policy = policy};
     if (UNLIKELY(policy->way == WAY_REFUSED)) return refuse(&routing, policy->refusal);
+    if (UNLIKELY(standby_redirects(routing.cluster, session, request->entry->row->flags))) {
+        // A plain client looks its address up again only when it has to reconnect.
+        session->close_after_reply |= !session->awaits_owners;
+        return refuse(&routing, STANDBY_READONLY_ERROR);
+    }
     if (policy->way == WAY_HERE &&
         (policy->sets_tracking || (request->entry->row->flags & COMMAND_PUBSUB) != 0))
         return listen_here(&routing, policy->sets_tracking);

@@ -6,6 +6,7 @@
 #include "server/base/mem.h"
 #include "server/cluster/node.h"
 #include "server/cluster/routing/external.h"
+#include "server/cluster/routing/standby_redirect.h"
 #include "server/resp/reply_lent.h"
 
 static struct bytes id_bytes(const struct node_id *id) {
@@ -293,6 +294,9 @@ static void encode_slots(const struct command_context *context, const struct app
 }
 
 void cluster_command_slots(struct command_context *context) {
+    if (!cluster_is_enabled(context) ||
+        standby_redirect_slots(context_modules(context)->cluster, context->reply))
+        return;
     reply_shared(context, TOPOLOGY_REPLY_SLOTS, encode_slots);
 }
 

@@ -12,6 +12,7 @@
 #include "server/cluster/routing/cluster_cursor.h"
 #include "server/cluster/routing/external.h"
 #include "server/cluster/routing/owners.h"
+#include "server/cluster/routing/standby_redirect.h"
 #include "server/command/entry.h"
 #include "server/dispatch/session/transaction.h"
 #include "server/keyspace/positions.h"
@@ -272,6 +273,9 @@ bool cluster_is_arriving(const struct cluster *cluster, const struct command_con
 
 bool cluster_redirect(struct cluster *cluster, struct command_context *context, uint32_t flags,
                       const struct key *keys, uint32_t key_count) {
+    if (UNLIKELY(cluster->standby.guards_slots) &&
+        standby_redirect_command(cluster, context, flags, keys[0].slot))
+        return true;
     bool is_down = !cluster_is_ok_at(cluster, dispatch_batch_now_ms(context->worker));
     if (is_sent_away(cluster, context, flags, keys, key_count, is_down)) return true;
     if (UNLIKELY(cluster->standby.guards_slots) &&
