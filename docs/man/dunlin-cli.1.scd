@@ -318,12 +318,15 @@ _docs/guides/standby.md_.
 	Copy the source cluster into the standby, then apply its writes until stopped. It must reach every node of the source,
 	and one address of the standby. The status is 0 after a promotion, and 1 when it refuses the target or halts.
 
-*--cluster switchover* _standby_ [--cluster-wait _seconds_]
-	Exchange the roles of the two clusters without losing a write. A follower must be running.
+*--cluster switchover* _standby_ [--cluster-wait _seconds_] [--cluster-ignore-memory]
+	Exchange the roles of the two clusters without losing a write. A follower must be running. It refuses a standby that is too
+	far behind, or, without *--cluster-ignore-memory*, too small.
 
-*--cluster promote* _standby_
-	End the link for good, and let the standby take writes. Say up to which time its data is complete, and name the slots
-	that are not.
+*--cluster promote* _standby_ [--cluster-force]
+	End the link for good, and let the standby take writes. Say up to which time its data is complete. It refuses a
+	partial copy without *--cluster-force*, and names its slots.
+
+With *--plan* these three check and show their steps, and change nothing.
 
 The options of *follow*:
 
@@ -332,6 +335,7 @@ The options of *follow*:
 
 *--cluster-replace*
 	Overwrite a target that has other data, was promoted, or whose link has halted. Give it once by hand, never in a service.
+	It says how many keys it deletes, and asks at a terminal.
 
 *--cluster-keep-users*
 	Leave the standby's users as they are.

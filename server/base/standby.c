@@ -71,3 +71,17 @@ static bool read_runs(struct bytes text, struct position *positions, struct slot
 bool positions_read(struct bytes text, struct position *positions, struct slot_set *out_slots) {
     return read_runs(text, NULL, out_slots) && read_runs(text, positions, out_slots);
 }
+
+const char *standby_undecided_advice(enum standby_role role) {
+    if (role == STANDBY_TAKING_OVER)
+        return "This cluster was asked to take over, and its source may refuse writes. If that "
+               "lasts, start the follower or restore its link. Without a follower, --cluster "
+               "switchover here calls the request off, and --cluster promote at the source lets "
+               "that take writes again.";
+    if (role == STANDBY_HANDING_OVER)
+        return "This cluster is handing over and refuses writes, and its standby may take them "
+               "already. If that lasts, start the follower or restore its link. Without a "
+               "follower, run --cluster check at the standby. Only if that takes no writes, run "
+               "--cluster promote here.";
+    return NULL;
+}

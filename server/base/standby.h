@@ -31,6 +31,9 @@ static inline uint64_t standby_epoch_number(struct standby_epoch epoch) {
            epoch.role;
 }
 
+/* For the two roles of a switchover: the way out if the role lasts. NULL for the other roles. */
+const char *standby_undecided_advice(enum standby_role role);
+
 enum position_state {
     POSITION_NONE,
     POSITION_WHOLE,

@@ -309,6 +309,8 @@ void replication_update_admission(struct replication *replication);
 /* On a primary: a follower can read the stream from here on, and replicas acknowledge this offset.
  * Everything is parked. */
 void replication_begin_stream(struct replication *replication);
+/* How many followers read this node's stream. Any thread. */
+uint32_t replication_follower_count(struct replication *replication);
 /* Tells followers that some keys of the slot may be on another node from here on. */
 void replication_note_open_slot(struct replication *replication, struct bytes slot);
 

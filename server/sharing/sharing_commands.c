@@ -4,6 +4,7 @@
 #include "server/base/clock.h"
 #include "server/base/glob.h"
 #include "server/dispatch/dispatch.h"
+#include "server/keyspace/positions.h"
 #include "server/sharing/sharing_internal.h"
 
 #define OPTION_NAME "cluster-shared-state"
@@ -66,6 +67,13 @@ static bool take_config_set(struct sharing *sharing, struct command_context *con
     return true;
 }
 
+/* A switchover copies the users once after it has stopped the writes, and would lose a later one. */
+static bool changes_users_in_switchover(const struct command_context *context) {
+    return strcmp(context->command->container, "acl") == 0 &&
+           standby_epoch_of(databases_standby_epoch(context->databases)).role ==
+               STANDBY_HANDING_OVER;
+}
+
 bool sharing_take_command(struct sharing *sharing, struct command_context *context) {
     if (strcmp(context->command->container, "config") == 0)
         return take_config_set(sharing, context);
@@ -75,6 +83,8 @@ bool sharing_take_command(struct sharing *sharing, struct command_context *conte
         if (!sharing->state.is_on) return false;
         context->changes++;
         reply_ok(context->reply);
+    } else if (changes_users_in_switchover(context)) {
+        reply_error(context->reply, STANDBY_READONLY_ERROR);
     } else {
         sharing_submit(sharing, context, REQUEST_COMMAND);
     }

@@ -1,6 +1,7 @@
 /* The descriptors of STANDBY, its subcommands about the node, and the standby's metrics. */
 #include "server/base/clock.h"
 #include "server/base/crc.h"
+#include "server/base/ledger.h"
 #include "server/base/minmax.h"
 #include "server/base/number.h"
 #include "server/dispatch/module.h"
@@ -66,6 +67,13 @@ static void append_unserved(struct cluster *cluster, struct buffer *out) {
     buffer_append_text(out, "\r\n");
 }
 
+/* A switchover checks with these that the node could take writes. */
+static void append_memory(const struct memory_options *limits, struct buffer *out) {
+    append_number(out, "data_bytes", ledger_bytes(LEDGER_DATA));
+    append_number(out, "maxmemory", limits->max_bytes);
+    append_number(out, "evicts", limits->policy != EVICT_NOTHING);
+}
+
 static void status(struct command_context *context) {
     const struct command_modules *modules = context_modules(context);
     struct slot_set owned = {0};
@@ -83,6 +91,8 @@ static void status(struct command_context *context) {
     append_number(&text, "epoch", databases_standby_epoch(context->databases));
     append_number(&text, "acknowledged", acknowledged);
     append_number(&text, "is_installing", standby_is_installing(modules->cluster));
+    append_number(&text, "followers", replication_follower_count(modules->replication));
+    append_memory(&modules->settings.types->memory, &text);
     append_number(&text, "functions", digest_functions(modules));
     append_number(&text, "shares_state", sharing_is_on(modules->cluster->sharing));
     buffer_append_format(&text, "cluster_unsharded_databases:%s\r\nown:",

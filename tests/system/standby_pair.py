@@ -45,6 +45,11 @@ def picture(cluster):
     return seen
 
 
+def role_of(cluster):
+    """None for a cluster that takes writes."""
+    return cluster.running()[0].info('replication').get('standby_role')
+
+
 def move_slot(cluster, slot, is_atomic, midway=lambda: None):
     source = cluster.owner_of(slot)
     target = next(node for node in cluster.primaries() if node is not source)
@@ -70,6 +75,7 @@ class Line:
 
     def __init__(self, lab, port, delay):
         self.target, self.delay, self.is_cut, self.sockets = port, delay, False, []
+        self.on_data = lambda data: None  # Sees each piece before it is passed on.
         self.listener = socket.create_server(('127.0.0.1', lab.ports.take()))
         self.address = '127.0.0.1:%d' % self.listener.getsockname()[1]
         threading.Thread(target=self.accept, daemon=True).start()
@@ -92,6 +98,7 @@ class Line:
     def read(self, source, pieces):
         with contextlib.suppress(OSError):
             for data in iter(lambda: source.recv(1 << 18), b''):
+                self.on_data(data)
                 pieces.put((time.monotonic() + self.delay, data))
         pieces.put(None)
         self.sockets.remove(source)
@@ -154,6 +161,21 @@ class Pair:
     def cut(self, is_cut=True):
         for line in self.lines:
             line.cut(is_cut)
+
+    def interrupt(self, moment, fault):
+        """Calls `fault` once, before the lines pass on a request of a switchover: 'rehearsal', 'pause' or 'commit'."""
+        is_due = threading.Semaphore()
+
+        def watch(data):
+            is_checkpoint = b'STANDBY CHECKPOINT' in data
+            if not (is_checkpoint or b'STANDBY EPOCH' in data):
+                return
+            is_stopped = role_of(self.source) == 'handing-over'
+            now = {(True, False): 'rehearsal', (True, True): 'pause', (False, True): 'commit'}.get((is_checkpoint, is_stopped))
+            if now == moment and is_due.acquire(blocking=False):
+                fault()
+        for line in self.lines:
+            line.on_data = watch
 
     def run(self, verb, *more, check=True):
         return harness.run(*self.words(verb, *more), check=check)

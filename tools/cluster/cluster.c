@@ -138,8 +138,12 @@ static const struct subcommand subcommands[] = {
       "--cluster-from-cacert <file>", "--cluster-from-cert <file>", "--cluster-from-key <file>",
       "--cluster-from-sni <name>", "--cluster-buffer <size>", "--cluster-replace",
       "--cluster-keep-users"}},
-    {"switchover", -1, executor_switchover, ANY_NODE, {"--cluster-wait <seconds>"}},
-    {"promote", -1, executor_promote, ANY_NODE, {NULL}},
+    {"switchover",
+     -1,
+     executor_switchover,
+     ANY_NODE,
+     {"--cluster-wait <seconds>", "--cluster-ignore-memory"}},
+    {"promote", -1, executor_promote, ANY_NODE, {"--cluster-force", "--cluster-wait <seconds>"}},
     {"top", -1, executor_top, ANY_NODE, {"-i <seconds>", "--cluster-top-count <arg>"}},
     {"map",
      -1,
@@ -230,8 +234,7 @@ int executor_help(struct executor *executor, size_t count, const struct bytes *w
 /* Commands that can't predict what they would change. */
 static bool has_no_plan(const struct subcommand *subcommand) {
     return subcommand->run == executor_call || subcommand->run == executor_config ||
-           subcommand->run == executor_set_access || subcommand->run == executor_follow ||
-           subcommand->run == executor_switchover || subcommand->run == executor_promote;
+           subcommand->run == executor_set_access;
 }
 
 static bool has_arity(const struct subcommand *subcommand, size_t count,

@@ -57,9 +57,16 @@ static void drop_positions(struct cluster *cluster) {
     buffer_deinit(&text);
 }
 
+/* The follower's log may be on the other side of a cut link, so each side's own log has the way out. */
+static void log_switchover(enum standby_role role) {
+    const char *advice = standby_undecided_advice(role);
+    if (advice != NULL) log_notice("A switchover has begun, and is undecided for now. %s", advice);
+}
+
 void standby_role_follow(struct cluster *cluster, struct dispatch_worker *worker, uint64_t epoch) {
     struct databases *databases = cluster->made_of.databases;
     bool was_standby = databases_are_standby(databases);
+    if (epoch != databases_standby_epoch(databases)) log_switchover(standby_epoch_of(epoch).role);
     databases_set_standby_epoch(databases, epoch);
     bool is_standby = databases_are_standby(databases);
     if (is_standby != was_standby) change_role(cluster, worker, is_standby);

@@ -67,6 +67,15 @@ bool replica_is_listed(const struct replica *replica) {
            replica->purpose != PURPOSE_FOLLOWER;
 }
 
+uint32_t replication_follower_count(struct replication *replication) {
+    uint32_t count = 0;
+    pthread_mutex_lock(&replication->lock);
+    for (REPLICAS_EACH(replica, replication))
+        count += replica->purpose == PURPOSE_FOLLOWER && replica_state_is_served(replica->state);
+    pthread_mutex_unlock(&replication->lock);
+    return count;
+}
+
 void replica_set_state(struct replica *replica, enum replica_state state) {
     struct replication *replication = replica->replication;
     pthread_mutex_lock(&replication->lock);

@@ -27,6 +27,8 @@ static const char *const kind_names[] = {
     [STEP_FAIL_OVER] = "fail-over",
     [STEP_FORGET] = "forget",
     [STEP_RESET] = "reset",
+    [STEP_CHANGE_ROLE] = "change-role",
+    [STEP_REPLACE_DATA] = "replace-data",
 };
 
 static const char *const risk_names[] = {

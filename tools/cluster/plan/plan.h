@@ -35,6 +35,9 @@ enum step_kind {
     STEP_FAIL_OVER,      /* `node` takes over from `other`, its primary. */
     STEP_FORGET,         /* `node` forgets `other`. */
     STEP_RESET,          /* `node` forgets all others. */
+    /* The verbs of a standby only show these two. `node` stands for its whole cluster. */
+    STEP_CHANGE_ROLE,  /* The cluster begins or ceases to take writes. */
+    STEP_REPLACE_DATA, /* All its keys are deleted in favour of those of `other`. */
 };
 
 /* What can go wrong if the plan's assumptions are. */

@@ -112,8 +112,8 @@ static const struct entry options[] = {
     {"--cluster-fix-coverage", "--cluster-yes answers the questions about uncovered slots, too"},
     {"--cluster-fix-with-unreachable-masters",
      "goes on although that may give up keys of dead masters"},
-    {"--cluster-force",
-     "failover: without the master, which may lose its last writes; prepare: despite the checks"},
+    {"--cluster-force", "failover: without the master, which may lose its last writes; prepare, "
+                        "promote: despite the checks"},
     {"--cluster-force-role", "a member may change its role"},
     {"--cluster-former-config", "its passwords are tried, and its other users deleted"},
     {"--cluster-from",

@@ -111,17 +111,13 @@ static void begin(struct link *link, bool may_replace) {
     if (!unsharded_equal(&standby->unsharded, &link->follower.effects.unsharded))
         return link_say(link, LINK_FAILURE,
                         "The two clusters differ in cluster-unsharded-databases.");
-    if (objection != NULL && !may_replace)
-        return link_say(link, LINK_FAILURE,
-                        "%s. To overwrite the target's data, add --cluster-replace.", objection);
     uint64_t databases = count_databases(standby);
     if (databases != 0 && databases < count_databases(link->source))
         link_say(link, LINK_WARNING,
                  "The standby has fewer cluster-databases than the source. A key in one that it "
                  "lacks holds up its shard.");
+    if (!link_may_begin(link, objection, may_replace)) return;
     if (objection != NULL || epoch.role == STANDBY_ACTIVE) {
-        if (slot_set_count(&standby->known) < CLUSTER_SLOTS)
-            return link_say(link, LINK_FAILURE, "The target does not serve all slots.");
         epoch = epoch_with_role(epoch, STANDBY_FOLLOWS, (uint32_t)random_number(STANDBY_PAIR_MAX));
         if (!site_set_epoch(standby, epoch) && !has_rival_begun(link, epoch))
             return complain(link, LINK_FAILURE, "standby", standby);
@@ -142,6 +138,7 @@ static bool settle(struct link *link, enum link_step *out) {
     struct standby_epoch from = standby_epoch_of(has_epoch ? source->epoch : 0);
     struct standby_epoch to = standby_epoch_of(standby->epoch);
     *out = link_decide(from, to);
+    if (link->executor->context->options.only_plans) return true;
     if (*out == LINK_RELEASE)
         return site_set_epoch(source, epoch_with_role(from, STANDBY_ACTIVE, 0));
     if (*out == LINK_FINISH)
@@ -188,6 +185,8 @@ static bool follow(struct link *link) {
         if (link->is_ending || clock_monotonic_ms() < status_ms) continue;
         status_ms = clock_monotonic_ms() + STATUS_MS;
         if (!link_read_standby(link)) continue;
+        if (standby_epoch_of(standby->epoch).role == STANDBY_FOLLOWS)
+            link->unasked_ms = status_ms - STATUS_MS;
         if (standby->epoch == settled) {
             if (clock_monotonic_ms() < shared_ms) continue;
             link_follow_shared_state(link);
@@ -267,7 +266,8 @@ int link_run(struct executor *executor, struct site *source, struct site *standb
         struct link *link = turn % 2 == 0 ? link_create(executor, source, standby)
                                           : link_create(executor, standby, source);
         link->follower.capacity = buffer_bytes;
-        bool reverses = run(link, turn == 0) && !interrupt_is_requested();
+        bool reverses = run(link, turn == 0 || executor->context->options.only_plans) &&
+                        !interrupt_is_requested();
         if (reverses)
             link_say(link, LINK_NOTICE,
                      "After a switchover the cluster given as %s:%d is the standby. A follower "

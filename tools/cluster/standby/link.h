@@ -49,6 +49,7 @@ struct link {
     struct buffer pending;  /* and a struct pending_batch for each. */
     uint64_t full_since_ms; /* The standby has lacked memory between these times. */
     uint64_t full_until_ms;
+    uint64_t unasked_ms;    /* When the standby last had no request for a switchover; 0: never. */
     struct slot_set failed; /* Slots whose batches the last round has lost. */
 };
 
@@ -85,6 +86,8 @@ void copy_destroy(struct copy *copy);
 /* -- shared_state.c: the main thread, just after site_read -- */
 
 void link_follow_shared_state(struct link *link);
+/* Whether a switchover would lose a function or a user; appends why. Both sites have been read. */
+bool link_would_lose_shared_state(struct link *link, struct buffer *out);
 
 /* -- rounds.c: the main thread -- */
 
@@ -93,8 +96,23 @@ bool link_read_standby(struct link *link);
 /* Sends the batches that are due, and waits for their replies. False: there were none. */
 bool link_run_round(struct link *link);
 
+/* -- consent.c -- */
+
+/* Whether the target may become, or stay, the standby of the source. `objection` is NULL, or why its
+ * data must not be overwritten unasked. False ends the link, also after --plan has shown the steps. */
+bool link_may_begin(struct link *link, const char *objection, bool may_replace);
+
 /* -- switchover.c -- */
 
+/* The follower publishes at the standby why it calls a switchover off. */
+#define SWITCHOVER_CHANNEL "__standby__:switchover"
+/* The follower commits a switchover within this time after the request, or never. */
+enum { SWITCHOVER_MAX_MS = 15000 };
+/* The source's writers are stopped only if the standby has just caught up within this time. */
+enum { SWITCHOVER_LAG_MAX_MS = 2000 };
+
+/* Calls off the request that has the epoch `request`. False: it may still take effect, or has. */
+bool switchover_call_off(struct site *standby, uint64_t request);
 /* Returns when the standby takes writes, the switchover was called off, or a cluster is out of reach. */
 void link_switch_over(struct link *link);
 

@@ -5,7 +5,7 @@ standby_core_dep = declare_dependency(
   link_with: standby_core_lib, dependencies: [base_dep, client_dep, cluster_plan_dep, resp_dep])
 
 follower_lib = static_library(
-  'follower', 'copy.c', 'heartbeats.c', 'link.c', 'reader.c', 'rounds.c', 'shared_state.c', 'site.c', 'switchover.c', 'threads.c',
+  'follower', 'consent.c', 'copy.c', 'heartbeats.c', 'link.c', 'reader.c', 'rounds.c', 'shared_state.c', 'site.c', 'survey.c', 'switchover.c', 'threads.c',
   dependencies: [cluster_executor_dep, standby_core_dep])
 follower_dep = declare_dependency(link_with: follower_lib, dependencies: [cluster_executor_dep, standby_core_dep])
 

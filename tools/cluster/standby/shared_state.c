@@ -174,3 +174,62 @@ void link_follow_shared_state(struct link *link) {
     reply_destroy(history);
     client_destroy(source);
 }
+
+/* -- before a switchover -- */
+
+static bool would_lose_functions(const struct link *link, struct buffer *out) {
+    const struct site *source = link->source;
+    uint64_t followed = source->nodes[source->owners[0]].functions;
+    const char *problem = NULL;
+    for (unsigned i = 0; i < link->standby->node_count; i++)
+        if (link->standby->nodes[i].functions != followed)
+            problem = "the standby lacks functions of the source";
+    for (unsigned i = 0; i < source->node_count; i++)
+        if (source->nodes[i].functions != followed && source->nodes[i].functions != 0)
+            problem = "the source's primaries have different functions, and only those of the "
+                      "owner of slot 0 follow. Load each library on all primaries";
+    if (problem != NULL) buffer_append_text(out, problem);
+    return problem != NULL;
+}
+
+/* Users that don't follow may have other passwords on each side, so only their names must match. */
+static const struct reply *find_lost_user(struct link *link, const struct reply *wanted,
+                                          const struct reply *present) {
+    bool do_follow = link->source->shares_state && link->standby->shares_state;
+    const char *own = do_follow ? NULL : link->source->context.user;
+    struct site *site = do_follow ? link->standby : link->source;
+    struct reply *option = ask(link, site->entry, "CONFIG GET masteruser", REPLY_ARRAY);
+    const struct reply *lost = NULL;
+    for (size_t i = 0; lost == NULL && i < wanted->count; i++) {
+        struct bytes line = wanted->items[i].text;
+        const struct reply *user = find_user(present, name_of(line));
+        if (stays(link, option != NULL ? option : &(struct reply){0}, name_of(line)) ||
+            (own != NULL && bytes_equal_text(name_of(line), own)))
+            continue;
+        if (user == NULL || (do_follow && !bytes_equal(user->text, line))) lost = &wanted->items[i];
+    }
+    reply_destroy(option);
+    return lost;
+}
+
+static bool would_lose_users(struct link *link, struct buffer *out) {
+    if (link->source->context.options.keeps_users) return false;
+    struct reply *wanted = ask(link, link->source->entry, "ACL LIST", REPLY_ARRAY);
+    struct reply *present = ask(link, link->standby->entry, "ACL LIST", REPLY_ARRAY);
+    bool has_both = wanted != NULL && present != NULL;
+    const struct reply *lost = has_both ? find_lost_user(link, wanted, present) : NULL;
+    bool is_unknown = !has_both && link->source->shares_state;
+    if (is_unknown) buffer_append_text(out, "the users of the two clusters can't be compared");
+    if (lost != NULL)
+        buffer_append_format(out,
+                             "the standby lacks the source's user %.*s. Create it there, or give "
+                             "the follower --cluster-keep-users",
+                             BYTES_PRINTED(name_of(lost->text)));
+    reply_destroy(present);
+    reply_destroy(wanted);
+    return is_unknown || lost != NULL;
+}
+
+bool link_would_lose_shared_state(struct link *link, struct buffer *out) {
+    return would_lose_functions(link, out) || would_lose_users(link, out);
+}

@@ -190,7 +190,13 @@ static struct bytes field(struct bytes text, const char *name) {
 }
 
 static bool take_status(struct site *site, struct bytes text) {
-    struct site_node node = {.acknowledged = info_number(text, "acknowledged")};
+    struct site_node node = {
+        .acknowledged = info_number(text, "acknowledged"),
+        .data_bytes = info_number(text, "data_bytes"),
+        .maxmemory = info_number(text, "maxmemory"),
+        .evicts = info_number(text, "evicts") != 0,
+        .is_followed = info_number(text, "followers") != 0,
+    };
     struct slot_set stable;
     struct slot_set listed;
     if (!number_parse_u64(field(text, "epoch"), &node.epoch) ||

@@ -15,7 +15,11 @@ struct site_node {
     struct position own;
     uint64_t acknowledged; /* By all its replicas. */
     uint64_t functions;    /* A digest. */
-    unsigned slot;         /* One that leads to it. */
+    uint64_t data_bytes;   /* What counts for maxmemory. */
+    uint64_t maxmemory;    /* 0: none, or the node does not say. */
+    bool evicts;
+    bool is_followed; /* A follower reads its stream. */
+    unsigned slot;    /* One that leads to it. */
 };
 
 struct site {

@@ -6,9 +6,13 @@
 #include "server/base/minmax.h"
 #include "server/base/number.h"
 #include "tools/client/interrupt.h"
+#include "tools/cluster/executor/nodes/connection.h"
 #include "tools/cluster/executor/nodes/entry.h"
 #include "tools/cluster/executor/output/event.h"
+#include "tools/cluster/executor/plans/run_plan.h"
+#include "tools/cluster/plan/figures.h"
 #include "tools/cluster/standby/link.h"
+#include "tools/cluster/standby/survey.h"
 #include "tools/cluster/verbs/verbs.h"
 
 enum { BUFFER_BYTES = 256 << 20, BUFFER_MIN_BYTES = 1 << 20, POLL_US = 50000, CURRENT_MS = 5000 };
@@ -40,17 +44,13 @@ static uint64_t deadline_ms(const struct executor *executor) {
     return seconds > 0 ? clock_monotonic_ms() + (uint64_t)seconds * 1000 : UINT64_MAX;
 }
 
-/* The time of the oldest complete slot; 0: there is none. */
-static uint64_t find_complete(const struct site *site, uint64_t link,
-                              struct slot_set *out_incomplete) {
-    uint64_t time_ms = UINT64_MAX;
-    slot_set_fill(out_incomplete);
-    SLOT_SET_FOR_EACH (slot, &site->known) {
-        if (!position_is_complete(&site->positions[slot], link)) continue;
-        slot_set_remove(out_incomplete, slot);
-        time_ms = min_u64(time_ms, site->positions[slot].time_ms);
-    }
-    return time_ms == UINT64_MAX ? 0 : time_ms;
+/* For --plan. Takes the plan, and returns the exit status. */
+static int show_plan(struct executor *executor, struct plan *plan) {
+    int status = executor_propose(executor, plan, NULL) == PROPOSAL_SHOWN
+                     ? executor_plan_status(plan)
+                     : CLUSTER_FAILED;
+    plan_deinit(plan);
+    return status;
 }
 
 /* -- follow -- */
@@ -82,20 +82,50 @@ int executor_follow(struct executor *executor, size_t count, const struct bytes 
 
 /* -- switchover -- */
 
-/* Whether all slots are complete and advance, so that the source's writers would not wait in vain. */
-static bool is_current(struct site *site) {
-    struct slot_set incomplete;
-    uint64_t epoch = site->epoch;
-    uint64_t newest_ms = 0;
-    SLOT_SET_FOR_EACH (slot, &site->known)
-        newest_ms = max_u64(newest_ms, site->positions[slot].time_ms);
-    for (uint64_t end_ms = clock_monotonic_ms() + CURRENT_MS;
-         clock_monotonic_ms() < end_ms && !interrupt_is_requested(); usleep(POLL_US))
-        if (site_read(site, "STATUS") && site_agrees(site, epoch) &&
-            find_complete(site, standby_epoch_of(epoch).link, &incomplete) > newest_ms &&
-            slot_set_is_empty(&incomplete))
-            return true;
+/* A standby evicts nothing, so its data may exceed maxmemory. A cache is always near that limit. */
+static bool has_room(struct executor *executor, const struct site *site) {
+    enum { CACHE_PERCENT = 105 };
+    for (unsigned i = 0; i < site->node_count; i++) {
+        const struct site_node *node = &site->nodes[i];
+        uint64_t limit = node->evicts ? node->maxmemory / 100 * CACHE_PERCENT : node->maxmemory;
+        if (node->maxmemory == 0 || node->data_bytes <= limit) continue;
+        struct buffer sizes = {0};
+        figures_append_size(node->data_bytes, &sizes);
+        buffer_append_text(&sizes, " of data, and a maxmemory of ");
+        figures_append_size(node->maxmemory, &sizes);
+        report_error(&executor->report,
+                     "[ERR] The standby is too small: the owner of slot %u has %.*s. It would %s. "
+                     "Raise maxmemory, or add --cluster-ignore-memory. Nothing has changed.\n",
+                     node->slot, BYTES_PRINTED(buffer_view(&sizes)),
+                     node->evicts ? "evict keys" : "refuse writes");
+        buffer_deinit(&sizes);
+        return false;
+    }
+    return true;
+}
+
+/* The follower measures the lag of a real switchover itself. A plan has only the clocks for that. */
+static bool is_current(struct executor *executor, struct site *site) {
+    bool advances = survey_await_progress(site);
+    const struct survey survey = survey_of(site, standby_epoch_of(site->epoch).link);
+    bool is_late = executor->context->options.only_plans && survey.lag_ms > SWITCHOVER_LAG_MAX_MS;
+    if (advances && !is_late) return true;
+    report_error(&executor->report,
+                 "[ERR] Not all slots of the standby follow the source: %zu are incomplete, %zu "
+                 "have halted, and the others are up to %.1f seconds behind. Is the follower "
+                 "running, and fast enough? Nothing has changed.\n",
+                 slot_set_count(&survey.incomplete), slot_set_count(&survey.halted),
+                 (double)survey.lag_ms / 1000);
     return false;
+}
+
+static bool can_take_over(struct executor *executor, struct site *site) {
+    if (!slot_set_is_empty(&site->unserved)) {
+        fail(executor, "The standby can't take over: ", site);
+        return false;
+    }
+    return is_current(executor, site) &&
+           (executor->context->options.ignores_memory || has_room(executor, site));
 }
 
 /* A former source becomes a standby a moment after its successor takes writes. */
@@ -106,46 +136,126 @@ static void await_last_switchover(struct site *site) {
         usleep(POLL_US);
 }
 
+static int plan_switchover(struct executor *executor, const struct site *site) {
+    struct cluster_node node = survey_node(site);
+    struct plan plan = {0};
+    struct step *step = plan_add(&plan, STEP_CHANGE_ROLE, &node, NULL);
+    step->risk = RISK_SOME;
+    step->keys = survey_of(site, 0).keys;
+    step_set_reason(step, "after the follower's checks, the source stops its writes for up to five "
+                          "seconds and becomes the standby; this cluster takes them");
+    return show_plan(executor, &plan);
+}
+
+enum outcome {
+    OUTCOME_SWITCHED,
+    OUTCOME_PROMOTED,
+    OUTCOME_REFUSED,
+    OUTCOME_WITHDRAWN,
+    OUTCOME_OPEN
+};
+
+/* Waits for the follower's answer to a request. Without one, it calls the request off itself. */
+static enum outcome await_outcome(struct executor *executor, struct site *site, uint64_t request) {
+    uint64_t end_ms = deadline_ms(executor);
+    uint64_t patient_ms = min_u64(end_ms, clock_monotonic_ms() + SWITCHOVER_MAX_MS + CURRENT_MS);
+    for (;; usleep(POLL_US)) {
+        bool is_last = clock_monotonic_ms() >= end_ms || interrupt_is_requested();
+        bool is_over = is_last || clock_monotonic_ms() >= patient_ms;
+        bool has_answered = site_read(site, "STATUS");
+        if (site->epoch > request && (is_over || site_agrees(site, site->epoch))) break;
+        // A request that has not arrived may be on its way, so it is called off as well.
+        if (has_answered && (is_over || site->epoch < request) &&
+            switchover_call_off(site, request))
+            return OUTCOME_WITHDRAWN;
+        if (is_last && !(has_answered && site_read(site, "STATUS") && site->epoch > request))
+            return OUTCOME_OPEN;
+    }
+    struct standby_epoch now = standby_epoch_of(site->epoch);
+    if (now.pair != standby_epoch_of(request).pair) return OUTCOME_PROMOTED;
+    return now.link > standby_epoch_of(request).link ? OUTCOME_SWITCHED : OUTCOME_REFUSED;
+}
+
+/* NULL, or a connection that gets the follower's reason for a refusal. */
+static struct client *listen_to_follower(struct site *site) {
+    struct client *client = site_dial(site, &site->address, &site->error);
+    if (client != NULL) reply_destroy(executor_ask(client, "SUBSCRIBE " SWITCHOVER_CHANNEL));
+    return client;
+}
+
+static int report_refusal(struct executor *executor, struct client *listener) {
+    enum { REASON_MS = 1000 };
+    struct reply *message = NULL;
+    struct bytes reason = BYTES_LITERAL("see the follower's output");
+    if (listener != NULL && client_is_connected(listener) &&
+        client_wait(listener, REASON_MS) == STATUS_OK &&
+        client_read(listener, &message) == STATUS_OK && message->count == 3)
+        reason = message->items[2].text;
+    report_error(&executor->report,
+                 "[ERR] The switchover was called off: %.*s. The roles stay as they were.\n",
+                 BYTES_PRINTED(reason));
+    reply_destroy(message);
+    return CLUSTER_FAILED;
+}
+
+static int report_outcome(struct executor *executor, enum outcome outcome,
+                          struct client *listener) {
+    switch (outcome) {
+    case OUTCOME_SWITCHED:
+        report_ok(&executor->report, "[OK] This cluster has all writes, and takes new ones. The "
+                                     "former source is its standby.\n");
+        report_plain(
+            &executor->report,
+            "To move the applications, point their address here, and run: --cluster config "
+            "FORMER_SOURCE set cluster-standby-redirect THIS_HOST:PORT\n");
+        return CLUSTER_DONE;
+    case OUTCOME_PROMOTED:
+        return fail(executor, "The standby was promoted meanwhile, and may lack writes.", NULL);
+    case OUTCOME_REFUSED:
+        return report_refusal(executor, listener);
+    case OUTCOME_WITHDRAWN:
+        return fail(executor,
+                    "The switchover was called off, since no follower has completed it. If the "
+                    "source refuses writes, start the follower, or run --cluster promote at the "
+                    "source.",
+                    NULL);
+    default:
+        return fail(executor,
+                    "The switchover is undecided, since the standby does not answer. Unless it has "
+                    "taken over within 15 seconds of the request, it never will. A source that "
+                    "takes writes after that time keeps them. Otherwise --cluster check on each "
+                    "side has the way out.",
+                    NULL);
+    }
+}
+
 static int switch_over(struct executor *executor, struct site *site) {
+    bool only_plans = executor->context->options.only_plans;
     await_last_switchover(site);
+    if (standby_epoch_of(site->epoch).role == STANDBY_TAKING_OVER && !only_plans) {
+        enum outcome earlier = await_outcome(executor, site, site->epoch);
+        if (earlier != OUTCOME_REFUSED) return report_outcome(executor, earlier, NULL);
+    }
     struct standby_epoch epoch = standby_epoch_of(site->epoch);
-    if (epoch.role != STANDBY_FOLLOWS && epoch.role != STANDBY_TAKING_OVER)
+    if (standby_undecided_advice(epoch.role) != NULL) {
+        report_error(&executor->report, "[ERR] A switchover is undecided. %s\n",
+                     standby_undecided_advice(epoch.role));
+        return CLUSTER_FAILED;
+    }
+    if (epoch.role != STANDBY_FOLLOWS)
         return fail(executor,
                     "The cluster at this address is no standby. Name a node of the cluster that is "
                     "to take over.",
                     NULL);
-    if (epoch.role == STANDBY_FOLLOWS) {
-        if (!slot_set_is_empty(&site->unserved))
-            return fail(executor, "The standby can't take over: ", site);
-        if (!is_current(site))
-            return fail(executor,
-                        "Not all slots of the standby follow the source. Is the follower running? "
-                        "Nothing has changed.",
-                        NULL);
-        epoch = epoch_with_role(epoch, STANDBY_TAKING_OVER, epoch.pair);
-        if (!site_set_epoch(site, epoch))
-            return fail(executor, "The standby has not confirmed the request: ", site);
-    }
-    uint64_t asked = site->epoch;
-    uint64_t end_ms = deadline_ms(executor);
-    while (!(site_read(site, "STATUS") && site->epoch > asked && site_agrees(site, site->epoch)) &&
-           clock_monotonic_ms() < end_ms && !interrupt_is_requested())
-        usleep(POLL_US);
-    if (site->epoch <= asked &&
-        !site_set_epoch(site, epoch_with_role(epoch, STANDBY_FOLLOWS, epoch.pair)))
-        return fail(executor, "The outcome is unknown: see standby_role in INFO on both sides. ",
-                    site);
-    struct standby_epoch now = standby_epoch_of(site->epoch);
-    if (now.pair != epoch.pair)
-        return fail(executor, "The standby was promoted meanwhile, and may lack writes.", NULL);
-    if (now.role != STANDBY_ACTIVE)
-        return fail(executor,
-                    "The switchover was called off: see the follower's output. If the follower has "
-                    "ended, start it again, so that the source takes writes.",
-                    NULL);
-    report_ok(&executor->report, "[OK] This cluster has all writes, and takes new ones. The former "
-                                 "source is its standby.\n");
-    return CLUSTER_DONE;
+    if (!can_take_over(executor, site)) return CLUSTER_FAILED;
+    if (only_plans) return plan_switchover(executor, site);
+    struct client *listener = listen_to_follower(site);
+    epoch = epoch_with_role(epoch, STANDBY_TAKING_OVER, epoch.pair);
+    (void)site_set_epoch(site, epoch); // A request that is not confirmed may have arrived, too.
+    int status = report_outcome(
+        executor, await_outcome(executor, site, standby_epoch_number(epoch)), listener);
+    client_destroy(listener);
+    return status;
 }
 
 int executor_switchover(struct executor *executor, size_t count, const struct bytes *words) {
@@ -154,44 +264,68 @@ int executor_switchover(struct executor *executor, size_t count, const struct by
 
 /* -- promote -- */
 
-static void report_promotion(struct executor *executor, int status, uint64_t time_ms,
-                             const struct slot_set *incomplete) {
+/* Says what the standby has, and calls its data complete only if all slots are. */
+static void report_data(struct executor *executor, const struct survey *survey) {
     struct buffer slots = {0};
     struct tm parts = {0};
     char date[32];
-    time_t seconds = (time_t)(time_ms / 1000);
+    time_t seconds = (time_t)(survey->oldest_ms / 1000);
     gmtime_r(&seconds, &parts);
     strftime(date, sizeof(date), "%F %T", &parts);
-    slot_set_append_runs(incomplete, false, &slots);
-    if (time_ms != 0)
-        report_plain(&executor->report,
-                     "The data is complete up to %s.%03u UTC, by the source's clock.\n", date,
-                     (unsigned)(time_ms % 1000));
+    slot_set_append_runs(&survey->incomplete, false, &slots);
     if (slots.len > 0)
-        report_warning(&executor->report, "*** These slots may lack keys, or be older: %.*s\n",
+        report_warning(&executor->report,
+                       "*** The copy is partial. These slots may lack keys, or be older: %.*s\n",
                        BYTES_PRINTED(buffer_view(&slots)));
+    if (survey->oldest_ms != 0)
+        report_plain(&executor->report, "%s up to %s.%03u UTC, by the source's clock.\n",
+                     slots.len > 0 ? "The other slots have the writes" : "The data is complete",
+                     date, (unsigned)(survey->oldest_ms % 1000));
     buffer_deinit(&slots);
-    struct json *json = executor_event(executor, "result");
-    if (json == NULL) return;
-    json_bool(json, "ok", status == CLUSTER_DONE);
-    json_number(json, "status", status);
-    json_number(json, "complete_until_ms", (int64_t)time_ms);
-    slot_set_write_json(incomplete, "incomplete_slots", json);
-    executor_event_end(executor);
-    executor->has_result = true;
 }
 
-static int promote(struct executor *executor, struct site *site) {
-    await_last_switchover(site);
-    struct standby_epoch epoch = standby_epoch_of(site->epoch);
-    struct slot_set incomplete;
-    if (epoch.link == 0)
-        return fail(executor, "The cluster at this address has never been a standby.", NULL);
-    if (epoch.role == STANDBY_ACTIVE) {
-        report_ok(&executor->report,
-                  "[OK] This cluster is no standby, and takes writes. Nothing has changed.\n");
-        return CLUSTER_DONE;
+static int report_promotion(struct executor *executor, int status, const struct survey *survey) {
+    report_data(executor, survey);
+    struct json *json = executor_event(executor, "result");
+    if (json == NULL) return status;
+    json_bool(json, "ok", status == CLUSTER_DONE);
+    json_number(json, "status", status);
+    json_number(json, "complete_until_ms", (int64_t)survey->oldest_ms);
+    slot_set_write_json(&survey->incomplete, "incomplete_slots", json);
+    executor_event_end(executor);
+    return status;
+}
+
+/* Whether a slot lacks its copy. Slots that are moving or being installed have their keys, and the
+ * owners that don't answer may have theirs. A follower gets a moment to copy a slot that has moved. */
+static bool lacks_copy(struct site *site, uint64_t link) {
+    enum { COPY_MS = 1000 };
+    for (uint64_t end_ms = clock_monotonic_ms() + COPY_MS;; usleep(POLL_US)) {
+        struct slot_set at_rest = site->stable;
+        const struct survey survey = survey_of(site, link);
+        slot_set_remove_all(&at_rest, &survey.incomplete);
+        if (slot_set_count(&at_rest) == slot_set_count(&site->stable)) return false;
+        if (clock_monotonic_ms() > end_ms || !site_read(site, "STATUS")) return true;
     }
+}
+
+static int plan_promotion(struct executor *executor, const struct site *site) {
+    struct standby_epoch epoch = standby_epoch_of(site->epoch);
+    const struct survey survey = survey_of(site, epoch.link);
+    struct cluster_node node = survey_node(site);
+    struct plan plan = {0};
+    if (epoch.role == STANDBY_ACTIVE) return show_plan(executor, &plan);
+    if (epoch.role != STANDBY_HANDING_OVER) report_data(executor, &survey);
+    struct step *step = plan_add(&plan, STEP_CHANGE_ROLE, &node, NULL);
+    step->risk = RISK_HIGH;
+    step->keys = survey.keys;
+    step_set_reason(step, "this cluster takes writes, and the link ends for good; later writes of "
+                          "the other cluster never arrive");
+    return show_plan(executor, &plan);
+}
+
+static int take_writes(struct executor *executor, struct site *site) {
+    struct standby_epoch epoch = standby_epoch_of(site->epoch);
     // The promotion overrides any step that a follower has taken in this link meanwhile.
     site->epoch = standby_epoch_number((struct standby_epoch){.link = epoch.link + 1}) - 1;
     if (!site_set_epoch(site, epoch_with_role(epoch, STANDBY_ACTIVE, 0)))
@@ -201,7 +335,7 @@ static int promote(struct executor *executor, struct site *site) {
     while (site_read(site, "STATUS") && site->is_installing && clock_monotonic_ms() < end_ms &&
            !interrupt_is_requested())
         usleep(POLL_US);
-    if (slot_set_is_empty(&site->unserved))
+    if (slot_set_count(&site->known) == CLUSTER_SLOTS)
         report_ok(&executor->report,
                   "[OK] This cluster takes writes, and no follower can change it.\n");
     else
@@ -210,8 +344,36 @@ static int promote(struct executor *executor, struct site *site) {
             "The cluster is promoted, but lacks nodes. Start those that --cluster check names: ",
             site);
     if (epoch.role == STANDBY_HANDING_OVER) return status; // The source has its own data.
-    report_promotion(executor, status, find_complete(site, epoch.link, &incomplete), &incomplete);
-    return status;
+    const struct survey survey = survey_of(site, epoch.link);
+    return report_promotion(executor, status, &survey);
+}
+
+static int promote(struct executor *executor, struct site *site) {
+    const struct cluster_options *options = &executor->context->options;
+    await_last_switchover(site);
+    struct standby_epoch epoch = standby_epoch_of(site->epoch);
+    if (epoch.link == 0)
+        return fail(executor, "The cluster at this address has never been a standby.", NULL);
+    if (epoch.role == STANDBY_HANDING_OVER) {
+        report_warning(&executor->report,
+                       "*** This cluster is the source in an undecided switchover. If its standby "
+                       "has taken over, both take writes after a promotion: run --cluster check "
+                       "there before you let clients use it.\n");
+    } else if (epoch.role != STANDBY_ACTIVE && !options->is_forced &&
+               lacks_copy(site, epoch.link)) {
+        const struct survey survey = survey_of(site, epoch.link);
+        report_error(&executor->report,
+                     "[ERR] %zu slots lack a whole copy, and a promotion can't be undone. Let the "
+                     "follower finish, or add --cluster-force if the source is gone. Nothing has "
+                     "changed.\n",
+                     slot_set_count(&survey.incomplete));
+        return report_promotion(executor, CLUSTER_FAILED, &survey);
+    }
+    if (options->only_plans) return plan_promotion(executor, site);
+    if (standby_epoch_of(site->epoch).role != STANDBY_ACTIVE) return take_writes(executor, site);
+    report_ok(&executor->report,
+              "[OK] This cluster is no standby, and takes writes. Nothing has changed.\n");
+    return CLUSTER_DONE;
 }
 
 int executor_promote(struct executor *executor, size_t count, const struct bytes *words) {

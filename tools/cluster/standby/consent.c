@@ -1,0 +1,123 @@
+/* The checks, the plan and the question before a cluster becomes a standby. */
+#include <unistd.h>
+
+#include "tools/cluster/executor/output/question.h"
+#include "tools/cluster/executor/plans/run_plan.h"
+#include "tools/cluster/standby/link.h"
+#include "tools/cluster/standby/survey.h"
+
+/* -- invariant 10: no cycle -- */
+
+static bool has_node(const struct site *site, uint64_t node) {
+    for (size_t i = 0; i < site->view.count; i++)
+        if (site_digest(site->view.items[i]->id) == node) return true;
+    for (unsigned i = 0; i < site->node_count; i++) // A forwarding port shows no view.
+        if (site->nodes[i].own.node == node) return true;
+    return false;
+}
+
+static bool is_standby(const struct site *site) {
+    return site->node_count > 0 && standby_epoch_of(site->epoch).role != STANDBY_ACTIVE;
+}
+
+static bool is_standby_of(const struct site *site, const struct site *other) {
+    uint64_t last_node = 0;
+    if (!is_standby(site)) return false;
+    SLOT_SET_FOR_EACH (slot, &site->known) {
+        const struct position *position = &site->positions[slot];
+        if (position->link != standby_epoch_of(site->epoch).link || position->node == last_node)
+            continue;
+        if (has_node(other, position->node)) return true;
+        last_node = position->node;
+    }
+    return false;
+}
+
+/* Positions name only the next cluster of a chain. But the target is no earlier one if no follower
+ * reads it, and the source still gets new writes. */
+static bool may_descend_from(struct site *source, const struct site *target) {
+    if (!is_standby(source)) return false;
+    for (unsigned i = 0; i < target->node_count; i++)
+        if (target->nodes[i].is_followed) return true;
+    return !survey_await_progress(source);
+}
+
+/* -- the question -- */
+
+/* A follower in a service, or in the background of a shell, must never wait for an answer. */
+static bool is_at_terminal(const struct cluster_context *context) {
+    int in = fileno(context->in);
+    if (context->is_json || !isatty(in) || !isatty(fileno(context->out))) return false;
+    pid_t foreground = tcgetpgrp(in);
+    return foreground < 0 || foreground == getpgrp();
+}
+
+static uint64_t count_keys(const struct site *site) {
+    return survey_of(site, 0).keys;
+}
+
+static bool confirm_replacement(struct link *link, const char *objection) {
+    const struct site *target = link->standby;
+    link_say(link, LINK_WARNING,
+             "%s. --cluster-replace deletes all %llu keys of the cluster at %s:%d, in every slot "
+             "and database, and its functions. It then has only the data of %s:%d.",
+             objection, (unsigned long long)count_keys(target), target->address.host,
+             target->address.port, link->source->address.host, link->source->address.port);
+    return link->executor->context->options.only_plans ||
+           !is_at_terminal(link->executor->context) ||
+           executor_confirm(link->executor, "Delete these keys?");
+}
+
+static void show_plan(struct link *link, bool replaces) {
+    struct cluster_node target = survey_node(link->standby);
+    struct cluster_node source = survey_node(link->source);
+    struct plan plan = {0};
+    struct step *step = plan_add(&plan, STEP_CHANGE_ROLE, &target, &source);
+    bool is_new = !is_standby(link->standby);
+    step->risk = is_new ? RISK_SOME : RISK_LOW;
+    step_set_reason(step, "the cluster %s the other's standby, and refuses writes",
+                    is_new || replaces ? "becomes" : "stays");
+    if (replaces) {
+        step = plan_add(&plan, STEP_REPLACE_DATA, &target, &source);
+        step->risk = RISK_HIGH;
+        step->keys = count_keys(link->standby);
+        slot_set_fill(&step->slots);
+        step_set_reason(step, "all its keys and functions are deleted, and the other's copied");
+    }
+    if (executor_propose(link->executor, &plan, NULL) != PROPOSAL_SHOWN) link->has_failed = true;
+    link->is_ending = true;
+    plan_deinit(&plan);
+}
+
+static bool refuse(struct link *link, const char *text) {
+    link_say(link, LINK_FAILURE, "%s Nothing has changed.", text);
+    return false;
+}
+
+bool link_may_begin(struct link *link, const char *objection, bool may_replace) {
+    struct site *target = link->standby;
+    bool is_new_link = objection != NULL || !is_standby(target);
+    if (is_new_link && is_standby_of(link->source, target))
+        return refuse(link, "The source is the standby of the target, so neither would take "
+                            "writes. Exchange the two addresses. To exchange the roles, use "
+                            "--cluster switchover, or promote the source first.");
+    if (objection != NULL && !may_replace) {
+        link_say(link, LINK_FAILURE,
+                 "%s. Check the order of the two addresses. To delete the %llu keys of %s:%d, add "
+                 "--cluster-replace.",
+                 objection, (unsigned long long)count_keys(target), target->address.host,
+                 target->address.port);
+        return false;
+    }
+    if (is_new_link && slot_set_count(&target->known) < CLUSTER_SLOTS)
+        return refuse(link, "The target does not serve all slots.");
+    if (objection != NULL && may_descend_from(link->source, target))
+        return refuse(link, "The source is a standby, and may have its data from the target "
+                            "through other standbys. Follow the cluster that takes writes. Or stop "
+                            "the followers that read the target, and see that the source is still "
+                            "current.");
+    if (objection != NULL && !confirm_replacement(link, objection))
+        return refuse(link, "The replacement was declined.");
+    if (link->executor->context->options.only_plans) show_plan(link, objection != NULL);
+    return !link->is_ending;
+}

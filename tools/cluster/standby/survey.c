@@ -1,0 +1,50 @@
+#include "tools/cluster/standby/survey.h"
+
+#include <unistd.h>
+
+#include "server/base/clock.h"
+#include "server/base/minmax.h"
+#include "tools/client/interrupt.h"
+
+enum { PROGRESS_MS = 5000, POLL_US = 50000 };
+
+struct survey survey_of(const struct site *site, uint64_t link) {
+    struct survey survey = {.oldest_ms = UINT64_MAX};
+    slot_set_fill(&survey.incomplete);
+    SLOT_SET_FOR_EACH (slot, &site->known) {
+        const struct position *position = &site->positions[slot];
+        if (!position_is_complete(position, link)) continue;
+        slot_set_remove(&survey.incomplete, slot);
+        if (position->state == POSITION_HALTED) slot_set_add(&survey.halted, slot);
+        survey.oldest_ms = min_u64(survey.oldest_ms, position->time_ms);
+        survey.newest_ms = max_u64(survey.newest_ms, position->time_ms);
+    }
+    for (unsigned i = 0; i < site->node_count; i++) {
+        survey.keys += site->nodes[i].own.keys;
+        survey.lag_ms =
+            max_u64(survey.lag_ms, sub_or_zero(site->nodes[i].own.time_ms, survey.oldest_ms));
+    }
+    if (survey.oldest_ms == UINT64_MAX) survey.oldest_ms = 0;
+    return survey;
+}
+
+bool survey_await_progress(struct site *site) {
+    uint64_t epoch = site->epoch;
+    uint64_t link = standby_epoch_of(epoch).link;
+    uint64_t newest_ms = survey_of(site, link).newest_ms;
+    for (uint64_t end_ms = clock_monotonic_ms() + PROGRESS_MS;
+         clock_monotonic_ms() < end_ms && !interrupt_is_requested(); usleep(POLL_US)) {
+        if (!site_read(site, "STATUS") || !site_agrees(site, epoch)) continue;
+        const struct survey survey = survey_of(site, link);
+        if (survey.oldest_ms > newest_ms && slot_set_is_empty(&survey.incomplete)) return true;
+    }
+    return false;
+}
+
+struct cluster_node survey_node(const struct site *site) {
+    struct cluster_node node = {.port = site->address.port};
+    const struct cluster_node *entry = node_list_find_myself(&site->view);
+    memcpy(node.host, site->address.host, sizeof(node.host));
+    if (entry != NULL) memcpy(node.id, entry->id, sizeof(node.id));
+    return node;
+}

@@ -1,0 +1,24 @@
+/* What the verbs of a standby conclude from a site that has been read, before they change a role. */
+#pragma once
+
+#include "tools/cluster/standby/site.h"
+
+struct survey {
+    struct slot_set incomplete; /* Also the slots whose owners have not answered. */
+    struct slot_set halted;
+    /* The source's times in the complete slots; 0: there are none. */
+    uint64_t oldest_ms;
+    uint64_t newest_ms;
+    uint64_t lag_ms; /* Of the oldest, by the clocks of both clusters. */
+    uint64_t keys;
+};
+
+/* `link` is the link number with which positions count. */
+struct survey survey_of(const struct site *site, uint64_t link);
+
+/* Reads the site for some seconds, until all its slots are complete and have advanced. That shows
+ * without any clock that a follower is at work. */
+bool survey_await_progress(struct site *site);
+
+/* The node that stands for the site in a plan. It owns nothing. */
+struct cluster_node survey_node(const struct site *site);
