@@ -8,7 +8,7 @@ net_lib = static_library(
   'commands/client_commands.c', 'commands/client_filter.c', 'commands/client_tracking.c', 'commands/connection_commands.c',
   'commands/connection_rows.c',
   'io/acceptor.c', 'io/certificates.c', 'io/descriptors.c', 'io/greeter.c', 'io/link.c', 'io/loop.c', 'io/resolver.c',
-  'io/poller.c', 'io/resp_client.c', 'io/secure_stream.c', 'io/socket.c', 'io/subnets.c', 'io/transport.c',
+  'io/poller.c', 'io/resp_client.c', 'io/secure_stream.c', 'io/socket.c', 'io/socket_buffers.c', 'io/subnets.c', 'io/transport.c',
   uring_dep.found() and cc.has_header('sys/queue.h', required: get_option('io-uring')) ? 'io/ring.c' : 'io/ring_absent.c',
   dependencies: [base_dep, dispatch_dep, resp_dep, resp_reader_dep, acl_dep, blob_dep, ev_dep, pubsub_dep, tls_dep, upkeep_dep, uring_dep,
     xxhash_dep.partial_dependency(includes: true, compile_args: true)])

@@ -117,8 +117,13 @@ struct client_room {
     uint16_t overdrawn_by;  /* 1 + the index in network_room.overdrawn_by; or 0. */
     uint16_t arriving;      /* The same for the command of its incomplete long request. */
     uint16_t output_steps;  /* The size of its output at the last message, in steps; it wraps. */
+    uint16_t grown_kb;      /* The part of its receive buffer that is in socket_bytes. */
+    uint8_t quiet_looks;    /* The timer's looks since that buffer was last used. */
     uint8_t overdrawn;      /* enum transfer */
-    bool has_small_buffers;
+    bool is_socket_limited;
+    bool is_near; /* Its round trip is so short that its receive buffer never grows. */
+    bool has_small_receive_buffer;
+    bool has_small_send_buffer;
     bool is_waiting;    /* Counted in waiting_count. */
     bool is_blameless;  /* The client waits, and has read its replies. */
     bool is_guaranteed; /* The last claim was within the guaranteed size. */
@@ -132,8 +137,9 @@ struct room_queue {
     struct client *first;
     struct client **last;
     struct loop_timer *timer;
-    uint64_t period_ms; /* 0: the timer is off. */
-    uint64_t looked_ms; /* At all clients. */
+    uint64_t period_ms;    /* 0: the timer is off. */
+    uint64_t looked_ms;    /* At all clients. */
+    uint64_t recounted_ms; /* When their sockets were last measured between two looks. */
     uint32_t look_count;
 };
 

@@ -88,8 +88,17 @@ void client_forget_results(struct client *client);
 
 /* -- socket_memory.c -- */
 
-/* Under a memory limit, keeps the kernel's buffers for its socket small. */
+enum { SOCKET_INPUT_STEP = 32 << 10 };
+
+/* Sets the limits of a new socket, or of any socket when a memory limit appears. */
 void socket_memory_limit(struct client *client);
+/* Under a memory limit, after each SOCKET_INPUT_STEP of input: lets the receive buffer grow as far as
+ * memory is free. True: it has grown, and the timer must call socket_memory_review. */
+bool socket_memory_note_input(struct client *client);
+/* Shrinks a grown receive buffer if it is unused, or if memory is short. */
+void socket_memory_review(struct client *client);
+/* How many bytes the socket may take now. After 0 it becomes writable when it may take more. */
+size_t socket_memory_write_max(struct client *client);
 /* Asks the kernel what the socket holds, and counts that. */
 void socket_memory_measure(struct client *client);
 /* After a write under a memory limit. True: output waits in the socket. */
@@ -121,6 +130,11 @@ static inline uint64_t room_waited_ms(const struct client *client) {
 /* Replies that a client has not read are no reason to evict keys, or to close others. */
 static inline bool client_has_backlog(const struct client *client) {
     return client_unsent_bytes(client) > ROOM_FREE_BYTES;
+}
+
+/* What clients hold outside their bound, besides the overdraft. */
+static inline uint64_t room_exempt_bytes(void) {
+    return pressure_get(GAUGE_RESULT_BYTES) + pressure_get(GAUGE_OVERDRAWN_BYTES);
 }
 
 /* The process's level if clients hold more than their part, and otherwise PRESSURE_NORMAL. */

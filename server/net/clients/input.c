@@ -22,6 +22,9 @@ enum {
 static void note_read(struct client *client, size_t len) {
     struct worker *worker = client->worker;
     client->input_bytes += len;
+    if (UNLIKELY(client->input_bytes % SOCKET_INPUT_STEP < len) && pressure_is_limited() &&
+        socket_memory_note_input(client))
+        room_start_timer(worker, ROOM_LOOK_MS);
     if (client->short_reads < RING_AFTER_READS) client->short_reads++;
     if (len > SHORT_READ_MAX) client->short_reads = 0;
     loop_note_read(worker->loop);

@@ -30,24 +30,38 @@ static NOINLINE ssize_t write_to_stream(struct client *client, const struct iove
     return (ssize_t)taken;
 }
 
+/* Shortens the pieces to what the socket may take under a memory limit, and returns their number. */
+static NOINLINE int cut_pieces(struct client *client, struct iovec *pieces, int count) {
+    size_t left = socket_memory_write_max(client);
+    int kept = 0;
+    for (; kept < count && left > 0; kept++) {
+        if (pieces[kept].iov_len > left) pieces[kept].iov_len = left;
+        left -= pieces[kept].iov_len;
+    }
+    return kept;
+}
+
 /* Writes some bytes. Returns how many; 0 if the socket is full, -1 if the connection has failed. */
-static ssize_t write_some(struct client *client, const struct iovec *pieces, int count) {
+static ssize_t write_some(struct client *client, struct iovec *pieces, int count) {
     if (UNLIKELY(client->session.forwarding == FORWARDING_STREAM))
         return write_to_stream(client, pieces);
-    for (;;) {
+    if (UNLIKELY(client->room.has_small_send_buffer) ||
+        (pressure_is_limited() &&
+         client->room.socket_bytes + client_unsent_bytes(client) > ROOM_CROWDED_BYTES))
+        count = cut_pieces(client, pieces, count);
+    while (count > 0) {
         ssize_t sent = transport_write_pieces(&client->transport, pieces, count);
         if (sent >= 0) {
             note_write(client, (size_t)sent);
             return sent;
         }
         if (errno == EINTR) continue;
-        if (errno == EAGAIN) {
-            if (client->send_queue_bytes == 0) client->send_queue_bytes = SEND_QUEUE_UNKNOWN;
-            return 0;
-        }
+        if (errno == EAGAIN) break;
         disconnect_lose_output(client);
         return -1;
     }
+    if (client->send_queue_bytes == 0) client->send_queue_bytes = SEND_QUEUE_UNKNOWN;
+    return 0;
 }
 
 /* Returns how much of the output may be sent. */

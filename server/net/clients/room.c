@@ -8,18 +8,14 @@
 #include "server/base/minmax.h"
 #include "server/net/clients/client_internal.h"
 
-static uint64_t exempt_bytes(void) {
-    return pressure_get(GAUGE_RESULT_BYTES) + pressure_get(GAUGE_OVERDRAWN_BYTES);
-}
-
 enum pressure_level room_level(void) {
-    bool is_over =
-        !pressure_fits(PRESSURE_BUFFER, 0) || exempt_bytes() > pressure_share(SHARE_UNREAD_OUTPUT);
+    bool is_over = !pressure_fits(PRESSURE_BUFFER, 0) ||
+                   room_exempt_bytes() > pressure_share(SHARE_UNREAD_OUTPUT);
     return is_over ? pressure_measure_level() : PRESSURE_NORMAL;
 }
 
 bool room_is_ample(uint64_t growth_bytes) {
-    return !pressure_is_limited() || pressure_client_bytes() + exempt_bytes() +
+    return !pressure_is_limited() || pressure_client_bytes() + room_exempt_bytes() +
                                              pressure_get(GAUGE_OVERDRAFT_BYTES) + growth_bytes <
                                          pressure_share(SHARE_UNREAD_OUTPUT);
 }
@@ -126,7 +122,8 @@ static bool take_overdraft(struct client *client) {
  * margin back when it is sent. */
 static bool may_use_margin(const struct client *client, const struct pressure_claim *claim) {
     bool unblocks_queue = client->room.is_guaranteed && pressure_get(GAUGE_QUEUED_BYTES) > 0;
-    bool is_single_reply = claim->is_reply && !client_has_backlog(client) && exempt_bytes() == 0;
+    bool is_single_reply =
+        claim->is_reply && !client_has_backlog(client) && room_exempt_bytes() == 0;
     return client->room.has_overdraft && (unblocks_queue || is_single_reply) &&
            pressure_fits(PRESSURE_FINISH, rules_claim_bytes(claim));
 }
@@ -216,8 +213,8 @@ void room_close_slow(struct network *network, size_t bytes, bool is_guaranteed) 
 }
 
 uint64_t room_returning_bytes(void) {
-    return sub_or_zero(pressure_client_bytes(), pressure_get(GAUGE_QUEUED_BYTES)) + exempt_bytes() +
-           ledger_bytes(LEDGER_FREEING);
+    return sub_or_zero(pressure_client_bytes(), pressure_get(GAUGE_QUEUED_BYTES)) +
+           room_exempt_bytes() + ledger_bytes(LEDGER_FREEING);
 }
 
 /* Memory comes back a little late, and that of stalled clients or of a snapshot only when they end. */

@@ -158,6 +158,7 @@ static bool look_at_clients(struct worker *worker, uint64_t elapsed_ms) {
         next = client->next;
         const struct client_room *room = &client->room;
         size_t awaited_bytes = long_reply_retry_gathering(&client->session);
+        socket_memory_review(client);
         note_progress(client, elapsed_ms, awaited_bytes);
         room_settle(client);
         bool is_overdrawn = room->has_overdraft || room->overdrawn != TRANSFER_NONE;

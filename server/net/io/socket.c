@@ -47,10 +47,6 @@ void socket_limit_unsent(int fd, int max_bytes) {
     if (max_bytes > 0) set_option(fd, IPPROTO_TCP, TCP_NOTSENT_LOWAT, max_bytes);
 }
 
-void socket_limit_received(int fd, int max_bytes) {
-    set_option(fd, SOL_SOCKET, SO_RCVBUF, max_bytes);
-}
-
 void socket_reset_on_close(int fd) {
     const struct linger at_once = {.l_onoff = 1};
     (void)setsockopt(fd, SOL_SOCKET, SO_LINGER, &at_once, sizeof(at_once)); // As set_option.

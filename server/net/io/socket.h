@@ -15,8 +15,6 @@ void socket_set_keepalive(int fd, int keepalive_s); /* 0: none. */
 void socket_allow_delay(int fd);
 /* The kernel accepts no more while so many bytes are unsent. 0: the kernel's own limit. */
 void socket_limit_unsent(int fd, int max_bytes);
-/* Fixes the receive buffer, which the kernel would let grow to megabytes. */
-void socket_limit_received(int fd, int max_bytes);
 /* Closing it resets the connection, so that the kernel drops what is unsent. */
 void socket_reset_on_close(int fd);
 /* Bytes that wait in the kernel: for room at the peer, and for a read. */
