@@ -11,6 +11,7 @@
 #include "server/base/ledger.h"
 #include "server/base/log.h"
 #include "server/base/mem.h"
+#include "server/base/page_cache.h"
 #include "server/base/thread.h"
 #include "server/journal/annotation.h"
 
@@ -115,6 +116,7 @@ static enum status make_first_base(struct aof *aof, struct aof_manifest *manifes
                  : convert_first_base(aof, &file);
     if (status == STATUS_OK && !disk_sync(file)) status = STATUS_IO_ERROR;
     if (status != STATUS_OK) log_warning("Can't write the AOF base file: %s", strerror(errno));
+    page_cache_drop(file, PAGE_CACHE_WHOLE_FILE);
     close(file);
     uint64_t bytes = 0;
     if (status == STATUS_OK) status = aof_file_bytes(aof, name, &bytes);

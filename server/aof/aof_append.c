@@ -13,6 +13,7 @@
 #include "server/base/ledger.h"
 #include "server/base/log.h"
 #include "server/base/mem.h"
+#include "server/base/page_cache.h"
 #include "server/base/pressure/pressure.h"
 #include "server/base/processor.h"
 #include "server/base/thread.h"
@@ -218,6 +219,8 @@ static bool sync_files_locked(struct aof *aof) {
     aof->retired_count = 0;
     // A file that is retired meanwhile is closed by the next call.
     int file = aof->file;
+    // The last page stays cached, or the next write would have to read it from the disk first.
+    uint64_t old_bytes = aof->file_bytes - aof->file_bytes % PAGE_CACHE_STEP;
     uint64_t position = atomic_load(&aof->written);
     uint64_t offset = atomic_load(&aof->written_offset);
     pthread_mutex_unlock(&aof->file_lock);
@@ -226,6 +229,7 @@ static bool sync_files_locked(struct aof *aof) {
     bool is_synced = true;
     for (uint32_t i = 0; i < count; i++) {
         is_synced = sync_file(aof, retired[i]);
+        page_cache_drop(retired[i], PAGE_CACHE_WHOLE_FILE);
         close(retired[i]);
     }
     is_synced = is_synced && sync_file(aof, file);
@@ -237,6 +241,8 @@ static bool sync_files_locked(struct aof *aof) {
     atomic_store(&aof->synced_offset, offset);
     if (has_advanced) move_gate(aof);
     if (has_advanced && aof->on_synced != NULL) aof->on_synced(aof->on_synced_state);
+    if (old_bytes > 0 && old_bytes != aof->uncached_bytes) page_cache_drop(file, old_bytes);
+    aof->uncached_bytes = old_bytes;
     return true;
 }
 

@@ -59,6 +59,8 @@ struct aof {
     int folder;        /* -1: not open yet. */
 
     pthread_mutex_t sync_lock; /* Serialises fsyncs. Taken before file_lock. */
+    uint64_t
+        uncached_bytes; /* Under sync_lock: the part of the increment that left the page cache. */
     pthread_mutex_t gate_lock; /* Covers changes of the gate together with the policy. */
 
     /* Appending. Covered by file_lock, which is held during a write but never during an fsync. */

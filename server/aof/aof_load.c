@@ -13,6 +13,7 @@
 #include "server/base/mem.h"
 #include "server/base/memory_limit.h"
 #include "server/base/number.h"
+#include "server/base/page_cache.h"
 #include "server/base/pressure/pressure.h"
 #include "server/base/words.h"
 #include "server/command/value_bytes.h"
@@ -646,6 +647,7 @@ static enum status load_file(struct load *load, const struct aof_file *file, boo
     }
     enum status status = find_end(load);
     if (status == STATUS_OK) status = load_content(load);
+    page_cache_drop(load->file, PAGE_CACHE_WHOLE_FILE);
     close(load->file);
     if (status == STATUS_OK)
         log_notice("DB loaded from %s file %s: %.3f seconds", is_base ? "base" : "incr", file->name,

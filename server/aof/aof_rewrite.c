@@ -23,6 +23,7 @@
 #include "server/base/disk.h"
 #include "server/base/log.h"
 #include "server/base/mem.h"
+#include "server/base/page_cache.h"
 #include "server/base/thread.h"
 
 enum { PIECE_BYTES = 4 << 20, MINUTE_MS = 60000, NEEDED_RETRY_MAX_S = 5 };
@@ -66,7 +67,9 @@ static enum status write_base(void *state, struct bytes bytes) {
     if (rewrite->unsynced_bytes < PIECE_BYTES || !rewrite->aof->options->syncs_rewrite_in_pieces)
         return STATUS_OK;
     rewrite->unsynced_bytes = 0;
-    return disk_sync_data(rewrite->base) ? STATUS_OK : STATUS_IO_ERROR;
+    if (!disk_sync_data(rewrite->base)) return STATUS_IO_ERROR;
+    page_cache_drop(rewrite->base, PAGE_CACHE_WHOLE_FILE);
+    return STATUS_OK;
 }
 
 static enum status convert_base(void *state, struct bytes bytes) {
@@ -236,6 +239,7 @@ static enum status complete(struct aof_rewrite *rewrite) {
         log_warning("Can't fsync the new base of the append-only file: %s", strerror(errno));
         return STATUS_IO_ERROR;
     }
+    page_cache_drop(rewrite->base, PAGE_CACHE_WHOLE_FILE);
     log_notice("Background AOF rewrite terminated with success");
     pthread_mutex_lock(&aof->manifest_lock);
     // With the lock held: after a full synchronisation this base is of the past.

@@ -9,6 +9,7 @@
 #include "server/base/disk.h"
 #include "server/base/log.h"
 #include "server/base/mem.h"
+#include "server/base/page_cache.h"
 #include "server/base/slot_set.h"
 #include "server/base/temp_file.h"
 #include "server/snapshot/dump_origin.h"
@@ -28,6 +29,11 @@ struct dump_file {
     snapshot_saved *fn;
     void *arg;
 };
+
+/* A worker will read the file for a replica, and must not wait for the disk then. */
+static bool is_for_replicas(const struct dump_file *file) {
+    return file->fn != NULL && !file->is_awaited;
+}
 
 static struct dump_file *dump_file_open(struct snapshotter *snapshotter) {
     struct dump_file *file = mem_alloc_zero(sizeof(*file));
@@ -51,6 +57,7 @@ static enum status write_file(void *state, struct bytes bytes) {
     if (is_written && file->unsynced_bytes >= SYNC_EVERY_BYTES &&
         file->snapshotter->options.options->syncs_in_pieces) {
         is_written = disk_sync_data(file->fd);
+        if (!is_for_replicas(file)) page_cache_drop(file->fd, PAGE_CACHE_WHOLE_FILE);
         file->unsynced_bytes = 0;
     }
     if (is_written) return STATUS_OK;
@@ -83,9 +90,12 @@ static enum status put_in_place(const struct dump_file *file) {
 /* Makes the file durable before it gets its name. May wait for the disk, with nothing parked. */
 static enum status finish_file(void *state) {
     const struct dump_file *file = state;
-    if (disk_sync(file->fd)) return put_in_place(file);
-    log_warning("Error syncing temp DB file %s: %s", file->temporary, strerror(errno));
-    return STATUS_IO_ERROR;
+    if (!disk_sync(file->fd)) {
+        log_warning("Error syncing temp DB file %s: %s", file->temporary, strerror(errno));
+        return STATUS_IO_ERROR;
+    }
+    if (!is_for_replicas(file)) page_cache_drop(file->fd, PAGE_CACHE_WHOLE_FILE);
+    return put_in_place(file);
 }
 
 static void dump_file_close(struct dump_file *file, enum status status) {

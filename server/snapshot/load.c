@@ -15,6 +15,7 @@
 #include "server/base/mem_arenas.h"
 #include "server/base/minmax.h"
 #include "server/base/number.h"
+#include "server/base/page_cache.h"
 #include "server/base/pressure/pressure.h"
 #include "server/config/redis_version.h"
 #include "server/dispatch/replay/origin.h"
@@ -556,6 +557,7 @@ enum status snapshot_load_file(struct snapshotter *snapshotter, const struct sna
     const struct snapshot_source source = {fill_from_file, &input};
     enum status status = snapshot_load(snapshotter, &source, into, drops_expired, out);
     if (status == STATUS_OK && out->has_skipped) status = keep_original(name, fd, out);
+    page_cache_drop(fd, PAGE_CACHE_WHOLE_FILE);
     close(fd);
     if (status == STATUS_OK) {
         snapshot_note_dump(snapshotter, out->moves);

@@ -9,9 +9,11 @@
 #include <string.h>
 #include <unistd.h>
 
+#include "server/base/background.h"
 #include "server/base/clock.h"
 #include "server/base/ledger.h"
 #include "server/base/log.h"
+#include "server/base/page_cache.h"
 #include "server/base/pressure/pressure.h"
 #include "server/replication/primary/primary_internal.h"
 #include "server/waiting/session_host.h"
@@ -53,12 +55,24 @@ struct replica *replica_of(struct command_context *context) {
     return replica;
 }
 
+static void drop_and_close(void *file) {
+    page_cache_drop((int)(intptr_t)file, PAGE_CACHE_WHOLE_FILE);
+    close((int)(intptr_t)file);
+}
+
+/* Dropping a large file from the page cache would stall the worker, so the background thread does it. */
+static void close_dump(struct replica *replica) {
+    if (replica->sync.file >= 0)
+        background_defer(replica->replication->modules->background, drop_and_close,
+                         (void *)(intptr_t)replica->sync.file);
+    replica->sync.file = -1;
+    buffer_deinit(&replica->sync.file_bytes);
+}
+
 /* Closes the replica's journal reader and the source of its snapshot. */
 static void replica_release(struct replica *replica) {
     transfer_leave(replica);
-    if (replica->sync.file >= 0) close(replica->sync.file);
-    replica->sync.file = -1;
-    buffer_deinit(&replica->sync.file_bytes);
+    close_dump(replica);
     journal_reader_close(replica->reader);
     replica->reader = NULL;
 }
@@ -130,9 +144,7 @@ static void finish_posted(struct session *session, void *arg) {
 static void end_snapshot(struct replica *replica) {
     struct session_host *host = replica->replication->host;
     bool was_diskless = replica->sync.file < 0;
-    if (replica->sync.file >= 0) close(replica->sync.file);
-    replica->sync.file = -1;
-    buffer_deinit(&replica->sync.file_bytes);
+    close_dump(replica);
     if (replica->purpose != PURPOSE_STREAM) {
         if (replica->purpose == PURPOSE_CHANNEL) {
             replica_channel_finish(replica);

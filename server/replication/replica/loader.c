@@ -15,6 +15,7 @@
 #include "server/base/ledger.h"
 #include "server/base/log.h"
 #include "server/base/mem.h"
+#include "server/base/page_cache.h"
 #include "server/base/temp_file.h"
 #include "server/base/thread.h"
 #include "server/dispatch/session/tracking.h"
@@ -388,6 +389,7 @@ void *loader_run(void *arg) {
     }
     buffer_deinit(&loader->taken);
     mem_purge(); // The load's buffers: the stream needs that memory next.
+    if (loader->file >= 0) page_cache_drop(loader->file, PAGE_CACHE_WHOLE_FILE);
     if (loader->removes_file) remove_file(loader);
     if (loader->file >= 0) close(loader->file);
     __atomic_store_n(&loader->has_ended, true, __ATOMIC_RELEASE);
