@@ -16,19 +16,19 @@ struct pipeline;
 struct sequencer;
 struct tunnel;
 
-/* Written by their worker; INFO may read slightly old values. */
+/* Their worker writes them while a scrape reads them. */
 struct forward_stats {
-    uint64_t commands;
-    uint64_t retries;
-    uint64_t uncertain;
-    uint64_t timeouts;
+    _Atomic uint64_t commands;
+    _Atomic uint64_t retries;
+    _Atomic uint64_t uncertain;
+    _Atomic uint64_t timeouts;
 };
 
 /* The same, but not reset. */
 struct forward_counts {
-    uint64_t tunnels;
-    uint64_t incoming_tunnels;
-    uint64_t tracking_streams;
+    _Atomic uint64_t tunnels;
+    _Atomic uint64_t incoming_tunnels;
+    _Atomic uint64_t tracking_streams;
 };
 
 struct forward_worker {

@@ -26,11 +26,12 @@ struct slot_move {
     struct slot_move *next; /* An older one. */
     char name[NODE_ID_LENGTH + 1];
     bool is_export;
-    bool is_requested; /* By this node, which asks again when the move fails (slot_requests.c). */
+    /* This node asks again when the move fails (slot_requests.c). Atomic, as `state` is, for metrics. */
+    _Atomic bool is_requested;
     struct node_id source;
     struct node_id target;
     struct slot_set slots;
-    enum move_state state;
+    _Atomic enum move_state state;
     char message[256];
     /* Unix times; 0: not yet. */
     uint64_t created_ms;

@@ -16,11 +16,13 @@ void dispatch_count_error(struct dispatch_worker *worker, const char *code) {
     struct error_count *count = find_error(worker, code);
     if (count == NULL) {
         if (worker->error_code_count == ERROR_CODE_MAX) return;
-        count = &worker->error_counts[worker->error_code_count++];
+        count = &worker->error_counts[worker->error_code_count];
         *count = (struct error_count){.count = 0};
         snprintf(count->code, sizeof(count->code), "%s", code);
+        // A scrape reads the list meanwhile, and must not find the entry before its code.
+        __atomic_store_n(&worker->error_code_count, worker->error_code_count + 1, __ATOMIC_RELEASE);
     }
-    count->count++;
+    __atomic_store_n(&count->count, count->count + 1, __ATOMIC_RELAXED);
 }
 
 /* An upper-case word, as all error codes of the server are. */
@@ -71,15 +73,14 @@ void dispatcher_error_stats(struct dispatcher *dispatcher,
     struct error_count *sums = mem_alloc_zero(worker_count * ERROR_CODE_MAX * sizeof(*sums));
     for (struct dispatch_worker *worker = dispatcher->workers; worker != NULL;
          worker = worker->next) {
-        for (uint32_t i = 0; i < worker->error_code_count; i++) {
+        uint32_t code_count = __atomic_load_n(&worker->error_code_count, __ATOMIC_ACQUIRE);
+        for (uint32_t i = 0; i < code_count; i++) {
+            const struct error_count *own = &worker->error_counts[i];
             uint32_t k = 0;
-            while (k < used && strcmp(sums[k].code, worker->error_counts[i].code) != 0)
+            while (k < used && strcmp(sums[k].code, own->code) != 0)
                 k++;
-            if (k == used) {
-                sums[used++] = worker->error_counts[i];
-            } else {
-                sums[k].count += worker->error_counts[i].count;
-            }
+            if (k == used) memcpy(sums[used++].code, own->code, sizeof(own->code));
+            sums[k].count += __atomic_load_n(&own->count, __ATOMIC_RELAXED);
         }
     }
     for (uint32_t i = 0; i < used; i++)

@@ -32,7 +32,7 @@ uint64_t dispatcher_latency_counts(const struct dispatcher *dispatcher, uint32_t
     for (const struct dispatch_worker *worker = dispatcher->workers; worker != NULL;
          worker = worker->next) {
         const uint64_t *counts = __atomic_load_n(&worker->latencies[command_id], __ATOMIC_ACQUIRE);
-        if (counts == NULL || worker->command_stats[command_id].calls == 0) continue;
+        if (counts == NULL) continue;
         if (total == 0) memset(out, 0, LATENCY_BUCKETS * sizeof(*out));
 #pragma GCC unroll 8
         for (uint32_t i = 0; i < LATENCY_BUCKETS; i++) {

@@ -53,6 +53,7 @@ struct link {
     ev_prepare sender;          /* Active from link_send to the end of the turn. */
     enum ledger_account account;
     struct buffer in;
+    _Atomic size_t in_cap; /* A copy for link_memory_bytes, which other threads call. */
     struct piece *current; /* A part of it is written, so nothing may be sent before the rest. */
     size_t current_sent;
     struct piece_queue urgent;
@@ -322,6 +323,7 @@ static bool deliver(struct link *link) {
     if (link->in.len == 0 &&
         (link->is_mostly_idle || link->in.cap > KEEP_BUFFER + 2 * link->read_bytes))
         buffer_deinit(&link->in);
+    atomic_store_explicit(&link->in_cap, link->in.cap, memory_order_relaxed);
     return true;
 }
 
@@ -649,7 +651,7 @@ size_t link_urgent_bytes(const struct link *link) {
 }
 
 size_t link_memory_bytes(const struct link *link) {
-    return sizeof(*link) + link->in.cap + link->queued_bytes + link->queue_overhead;
+    return sizeof(*link) + link->in_cap + link->queued_bytes + link->queue_overhead;
 }
 
 uint64_t link_stuck_since_ms(const struct link *link) {
