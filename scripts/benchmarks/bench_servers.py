@@ -117,7 +117,7 @@ class Server:
     """A fresh server process in a folder of its own. Used as a context. With TLS, clients use the port after `port`."""
 
     def __init__(self, product: Product, port: int, cpus: Iterable[int], lines: Sequence[str] = (), *,
-                 certificates: str | None = None, dump: str | None = None) -> None:
+                 certificates: str | None = None, dump: str | None = None, group: pathlib.Path | None = None) -> None:
         self.product, self.port = product, port
         with socket.socket() as probe:
             probe.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
@@ -138,6 +138,8 @@ class Server:
             shutil.copy(dump, self.folder)
         (self.folder / 'bench.conf').write_text(''.join(line + '\n' for line in (*lines, *product.lines)))
         self.words = pinned(cpus, [product.binary, str(self.folder / 'bench.conf')])
+        if group:  # The server reads its memory limit at the start, so it must be in its control group by then.
+            self.words = ['sh', '-ec', 'echo $$ > "$0"; exec "$@"', str(group / 'cgroup.procs'), *self.words]
         self.spawn()
 
     def spawn(self, *more: str) -> None:
