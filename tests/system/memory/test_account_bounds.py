@@ -70,6 +70,7 @@ def keep_old_values(node, clients):
         node.call('DEL', 'long')
 
 
+@pytest.mark.deep_variants('send_half_requests', 'hear_different_long_messages', 'keep_old_values')
 @pytest.mark.parametrize('press', [ask_for_much, send_half_requests, hear_much_in_one_command,
                                    hear_different_long_messages, keep_old_values])
 def test_clients_are_closed_at_their_bound(lab, press):

@@ -111,6 +111,7 @@ def test_a_limit_of_the_operator_also_closes_a_client_that_has_popped(lab: Lab, 
         wait_for(lambda: closed_count(node) == 1, 'the client is closed')
 
 
+@pytest.mark.deep
 def test_a_client_that_never_reads_its_results_can_not_fill_the_process(lab: Lab) -> None:
     node = start(lab)
     request = encode('EVAL', WRITE + "return string.rep(ARGV[1], 2)", 0, JOB * 10)

@@ -8,6 +8,8 @@ from resp import ReplyError
 from test_account_bounds import start
 from test_memory_accounts import MB
 
+pytestmark = pytest.mark.deep  # Requests above the guaranteed size are best effort.
+
 KEY = b'k' * 4000  # Each effect repeats it.
 COUNT = 10000
 IDS = [f'{n}-1' for n in range(COUNT)]

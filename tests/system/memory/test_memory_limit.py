@@ -16,7 +16,8 @@ class Container:
     def __init__(self, lab):
         self.lab = lab
         self.folder = pathlib.Path(lab.folder, 'cgroup')
-        self.folder.mkdir()
+        for line in pathlib.Path('/proc/self/cgroup').read_text().splitlines():  # The server warns if its own group is missing.
+            (self.folder / line.split(':', 2)[2].lstrip('/')).mkdir(parents=True, exist_ok=True)
 
     def set_limit(self, limit):
         for name in ('memory.max', 'memory.limit_in_bytes'):

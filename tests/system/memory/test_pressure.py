@@ -9,6 +9,8 @@ from resp import Closed, ReplyError, encode
 from test_account_bounds import LIMIT, start
 from test_memory_accounts import MB
 
+pytestmark = pytest.mark.deep  # Requests above the guaranteed size are best effort.
+
 
 @pytest.mark.parametrize('addition, commands', [
     (['APPEND', 'k'], ['DUMP k', 'BITOP NOT new k']),
