@@ -4,6 +4,7 @@
 Checks what the compiler does not: that includes point down the floors of docs/internals/architecture.md, that internal headers
 stay in their folder, that libraries of others are included where they belong, that only the transport calls recv and
 send, that one place calls the handlers of commands, that only server/base/pressure uses the ledger's bounds,
+that a new data type asks for memory by three calls only,
 that a source file includes its own header first, that headers have `#pragma once`, that tests/limits.tsv names
 a test for each row of docs/reference/limits.md, that the pages and data that a comment or a page names are there, that the
 static libraries of FOLDER (default: the first of build, build-test that is there) have no writable data outside the
@@ -135,6 +136,12 @@ BOUND_FILES = ('server/base/ledger.c', 'server/base/ledger.h', 'server/base/pres
                'server/net/io/greeter_test.c')
 PRESSURE_CORE = re.compile(r'server/base/pressure/(rules|brake)\.[ch]')
 CORE_HEADERS = re.compile(r'(std(atomic|bool|int)|server/base/(check|ledger|minmax|pressure/(rules|brake)))\.h')
+# The rules for memory are frozen (docs/internals/memory.md), so only these older parts of server/types may know more of them.
+OLD_TYPES = frozenset('array bitmap bloom cms cuckoo generic geo hash hyperloglog json list set sort stream string tdigest topk '
+                      'vectorset zset conversion.h sketch_bytes.c table_picks.c'.split())
+MEMORY_WORD = re.compile(r'\b((command_room|pressure|rules|ledger|brake|consume)_\w+|(PRESSURE|SHARE|GAUGE|LEDGER)_[A-Z_]+|'
+                         r'COMMAND_(CONSUMES_VALUES|ADOPTS_VALUE)|base/(pressure/|ledger\.h)|types/conversion\.h)')
+MEMORY_CALLS = ('command_room_require', 'command_room_grow', 'command_room_check')
 
 # Writable data that may exist: (library, symbol) -> why. A static of a function has a number behind a dot.
 WRITABLE = {
@@ -536,6 +543,13 @@ def check_handler_calls():
     return [(path, number, text) for path, number in calls or [(HANDLER_CALLER, 0)]]
 
 
+def is_foreign_to_type(path: str, line: str) -> bool:
+    """Whether a line of a new data type uses more of the rules for memory than MEMORY_CALLS."""
+    parts = path.split('/')
+    return (parts[:2] == ['server', 'types'] and parts[2] not in OLD_TYPES and not is_test(path) and
+            any(found[0] not in MEMORY_CALLS for found in MEMORY_WORD.finditer(line)))
+
+
 def check_pressure() -> list[tuple[str, int, str]]:
     """Only the pressure module uses the ledger's bounds, and its core includes nothing that does IO."""
     problems = []
@@ -546,6 +560,8 @@ def check_pressure() -> list[tuple[str, int, str]]:
             for number, line in enumerate(source, 1):
                 if BOUND_CALL.search(line):
                     problems.append((path, number, 'asks the ledger for a bound: use server/base/pressure/pressure.h'))
+                if is_foreign_to_type(path, line):
+                    problems.append((path, number, 'a new data type asks for memory only by ' + ', '.join(MEMORY_CALLS)))
                 if PRESSURE_CORE.fullmatch(path) and (found := INCLUDE.match(line)) and not CORE_HEADERS.fullmatch(found[2]):
                     problems.append((path, number, 'the core of server/base/pressure does no IO'))
     return problems

@@ -1,10 +1,11 @@
 """The stages of scripts/check-deep: long runs, fresh seeds, and what needs more than Debian's packages."""
+import contextlib
 import json
 import os
 import random
 import shutil
 import sys
-from collections.abc import Callable
+from collections.abc import Callable, Iterator, Sequence
 
 import usual
 from areas import system_files
@@ -12,19 +13,24 @@ from results import ROOT
 from stage import CORES, LOGS, Build, Stage
 from usual import PLAIN, PROGRAMS
 
+CLANG_CC = os.environ.get('CC', 'clang-14')
+# Clang's sanitizer finds more undefined behaviour than GCC's, such as NULL + 0.
 ASAN = Build('build-asan', ('-Dunit-tests=enabled', '-Doptimization=1', '-Db_sanitize=address,undefined', '-Db_lundef=false',
-                            usual.LINES_ONLY))
+                            usual.LINES_ONLY), CLANG_CC)
 TSAN = Build('build-tsan', ('-Dunit-tests=disabled', '-Db_sanitize=thread', '-Db_lundef=false', '-Doptimization=1',
                             usual.LINES_ONLY))
 STRICT = ('-Dunit-tests=enabled', '-Dwerror=true', '-Ddebug=false')
 ARM = Build('build-arm', ('--cross-file', 'scripts/aarch64.ini', '-Doptimization=1', *STRICT))
 DEBIAN_13 = Build('build-debian13', STRICT)
-CLANG = Build('build-clang', ('-Doptimization=1', *STRICT))
+CLANG = Build('build-clang', ('-Doptimization=0', *STRICT), CLANG_CC)  # Clang's warnings don't depend on the optimiser.
 # For another system or compiler: tests of most modules and libraries, which hold with any version of redis-server.
 SAMPLE_TESTS = ('aof', 'blocking', 'crash_report', 'install', 'io_uring', 'pubsub', 'script_libraries', 'vector_sets')
 TSAN_PROGRAM = 'tests/engine/engine_threads_test'
-TSAN_TESTS = ('acked_writes', 'blocking', 'compression', 'isolation', 'parallel_scripts', 'pubsub', 'push_order', 'shared_slots',
+TSAN_TESTS = ('isolation', 'push_order', 'shared_slots', 'parallel_scripts', 'acked_writes', 'blocking', 'compression', 'pubsub',
               'tracking', 'parallel_apply', 'json', 'sketches', 'two_scanners')
+TSAN_SHORT_COUNT = 3  # The check of a release runs only the first files.
+SANITIZER_WORKERS = '8'
+SANITIZER_SECONDS = 300
 COMPRESSED_TESTS = ('replay', 'random_data_sets', 'moving_big_values', 'moving_lists', 'shared_slots', 'streams',
                     'hash_deadlines')
 CLUSTER_AREAS = ('cluster', 'cluster-data', 'cluster-tool', 'durability', 'failover', 'resharding')
@@ -41,8 +47,9 @@ PEERS = ('VALKEY_SERVER', 'REDIS8_SERVER', 'REDIS88_SERVER')  # Variables that n
 NEWEST_COMMANDS = 'xackdel,xdelex,xnack,xcfgset,xidmprecord,xtrim,xadd,delex,increx,bitop,zunionstore,zinterstore'
 LIMIT_S = 4 * 3600
 SIM_SEEDS = 10000
+SIM_LARGE_COUNT = 20
 RAFT_RANDOM = 'clusterbus/raft/raft_random_test'
-RAFT_SEEDS = 20000
+STANDBY_ROUNDS = 200
 STRESS_SECONDS = 300
 KEYS_SECONDS = 60
 FUZZ_SECONDS = 60
@@ -50,11 +57,29 @@ MEMORY_SECONDS = 600
 TOGETHER_SECONDS = 1800
 
 
-def sanitize(stage: Stage) -> None:
-    if stage.build(ASAN):
-        stage.meson_test(ASAN, ['--suite', 'unit'], ASAN_OPTIONS='detect_leaks=1',
-                         UBSAN_OPTIONS='halt_on_error=1:print_stacktrace=1')
-        stage.pytest(ASAN, system_files(['published_faults']))
+@contextlib.contextmanager
+def sanitizer_reports(stage: Stage) -> Iterator[str]:
+    """Tests kill their servers, so the sanitizer's files tell of a fault, not an exit status. Gives the option that names them."""
+    reports = LOGS / f'{stage.result.stage}-reports'
+    shutil.rmtree(reports, ignore_errors=True)
+    reports.mkdir()
+    yield f'log_path={reports}/report'
+    stage.result.failures += [f'{report}\n{report.read_text()[:3000]}' for report in sorted(reports.iterdir())]
+
+
+def together_sanitized(stage: Stage, build: Build, seconds: int, **environment: str) -> None:
+    stage.check(sys.executable, 'tests/together/run.py', '--seconds', str(seconds), '--workers', SANITIZER_WORKERS,
+                DUNLIN_BUILD=build.folder, **environment)
+
+
+def sanitize(stage: Stage, seconds: int = SANITIZER_SECONDS) -> None:
+    if not stage.build(ASAN):
+        return
+    halting = 'halt_on_error=1:print_stacktrace=1'
+    stage.meson_test(ASAN, ['--suite', 'unit'], ASAN_OPTIONS='detect_leaks=1', UBSAN_OPTIONS=halting)
+    stage.pytest(ASAN, system_files(['published_faults']), CORES)
+    with sanitizer_reports(stage) as to_files:
+        together_sanitized(stage, ASAN, seconds, ASAN_OPTIONS=to_files, UBSAN_OPTIONS=f'{halting}:{to_files}')
 
 
 def together(stage: Stage) -> None:
@@ -63,9 +88,9 @@ def together(stage: Stage) -> None:
         stage.check(sys.executable, 'tests/together/run.py', '--seconds', seconds, DUNLIN_BUILD=PLAIN.folder)
 
 
-def standby(stage: Stage) -> None:
+def standby(stage: Stage, rounds: int = STANDBY_ROUNDS) -> None:
     if stage.build(PLAIN, *PROGRAMS):
-        stage.check(sys.executable, 'tests/standby/run.py', DUNLIN_BUILD=PLAIN.folder)
+        stage.check(sys.executable, 'tests/standby/run.py', '--rounds', str(rounds), DUNLIN_BUILD=PLAIN.folder)
 
 
 def stress(stage: Stage) -> None:
@@ -78,9 +103,10 @@ def keys(stage: Stage) -> None:
         stage.check(sys.executable, 'tests/random/keys.py', '--seconds', str(KEYS_SECONDS), DUNLIN_BUILD=PLAIN.folder)
 
 
-def fuzz(stage: Stage) -> None:
+def fuzz(stage: Stage, seconds: int = FUZZ_SECONDS, is_quick: bool = False) -> None:
     report = LOGS / f'{stage.result.stage}.json'
-    with stage.reported(report, sys.executable, 'scripts/fuzz', '--seconds', str(FUZZ_SECONDS), f'--report={report}') as exists:
+    options = ['--seconds', str(seconds), f'--report={report}', *(['--quick'] if is_quick else [])]
+    with stage.reported(report, sys.executable, 'scripts/fuzz', *options, CC=f'ccache {CLANG_CC}') as exists:
         for target, has_passed in json.loads(report.read_text()).items() if exists else ():
             if has_passed:
                 stage.result.passed += 1
@@ -88,13 +114,14 @@ def fuzz(stage: Stage) -> None:
                 stage.result.failures.append(f'{target}: see {stage.log}')
 
 
-def sim(stage: Stage) -> None:
+def sim(stage: Stage, seeds: int = SIM_SEEDS, large_count: int = SIM_LARGE_COUNT) -> None:
     if stage.build(PLAIN, 'tests/sim/sim_test', RAFT_RANDOM):
-        stage.meson_test(PLAIN, ['--suite', 'deep'])
-        stage.check(f'{PLAIN.folder}/{RAFT_RANDOM}', os.environ.get('DUNLIN_SIM_COUNT', str(RAFT_SEEDS)))
-        stage.check(f'{PLAIN.folder}/tests/sim/sim_test', DUNLIN_SIM_COUNT=os.environ.get('DUNLIN_SIM_COUNT', str(SIM_SEEDS)),
+        if large_count > 0:
+            stage.meson_test(PLAIN, ['--suite', 'deep'])
+        stage.check(f'{PLAIN.folder}/{RAFT_RANDOM}', os.environ.get('DUNLIN_SIM_COUNT', str(2 * seeds)))
+        stage.check(f'{PLAIN.folder}/tests/sim/sim_test', DUNLIN_SIM_COUNT=os.environ.get('DUNLIN_SIM_COUNT', str(seeds)),
                     DUNLIN_SIM_FIRST=os.environ.get('DUNLIN_SIM_FIRST', str(random.randrange(10 ** 6, 10 ** 12))),
-                    DUNLIN_SIM_LARGE=os.environ.get('DUNLIN_SIM_LARGE', '20'), DUNLIN_SIM_WORKERS=str(CORES))
+                    DUNLIN_SIM_LARGE=os.environ.get('DUNLIN_SIM_LARGE', str(large_count)), DUNLIN_SIM_WORKERS=str(CORES))
 
 
 def model(stage: Stage) -> None:
@@ -109,6 +136,7 @@ def faults(stage: Stage) -> None:
 def memory(stage: Stage) -> None:
     if stage.build(PLAIN, *PROGRAMS):
         seconds = os.environ.get('DUNLIN_MEMORY_SECONDS', str(MEMORY_SECONDS))
+        stage.pytest(PLAIN, ['tests/system/memory', '-m', 'deep'], usual.SYSTEM_JOBS)
         stage.check(sys.executable, 'tests/memory/run.py', '--seconds', seconds, DUNLIN_BUILD=PLAIN.folder)
         stage.check(sys.executable, 'tests/memory/scenarios.py', DUNLIN_BUILD=PLAIN.folder)
         stage.check(sys.executable, 'tests/memory/crowds.py', '--seconds', str(int(seconds) // 2), DUNLIN_BUILD=PLAIN.folder)
@@ -167,23 +195,25 @@ def metadata_log(stage: Stage) -> None:
         stage.pytest(PLAIN, [*folders, *system_files(['runbooks']), '-m', 'not deep'], 3 * CORES, DUNLIN_METADATA_LOG='yes')
 
 
-def tsan(stage: Stage) -> None:
-    """Tests kill their servers, so the sanitizer's files tell of a race, not an exit status."""
+def tsan(stage: Stage, seconds: int = SANITIZER_SECONDS, tests: Sequence[str] = TSAN_TESTS) -> None:
     if not stage.build(TSAN, *PROGRAMS, TSAN_PROGRAM):
         return
-    reports = LOGS / 'tsan'
-    shutil.rmtree(reports, ignore_errors=True)
-    reports.mkdir()
-    # A suppression matches only while the history still has the stack of the earlier access.
-    options = f'suppressions={ROOT}/tests/tsan.supp history_size=7 log_path={reports}/report'
-    stage.check(f'{TSAN.folder}/{TSAN_PROGRAM}', TSAN_OPTIONS=options)
-    stage.pytest(TSAN, [*system_files(TSAN_TESTS), '--workers', '4'], CORES, TSAN_OPTIONS=options)
-    stage.result.failures += [f'{report}\n{report.read_text()[:3000]}' for report in sorted(reports.iterdir())]
+    with sanitizer_reports(stage) as to_files:
+        # A suppression matches only while the history still has the stack of the earlier access.
+        options = f'suppressions={ROOT}/tests/tsan.supp history_size=7 {to_files}'
+        stage.check(f'{TSAN.folder}/{TSAN_PROGRAM}', TSAN_OPTIONS=options)
+        stage.pytest(TSAN, [*system_files(tests), '--workers', SANITIZER_WORKERS], CORES, TSAN_OPTIONS=options)
+        together_sanitized(stage, TSAN, seconds, TSAN_OPTIONS=options)
 
 
 def packages(stage: Stage) -> None:
     if stage.prepare('scripts/setup', 'machine') and stage.prepare('scripts/package'):
         stage.pytest(PLAIN, ['tests/packages'])
+
+
+def systemd(stage: Stage) -> None:
+    if stage.build(PLAIN, *PROGRAMS) and stage.prepare('scripts/setup', 'vm') and stage.prepare('scripts/package'):
+        stage.pytest(PLAIN, ['tests/systemd'])
 
 
 def unpack_monitoring_programs(stage: Stage) -> bool:
@@ -245,14 +275,17 @@ def debian13(stage: Stage) -> None:
         test_sample(stage, DEBIAN_13)
 
 
-def clang(stage: Stage) -> None:
-    stage.prefix = ('env', 'CC=' + os.environ.get('CC', 'clang-14'))
-    test_sample(stage, CLANG)
+def clang(stage: Stage, is_short: bool = False) -> None:
+    """The short form only compiles, since the stage `sanitize` runs the tests with this compiler."""
+    if not is_short:
+        test_sample(stage, CLANG)
+    elif stage.build(CLANG):
+        stage.result.passed += 1
 
 
 STAGES: dict[str, Callable[[Stage], None]] = {
     'sanitize': sanitize, 'together': together, 'standby': standby, 'timing': timing, 'ring': ring,
     'stress': stress, 'keys': keys, 'fuzz': fuzz, 'sim': sim, 'model': model, 'faults': faults, 'memory': memory,
     'system': system, 'forwarding': forwarding, 'tls': tls, 'compression': compression, 'tsan': tsan,
-    'packages': packages, 'monitoring': monitoring, 'kubernetes': kubernetes, 'peers': peers, 'arm': arm,
+    'packages': packages, 'systemd': systemd, 'monitoring': monitoring, 'kubernetes': kubernetes, 'peers': peers, 'arm': arm,
     'debian13': debian13, 'clang': clang, 'metadata-log': metadata_log}

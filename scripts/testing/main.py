@@ -7,14 +7,14 @@ import os
 import signal
 import sys
 import time
-from collections.abc import Callable
 
 import deep
+import release
 import usual
 from results import ROOT, Result
-from stage import COMMAND_LIMIT_S, Stage
+from stage import run_stage
 
-BUDGET_S = 15 * 60  # Of scripts/test, from a clean clone on two cores.
+BUDGET_S = 20 * 60  # Of scripts/test, from a clean clone on two cores.
 FAILURES_SHOWN = 30
 TMPFS = '/dev/shm'
 TMPFS_MIN_BYTES = 4 << 30
@@ -25,15 +25,6 @@ def has_tmpfs() -> bool:
         return False
     space = os.statvfs(TMPFS)
     return not space.f_flag & os.ST_NOEXEC and space.f_bavail * space.f_frsize >= TMPFS_MIN_BYTES
-
-
-def run_stage(name: str, work: Callable[[Stage], None], limit_s: int = COMMAND_LIMIT_S, is_background: bool = False) -> Result:
-    stage, started = Stage(name, limit_s, is_background), time.monotonic()
-    print(f'{name} begins; its log is {stage.log.relative_to(ROOT)}', flush=True)
-    work(stage)
-    stage.result.seconds = time.monotonic() - started
-    print(stage.result.line(), flush=True)
-    return stage.result
 
 
 def run_everything() -> list[Result]:
@@ -58,7 +49,7 @@ def report(results: list[Result], seconds: float, budget_s: float) -> int:
     for failure in failures[:FAILURES_SHOWN]:
         print(f'\nFAILED in {failure}')
     print('', *(result.line() for result in results), sep='\n')
-    print(f'{"all":15} {seconds:5.0f} s' + (f', more than the budget of {budget_s:.0f} s' if seconds > budget_s else ''))
+    print(f'{"all":17} {seconds:5.0f} s' + (f', more than the budget of {budget_s:.0f} s' if seconds > budget_s else ''))
     print(f'{sum(result.passed for result in results)} passed, {len(failures)} failed')
     return 1 if failures else 0
 
@@ -71,11 +62,13 @@ def main(program: str, names: list[str]) -> int:
     os.chdir(ROOT)
     is_deep, started = program == 'check-deep', time.monotonic()
     known = deep.STAGES if is_deep else {**usual.STAGES, **usual.AREAS}
+    if is_deep and names == ['release']:
+        return report(release.run(), time.monotonic() - started, release.BUDGET_S)
     for name in names:
         if name not in known:
             sys.exit(f'scripts/{program} has no "{name}"\n  stages of scripts/test:       {" ".join(usual.STAGES)}\n'
                      f'  areas of scripts/test:        {" ".join(usual.AREAS)}\n'
-                     f'  stages of scripts/check-deep: {" ".join(deep.STAGES)}')
+                     f'  stages of scripts/check-deep: {" ".join(deep.STAGES)}; or alone: release')
     if is_deep:
         results = [run_stage(f'deep-{name}', known[name], deep.LIMIT_S) for name in names or known]
     else:

@@ -26,6 +26,7 @@ class Result:
     passed: int = 0
     failures: list[str] = dataclasses.field(default_factory=list)
     skips: list[str] = dataclasses.field(default_factory=list)
+    left_out: list[str] = dataclasses.field(default_factory=list)  # Why the stage, or a part of it, did not run.
     seconds: float = 0
     cpu_seconds: float = 0
 
@@ -67,6 +68,9 @@ class Result:
                 self.passed += int(counts[2]) if counts else 1
 
     def line(self) -> str:
+        left_out = f' left out: {"; ".join(self.left_out)}' if self.left_out else ''
+        if left_out and not self.passed and not self.failures:
+            return f'{self.stage:17}{left_out}'
         skipped = f' {len(self.skips):3} skipped' if self.skips else ''
-        return (f'{self.stage:15} {self.seconds:5.0f} s {self.cpu_seconds:5.0f} s of CPU '
-                f'{self.passed:5} passed {len(self.failures):3} failed{skipped}')
+        return (f'{self.stage:17} {self.seconds:5.0f} s {self.cpu_seconds:5.0f} s of CPU '
+                f'{self.passed:5} passed {len(self.failures):3} failed{skipped}{left_out}')

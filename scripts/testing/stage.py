@@ -4,9 +4,11 @@ import dataclasses
 import os
 import pathlib
 import shlex
+import shutil
 import subprocess
 import sys
-from collections.abc import Iterator, Sequence
+import time
+from collections.abc import Callable, Iterator, Sequence
 
 from results import ROOT, Result
 
@@ -22,6 +24,7 @@ SKIPPED = 77  # The exit status of a test that did not run, as in meson.
 class Build:
     folder: str
     options: tuple[str, ...]
+    compiler: str = ''  # By default meson chooses.
 
 
 @dataclasses.dataclass(frozen=True)
@@ -74,10 +77,13 @@ class Stage:
             self.result.failures.append(outcome.text)
 
     def build(self, build: Build, *targets: str) -> bool:
-        stamp, options = ROOT / build.folder / 'options.stamp', shlex.join(build.options)
+        stamp, options = ROOT / build.folder / 'options.stamp', build.compiler + shlex.join(build.options)
         if not stamp.exists() or stamp.read_text() != options:
+            if build.compiler:  # Meson keeps the compiler that a folder was set up with.
+                shutil.rmtree(ROOT / build.folder, ignore_errors=True)
             again = ['--reconfigure'] if (ROOT / build.folder / 'build.ninja').exists() else []
-            if not self.prepare('meson', 'setup', *again, build.folder, *build.options):
+            compiler = ['env', f'CC=ccache {build.compiler}'] if build.compiler else []
+            if not self.prepare(*compiler, 'meson', 'setup', *again, build.folder, *build.options):
                 return False
             stamp.write_text(options)
         return self.prepare('ninja', '-C', build.folder, f'-j{CORES}', *targets)
@@ -113,3 +119,12 @@ class Stage:
                            *(['-n', str(jobs), '--dist', 'loadgroup'] if jobs else []), *selection, **environment) as exists:
             if exists:
                 self.result.read_pytest(report)
+
+
+def run_stage(name: str, work: Callable[[Stage], None], limit_s: int = COMMAND_LIMIT_S, is_background: bool = False) -> Result:
+    stage, started = Stage(name, limit_s, is_background), time.monotonic()
+    print(f'{name} begins; its log is {stage.log.relative_to(ROOT)}', flush=True)
+    work(stage)
+    stage.result.seconds = time.monotonic() - started
+    print(stage.result.line(), flush=True)
+    return stage.result

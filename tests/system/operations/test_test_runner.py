@@ -4,6 +4,7 @@ import json
 import os
 import pathlib
 import re
+import runpy
 import shutil
 import sys
 
@@ -13,6 +14,8 @@ from harness import ROOT, run
 
 sys.path.append(os.path.join(ROOT, 'scripts', 'testing'))
 import areas  # noqa: E402
+import release  # noqa: E402
+import stage  # noqa: E402
 from results import Result  # noqa: E402
 
 SUPERVISE = os.path.join(ROOT, 'scripts', 'testing', 'supervise.py')
@@ -78,6 +81,40 @@ def test_new_scripts_are_checked_and_old_ones_are_not(tmp_path, path, text, comp
     (tmp_path / path).write_text(text)
     done = run(sys.executable, LINT, tmp_path, check=False, timeout=240)
     assert done.returncode == (1 if complaint else 0) and (complaint or 'lint:') in done.stdout, done.stdout + done.stderr
+
+
+@pytest.mark.parametrize('path, line, is_refused', [
+    ('server/types/new/new.c', 'if (!command_room_require(context, 9) || !command_room_grow(9)) command_room_check(context);', False),
+    ('server/types/new/new.c', '#include "server/dispatch/execution/command_room.h"', False),
+    ('server/types/new/new.c', '#include "server/base/pressure/pressure.h"', True),
+    ('server/types/new/core/new.h', 'return command_room_grow(9) && command_room_make(9);', True),
+    ('server/types/new.c', 'if (pressure_is_limited()) return;', True),
+    ('server/types/hash/hash_ex.c', 'if (pressure_is_limited()) return;', False)])
+def test_a_new_type_asks_for_memory_by_three_calls(path, line, is_refused):
+    assert runpy.run_path(os.path.join(ROOT, 'scripts', 'tidy.py'))['is_foreign_to_type'](path, line) == is_refused
+
+
+def test_the_check_of_a_release_goes_on_with_what_has_not_passed(tmp_path, monkeypatch):
+    ran, sources = [], ['first']
+    monkeypatch.setattr(stage, 'ROOT', tmp_path)
+    monkeypatch.setattr(stage, 'LOGS', tmp_path)
+    monkeypatch.setattr(release, 'ROOT', tmp_path)
+    monkeypatch.setattr(release, 'RECORD', tmp_path / 'record')
+    monkeypatch.setattr(release, 'checksum_of_sources', lambda: sources[-1])
+    works = {'passes': lambda stage: stage.check('true'), 'fails': lambda stage: stage.check('false'),
+             'partial': lambda stage: stage.result.left_out.append('no peer')}
+
+    def run_all():
+        ran.clear()
+        record = release.Record()
+        return [record.run(name, lambda stage: (ran.append(name), works[name](stage))) for name in works]
+
+    first = run_all()
+    again = run_all()
+    assert ran == ['fails', 'partial'] and again[0] == first[0] and again[0].passed == 1 and 'left out: no peer' in again[2].line()
+    sources.append('changed')
+    run_all()
+    assert ran == list(works)
 
 
 def run_pytest(folder, text, **environment):
