@@ -21,10 +21,12 @@ LIMIT_BYTES = 1 << 30
 VALUE_BYTES = 10_000
 MIGRATED_KEYS = 1000  # In one MIGRATE.
 LIMIT_S = 180
-LINES = ('bind 0.0.0.0', 'protected-mode no', f'maxmemory {LIMIT_BYTES * 3 // 4}', 'maxmemory-policy allkeys-lru', 'io-threads 1',
-         'cluster-enabled yes', f'cluster-announce-ip {FAR}', 'repl-diskless-load swapdb', 'cluster-allow-replica-migration no')
+LINES = ('bind 0.0.0.0', 'protected-mode no', f'maxmemory {LIMIT_BYTES * 3 // 4}', 'maxmemory-policy allkeys-lru',
+         'io-threads 1', 'cluster-enabled yes', f'cluster-announce-ip {FAR}', 'repl-diskless-load swapdb',
+         'cluster-allow-replica-migration no')
 # The command, the size of a value, the number of connections, and the depth of their pipelines.
-CLIENTS = {'a client writes a pipeline': ('set', VALUE_BYTES, 1, 1000), 'a client reads a pipeline': ('get', VALUE_BYTES, 1, 1000),
+CLIENTS = {'a client writes a pipeline': ('set', VALUE_BYTES, 1, 1000),
+           'a client reads a pipeline': ('get', VALUE_BYTES, 1, 1000),
            'a client writes values of 1 MB': ('set', 1_000_000, 1, 1), '20 clients write': ('set', VALUE_BYTES, 20, 50)}
 
 
@@ -80,8 +82,8 @@ class Site:
     def replica(self, source: Server) -> Iterator[tuple[str, float]]:
         with self.node(1) as replica:
             self.join(replica, source)
-            yield 'a replica synchronises', self.rate_of(lambda: replica.call('CLUSTER', 'REPLICATE', source.call('CLUSTER', 'MYID')),
-                                                         replica)
+            source_id = source.call('CLUSTER', 'MYID')
+            yield 'a replica synchronises', self.rate_of(lambda: replica.call('CLUSTER', 'REPLICATE', source_id), replica)
             source.call('FLUSHALL')
             wait_for(lambda: key_count(replica) == 0, 'the flush')
             yield 'a replica follows', self.rate_of(lambda: self.fill(source), replica)
@@ -100,13 +102,14 @@ class Site:
             def start() -> None:
                 process = stack.enter_context(subprocess.Popen(words, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL))
                 stack.callback(process.kill)
-            return self.rate_of(start, standby)
+            rate = self.rate_of(start, standby)
+        return rate
 
     def moves(self, source: Server) -> Iterator[tuple[str, float]]:
         with self.node(3) as target:
             self.join(target, source)
-            yield 'all slots move', self.rate_of(
-                lambda: source.call('CLUSTER', 'MIGRATESLOTS', 'SLOTSRANGE', 0, 16383, 'NODE', target.call('CLUSTER', 'MYID')), target)
+            move = ['CLUSTER', 'MIGRATESLOTS', 'SLOTSRANGE', 0, 16383, 'NODE', target.call('CLUSTER', 'MYID')]
+            yield 'all slots move', self.rate_of(lambda: source.call(*move), target)
             wait_for(lambda: source.call('DBSIZE') == 0 and target.knows('EXISTS', self.name(0)), 'the end of the move')
             with self.node(4, has_slots=True) as other:
                 def migrate() -> None:

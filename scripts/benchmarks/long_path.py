@@ -1,7 +1,7 @@
 """A network path with a real round trip, on one machine; needs root.
 
-A relay holds each packet that is sent to FAR for half the round trip, and returns it with its two addresses exchanged. So a server
-that listens on NEAR is also at FAR, seen from a distance. The kernel's own delay (netem) is missing on many virtual machines.
+A relay holds each packet that is sent to FAR for half the round trip, and returns it with its two addresses exchanged.
+So a server that listens on NEAR is also at FAR, seen from a distance. The kernel's own delay (netem) is missing on many machines.
 """
 import collections
 import contextlib

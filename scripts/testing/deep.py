@@ -59,7 +59,7 @@ TOGETHER_SECONDS = 1800
 
 @contextlib.contextmanager
 def sanitizer_reports(stage: Stage) -> Iterator[str]:
-    """Tests kill their servers, so the sanitizer's files tell of a fault, not an exit status. Gives the option that names them."""
+    """Tests kill their servers, so the sanitizer's files tell of a fault, not an exit status. Yields their option."""
     reports = LOGS / f'{stage.result.stage}-reports'
     shutil.rmtree(reports, ignore_errors=True)
     reports.mkdir()

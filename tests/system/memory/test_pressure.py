@@ -9,8 +9,6 @@ from resp import Closed, ReplyError, encode
 from test_account_bounds import LIMIT, start
 from test_memory_accounts import MB
 
-pytestmark = pytest.mark.deep  # Requests above the guaranteed size are best effort.
-
 
 @pytest.mark.parametrize('addition, commands', [
     (['APPEND', 'k'], ['DUMP k', 'BITOP NOT new k']),
@@ -18,6 +16,7 @@ pytestmark = pytest.mark.deep  # Requests above the guaranteed size are best eff
     (['ARINSERT', 'k'], ['ARRING k 359 v']),
     (['ZADD', 'k', 1], ['ZUNIONSTORE new 1 k', 'ZRANGESTORE new k 0 -1', 'ZPOPMIN k 360']),
 ])
+@pytest.mark.deep
 def test_a_result_that_can_not_fit_is_refused(lab, addition, commands):
     node = start(lab, {'maxmemory-policy': 'noeviction'})
     with node.connect() as connection:
@@ -31,6 +30,7 @@ def test_a_result_that_can_not_fit_is_refused(lab, addition, commands):
 
 
 @pytest.mark.parametrize('addition', [['RPUSH', 'k'], ['SADD', 'k'], ['ZADD', 'k', 1]], ids=lambda words: words[0])
+@pytest.mark.deep
 def test_long_elements_are_sorted_without_a_copy(lab, addition):
     elements = [random.randbytes(size).hex().encode() for size in [49000] * 360 + [9] * 20]
     with start(lab, {'maxmemory-policy': 'noeviction'}).connect() as connection:
@@ -77,17 +77,20 @@ def test_no_reply_follows_one_that_was_cut(lab):
         connection.read()
 
 
+@pytest.mark.deep
 def test_a_tracked_prefix_asks_for_both_copies(lab):
     with start(lab).connect() as connection:
         assert connection.call('CLIENT', 'TRACKING', 'ON', 'BCAST', 'PREFIX', b'x' * 8 * MB) == b'OK'
 
 
+@pytest.mark.deep
 def test_a_search_asks_for_its_lowercase_copy(lab):
     with start(lab).connect() as connection:
         connection.call('ARSET', 'k', 0, b'x' * 8 * MB + b'Y')
         assert connection.call('ARGREP', 'k', '-', '+', 'MATCH', 'y', 'NOCASE') == [0]
 
 
+@pytest.mark.deep
 def test_a_vector_search_asks_for_its_filter(lab):
     with start(lab).connect() as connection:
         connection.call('VADD', 'k', 'VALUES', 2, 1, 0, 'a', 'SETATTR', '{"n":1}')
@@ -128,6 +131,7 @@ def test_without_maxmemory_writes_end_at_the_containers_limit(lab):
         assert connection.call('DBSIZE') * 98000 > LIMIT // 2
 
 
+@pytest.mark.deep
 def test_a_transaction_needs_no_room_for_a_copy(lab):
     with start(lab).connect() as connection:
         connection.call('CLIENT', 'NO-EVICT', 'ON')  # On a busy machine the test may stall.
@@ -135,6 +139,7 @@ def test_a_transaction_needs_no_room_for_a_copy(lab):
 
 
 @pytest.mark.parametrize('appendonly, count', [('no', 3000), ('yes', 1250)])
+@pytest.mark.deep
 def test_a_request_of_many_values_needs_no_room_for_a_copy(lab, appendonly, count):
     node = start(lab, {'appendonly': appendonly, 'auto-aof-rewrite-percentage': 0, 'enable-debug-command': 'yes'})
     names, values = [b'%d' % n for n in range(count)], [random.randbytes(10000) for _ in range(count)]
@@ -155,6 +160,7 @@ def test_a_request_of_many_values_needs_no_room_for_a_copy(lab, appendonly, coun
                 assert all(connection.call_all([write[0][0] + 'REM', 'k', value] for value in values))
 
 
+@pytest.mark.deep
 def test_long_arguments_are_in_memory_once(lab):
     long = random.Random(1).randbytes(31 * MB)
     parts = [long[at:at + 100000] for at in range(0, len(long), 100000)]

@@ -84,7 +84,7 @@ def test_new_scripts_are_checked_and_old_ones_are_not(tmp_path, path, text, comp
 
 
 @pytest.mark.parametrize('path, line, is_refused', [
-    ('server/types/new/new.c', 'if (!command_room_require(context, 9) || !command_room_grow(9)) command_room_check(context);', False),
+    ('server/types/new/new.c', 'if (command_room_require(c, 9) && command_room_grow(9)) command_room_check(c);', False),
     ('server/types/new/new.c', '#include "server/dispatch/execution/command_room.h"', False),
     ('server/types/new/new.c', '#include "server/base/pressure/pressure.h"', True),
     ('server/types/new/core/new.h', 'return command_room_grow(9) && command_room_make(9);', True),
@@ -111,7 +111,8 @@ def test_the_check_of_a_release_goes_on_with_what_has_not_passed(tmp_path, monke
 
     first = run_all()
     again = run_all()
-    assert ran == ['fails', 'partial'] and again[0] == first[0] and again[0].passed == 1 and 'left out: no peer' in again[2].line()
+    assert ran == ['fails', 'partial'] and again[0] == first[0] and again[0].passed == 1
+    assert 'left out: no peer' in again[2].line()
     sources.append('changed')
     run_all()
     assert ran == list(works)
