@@ -3,6 +3,7 @@
 
 #include "server/base/crc.h"
 #include "server/base/log.h"
+#include "server/dispatch/replay/origin.h"
 #include "server/replication/replication_internal.h"
 #include "server/script/library_sharing.h"
 
@@ -149,6 +150,7 @@ void replication_read_history(void *state, struct snapshot_replication *out) {
     // A node that has never had a replica needs no history.
     if (!journal_has_backlog(replication->journal) && !is_replica) return;
     out->is_known = true;
+    if (is_replica) out->origin = replay_origin_get(replication->modules->dispatcher);
     // A restarted primary that has yet to serve still has just what its file had.
     bool is_as_loaded =
         atomic_load(&replication->refuses_replicas) &&

@@ -12,6 +12,7 @@
 #include "server/base/syscall_filter.h"
 #include "server/base/thread.h"
 #include "server/base/version.h"
+#include "server/dispatch/replay/origin.h"
 #include "server/keyspace/access.h"
 #include "server/keyspace/labels.h"
 #include "server/keyspace/passes.h"
@@ -60,6 +61,8 @@ void snapshot_write_head(const struct snapshotter *snapshotter, struct rdb_write
         rdb_write_aux(writer, "repl-id", bytes_of_text(replication->id));
         rdb_write_aux_number(writer, "repl-offset", (int64_t)replication->offset);
     }
+    if (replication->origin > REPLAY_ORIGIN_OWN_FILE)
+        rdb_write_aux_number(writer, REPLAY_ORIGIN_RDB_FIELD, replication->origin);
     if (replication->term_id != 0) {
         // The id has 64 bits, and is written as a signed number.
         rdb_write_aux_number(writer, "dunlin-term", (int64_t)replication->term_id);

@@ -77,6 +77,7 @@ struct snapshot_replication {
      * that is unknown. These two do not depend on is_known. */
     uint64_t term_id;
     uint64_t term_offset;
+    uint32_t origin; /* On a replica: of its primary's stream (replay/origin.h); else 0. */
 };
 
 struct snapshotter_create_options {

@@ -2,8 +2,10 @@
 #include "server/base/mem.h"
 #include "server/base/number.h"
 #include "server/command/entry.h"
+#include "server/config/redis_version.h"
 #include "server/dispatch/execution/batch.h"
 #include "server/dispatch/execution/foreign_effect.h"
+#include "server/dispatch/replay/origin.h"
 #include "server/standby/standby_internal.h"
 
 static const struct request_limits limits = {UINT64_MAX / 4, true};
@@ -35,6 +37,11 @@ static bool is_select(const struct command_request *effect, uint64_t *out_db) {
            number_parse_u64(effect->argv[1], out_db);
 }
 
+/* ORIGIN names the version of Redis that has run the following writes (adr/0157). */
+static bool is_origin(const struct command_request *effect) {
+    return effect->argc == 2 && bytes_equal_text(effect->argv[0], "ORIGIN");
+}
+
 /* The source's names count, whatever rename-command says here. */
 static void resolve(const struct command_context *context, struct command_request *effect) {
     effect->entry = command_table_resolve_logged(context_modules(context)->commands, effect->argv,
@@ -45,6 +52,7 @@ static void resolve(const struct command_context *context, struct command_reques
 static const char *find_problem(const struct command_context *context, const struct slot_set *slots,
                                 struct command_request *effect, uint32_t *db) {
     uint64_t selected;
+    if (is_origin(effect)) return NULL;
     if (is_select(effect, &selected)) {
         *db = (uint32_t)selected;
         return selected < context_database_count(context)
@@ -97,6 +105,11 @@ static void run_effect(struct command_context *context, struct session *session,
         session->db = (uint32_t)selected;
         return;
     }
+    if (is_origin(effect)) {
+        replay_origin_set(context_modules(context)->dispatcher,
+                          redis_version_number(effect->argv[1]));
+        return;
+    }
     resolve(context, effect);
     effect->has_key = false; // The key was hashed before the SELECTs had run.
     dispatch_run_foreign(context, session, effect);
@@ -116,6 +129,7 @@ bool effects_run(struct command_context *context, struct bytes text, uint32_t *d
     session.db = *db;
     session.reply.is_muted = true;
     session.reply.muted_error = &error;
+    replay_origin_set(context_modules(context)->dispatcher, REPLAY_ORIGIN_UNKNOWN);
     for (size_t need; text.len > 0 && command_batch_read(&ahead, context->worker, &session, text,
                                                          &limits, &need) == REQUEST_COMPLETE;) {
         for (uint32_t i = 0; i < ahead.count; i++) {

@@ -10,6 +10,9 @@
 struct command_context;
 struct dispatcher;
 
+/* In a replica's snapshot: the origin of the stream that it passes on. */
+#define REPLAY_ORIGIN_RDB_FIELD "dunlin-origin"
+
 enum {
     REPLAY_ORIGIN_UNKNOWN,
     REPLAY_ORIGIN_OWN_FILE, /* Dunlin has run these commands, and then logged them. */
@@ -17,6 +20,7 @@ enum {
 
 /* No replayed command may be running. */
 void replay_origin_set(struct dispatcher *dispatcher, uint32_t origin);
+uint32_t replay_origin_get(const struct dispatcher *dispatcher);
 
 /* Unknown for the command of a client or of a slot move. */
 uint32_t replay_origin_of(const struct command_context *context);

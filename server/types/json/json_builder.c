@@ -8,6 +8,7 @@ void json_builder_init(struct json_builder *builder, uint64_t seed, uint32_t dep
     json_buffer_init(&builder->leaves);
     builder->seed = seed;
     builder->array_format = JSON_FLOAT_NONE;
+    builder->keeps_formats = false;
     builder->depth_max = depth_max;
     builder->depth = 0;
     builder->deepest = 0;
@@ -69,6 +70,10 @@ bool json_builder_add_double(struct json_builder *builder, double value, enum js
         builder->error = errors[format];
         return false;
     }
+    // FPHA rounds an array that was just closed; every other caller adds to the open container.
+    bool is_element = builder->array_format != JSON_FLOAT_NONE ||
+                      (builder->depth > 0 && builder->open[builder->depth - 1].kind == JSON_ARRAY);
+    if (builder->keeps_formats && is_element) json_number_widen(&number, format);
     json_builder_add_number(builder, number);
     return true;
 }

@@ -22,6 +22,8 @@ struct json_builder {
     struct json_buffer leaves; /* and its full leaves. */
     uint64_t seed;
     enum json_float array_format; /* FPHA: arrays of only numbers are rounded to it. */
+    bool
+        keeps_formats; /* The doubles that json_builder_add_double puts into arrays remember their format. */
     uint32_t depth_max;
     uint32_t depth;
     uint32_t deepest;  /* The greatest depth so far. */

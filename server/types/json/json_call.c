@@ -26,6 +26,7 @@ void json_call_lift_limits(struct json_call *call) {
 }
 
 void json_call_begin(struct json_call *call, struct command_context *context) {
+    enum { FIRST_WITH_TYPED_ARRAYS = 0x080300 }; // The release candidates of Redis 8.4.
     bool is_write = (context->command->flags & COMMAND_WRITE) != 0;
     call->context = context;
     call->reply = context->reply;
@@ -34,6 +35,7 @@ void json_call_begin(struct json_call *call, struct command_context *context) {
     call->takes_projections = false;
     call->origin = call->is_replayed && !call->is_of_valkey ? replay_origin_of(context)
                                                             : REPLAY_ORIGIN_UNKNOWN;
+    call->has_typed_arrays = call->origin >= FIRST_WITH_TYPED_ARRAYS;
     call->document_bytes = 0;
     call->reply_bytes_left = JSON_REPLY_BYTES;
     call->budget = (struct json_budget){.steps = JSON_STEPS,
@@ -45,6 +47,7 @@ void json_call_begin(struct json_call *call, struct command_context *context) {
     json_matches_init(&call->matches, is_write, call->is_of_valkey);
     json_builder_init(&call->input, databases_seed(context->databases),
                       call->is_replayed ? JSON_STORED_DEPTH_MAX : JSON_DEPTH_MAX);
+    call->input.keeps_formats = call->has_typed_arrays;
     json_buffer_init(&call->text);
 }
 

@@ -25,6 +25,7 @@ enum {
 #define JSON_EXPECTED "WRONGTYPE wrong type of path value - expected "
 #define JSON_WRONG_KEY_TYPE "Existing key has wrong Redis type"
 #define JSON_TOO_LARGE "ERR the JSON document would be too large"
+#define JSON_NO_INTEGER "Couldn't parse as integer"
 #define JSON_SYNTAX_ERROR "ERR syntax error"
 
 struct json_call {
@@ -32,6 +33,9 @@ struct json_call {
     struct reply_writer *reply;
     bool is_replayed;  /* Another server has accepted it, so no limit of size or work applies. */
     bool is_of_valkey; /* It means what it does in valkey-json. */
+    /* It comes from Redis 8.4 or later, which keeps an array of doubles in the narrowest float format that
+     * holds them. It widens that format for a new element, and never narrows it. */
+    bool has_typed_arrays;
     bool takes_projections;
     uint32_t origin;         /* Of a replayed command. */
     uint64_t document_bytes; /* That the limits allow for. */

@@ -116,7 +116,7 @@ static double float_of(uint64_t bits, enum json_float format) {
 static bool add_element(struct json_builder *builder, const struct array_type *type,
                         uint64_t bits) {
     if (type->format != JSON_FLOAT_NONE)
-        return json_builder_add_double(builder, float_of(bits, type->format), JSON_F64);
+        return json_builder_add_double(builder, float_of(bits, type->format), type->format);
     unsigned unused_bits = 64 - 8u * type->width;
     json_builder_add_number(
         builder, type->is_signed ? json_number_of_i64((int64_t)(bits << unused_bits) >> unused_bits)
@@ -207,5 +207,6 @@ static bool read_value(struct reader *reader) {
 }
 
 bool json_parse_cbor(struct json_builder *builder, struct json_input *input) {
+    builder->keeps_formats = true;
     return read_value(&(struct reader){builder, input}) && !json_input_ensure(input, 1);
 }

@@ -105,9 +105,20 @@ bool json_number_of_double(double value, enum json_float format, struct json_num
     return true;
 }
 
-bool json_number_fits(struct json_number number, enum json_float format) {
+unsigned json_number_formats(struct json_number number) {
     double value = fabs(json_number_to_double(number));
-    return value <= formats[format].max && round_to(value, &formats[format]) == value;
+    unsigned fitting = 1u << JSON_F64;
+    for (unsigned format = JSON_F16; number.is_double && format < JSON_F64; format++)
+        if (format >= number.least_format && value <= formats[format].max &&
+            round_to(value, &formats[format]) == value)
+            fitting |= 1u << format;
+    return fitting;
+}
+
+bool json_number_widen(struct json_number *number, enum json_float format) {
+    if (json_narrowest(json_number_formats(*number)) >= format) return false;
+    number->least_format = (uint8_t)format;
+    return true;
 }
 
 static bool parse_double(struct bytes text, struct json_number *out) {

@@ -10,6 +10,9 @@ struct json_number {
     int16_t exponent;
     bool is_negative;
     bool is_double;
+    /* An enum json_float. Redis keeps the array around this double in at least that format, although the
+     * value would fit a narrower one. It affects only how Redis's replayed arithmetic rounds. */
+    uint8_t least_format;
 };
 
 enum json_float { JSON_FLOAT_NONE, JSON_F16, JSON_BF16, JSON_F32, JSON_F64 };
@@ -38,7 +41,16 @@ MUST_USE bool json_number_of_double(double value, enum json_float format, struct
 /* The text has the syntax of a JSON number. False: it is too large for a double. */
 MUST_USE bool json_number_parse(struct bytes text, struct json_number *out);
 
-bool json_number_fits(struct json_number number, enum json_float format); /* Without rounding. */
+/* A bit for each format, from least_format on, that holds the number exactly. An integer has only JSON_F64. */
+unsigned json_number_formats(struct json_number number);
+
+static inline enum json_float json_narrowest(unsigned formats) {
+    return (enum json_float)__builtin_ctz(formats);
+}
+
+/* Raises least_format. False: that was not needed, since the number fits nothing narrower. */
+bool json_number_widen(struct json_number *number, enum json_float format);
+
 double json_number_to_double(struct json_number number);
 bool json_number_to_i64(struct json_number number, int64_t *out);    /* False for any double. */
 int json_number_compare(struct json_number a, struct json_number b); /* By value, as strcmp does. */

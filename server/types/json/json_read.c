@@ -453,7 +453,8 @@ static int64_t index_in(struct json_call *call, const struct json *array, int64_
 static const char *search_arrays(struct json_call *call) {
     int64_t bounds[2] = {0, 0};
     for (uint32_t i = 0; i < 2 && 4 + i < call->context->argc; i++)
-        if (!context_integer(call->context, 4 + i, &bounds[i], NULL)) return JSON_ANSWERED;
+        if (!context_integer(call->context, 4 + i, &bounds[i], JSON_NO_INTEGER))
+            return JSON_ANSWERED;
     bool has_key;
     const char *error = json_call_parse_value(call, 3);
     if (error == NULL) error = find_matches(call, 2, 6, &has_key);

@@ -175,7 +175,8 @@ static const char *set(struct json_write *write) {
             condition = IF_EXISTS;
         } else if (context_argument_is(context, i, "fpha")) {
             call->input.array_format = parse_float_format(context, ++i);
-            if (call->input.array_format == JSON_FLOAT_NONE) return JSON_SYNTAX_ERROR;
+            if (call->input.array_format == JSON_FLOAT_NONE)
+                return i < context->argc ? "ERR invalid FPHA type" : JSON_SYNTAX_ERROR;
         } else if (is_json_format(context, i)) {
             i++;
         } else {
@@ -371,7 +372,8 @@ static const char *set_many(struct json_write *write) {
     for (uint32_t i = 0; i < count; i++) {
         enum target target;
         consume_value_of_key(call->context, &call->context->argv[3 * i + 1]);
-        if (begin_triple(write, i, ALWAYS, &target) == NULL) put(write, target);
+        if (begin_triple(write, i, ALWAYS, &target) != NULL || target == NOWHERE) continue;
+        put(write, target);
         write->is_changed = true;
         json_write_commit(write, "json.mset");
     }

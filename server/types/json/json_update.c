@@ -72,13 +72,20 @@ static void reply_result(struct json_write *write, const struct json_match *matc
     }
 }
 
+/* The match whose result a legacy path answers: the first for ARRPOP and ARRTRIM, else the last. */
+static const struct json_match *legacy_match(const struct json_write *write) {
+    const char *name = write->call.context->command->name;
+    bool wants_first = strcmp(name, "json.arrpop") == 0 || strcmp(name, "json.arrtrim") == 0;
+    const struct json_match *found = json_write_match(write, 0);
+    for (size_t i = 1; i < json_write_count(write); i++)
+        if ((json_write_match(write, i) < found) == wants_first) found = json_write_match(write, i);
+    return found;
+}
+
 static void reply_results(struct json_write *write, enum json_format format) {
     const struct json_matches *matches = &write->call.matches;
     if (write->call.path.is_legacy) {
-        const struct json_match *last = json_write_match(write, 0);
-        for (size_t i = 1; i < json_write_count(write); i++)
-            if (json_write_match(write, i) > last) last = json_write_match(write, i);
-        reply_result(write, last, format);
+        reply_result(write, legacy_match(write), format);
         return;
     }
     reply_array(write->call.reply, json_match_count(matches));
@@ -119,57 +126,61 @@ static const char *compute(const struct json_call *call, enum json_operation ope
     return json_number_of_double(result, JSON_F64, inout) ? NULL : "ERR result is not a number";
 }
 
-enum { UNSIGNED_FORMAT = 1 << JSON_FLOAT_NONE };
-
-/* A bit for each narrow float format that holds the number exactly, or UNSIGNED_FORMAT. */
-static unsigned formats_of(struct json_number number) {
-    if (!number.is_double) return number.is_negative ? 0 : UNSIGNED_FORMAT;
-    unsigned formats = 0;
-    for (enum json_float format = JSON_F16; format < JSON_F64; format++)
-        formats |= (unsigned)json_number_fits(number, format) << format;
-    return formats;
-}
-
 /* The last array that was scanned, since many matches may lie in it. */
 struct scanned_array {
     const struct json *array;
-    unsigned formats;
+    enum json_float format;
+    bool is_unsigned; /* It has only integers from 0 on. */
 };
 
-/* The bit of the narrowest format that holds all elements of the index-th match's array, or 0. */
-static unsigned format_around(const struct json_write *write, size_t index,
-                              struct scanned_array *last) {
-    enum { FIRST_WITH_TYPED_ARRAYS = 0x080300 }; // The release candidates of Redis 8.4.
-    if (write->call.origin != REPLAY_ORIGIN_UNKNOWN && write->call.origin < FIRST_WITH_TYPED_ARRAYS)
-        return 0;
+static void scan_parent(const struct json_write *write, size_t index, struct scanned_array *last) {
     struct json_address address = json_write_address(write, index);
     address.depth -= address.depth > 0;
     const struct json *parent = json_resolve(write->editor.root, address);
-    if (json_kind(parent) != JSON_ARRAY) return 0;
-    if (parent != last->array) {
-        *last = (struct scanned_array){parent, ~0u};
-        struct json_cursor cursor = json_cursor_at(parent, 0);
-        for (struct json_entry entry; last->formats != 0 && json_next(&cursor, &entry);)
-            last->formats &=
-                json_is_number(entry.value) ? formats_of(json_number_of(entry.value)) : 0;
-    }
-    return last->formats & -last->formats;
+    if (parent == last->array) return;
+    *last = (struct scanned_array){parent, JSON_F64, json_kind(parent) == JSON_ARRAY};
+    if (json_kind(parent) != JSON_ARRAY) return;
+    last->format = json_array_format(parent);
+    struct json_cursor cursor = json_cursor_at(parent, 0);
+    for (struct json_entry entry; last->is_unsigned && json_next(&cursor, &entry);)
+        last->is_unsigned =
+            json_kind(entry.value) == JSON_INTEGER && !json_number_of(entry.value).is_negative;
 }
 
-/* Redis 8.4 keeps an array of like numbers in the narrowest format, and computes in that. Earlier versions
- * may wrap a sum at 2^63. Returns an error if the result for the index-th match depends on this. */
-static const char *check_for_redis(const struct json_write *write, size_t index,
-                                   struct json_number old, struct json_number result,
-                                   struct scanned_array *last) {
-    if (old.is_double) {
-        unsigned rounding = formats_of(old) & ~formats_of(result);
-        if (rounding == 0 || (format_around(write, index, last) & rounding) == 0) return NULL;
-        return JSON_REDIS_DIFFERS "it may round to the narrow format of the array";
-    }
-    struct json_number operand = json_number_of(json_builder_first(&write->call.input));
-    if (operand.is_double || (fits_i64(old) && fits_i64(operand) && fits_i64(result))) return NULL;
-    if (!fits_i64(old) && (format_around(write, index, last) & formats_of(result)) != 0)
+/* Redis 8.4 and later round the result to the float format of the array. A result beyond that format's
+ * range stays exact, since a document can't hold an infinity. */
+static const char *round_as_redis(const struct json_write *write, size_t index,
+                                  struct scanned_array *last, struct json_number *result) {
+    const struct json_call *call = &write->call;
+    // A file that names no version is replayed with doubles. A link is made anew, and so learns the version.
+    bool is_in_doubt =
+        call->origin == REPLAY_ORIGIN_UNKNOWN && call->context->session->kind != SESSION_LOADER;
+    if (!call->has_typed_arrays && !is_in_doubt) return NULL;
+    scan_parent(write, index, last);
+    struct json_number rounded;
+    if (last->format == JSON_F64 ||
+        !json_number_of_double(json_number_to_double(*result), last->format, &rounded))
         return NULL;
+    if (is_in_doubt && json_number_compare(rounded, *result) != 0)
+        return JSON_REDIS_DIFFERS
+            "its version is unknown, and it may round to the narrow format of the array";
+    *result = rounded;
+    return NULL;
+}
+
+/* Redis may wrap an integer at 2^63, except in the unsigned arrays of 8.4 and later. Returns an error if
+ * the result for the index-th match depends on this. */
+static const char *check_integer_of_redis(const struct json_write *write, size_t index,
+                                          struct scanned_array *last, struct json_number old,
+                                          struct json_number result) {
+    const struct json_call *call = &write->call;
+    struct json_number operand = json_number_of(json_builder_first(&call->input));
+    if (operand.is_double || (fits_i64(old) && fits_i64(operand) && fits_i64(result))) return NULL;
+    if (!fits_i64(old) && !result.is_double && !result.is_negative &&
+        (call->has_typed_arrays || call->origin == REPLAY_ORIGIN_UNKNOWN)) {
+        scan_parent(write, index, last);
+        if (last->is_unsigned) return NULL;
+    }
     return JSON_REDIS_DIFFERS "an integer needs more than 63 bits";
 }
 
@@ -185,7 +196,8 @@ static const char *compute_results(struct json_write *write, enum json_operation
         struct json_number old = number;
         const char *error = compute(&write->call, operation, &number);
         if (error == NULL && write->call.budget.is_of_redis)
-            error = check_for_redis(write, i, old, number, &last);
+            error = old.is_double ? round_as_redis(write, i, &last, &number)
+                                  : check_integer_of_redis(write, i, &last, old, number);
         if (error != NULL) return error;
         add_number_result(write, i, number);
         // One result is not worth measuring.
@@ -364,8 +376,9 @@ static const char *append_to_arrays(struct json_write *write) {
 
 static const char *insert_into_arrays(struct json_write *write) {
     int64_t index;
-    return context_integer(write->call.context, 3, &index, NULL) ? insert_values(write, 4, &index)
-                                                                 : JSON_ANSWERED;
+    return context_integer(write->call.context, 3, &index, JSON_NO_INTEGER)
+               ? insert_values(write, 4, &index)
+               : JSON_ANSWERED;
 }
 
 void json_arrappend(struct command_context *context) {
@@ -431,6 +444,9 @@ static const char *pop_from_arrays(struct json_write *write) {
     reply_results(write, format);
     write->editor.held_bytes +=
         json_release(bytes_from(json_buffer_view(&write->results), offsets_len));
+    // Redis publishes the event also if every array was empty.
+    if (!write->is_changed && json_write_count(write) > 0)
+        context_event(call->context, &write->key, EVENT_MODULE, "json.arrpop");
     json_write_commit(write, "json.arrpop");
     return NULL;
 }
@@ -443,8 +459,8 @@ static const char *trim_arrays(struct json_write *write) {
     struct json_call *call = &write->call;
     int64_t start;
     int64_t stop;
-    if (!context_integer(call->context, 3, &start, NULL) ||
-        !context_integer(call->context, 4, &stop, NULL))
+    if (!context_integer(call->context, 3, &start, JSON_NO_INTEGER) ||
+        !context_integer(call->context, 4, &stop, JSON_NO_INTEGER))
         return JSON_ANSWERED;
     const char *error = begin_moving_elements(write, 2);
     if (error != NULL) return error;

@@ -50,7 +50,9 @@ struct json_number json_number_of(const struct json *value) {
     struct json_number number = {.is_double = tag >= JSON_TAG_DOUBLE};
     if (tag >= JSON_TAG_WIDE_DOUBLE) {
         number.is_negative = tag != JSON_TAG_WIDE_DOUBLE;
-        number.exponent = (int16_t)read_unsigned(value->rest, 2);
+        int16_t head = (int16_t)read_unsigned(value->rest, 2);
+        number.least_format = value->rest[0] % 8;
+        number.exponent = (int16_t)((head - number.least_format) / 8);
         number.digits = read_unsigned(value->rest + 2, 8);
     } else {
         number.is_negative = (tag & 8) != 0;
@@ -153,9 +155,11 @@ size_t json_put_number(uint8_t out[static JSON_NUMBER_MAX], struct json_number n
         out[0] = (uint8_t)(JSON_TAG_SMALL + number.digits);
         return 1;
     }
-    if (number.exponent < INT8_MIN || number.exponent > INT8_MAX) {
+    if (number.exponent < INT8_MIN || number.exponent > INT8_MAX ||
+        number.least_format != JSON_FLOAT_NONE) {
+        int16_t head = (int16_t)(8 * number.exponent + number.least_format);
         out[0] = (uint8_t)(JSON_TAG_WIDE_DOUBLE + number.is_negative);
-        memcpy(out + 1, &number.exponent, 2);
+        memcpy(out + 1, &head, 2);
         memcpy(out + 3, &number.digits, 8);
         return JSON_NUMBER_MAX;
     }

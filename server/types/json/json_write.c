@@ -344,13 +344,58 @@ static const struct json *value_at(const struct json_write *write, struct json_a
     return json_resolve(write->editor.root, address);
 }
 
+static unsigned formats_of(const struct json *value) {
+    return json_is_number(value) ? json_number_formats(json_number_of(value)) : 1u << JSON_F64;
+}
+
+enum json_float json_array_format(const struct json *array) {
+    unsigned formats = ~0u << JSON_F16;
+    struct json_cursor cursor = json_cursor_at(array, 0);
+    for (struct json_entry entry; formats != 1u << JSON_F64 && json_next(&cursor, &entry);)
+        formats &= formats_of(entry.value);
+    return json_narrowest(formats);
+}
+
+/* The float format that an element forces on its array in Redis; none if the command is not Redis's. */
+static enum json_float format_at(const struct json_write *write, struct json_address container,
+                                 uint32_t position) {
+    if (!write->call.has_typed_arrays) return JSON_FLOAT_NONE;
+    const struct json *array = value_at(write, container);
+    if (json_kind(array) != JSON_ARRAY) return JSON_FLOAT_NONE;
+    return json_narrowest(formats_of(json_entry_at(array, position).value));
+}
+
+/* Passes the format of an element that has gone to the one at `position`. Otherwise the array would seem
+ * narrower than it is in Redis, and later sums would be rounded too much. */
+static void keep_format(struct json_write *write, struct json_address array, uint32_t position,
+                        enum json_float format) {
+    if (format <= JSON_F16 || json_count(value_at(write, array)) == 0) return;
+    const struct json *element = json_entry_at(value_at(write, array), position).value;
+    if (!json_is_number(element)) return;
+    struct json_number number = json_number_of(element);
+    if (!json_number_widen(&number, format)) return;
+    uint32_t positions[JSON_STORED_DEPTH_MAX + 1];
+    uint8_t widened[JSON_NUMBER_MAX];
+    for (uint32_t i = 0; i < array.depth; i++)
+        positions[i] = array.positions[i];
+    positions[array.depth] = position;
+    json_put_number(widened, number);
+    json_edit_replace(&write->editor, (struct json_address){positions, array.depth + 1},
+                      json_at(widened));
+}
+
 void json_write_replace(struct json_write *write, struct json_address address,
                         const struct json *value) {
     if (address.depth == 0) write->has_effects = false;
     note_change(write, (struct effect){"JSON.SET", address, .values = json_bytes(value)});
     if (json_tree(value) != NULL)
         value = json_at(claim(write, (struct bytes){0}, json_bytes(value)).data);
-    if (address.depth > 0 || json_editor_has_moved(&write->editor)) {
+    if (address.depth > 0) {
+        const struct json_address parent = {address.positions, address.depth - 1};
+        enum json_float format = format_at(write, parent, address.positions[parent.depth]);
+        json_edit_replace(&write->editor, address, value);
+        keep_format(write, parent, address.positions[parent.depth], format);
+    } else if (json_editor_has_moved(&write->editor)) {
         json_edit_replace(&write->editor, address, value);
     } else {
         write->is_replaced = true; // The keyspace can free it in the background.
@@ -380,7 +425,9 @@ void json_write_remove(struct json_write *write, struct json_address container, 
     if (entry.name.data != NULL) {
         json_edit_remove_member(&write->editor, container, position);
     } else {
+        enum json_float format = format_at(write, container, position);
         json_edit_remove_elements(&write->editor, container, position, 1);
+        keep_format(write, container, 0, format);
     }
 }
 
@@ -407,16 +454,21 @@ void json_write_pop(struct json_write *write, struct json_address array, uint32_
                     struct json_buffer *out) {
     note_change(write,
                 (struct effect){"JSON.ARRPOP", array, .numbers = {position}, .number_count = 1});
+    enum json_float format = format_at(write, array, position);
     json_edit_detach(&write->editor, array, position, out);
+    keep_format(write, array, 0, format);
 }
 
 void json_write_trim(struct json_write *write, struct json_address array, uint32_t first,
                      uint32_t last) {
     note_change(
         write, (struct effect){"JSON.ARRTRIM", array, .numbers = {first, last}, .number_count = 2});
+    enum json_float format =
+        write->call.has_typed_arrays ? json_array_format(value_at(write, array)) : JSON_FLOAT_NONE;
     json_edit_remove_elements(&write->editor, array, last + 1,
                               json_count(value_at(write, array)) - last - 1);
     json_edit_remove_elements(&write->editor, array, 0, first);
+    keep_format(write, array, 0, format);
 }
 
 void json_write_append_string(struct json_write *write, struct json_address string,

@@ -58,6 +58,9 @@ void json_write_charge_image(const struct json_write *write);
 void json_write_print_path(struct json_write *write, struct json_address address,
                            const struct json_entry *last);
 
+/* The float format in which Redis would keep this array; JSON_F64 also if it has other values. O(n) */
+enum json_float json_array_format(const struct json *array);
+
 /* -- checks -- */
 
 /* About the memory that so many changes take for nodes that an image shares. */

@@ -197,7 +197,7 @@ def test_json_writes_of_redis_have_its_meaning(lab, primary_of):
 
 def test_json_writes_of_redis_fail_where_they_may_differ(lab):
     patterns = [r'\d', r'\W', r'a\b', '(?i)a', '(?i)ſ', r'\b{start}a', '(?ii)a', r'\B', '(?<n>a)(?<n>b)?']
-    cases = [('{"c":{"c":{}}}', 'MERGE K $..c {"c":1}'), ('[1.5]', 'NUMINCRBY K [0] 0.1'), (str(2 ** 63 - 1), 'NUMINCRBY K $ 1'),
+    cases = [('{"c":{"c":{}}}', 'MERGE K $..c {"c":1}'), (str(2 ** 63 - 1), 'NUMINCRBY K $ 1'),
              ('[-1]', 'DEL K $[?@%2==-1]'), *(('["a","٣"]', f'DEL K $[?@=~"{pattern}"]') for pattern in patterns)]
     with pytest.raises(StartFailed):
         with_files(lab, snapshot('redis'), json_writes(cases)).start()
@@ -209,6 +209,35 @@ def test_json_writes_of_redis_fail_where_they_may_differ(lab):
 def check_documents(node, cases):
     assert meaning(node, 'k') == 'redis'
     assert [node.call('JSON.GET', key).decode() for key in range(len(cases))] == [case[2] for case in cases]
+
+
+ROUNDED = [
+    ('[0.0,0.0]', 'NUMINCRBY K $[0] 19.99', '[19.984375,0.0]'), ('[2.0]', 'NUMPOWBY K [0] 0.5', '[1.4140625]'),
+    ('{"a":[1.5,3.0]}', 'NUMMULTBY K a[*] 0.1', '{"a":[0.1500244140625,0.300048828125]}'),
+    ('[2048.0]', 'NUMINCRBY K [0] 1', '[2048.0]'), ('[65536.0]', 'NUMINCRBY K [0] 300', '[66048.0]'),
+    ('[65537.0]', 'NUMINCRBY K [0] 0.1', '[65537.1015625]'), ('[60000.0]', 'NUMMULTBY K [0] 2', '[120000.0]'),
+    ('[0.0,1]', 'NUMINCRBY K [0] 0.1', '[0.1,1]'), ('{"a":0.0}', 'NUMINCRBY K a 0.1', '{"a":0.1}')]
+
+
+def test_sums_in_arrays_of_floats_are_rounded_as_by_redis(lab, primary_of):
+    # After each of these the values would fit 16 bits, but Redis's array is wider.
+    widened = [('[0.4]', 'NUMINCRBY K [0] 0.1', 0.6), ('[0.4]', 'SET K $[0] 0.5', 0.6), ('[0]', 'NUMINCRBY K [0] 0.5', 0.6),
+               ('[0.4,0.5]', 'ARRPOP K $ 0', 0.6), ('[0.5,"a"]', 'DEL K $[1]', 0.6), ('[0.5,0.4]', 'ARRTRIM K $ 0 0', 0.6),
+               ('1', 'SET K $ [0.5] FPHA FP64', 0.6), ('1', 'SET K $ [0.5] FPHA FP32', 0.6000000238418579),
+               ('1', 'SET K $ [0.5]', 0.60009765625)]
+    cases = [*((document, line, f'[{result}]') for document, line, result in widened), *ROUNDED]
+    commands = [*json_writes(cases), *(('JSON.NUMINCRBY', key, '$[0]', 0.1) for key in range(len(widened))), *telling('k')]
+    replica = replica_of(lab, primary_of('redis', stream(*commands)), LOGGED)
+    for node in replica, with_files(lab, snapshot('redis'), commands).start():
+        check_documents(node, cases)
+    client = lab.node()
+    client.call('JSON.SET', 'k', '$', '[0.0]')
+    assert client.call('JSON.NUMINCRBY', 'k', '[0]', 19.99) == b'19.99'
+
+
+def test_a_file_without_a_version_has_exact_sums(lab):
+    cases = [('[0.0,0.0]', 'NUMINCRBY K $[0] 19.99', '[19.99,0.0]')]
+    check_documents(with_files(lab, b'', [*json_writes(cases), *telling('k')]).start(), cases)
 
 
 @pytest.mark.parametrize('version', [b'7.2.4', b'8.2.1'])

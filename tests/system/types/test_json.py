@@ -94,13 +94,23 @@ def test_what_is_stored(call):
         assert call('JSON.GET', 'k').decode() == text
 
 
+def test_legacy_pop_and_trim_answer_for_the_first_match(call):
+    for words, reply in (['ARRPOP', 'k', '..t'], b'1'), (['ARRTRIM', 'k', '..t', 0, 1], 1), (['ARRAPPEND', 'k', '..t', 0], 4):
+        call('JSON.SET', 'k', '$', '[{"t":[1]},{"t":[2,3,4]}]')
+        assert call('JSON.' + words[0], *words[1:]) == reply
+    check_refused(call, "Couldn't parse as integer", 'JSON.ARRTRIM', 'k', '$', 'a', 1)
+    check_refused(call, 'invalid FPHA type', 'JSON.SET', 'k', '$', '[0.5]', 'FPHA', 'FP8')
+
+
 def test_events_and_the_category(node, call):
     with node.connect() as listener:
         listener.call('PSUBSCRIBE', '__keyevent@0__:*')
         call('AUTH', 'app', 'any')
-        for line in ['DEL k gone', 'SET k $ 1 NX', 'NUMINCRBY k $..* 1', 'MSET k n 1 k2 $ 2', 'FORGET k $.*', 'MERGE k $ 1']:
+        for line in ['DEL k gone', 'SET k $ 1 NX', 'NUMINCRBY k $..* 1', 'MSET k n 1 k $.no.new 1 k2 $ []', 'ARRPOP k2',
+                     'FORGET k $.*', 'MERGE k $ 1']:
             call(*f'JSON.{line}'.split())
-        assert [listener.read()[2].split(b':json.')[1] for _ in range(5)] == [b'numincrby', b'mset', b'mset', b'del', b'merge']
+        events = [listener.read()[2].split(b':json.')[1] for _ in range(6)]
+        assert events == [b'numincrby', b'mset', b'mset', b'arrpop', b'del', b'merge']
     for line in ['DEL k', 'JSON.MGET k other $', 'JSON.DEBUG MEMORY other']:
         with pytest.raises(ReplyError, match='NOPERM'):
             call(*line.split())

@@ -85,6 +85,11 @@ static struct heartbeat read_heartbeat(struct reply **replies, const struct clus
         .is_ok = has_text(replies[CLUSTER]->text, "cluster_state", "ok"),
     };
     beat.history = read_id(info, "master_replid", history);
+    struct bytes version;
+    if (!info_find(server, "dunlin_version", &version) &&
+        !info_find(server, "valkey_version", &version) &&
+        info_find(server, "redis_version", &version))
+        bytes_to_text(version, beat.redis_version, sizeof(beat.redis_version));
     // The uptime is in whole seconds.
     if (!has_parent && info_number(server, "aof_enabled") == 0 &&
         info_number(server, "rdb_last_load_keys_loaded") == 0)

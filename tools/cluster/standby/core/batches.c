@@ -96,6 +96,8 @@ static uint64_t time_at(const struct stream *stream, uint64_t offset) {
 /* Reads whole units into the follower's effects, and returns the offset after them. */
 static uint64_t read_effects(struct follower *follower, unsigned index, uint64_t from, uint64_t to,
                              uint64_t db) {
+    follower->effects.redis_version =
+        bytes_of_text(follower->omits_origin ? "" : follower->streams[index]->beat.redis_version);
     for (uint64_t len = BATCH_BYTES;; len *= 2) {
         struct bytes bytes =
             follower->io.read(follower->io.arg, index, from, min_u64(len, to - from));

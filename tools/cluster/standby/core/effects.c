@@ -44,6 +44,10 @@ static void add(const struct line *line) {
     struct effects *effects = line->effects;
     struct effect effect = {
         .begin = effects->text.len, .db = effects->db, .slot = (uint16_t)line->slot};
+    if (effects->redis_version.len > 0 && line->argv[0].len > 5 &&
+        bytes_equal_text_nocase(bytes_of(line->argv[0].data, 5), "JSON."))
+        request_append(&effects->text,
+                       (struct bytes[]){BYTES_LITERAL("ORIGIN"), effects->redis_version}, 2);
     if (line->wire.len > 0 && line->wire.data[0] == '*')
         buffer_append_bytes(&effects->text, line->wire);
     else

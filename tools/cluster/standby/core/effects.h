@@ -13,10 +13,12 @@ struct effect {
     uint16_t slot;
 };
 
-/* The owner sets the first two members, and zeroes the others. */
+/* The owner sets the members before `text`, and zeroes the others. */
 struct effects {
     struct command_keys *keys;
     struct unsharded unsharded;
+    /* The result of a JSON write depends on the version of Redis, so ORIGIN and this text precede each. */
+    struct bytes redis_version;
 
     struct buffer text;
     struct buffer list; /* Of struct effect. */

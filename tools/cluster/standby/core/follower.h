@@ -27,6 +27,7 @@ struct heartbeat {
     uint64_t keys;
     /* When it started, if it has had no data but its own writes; else 0. */
     uint64_t started_empty_ms;
+    char redis_version[16]; /* Empty for another server. */
     uint64_t config_epoch;
     bool is_ok;             /* The node serves requests. */
     struct slot_set owned;  /* Empty on a replica. */
@@ -77,6 +78,7 @@ struct follower {
     uint64_t capacity; /* Bytes that the reader keeps of each stream. */
     uint64_t now_ms;   /* Monotonic. */
     struct effects effects;
+    bool omits_origin; /* The standby runs 0.4.0, which refuses ORIGIN. */
 
     struct stream *streams[STREAMS_MAX];
     unsigned stream_count;
