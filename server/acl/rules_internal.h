@@ -115,8 +115,8 @@ void user_take(struct acl_user *user, struct acl_user *other);
 bool user_name_is_valid(struct bytes name);
 
 /* Applies rules from left to right. On failure `error` gets the reason, worded as in ACL SETUSER's
- * error after "ERR ", or with `is_plain` the reason alone. The user is then half changed, so apply
- * to a copy. */
+ * error after "ERR ", or with `is_plain` for a log: with the wrong word, unless that may be a
+ * password. The user is then half changed, so apply to a copy. */
 bool user_apply(struct acl_user *user, const struct rule_set *rules, const struct bytes *words,
                 uint32_t count, bool is_plain, struct buffer *error);
 

@@ -183,9 +183,9 @@ static bool is_blank(uint8_t byte) {
     return byte == ' ' || (byte >= '\t' && byte <= '\r');
 }
 
-/* "(+get ~key)" */
+/* "(+get ~key)". *out_word is the last word that was tried. */
 static const char *apply_selector(struct acl_user *user, const struct rule_set *rules,
-                                  struct bytes rule) {
+                                  struct bytes rule, struct bytes *out_word) {
     struct bytes rest = bytes_of(rule.data + 1, rule.len - 2);
     struct selector selector;
     selector_init(&selector, rules);
@@ -197,6 +197,7 @@ static const char *apply_selector(struct acl_user *user, const struct rule_set *
         size_t len = 0;
         while (len < rest.len && !is_blank(rest.data[len]))
             len++;
+        *out_word = bytes_of(rest.data, len);
         // In a file it would be taken for the selector's end.
         problem = rest.data[len - 1] == ')'
                       ? "Syntax error"
@@ -212,10 +213,11 @@ static const char *apply_selector(struct acl_user *user, const struct rule_set *
 }
 
 static const char *apply_rule(struct acl_user *user, const struct rule_set *rules,
-                              struct bytes rule) {
+                              struct bytes rule, struct bytes *out_word) {
+    *out_word = rule;
     if (apply_word(user, rules, rule)) return NULL;
     if (rule.len > 0 && memchr("><#!", rule.data[0], 4) != NULL) return apply_password(user, rule);
-    if (rule.len > 1 && rule.data[0] == '(') return apply_selector(user, rules, rule);
+    if (rule.len > 1 && rule.data[0] == '(') return apply_selector(user, rules, rule, out_word);
     if (bytes_start_with(rule, "role=") || bytes_start_with(rule, "role:"))
         return "Dunlin has no ACL roles: give the user the role's rules, in parentheses";
     return selector_apply(&user->root, rules, rule);
@@ -232,15 +234,32 @@ static uint32_t join_selector(const struct bytes *words, uint32_t count, struct 
     return 0;
 }
 
-static bool refuse(struct buffer *error, bool is_plain, struct bytes rule, const char *problem) {
-    if (is_plain) {
-        buffer_append_text(error, problem);
-    } else {
-        buffer_append_format(error, "Error in ACL SETUSER modifier '%.*s': %s",
-                             (int)(rule.len < 256 ? rule.len : 256), (const char *)rule.data,
-                             problem);
+/* The error of a file goes to the log. A password may lack its '>', so only a word that begins like a
+ * rule, or that has nothing but small letters like a keyword, is shown there. */
+static bool may_be_password(struct bytes word) {
+    word = bytes_from(word, bytes_start_with(word, "("));
+    bool is_rule =
+        (word.len > 0 && strchr("+-~%&@", word.data[0]) != NULL) || bytes_start_with(word, "db=");
+    for (size_t i = 0; i < word.len; i++) {
+        uint8_t byte = word.data[i];
+        if (is_rule ? byte == '>' || byte == '#' : (byte < 'a' || byte > 'z') && byte != '-')
+            return true;
     }
     return false;
+}
+
+static int shown_len(struct bytes word) {
+    return (int)(word.len < 256 ? word.len : 256);
+}
+
+/* `number` counts the rules from 1. */
+static void explain_plainly(struct buffer *error, const char *problem, uint32_t number,
+                            struct bytes word) {
+    if (may_be_password(word))
+        buffer_append_format(error, "%s (rule %u, which may be a password)", problem, number);
+    else
+        buffer_append_format(error, "%s (rule %u, '%.*s')", problem, number, shown_len(word),
+                             (const char *)word.data);
 }
 
 static bool does_everything(const struct selector *selector) {
@@ -268,7 +287,7 @@ bool user_apply(struct acl_user *user, const struct rule_set *rules, const struc
                 uint32_t count, bool is_plain, struct buffer *error) {
     struct buffer joined = {0};
     bool is_fine = true;
-    for (uint32_t i = 0; i < count && is_fine;) {
+    for (uint32_t i = 0, number = 1; i < count && is_fine; number++) {
         struct bytes rule = words[i];
         uint32_t taken = 1;
         if (rule.len > 0 && rule.data[0] == '(') {
@@ -276,15 +295,19 @@ bool user_apply(struct acl_user *user, const struct rule_set *rules, const struc
             taken = join_selector(words + i, count - i, &joined);
             rule = buffer_view(&joined);
         }
-        if (taken == 0) {
-            buffer_append_format(error, "Unmatched parenthesis in acl selector starting at '%.*s'.",
-                                 (int)(words[i].len < 256 ? words[i].len : 256),
-                                 (const char *)words[i].data);
-            is_fine = false;
-            break;
+        struct bytes word = words[i];
+        const char *problem = taken == 0 ? "Unmatched parenthesis in acl selector"
+                                         : apply_rule(user, rules, rule, &word);
+        is_fine = problem == NULL;
+        if (taken == 0 && !(is_plain && may_be_password(word))) {
+            buffer_append_format(error, "%s starting at '%.*s'.", problem, shown_len(word),
+                                 (const char *)word.data);
+        } else if (!is_fine && is_plain) {
+            explain_plainly(error, problem, number, word);
+        } else if (!is_fine) {
+            buffer_append_format(error, "Error in ACL SETUSER modifier '%.*s': %s", shown_len(rule),
+                                 (const char *)rule.data, problem);
         }
-        const char *problem = apply_rule(user, rules, rule);
-        if (problem != NULL) is_fine = refuse(error, is_plain, rule, problem);
         i += taken;
     }
     buffer_deinit(&joined);

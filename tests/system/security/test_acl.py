@@ -225,10 +225,16 @@ def test_users_stand_in_a_file_of_their_own(lab, workers):
     write('user bob on bogus\nfoo\nuser bob off\nuser dora on (+get\n')
     with node.connect() as admin:
         error = error_of(admin, 'ACL', 'LOAD')
-        assert error == ("ERR users.acl:1: Syntax error. users.acl:2 should start with user keyword followed by the "
+        assert error == ("ERR users.acl:1: Syntax error (rule 2, 'bogus'). "
+                         "users.acl:2 should start with user keyword followed by the "
                          "username. WARNING: Duplicate user 'bob' found on line 3. users.acl:4: Unmatched parenthesis in "
                          "acl selector starting at '(+get'. WARNING: ACL errors detected, no change to the previously "
                          "active ACL rules was performed")
+        for rules, said in [('>Hidden +@raed', "rule 3, '+@raed'"), ('(~a +gte) >Hidden', "rule 2, '+gte'"), *(
+                (word, 'rule 2, which may be a password') for word in ('Hidden', '<Hidden', '#Hidden', '(>Hidden)', '(>Hidden'))]:
+            write('user bob on %s\n' % rules)
+            error = error_of(admin, 'ACL', 'LOAD')
+            assert said in error and 'Hidden' not in error
         assert not any(is_closed(connection) for connection in (bob, carl, dora))
         write('user bob on >pw ~* +@all -flushall &a*\nuser carl on nopass +ping\n')
         assert admin.call('ACL', 'LOAD') == b'OK'
