@@ -110,6 +110,9 @@ class Reader(Terminal):
         """The first three machines are primaries, and the others their replicas."""
         for machine in machines:
             self.start(machine, CLUSTER + lines)
+        self.create_cluster(machines, lines)
+
+    def create_cluster(self, machines, lines):
         nodes = [f'{address_of(machine)}:{port_of(lines)}' for machine in machines]
         self.paste(f'dunlin-cli --cluster create {" ".join(nodes)} --cluster-replicas {len(nodes) // 3 - 1} --cluster-yes')
         self.paste('dunlin-cli --cluster wait ' + nodes[0])

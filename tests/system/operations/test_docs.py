@@ -82,3 +82,17 @@ def test_the_check_finds_broken_links(tmp_path, link, is_broken):
     page = tmp_path / 'page.md'
     page.write_text(f'# Own\n[a `text`\nof two lines]({link}), `[code](no-link)`\n\n[name]: {link}\n')
     assert broken_links(page) == ([link, link] if is_broken else [])
+
+
+def test_the_index_links_every_page_for_users():
+    docs = pathlib.Path(ROOT, 'docs')
+    linked = {inline.partition('#')[0] for inline, _ in LINK.findall((docs / 'README.md').read_text(encoding='utf-8'))}
+    pages = {str(page.relative_to(docs)) for part in ('guides', 'operations', 'reference') for page in (docs / part).glob('*.md')}
+    assert pages - linked == set()
+
+
+def test_each_listed_error_is_one_of_the_server():
+    sources = ''.join(path.read_text(encoding='utf-8') for path in pathlib.Path(ROOT, 'server').rglob('*.[ch]'))
+    texts = re.sub(r'"[\s\\]*"', '', sources)
+    listed = re.findall(r'`([A-Z]{3,} [^`]+)`', pathlib.Path(ROOT, 'docs/reference/errors.md').read_text(encoding='utf-8'))
+    assert len(listed) > 20 and [text for text in listed if text not in texts] == []

@@ -87,6 +87,23 @@ def configuration(reader):
     reader.start_cluster([1, 2, 3])
 
 
+@scene('docs/guides/deployment.md')
+def deployment(reader):
+    """Each cluster takes writes through the page's port, and the two that promise it keep them through a crash."""
+    reader.environment['DUNLINCLI_AUTH'] = 'your-password'
+    for first, count, client, is_durable in (1, 6, '-c', False), (11, 6, '-n 1', True), (21, 9, '-c', True):
+        lines, machines = reader.take(), range(first, first + count)
+        reader.paste('mkdir -p ' + ' '.join(f'/var/lib/dunlin/{machine}' for machine in machines))
+        nodes = {machine: reader.start(machine, lines.replace('/dunlin', f'/dunlin/{machine}')) for machine in machines}
+        reader.create_cluster(machines, lines)
+        reader.paste(f'dunlin-cli -h 10.0.0.{first} {client} LPUSH a job', '(integer) 1')
+        if is_durable:
+            nodes[first + 2].kill()  # The third shard has the slot of `a`, and that of database 1.
+            reader.wait(f'dunlin-cli -h 10.0.0.{first} {client} LRANGE a 0 -1', '1) "job"')
+        for node in nodes.values():
+            node.kill()
+
+
 @scene('docs/guides/forwarding.md')
 def forwarding(reader):
     reader.start_cluster([1, 2, 3], reader.take())
