@@ -10,5 +10,7 @@ static inline void latency_note(struct dispatch_worker *worker, uint32_t command
                                 uint64_t ticks) {
     uint64_t *counts = worker->latencies[command_id];
     if (UNLIKELY(counts == NULL)) counts = latency_counts_create(worker, command_id);
-    counts[latency_bucket(ticks)]++;
+    // Only this worker writes the count, so it needs no locked instruction. A scrape may read it.
+    uint64_t *count = &counts[latency_bucket(ticks)];
+    __atomic_store_n(count, *count + 1, __ATOMIC_RELAXED);
 }
