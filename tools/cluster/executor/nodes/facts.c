@@ -154,8 +154,8 @@ void executor_load_machines(struct executor *executor) {
 }
 
 /* False also for a server that lacks the option or forbids CONFIG. */
-static bool has_option(struct client *client, const char *request, const char *value) {
-    struct reply *reply = executor_ask(client, request);
+static bool has_option(struct client *client, const char *option, const char *value) {
+    struct reply *reply = executor_ask(client, "CONFIG GET %s", option);
     bool has_it =
         !is_error(reply) && reply->count == 2 && bytes_equal_text(reply->items[1].text, value);
     reply_destroy(reply);
@@ -170,11 +170,10 @@ static void learn_bus(void *context, size_t i) {
     bool is_trial = executor->context->password == NULL &&
                     (bytes_start_with(bytes_of_text(host), "127.") || strcmp(host, "::1") == 0 ||
                      strcmp(host, "localhost") == 0);
-    member->node->has_open_bus =
-        member->node->is_reachable && !is_trial &&
-        has_option(member->client, "CONFIG GET tls-cluster", "no") &&
-        has_option(member->client, "CONFIG GET cluster-secret", "") &&
-        has_option(member->client, "CONFIG GET cluster-previous-secret", "");
+    member->node->has_open_bus = member->node->is_reachable && !is_trial &&
+                                 has_option(member->client, "tls-cluster", "no") &&
+                                 has_option(member->client, "cluster-secret", "") &&
+                                 has_option(member->client, "cluster-previous-secret", "");
 }
 
 void executor_load_buses(struct executor *executor) {
