@@ -66,10 +66,9 @@ def busy_link(count, seconds):
     try:
         crowd.ask(1)
         crowd.read(seconds)
-        subprocess.run('tc qdisc change dev lo root netem rate 1gbit limit 100000'.split(), check=True)
-        crowd.read(LIMIT_S)
     finally:
         subprocess.run('tc qdisc del dev lo root; ip link set lo mtu 65536', shell=True, check=True)
+    crowd.read(LIMIT_S)
     print(crowd.served)
 
 

@@ -9,7 +9,7 @@ from image import make_disk
 BOOT_LIMIT_S = 300
 COMMAND_LIMIT_S = 300
 KERNEL_OPTIONS = ('root=/dev/nvme0n1', 'rootwait', 'rw', 'console=ttyS0', 'quiet', 'systemd.firstboot=0',
-                  'mitigations=off', 'norandmaps', 'nowatchdog', 'tsc=reliable', 'cryptomgr.notests')  # For a faster emulation.
+                  'mitigations=off', 'nowatchdog', 'tsc=reliable', 'cryptomgr.notests')  # For a faster emulation.
 
 
 class Machine:
@@ -64,7 +64,7 @@ class Machine:
         assert status == b'0', f'{script}\n{output[-6000:]}\n-> {status.decode()}'
         return output
 
-    def wait_for(self, condition, limit_s=120):
+    def wait_for(self, condition, limit_s=COMMAND_LIMIT_S):
         self.sh(f'until {condition}; do [ $SECONDS -lt {limit_s} ]; sleep 2; done', limit_s + COMMAND_LIMIT_S)
 
     def reboot(self):

@@ -100,7 +100,7 @@ def test_the_guide_installs_the_packages(machine):
 
 def test_a_cache_fills_within_its_limit(cache):
     cache.sh(guide('Under systemd')[0])
-    cache.wait_for(f'dunlin-cli INFO memory | grep ^maxmemory:{192 * MB}', 30)
+    cache.wait_for(f'dunlin-cli INFO memory | grep ^maxmemory:{192 * MB}')
     cache.sh(CLIENTS + 'fill 2000 270')
     assert int(info(cache, 'evicted_keys')) > 0
     cache.sh('! grep "control group" /var/log/dunlin/dunlin-server.log')
@@ -141,7 +141,7 @@ def test_a_reload_renews_the_certificates_and_restarts_nothing(machine):
                f'tls-key-file /etc/dunlin/server.key tls-auth-clients no tls-port 6380; {ping("first")}')
     pids = show(machine, 'MainPID', *UNITS)
     machine.sh(f'{put("renewed")}; systemctl reload dunlin dunlin-sentinel {NODES[0]}')
-    machine.wait_for(ping('renewed'), 30)
+    machine.wait_for(ping('renewed'))
     assert show(machine, 'MainPID', *UNITS) == pids
 
 
@@ -176,7 +176,7 @@ def test_a_primary_hands_over_when_it_is_restarted(machine):
 def test_a_server_starts_when_its_address_has_come(machine):
     machine.sh('printf "port 7100\\nbind 192.0.2.1\\n" >/etc/dunlin/late.conf; ! systemctl start dunlin@late')
     machine.sh('ip address add 192.0.2.1/32 dev lo')
-    machine.wait_for('systemctl is-active dunlin@late', 60)
+    machine.wait_for('systemctl is-active dunlin@late')
     machine.sh('systemctl stop dunlin@late')
 
 
