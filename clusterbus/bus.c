@@ -137,8 +137,6 @@ bool bus_note_no_data(struct bus *bus) {
 static void on_dataset_loaded(struct bus *bus, const struct bus_input *input) {
     bus->has_loaded = bus->wants_state = true;
     bus->gossip->data.has_loaded_keys = bus->host.key_count(bus->host.context) > 0;
-    bus->gossip->data.loaded = input->loaded;
-    bus->gossip->data.had_clean_stop = input->has_stopped_cleanly;
     /* The files of a synchronisation may be on disk before its note in nodes.conf. */
     if (position_is_of_primary(bus, input->position)) role_set_data_origin(bus, DATA_OF_PRIMARY);
     check_origin(bus, input->loaded);
@@ -146,7 +144,6 @@ static void on_dataset_loaded(struct bus *bus, const struct bus_input *input) {
     bus->gossip->data.is_from_log = input->loaded == BUS_LOADED_LOG;
     if (input->log_history.id == bus->gossip->data.served.id)
         bus->gossip->data.log_offset = input->log_history.offset;
-    bus->elections->change_count = bus->facts.change_count;
     successor_await(bus, input->loaded, input->has_stopped_cleanly);
     agreement_start(bus, input->loaded, input->position);
     if (!i_am_primary(bus)) {
@@ -179,7 +176,6 @@ enum bus_result bus_step(struct bus *bus, const struct bus_input *input, struct 
     if (bus->gossip->data.origin != DATA_OF_PRIMARY &&
         my_primary_link(bus) != BUS_PRIMARY_NEVER_LINKED)
         role_set_data_origin(bus, DATA_OF_PRIMARY);
-    if (bus->has_loaded) hand_over_run(bus);
     agreement_begin_step(bus);
     enum bus_result result = BUS_OK;
     struct link *link = NULL;

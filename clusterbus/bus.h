@@ -148,8 +148,7 @@ struct bus_history {
 struct bus_facts {
     uint64_t repl_offset; /* Produced by a primary, or applied by a replica. */
     struct bus_history history;
-    uint64_t idle_bytes;   /* A replica's history ends with so many bytes that change no data. */
-    uint64_t change_count; /* Differs after each change of the data. */
+    uint64_t idle_bytes; /* The history ends with so many bytes that change no data. */
     /* On a primary: what a replica with all writes acknowledges. It lacks a GETACK at the end. */
     uint64_t full_offset;
     /* The links that have acknowledged something since their synchronisation. The array must stay
@@ -313,8 +312,6 @@ enum bus_command_type {
     BUS_COMMAND_FAILOVER,
     BUS_COMMAND_FAILOVER_FORCE,
     BUS_COMMAND_FAILOVER_TAKEOVER,
-    /* A primary that is shutting down has ordered a replica to take over. Both get this command. */
-    BUS_COMMAND_HAND_OVER,
     BUS_COMMAND_RESET_SOFT,
     BUS_COMMAND_RESET_HARD,
     BUS_COMMAND_SAVECONFIG,
@@ -538,7 +535,7 @@ struct bus_effect {
             enum bus_result result;    /* MET */
         };
         bool must_fsync;
-        bool is_chosen; /* BECOME_PRIMARY: by the former primary, which Redis would have kept. */
+        bool is_chosen; /* BECOME_PRIMARY: a restarted primary has yielded to this node. */
         bool is_ok;
         uint64_t until_mono_ms;
         struct {
@@ -747,12 +744,6 @@ bool bus_awaits_successor(const struct bus *bus);
  * `offset`. False: there is none. One with cluster-replica-no-failover needs `is_ordered`. */
 bool bus_hand_over_target(const struct bus *bus, uint64_t offset, bool is_ordered,
                           struct node_id *out);
-/* This node handed its slots over at its last stop, and has not synchronised since. */
-bool bus_has_handed_over(const struct bus *bus);
-/* Whether this replica's primary only stands in for it after a hand-over: that primary has restarted
- * without data, or this node `has_other_data` than it handed over and the primary has changed nothing.
- * STATUS_OK: yes. STATUS_NOT_FOUND: no. STATUS_AGAIN: it has not answered yet. */
-enum status bus_find_stand_in(const struct bus *bus, bool has_other_data);
 
 /* Whether a replica's data exists elsewhere (adr/0128). */
 struct bus_copy_view {

@@ -168,7 +168,6 @@ static void run_as_replica(struct bus *bus) {
     }
     manual_failover_run(bus);
     failover_run(bus);
-    if (!i_am_bound(bus) && hand_over_may_be_undone(bus)) hand_over_undo(bus);
     if (i_am_primary(bus)) return;
     if (orphaned > 0 && max_replicas >= 2 && mine == max_replicas &&
         bus->config.allow_replica_migration)

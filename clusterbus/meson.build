@@ -9,7 +9,7 @@ clusterbus_sources = raft_sources + topology_sources + files(
   'gossip/census.c', 'gossip/news.c',
   'slots/crossing.c', 'slots/epochs.c', 'slots/open_slots.c', 'slots/owners.c', 'slots/strays.c',
   'election/failover.c', 'election/manual_failover.c', 'election/replica_migration.c', 'election/roles.c',
-  'election/hand_over.c', 'election/restart_rule.c', 'election/successor.c', 'election/reservation.c', 'election/vote_record.c',
+  'election/restart_rule.c', 'election/successor.c', 'election/reservation.c', 'election/vote_record.c',
   'claims/claims.c', 'claims/forget.c',
   'bootstrap/bootstrap.c', 'bootstrap/pairing.c',
   'commands/command.c',

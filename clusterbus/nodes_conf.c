@@ -156,9 +156,6 @@ static const struct {
     {"primaryOffset", offsetof(struct own_data, stored_offset)},
     {"parentHistory", offsetof(struct own_data, served.parent_id)},
     {"parentOffset", offsetof(struct own_data, served.parent_offset)},
-    {"handedOver", offsetof(struct own_data, handed_over_epoch)},
-    {"takenOver", offsetof(struct own_data, taken_over_epoch)},
-    {"takenFrom", offsetof(struct own_data, predecessor)},
     {"endedHistory", offsetof(struct own_data, ended_id)},
     {"standbyEpoch", offsetof(struct own_data, standby_epoch)},
 };
@@ -204,8 +201,6 @@ void nodes_conf_write(const struct bus *bus, struct buffer *out) {
                              bus->gossip->plan.shares ? FORMING_SHARES : FORMING);
     for (uint32_t i = 1; i < bus->table->count; i++) {
         const struct node *node = bus->table->nodes[i];
-        if (node->has_changed_data)
-            buffer_append_format(out, " changed %llu", (unsigned long long)node_id_hash(&node->id));
         if (node->is_awaited && !node_is(node, BUS_NODE_HANDSHAKE))
             buffer_append_format(out, " meeting %llu", (unsigned long long)node_id_hash(&node->id));
     }
@@ -397,7 +392,9 @@ static bool load_node_line(struct bus *bus, struct bytes line) {
 
 /* Release 0.1.0 writes these for its own elections. */
 static bool is_obsolete_var(struct bytes name) {
-    return bytes_start_with(name, "announced") || bytes_start_with(name, "term");
+    return bytes_start_with(name, "announced") || bytes_start_with(name, "term") ||
+           bytes_start_with(name, "taken") || bytes_equal_text(name, "handedOver") ||
+           bytes_equal_text(name, "changed");
 }
 
 static void load_meeting(struct bus *bus, uint64_t id_hash) {
@@ -409,11 +406,6 @@ static void load_settled(struct bus *bus, struct bytes id_text, uint64_t epoch) 
     struct node_id id;
     struct node *node = node_id_parse(id_text, &id) ? node_find(bus, &id) : NULL;
     if (node != NULL && epoch < node->config_epoch) node->settled_epoch = epoch;
-}
-
-static void load_changed(struct bus *bus, uint64_t hash) {
-    for (uint32_t i = 0; i < bus->table->count; i++)
-        bus->table->nodes[i]->has_changed_data |= node_id_hash(&bus->table->nodes[i]->id) == hash;
 }
 
 static bool load_vars(struct bus *bus, struct bytes line) {
@@ -447,8 +439,6 @@ static bool load_vars(struct bus *bus, struct bytes line) {
                 (struct plan){.is_forming = true, .shares = number == FORMING_SHARES};
         else if (bytes_equal_text(name, "meeting"))
             load_meeting(bus, number);
-        else if (bytes_equal_text(name, "changed"))
-            load_changed(bus, number);
         else if (bytes_start_with(name, SETTLED_VAR))
             load_settled(bus, bytes_from(name, strlen(SETTLED_VAR)), number);
         else if (!load_data_var(bus, name, number) && !is_obsolete_var(name))

@@ -265,7 +265,6 @@ static void on_pong(struct bus *bus, struct node *node) {
 static void on_claims(struct bus *bus, struct node *sender, const struct wire_message *message) {
     bool is_primary = node_id_is_zero(&message->header.replica_of);
     if (is_primary) gossip_apply_shard(bus, sender, message);
-    if (is_primary) hand_over_note_claim(bus, sender);
     claims_on_gossip(bus, sender, message);
     if (!is_primary) gossip_apply_shard(bus, sender, message);
 }
@@ -434,7 +433,6 @@ static void dispatch(struct bus *bus, struct link *link, struct node *sender,
         break;
     case WIRE_UPDATE:
         if (i_am_bound(bus) || withholds_spans(&message->header)) break;
-        hand_over_note_update(bus, message);
         claims_on_update(bus, sender, message);
         break;
     case WIRE_LOG:

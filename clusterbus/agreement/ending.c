@@ -220,8 +220,6 @@ void ending_run(struct bus *bus) {
         finish(bus, generation, "this is the only node");
     } else if (is_deadlocked(bus) || are_all_stuck(bus)) {
         finish(bus, generation, "most of its voters are forgotten or have lost it");
-    } else if (hand_over_may_be_undone(bus) && !has_confirming_shard(view)) {
-        finish(bus, generation, "this former primary has started without its successor");
     } else if (view != NULL && has_other_kind(bus)) {
         struct topology_entry end = entry_of(bus, TOPOLOGY_END);
         log_propose(bus, PROPOSER_MEMBERS, &end);

@@ -8,8 +8,6 @@ static void resolve_collision(struct bus *bus, const struct node *sender, uint64
     if (bus->gossip->plan.shares)
         return; /* A new epoch would outrank the ranges that it gives away. */
     if (bus->gossip->hands_slots_over) return; /* Or the target's claim. */
-    if (data_flags(bus) & WIRE_DATA_HANDED_OVER && node_same_shard(sender, me))
-        return; /* See hand_over.c. */
     if (epoch != me->config_epoch || sender->config_epoch != me->config_epoch) return;
     if (node_id_compare(&sender->id, &me->id) <= 0) return;
     epoch_take(bus, bus->gossip->current_epoch + 1);
@@ -350,9 +348,6 @@ static void correct_stale_claim(struct bus *bus, struct node *sender, uint64_t e
             if (slot_map_is_unclaimed(bus->slots, slot)) continue;
             const struct node *owner = node_of_member(bus, slot_map_owner(bus->slots, slot));
             bool has_replaced_it = sender->is_replaced && epoch_succeeds(owner, sender);
-            /* A hand-over is undone under the successor's own epoch. */
-            has_replaced_it |= sender->data.flags & WIRE_DATA_IS_UNCHANGED &&
-                               owner->config_epoch == epoch && node_same_shard(owner, sender);
             if (owner == sender || (owner->config_epoch <= epoch && !has_replaced_it)) continue;
             message_send_update(bus, sender->out_link, owner);
             return;
@@ -375,8 +370,6 @@ void claims_name_successor(struct bus *bus, struct link *link, const struct node
  * died since. Without it no node would vote for the replica. */
 static void correct_stale_replica(struct bus *bus, const struct node *sender, uint64_t epoch) {
     struct node *primary = sender->primary;
-    if (primary != NULL && sender->data.flags & WIRE_DATA_HANDED_OVER)
-        primary = node_top_primary(primary);
     if (primary == NULL || primary == bus->myself || primary->config_epoch <= epoch) return;
     if (node_is_voting(bus, primary) && node_is_reachable(sender))
         message_send_update(bus, sender->out_link, primary);

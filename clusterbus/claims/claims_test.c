@@ -707,20 +707,17 @@ Test(claims, an_unheard_winner_does_not_depose_a_primary_that_a_majority_has_kep
     cr_assert_eq(owner_after_import(8), 'd', "the majority has not answered since the election");
 }
 
-/* Diverged copies of the metadata log can give both the same epoch. */
-Test(claims, an_unchanged_successor_yields_to_its_restored_predecessor) {
-    for (const char *former = "de"; *former != 0; former++) {
-        struct fixture f;
-        struct node_id id = fixture_id(*former);
-        char conf[2048];
-        snprintf(conf, sizeof(conf), "%.*s takenOver 1 takenFrom %llu\n",
-                 (int)strlen(fixture_three_primaries) - 1, fixture_three_primaries,
-                 (unsigned long long)node_id_hash(&id));
-        fixture_start(&f, conf);
-        claim_settled(&f, 'd', 'a', 1, 1);
-        cr_assert_eq(fixture_owner(&f, 0), *former == 'd' ? 'd' : 'a');
-        fixture_end(&f);
-    }
+Test(claims, a_hand_over_that_release_0_4_noted_is_not_undone) {
+    struct fixture f;
+    struct node_id id = fixture_id('d');
+    char conf[2048];
+    snprintf(conf, sizeof(conf), "%.*s handedOver 1 takenOver 1 takenFrom %llu changed 7\n",
+             (int)strlen(fixture_three_primaries) - 1, fixture_three_primaries,
+             (unsigned long long)node_id_hash(&id));
+    fixture_start(&f, conf);
+    claim_settled(&f, 'd', 'a', 1, 1);
+    cr_assert_eq(fixture_owner(&f, 0), 'a');
+    fixture_end(&f);
 }
 
 Test(claims, an_equal_epoch_takes_the_slots_of_a_node_that_follows_the_claimant) {

@@ -389,8 +389,6 @@ enum bus_result command_run(struct bus *bus, const struct bus_command *command) 
     case BUS_COMMAND_FAILOVER_FORCE:
     case BUS_COMMAND_FAILOVER_TAKEOVER:
         return manual_failover_start(bus, command->type);
-    case BUS_COMMAND_HAND_OVER:
-        return hand_over_start(bus);
     case BUS_COMMAND_RESET_SOFT:
         return reset(bus, false);
     case BUS_COMMAND_RESET_HARD:

@@ -475,15 +475,6 @@ Test(data_origin, only_a_continuation_of_the_served_history_wins_and_only_after_
     }
 }
 
-Test(data_origin, a_successor_that_counts_as_failed_is_asked_whose_data_it_has) {
-    struct fixture f;
-    fixture_start_silent(&f, fixture_replica);
-    fixture_live(&f, UINT64_C(2) * BUS_TICK_MS, "b");
-    fixture_say_fail(&f, 'c', 'b');
-    cr_assert_eq(bus_find_stand_in(f.bus, true), STATUS_AGAIN);
-    fixture_end(&f);
-}
-
 Test(data_origin, a_continuation_waits_for_a_silent_sibling) {
     struct restart_facts facts = {.may_lack_writes = true,
                                   .replica_offset = 4,

@@ -63,8 +63,6 @@ struct elections {
     struct past_votes votes;
     /* The follow number to which the slots' `linked` belongs; 0: not linked since the start. */
     uint64_t linked_follow_number;
-    uint64_t hand_over_end_ms; /* A change of role until then is a hand-over. */
-    uint64_t change_count;     /* Of the facts, at the hand-over or the start. */
     /* The primary that has all of this replica's data; zero: unknown. This node's own id if it had
      * no keys when it became a replica. */
     struct node_id copied_from;
@@ -153,18 +151,6 @@ static inline enum restart_outcome successor_outcome(const struct bus *bus) {
 static inline bool successor_is_chosen_by(const struct bus *bus, const struct node *primary) {
     return primary->data.flags & WIRE_DATA_IS_UNDECIDED &&
            bus->now_ms - primary->data_received_ms <= bus->config.node_timeout_ms;
-}
-
-enum bus_result hand_over_start(struct bus *bus);
-void hand_over_run(struct bus *bus); /* At each step. */
-bool hand_over_may_be_undone(const struct bus *bus);
-void hand_over_undo(struct bus *bus);
-void hand_over_note_claim(struct bus *bus, const struct node *sender); /* Before it is applied. */
-/* Notes a former primary's claim from a third node's UPDATE: that primary may be away again. */
-void hand_over_note_update(struct bus *bus, const struct wire_message *message);
-
-static inline bool hand_over_is_running(const struct bus *bus) {
-    return bus->now_ms <= bus->elections->hand_over_end_ms;
 }
 
 void replica_migration_note(struct bus *bus, struct node *node);

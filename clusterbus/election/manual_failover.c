@@ -119,3 +119,20 @@ void manual_failover_expire(struct bus *bus) {
     bus_log(bus, LOG_LEVEL_WARNING, "Manual failover timed out.");
     manual_failover_reset(bus);
 }
+
+bool bus_hand_over_target(const struct bus *bus, uint64_t offset, bool is_ordered,
+                          struct node_id *out) {
+    const struct node *best = NULL;
+    for (uint32_t i = 0; i < bus->facts.replica_count; i++) {
+        const struct node *node = node_find(bus, &bus->facts.replicas[i].node);
+        if (node == NULL || bus->facts.replicas[i].ack_offset < offset ||
+            node->log.told.flags & WIRE_LOG_RESIGNS)
+            continue;
+        if (node_is(node, BUS_NODE_NOFAILOVER) && (!is_ordered || best != NULL)) continue;
+        if (best == NULL || node_is(best, BUS_NODE_NOFAILOVER) ||
+            failover_is_preferred(bus, node, best))
+            best = node;
+    }
+    if (best != NULL) *out = best->id;
+    return best != NULL && i_am_primary(bus);
+}

@@ -20,11 +20,6 @@ void role_become_replica(struct bus *bus, struct node *primary, struct replicate
     if (i_am_primary(bus))
         bus->elections->copied_from =
             bus->host.key_count(bus->host.context) == 0 ? me->id : (struct node_id){0};
-    bus->gossip->data.taken_over_epoch = 0;
-    bus->gossip->data.handed_over_epoch =
-        hand_over_is_running(bus) && i_am_primary(bus) && primary->tells_data
-            ? primary->config_epoch
-            : 0;
     node_drop_flags(me, BUS_NODE_PRIMARY | BUS_NODE_MIGRATE_TO);
     node_add_flags(me, BUS_NODE_REPLICA);
     bus->gossip->data.awaits_successor = false;
@@ -64,9 +59,7 @@ static bool is_chosen_by_a_primary(const struct bus *bus) {
 void role_become_primary(struct bus *bus) {
     struct node *me = bus->myself;
     if (i_am_primary(bus)) return;
-    bool is_chosen = hand_over_is_running(bus) || is_chosen_by_a_primary(bus);
-    if (hand_over_is_running(bus)) bus->gossip->data.taken_over_epoch = me->config_epoch;
-    bus->elections->hand_over_end_ms = 0;
+    bool is_chosen = is_chosen_by_a_primary(bus);
     node_set_primary(me, NULL);
     node_drop_flags(me, BUS_NODE_REPLICA);
     node_add_flags(me, BUS_NODE_PRIMARY);

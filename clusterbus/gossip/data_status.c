@@ -34,31 +34,9 @@ struct bus_history data_history(const struct bus *bus) {
     return bus->facts.history;
 }
 
-uint64_t data_flags(const struct bus *bus) {
-    const struct own_data *data = &bus->gossip->data;
-    const struct node *primary = my_primary(bus);
-    uint64_t flags = data->awaits_successor ? WIRE_DATA_IS_UNDECIDED : 0;
-    if (primary == NULL || primary->config_epoch == 0) return flags;
-    if (data->handed_over_epoch == primary->config_epoch) flags |= WIRE_DATA_HANDED_OVER;
-    if (data->taken_over_epoch != 0) flags |= WIRE_DATA_IS_UNCHANGED;
-    return flags;
-}
-
-static bool is_empty(const struct bus *bus) {
-    return bus->host.key_count(bus->host.context) == 0;
-}
-
-static bool has_lost_data(const struct bus *bus) {
-    const struct own_data *data = &bus->gossip->data;
-    if (!i_am_primary(bus) || !bus->has_loaded || bus->facts.stream_number > 0) return false;
-    if (data->loaded == BUS_LOADED_NOTHING) return is_empty(bus);
-    return data->loaded == BUS_LOADED_SNAPSHOT && !data->had_clean_stop &&
-           data->taken_over_epoch != 0;
-}
-
 static void describe_to_primary(const struct bus *bus, struct wire_data_status *out) {
     const struct own_data *data = &bus->gossip->data;
-    if (my_primary_link(bus) != BUS_PRIMARY_LINKED && is_empty(bus))
+    if (my_primary_link(bus) != BUS_PRIMARY_LINKED && bus->host.key_count(bus->host.context) == 0)
         out->flags |= WIRE_DATA_IS_EMPTY;
     if (data->out_of_sync_ms != 0) out->flags |= WIRE_DATA_IS_OUT_OF_SYNC;
     if (bus_is_stop_unnoted(bus)) out->flags |= WIRE_DATA_IS_STOPPING;
@@ -69,56 +47,23 @@ static void describe_to_primary(const struct bus *bus, struct wire_data_status *
     if (out->history.id == data->ended_id) out->history = (struct bus_history){0};
 }
 
-static bool is_data_of(const struct wire_data_status *status, const struct node *node) {
-    return status->flags & WIRE_DATA_IS_UNCHANGED && status->predecessor == node_id_hash(&node->id);
-}
-
 bool data_status_for(const struct bus *bus, const struct node *to, struct wire_data_status *out) {
     const struct own_data *data = &bus->gossip->data;
     *out = (struct wire_data_status){
-        .flags = data_flags(bus),
+        .flags = data->awaits_successor ? WIRE_DATA_IS_UNDECIDED : 0,
         .priority = bus->config.replica_priority,
         .history = i_am_primary(bus) ? data->served : data_history(bus),
-        .predecessor = data->predecessor,
     };
     if (to == bus->myself->primary) describe_to_primary(bus, out);
-    if (to->primary == bus->myself && has_lost_data(bus)) out->flags |= WIRE_DATA_IS_LOST;
     if (data->has_stopped) out->flags |= WIRE_DATA_HAS_STOPPED;
-    if (is_data_of(out, to) || (to->primary != NULL && is_data_of(&to->primary->data, to)))
-        out->flags |= WIRE_DATA_IS_YOURS;
     if (data->awaits_successor && node_id_equal(&data->chosen, &to->id))
         out->flags |= WIRE_DATA_CHOOSES_YOU;
-    if (to->data.flags & WIRE_DATA_HANDED_OVER && to->primary != NULL &&
-        (node_has_changed_data(to->primary) || node_answers(to->primary)))
-        out->flags |= WIRE_DATA_OBJECTS;
     return node_is_shard_mate(bus, to) || out->flags != 0;
 }
 
 static void remember(struct bus *bus, uint64_t *field, uint64_t value) {
     if (*field != value) bus_save_durably(bus);
     *field = value;
-}
-
-static bool is_successor(const struct bus *bus, const struct node *node) {
-    uint64_t flags = node == bus->myself->primary ? data_flags(bus) : 0;
-    for (uint32_t i = 0; i < node->replica_count; i++)
-        flags |= node->replicas[i]->data.flags;
-    return flags & WIRE_DATA_HANDED_OVER;
-}
-
-static void note_hand_over(struct bus *bus, struct node *sender, uint64_t epoch) {
-    struct own_data *data = &bus->gossip->data;
-    if (sender->data.flags & WIRE_DATA_HANDED_OVER && node_is_shard_mate(bus, sender) &&
-        (!i_am_primary(bus) || (data->predecessor == 0 && epoch == data->taken_over_epoch)))
-        remember(bus, &data->predecessor, node_id_hash(&sender->id));
-    /* The slots may have been handed on since this node stopped. */
-    if (sender->data.flags & WIRE_DATA_IS_YOURS && bus->myself->primary != NULL &&
-        data->had_clean_stop && bus->facts.stream_number == 0)
-        remember(bus, &data->handed_over_epoch, bus->myself->primary->config_epoch);
-    bool has_changed = sender->claims_primary && !(sender->data.flags & WIRE_DATA_IS_UNCHANGED) &&
-                       (sender->has_changed_data || is_successor(bus, sender));
-    if (has_changed != sender->has_changed_data) bus_save(bus);
-    sender->has_changed_data = has_changed;
 }
 
 /* Whichever of the two stops first, the replica can later tell an older copy of its primary's folder
@@ -146,7 +91,6 @@ void data_status_note(struct bus *bus, struct node *sender, const struct wire_me
         bus->gossip->data.origin == DATA_OF_OTHERS && sender->data.history.id != 0 &&
         sender->data.history.id == bus->facts.history.id)
         role_set_data_origin(bus, DATA_OF_PRIMARY);
-    note_hand_over(bus, sender, message->header.config_epoch);
     if (!was_undecided || sender->data.flags & WIRE_DATA_IS_UNDECIDED || !sender->claims_primary)
         return;
     /* The primary serves, and no replica needs time for an election. */

@@ -30,18 +30,13 @@ enum data_origin {
 struct own_data {
     enum data_origin origin; /* In nodes.conf, unless it is the first start. */
     bool has_loaded_keys;
-    enum bus_loaded loaded;
-    bool had_clean_stop;
     bool is_leftover;          /* Loaded from a file that no option keeps up to date. */
     bool is_from_log;          /* Loaded from an append-only file, and not fed since. */
     uint64_t log_offset;       /* How much of `served` that file has; 0: unknown. */
     struct bus_history served; /* The last that this node served or followed. In nodes.conf. */
     bool awaits_successor;     /* As a primary: a replica may have newer data. */
     struct node_id chosen;     /* The replica that is to take over then; zero: none. */
-    /* The config epoch of a hand-over, on its old and on its new primary. In nodes.conf. */
-    uint64_t handed_over_epoch, taken_over_epoch;
-    uint64_t predecessor; /* node_id_hash of that old primary. In nodes.conf. */
-    uint64_t ended_id;    /* A history whose primary has stopped cleanly. In nodes.conf. */
+    uint64_t ended_id;         /* A history whose primary has stopped cleanly. In nodes.conf. */
     uint64_t
         stored_offset; /* The primary's `served.offset` when this replica stopped. In nodes.conf. */
     uint64_t standby_epoch; /* See struct bus_epochs. In nodes.conf. */
@@ -212,8 +207,6 @@ struct node *news_list_next(const struct bus *bus, struct bytes *list);
 
 /* The history of this node's data; zero if the data is not a copy of its shard's. */
 struct bus_history data_history(const struct bus *bus);
-/* The flags of enum wire_data_flag that don't depend on the receiver. */
-uint64_t data_flags(const struct bus *bus);
 /* False: there is nothing to tell that node. */
 bool data_status_for(const struct bus *bus, const struct node *to, struct wire_data_status *out);
 void data_status_note(struct bus *bus, struct node *sender, const struct wire_message *message);
@@ -222,12 +215,6 @@ void data_note_history(struct bus *bus); /* At each step. */
 static inline bool node_is_shard_mate(const struct bus *bus, const struct node *node) {
     return node_same_shard(node, bus->myself) || node->primary == bus->myself ||
            node == bus->myself->primary;
-}
-
-/* The node has been heard, and did not say that it still has the data of a hand-over. */
-static inline bool node_has_changed_data(const struct node *node) {
-    return node->has_changed_data ||
-           (node->answered_ms != 0 && !(node->data.flags & WIRE_DATA_IS_UNCHANGED));
 }
 
 /* ---- links.c ---- */

@@ -115,7 +115,6 @@ struct node {
     bool claims_primary; /* In its last header. A metadata log may give it another role. */
     bool tells_data;     /* The node's last gossip packet had `data`, which is zero otherwise. */
     struct wire_data_status data;
-    bool has_changed_data; /* Since a hand-over to this node. In nodes.conf. */
     uint64_t gossip_ms;  /* When its last packet with gossip came. It names all whom it suspects. */
     uint64_t vote_epoch; /* The election epoch in which it has voted for this node. */
     uint64_t spent_epoch; /* The last one that it could not grant to this node. */

@@ -99,21 +99,15 @@ enum wire_extension_type {
     WIRE_EXTENSION_STANDBY_EPOCH = 0x4470, /* 8 bytes; left out while it is 0. */
 };
 
-/* What a node says about itself: docs/internals/whose-data-wins.md. */
+/* What a node says about itself: docs/internals/whose-data-wins.md. Release 0.4.0 also sets 0x08 to
+ * 0x40 and 0x400, so these bits must get no new meaning. */
 enum wire_data_flag {
-    WIRE_DATA_IS_EMPTY = 0x01,     /* A replica without a link has no keys. */
-    WIRE_DATA_IS_UNDECIDED = 0x02, /* A restarted primary that does not serve yet. */
-    WIRE_DATA_CHOOSES_YOU = 0x04,  /* The receiver is to take that primary's place. */
-    WIRE_DATA_HANDED_OVER = 0x08,  /* Stopped after a hand-over, and has not synchronised since. */
-    WIRE_DATA_IS_UNCHANGED =
-        0x10,                 /* Got its slots by a hand-over, and has changed no data since. */
-    WIRE_DATA_OBJECTS = 0x20, /* The receiver's successor answers, or has changed data. */
-    WIRE_DATA_IS_YOURS =
-        0x40, /* The receiver's primary has only data that the receiver handed over. */
+    WIRE_DATA_IS_EMPTY = 0x01,        /* A replica without a link has no keys. */
+    WIRE_DATA_IS_UNDECIDED = 0x02,    /* A restarted primary that does not serve yet. */
+    WIRE_DATA_CHOOSES_YOU = 0x04,     /* The receiver is to take that primary's place. */
     WIRE_DATA_HAS_STOPPED = 0x80,     /* A primary's last packet after a clean stop. */
     WIRE_DATA_IS_STOPPING = 0x100,    /* A replica asks its primary to store their offset. */
     WIRE_DATA_IS_OUT_OF_SYNC = 0x200, /* A replica may lack writes that an ended log confirmed. */
-    WIRE_DATA_IS_LOST = 0x400, /* A primary has restarted without the data that it took over. */
 };
 
 /* Sent within a shard, and to other nodes while a flag is set. On the wire: these numbers. */
@@ -121,7 +115,7 @@ struct wire_data_status {
     uint64_t flags;
     uint64_t priority;
     struct bus_history history; /* A primary's: the one that it serves, or served last. */
-    uint64_t predecessor;       /* With IS_UNCHANGED: node_id_hash of the node whose data it is. */
+    uint64_t reserved;          /* Release 0.4.0 may send a number here. */
     uint64_t stored_offset;     /* A replica's: the offset that its primary had in nodes.conf. */
 };
 

@@ -292,18 +292,11 @@ void cluster_note_loaded(struct cluster *cluster, enum cluster_data loaded) {
                     cluster->options->config_file, strerror(error));
 }
 
-void cluster_note_last_stop(struct cluster *cluster, bool was_clean, bool has_old_dump) {
-    bool is_primary = cluster_is_voting(cluster);
-    bool is_backup = is_primary && cluster->loaded != CLUSTER_DATA_NONE &&
-                     nodes_file_is_copy(cluster->nodes_file) && !cluster_confirms_writes(cluster);
-    cluster->has_stopped_cleanly = was_clean || is_backup;
-    if (is_primary) cluster->has_other_data = true;
-    bool has_handed_over = was_clean || bus_has_handed_over(cluster->bus);
-    cluster->may_hold_backup |=
-        is_primary ? cluster->loaded != CLUSTER_DATA_NONE : has_handed_over && has_old_dump;
-    cluster->may_take_back =
-        bus_has_handed_over(cluster->bus) &&
-        (cluster->loaded == CLUSTER_DATA_LOG || cluster->loaded == CLUSTER_DATA_SNAPSHOT);
+void cluster_note_last_stop(struct cluster *cluster, bool was_clean) {
+    bool is_backup = cluster_is_voting(cluster) && cluster->loaded != CLUSTER_DATA_NONE &&
+                     nodes_file_is_copy(cluster->nodes_file);
+    cluster->has_stopped_cleanly = was_clean || (is_backup && !cluster_confirms_writes(cluster));
+    cluster->may_hold_backup |= is_backup;
 }
 
 void cluster_note_backup(struct cluster *cluster) {
@@ -323,7 +316,6 @@ void cluster_note_restored(struct cluster *cluster, uint64_t term_id, uint64_t o
     ASSERT_PARKED();
     struct replication *replication = cluster->made_of.modules->replication;
     cluster->loaded = CLUSTER_DATA_RESTORED;
-    cluster->has_other_data = true;
     cluster_lock(cluster);
     cluster->logged = bus_restored_position(cluster->bus, (struct bus_position){term_id, offset});
     cluster_unlock(cluster);

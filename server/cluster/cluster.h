@@ -125,10 +125,10 @@ enum cluster_data {
     CLUSTER_DATA_RESTORED,
 };
 void cluster_note_loaded(struct cluster *cluster, enum cluster_data loaded);
-/* After loading. A primary's data goes to lost+found/ if it follows another node before it serves. So
- * does that of a node that handed over, if it `has_old_dump`: not the one of its final save. */
-void cluster_note_last_stop(struct cluster *cluster, bool was_clean, bool has_old_dump);
-/* An operator has replaced this replica's files: their data goes to lost+found/. */
+/* After loading. A primary's files count as a backup if nodes.conf is a copy. */
+void cluster_note_last_stop(struct cluster *cluster, bool was_clean);
+/* An operator has replaced the files: their data goes to lost+found/ if this node follows another
+ * one before it has served. */
 void cluster_note_backup(struct cluster *cluster);
 /* Where the loaded file ends in its shard's history, if it tells (struct bus_position). */
 void cluster_note_log_position(struct cluster *cluster, uint64_t term_id, uint64_t offset);
@@ -137,8 +137,7 @@ void cluster_note_log_history(struct cluster *cluster, const char *id, uint64_t 
 /* In place of these: an operator has replaced the files since this node stopped at that position.
  * The data gets a later one, and a history of its own. Everything is parked. */
 void cluster_note_restored(struct cluster *cluster, uint64_t term_id, uint64_t offset);
-/* On a node that may have handed its slots over at its stop, so long ago; UINT64_MAX: its files
- * don't say so, but may be a restored folder. */
+/* This node handed its slots over at its stop, so long ago, and has restored files. */
 void cluster_plan_failback(struct cluster *cluster, uint64_t stopped_ago_ms);
 /* True on a primary whose replicas may have newer data than it has loaded. Any thread. */
 bool cluster_awaits_successor(const struct cluster *cluster);

@@ -139,15 +139,11 @@ enum { LINK_BUCKETS = 1024, NODE_BUCKETS = 1021, BUS_LISTENER_MAX = 16, BUS_PORT
 
 struct cluster {
     struct cluster_create_options made_of;
-    struct unsharded unsharded;        /* As configured, also during a load. Never changes. */
-    enum cluster_data loaded;          /* At the start. */
-    _Atomic bool has_undone_hand_over; /* When it was last a primary. */
+    struct unsharded unsharded; /* As configured, also during a load. Never changes. */
+    enum cluster_data loaded;   /* At the start. */
     bool has_stopped_cleanly;
-    _Atomic bool has_other_data; /* Than it may have handed over: see bus_find_stand_in. */
-    bool may_hold_backup; /* See cluster_note_last_stop. Changes while everything is parked. */
-    bool may_take_back; /* This node started with its hand-over's files, and follows nobody yet. */
-    uint64_t change_count;          /* For the facts; under the lock. */
-    struct bus_position logged;     /* At the end of the loaded file. */
+    bool may_hold_backup;       /* See cluster_note_backup. Changes while everything is parked. */
+    struct bus_position logged; /* At the end of the loaded file. */
     struct bus_history log_history; /* See cluster_note_log_history. */
     bool is_new_node;               /* It has started without a nodes.conf. */
     const struct cluster_options *options;

@@ -169,7 +169,6 @@ struct bus_facts cluster_tell_facts(struct cluster *cluster) {
         .repl_offset = from.offset,
         .history = {from.history.id, from.history.offset, from.parent.id, from.parent.offset},
         .idle_bytes = from.idle_bytes,
-        .change_count = cluster->change_count,
         .replicates = from.replicates,
         .follow_number = follow_number,
         .primary_link = from.primary_link_up  ? BUS_PRIMARY_LINKED
@@ -212,9 +211,6 @@ static bool is_unjoined(const struct bus *bus) {
 
 enum bus_result cluster_step(struct cluster *cluster, const struct bus_input *input) {
     replication_begin_decision(cluster->made_of.modules->replication);
-    // The count reads memory of every worker, which is too slow for each message.
-    if (input->type != BUS_INPUT_PUBLISH && input->type != BUS_INPUT_PACKET)
-        cluster->change_count = replication_change_count(cluster->made_of.modules->replication);
     const struct bus_facts facts = cluster_tell_facts(cluster);
     cluster->step_promise = 0;
     cluster->effects.wants_debug = log_is_enabled(LOG_LEVEL_VERBOSE);
@@ -222,8 +218,6 @@ enum bus_result cluster_step(struct cluster *cluster, const struct bus_input *in
         bus_step(cluster->bus, input, cluster_now(), &cluster->rng, &cluster->effects);
     replication_end_decision(cluster->made_of.modules->replication,
                              bus_epochs_view(cluster->bus).is_primary);
-    if (bus_epochs_view(cluster->bus).is_primary)
-        atomic_store(&cluster->has_undone_hand_over, bus_has_handed_over(cluster->bus));
     cluster->drivers->publish(cluster->confirmation);
     if (bus_is_taking_over(cluster->bus)) atomic_store(&cluster->is_taking_over, true);
     if (input->type != BUS_INPUT_PUBLISH)

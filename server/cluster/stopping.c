@@ -51,19 +51,10 @@ static void force_failover(void *arg) {
     cluster_after_steps(cluster, false);
 }
 
-static enum status find_stand_in(void *arg) {
-    struct cluster *cluster = arg;
-    cluster_lock(cluster);
-    enum status status = bus_find_stand_in(cluster->bus, cluster->has_other_data);
-    cluster_unlock(cluster);
-    return status;
-}
-
 void cluster_plan_failback(struct cluster *cluster, uint64_t stopped_ago_ms) {
     replication_plan_failback(
         cluster->made_of.modules->replication,
         &(struct failback_plan){.force_failover = force_failover,
-                                .find_stand_in = find_stand_in,
                                 .arg = cluster,
                                 .stopped_ago_ms = stopped_ago_ms,
                                 .node_timeout_ms = cluster->options->node_timeout_ms,
@@ -82,15 +73,11 @@ bool cluster_confirms_writes(struct cluster *cluster) {
 bool cluster_hand_over(struct cluster *cluster, bool is_by_signal) {
     ASSERT_PARKED();
     struct replication *replication = cluster->made_of.modules->replication;
-    const struct bus_input order = {.type = BUS_INPUT_COMMAND,
-                                    .command.type = BUS_COMMAND_HAND_OVER};
-    bool may_return = !cluster_confirms_writes(cluster);
     cluster_lock(cluster);
     cluster_step(cluster, &(struct bus_input){.type = BUS_INPUT_FACTS});
     struct node_id target;
     bool has_target = bus_hand_over_target(cluster->bus, replication_end_offset(replication),
                                            !is_by_signal, &target);
-    if (has_target && may_return) cluster_step(cluster, &order);
     cluster_unlock(cluster);
     cluster_after_steps(cluster, false);
     if (has_target)

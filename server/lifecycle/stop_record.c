@@ -17,7 +17,7 @@
 enum {
     TERM_ID,
     OFFSET,
-    IS_DUMP_FINAL,
+    IS_DUMP_FINAL, /* Only earlier releases read it. */
     DUMP_DIGEST,
     IS_UNCLEAN, /* 1 or 0. Release 0.3.0 has a time here. */
     AOF_DIGEST,
@@ -59,8 +59,6 @@ bool stop_record_write(const struct stop_record_paths *paths, const struct stop_
     name_record(paths, path);
     int file = disk_open(AT_FDCWD, path, O_WRONLY | O_CREAT | O_TRUNC);
     if (file < 0) return false;
-    uint64_t role_without_slots =
-        record->is_dump_of_sync ? ROLE_NO_SLOTS_WITH_SYNC_DUMP : ROLE_NO_SLOTS;
     uint64_t fields[FIELD_COUNT] = {
         [TERM_ID] = htole64(record->term_id),
         [OFFSET] = htole64(record->offset),
@@ -68,7 +66,7 @@ bool stop_record_write(const struct stop_record_paths *paths, const struct stop_
         [DUMP_DIGEST] = htole64(record->dump_digest),
         [IS_UNCLEAN] = htole64(!record->is_clean),
         [AOF_DIGEST] = record->is_aof_replaced ? 0 : htole64(digest_folder(paths->aof_folder)),
-        [ROLE] = htole64(record->had_no_slots ? role_without_slots : ROLE_PRIMARY),
+        [ROLE] = htole64(record->had_no_slots ? ROLE_NO_SLOTS : ROLE_PRIMARY),
         [STOP_TIME] = htole64((uint64_t)clock_wall_ms()),
     };
     fields[CHECKSUM] = checksum_of(fields);
@@ -93,7 +91,6 @@ struct stop_record stop_record_read(const struct stop_record_paths *paths) {
     return (struct stop_record){
         .term_id = le64toh(fields[TERM_ID]),
         .offset = le64toh(fields[OFFSET]),
-        .is_dump_final = fields[IS_DUMP_FINAL] != 0,
         .is_clean = le64toh(fields[IS_UNCLEAN]) != 1,
         .had_no_slots = role == ROLE_NO_SLOTS || role == ROLE_NO_SLOTS_WITH_SYNC_DUMP,
         .is_dump_of_sync = role == ROLE_NO_SLOTS_WITH_SYNC_DUMP,

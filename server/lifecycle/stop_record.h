@@ -21,15 +21,14 @@ struct stop_record {
     uint64_t offset;
     uint64_t dump_digest; /* Of the last dump that the server itself wrote. */
     bool had_no_slots;
-    bool
-        is_dump_of_sync; /* A full synchronisation wrote that dump. Stored only with had_no_slots. */
     /* The node was linked to its primary, or was serving and gave up no confirmed write. */
     bool is_clean;
-    bool is_dump_final; /* The dump has all writes of the shard. */
+    bool is_dump_final; /* The dump has all writes of the shard. Written only. */
 
     /* Found out by stop_record_read. */
     uint64_t age_ms; /* Huge if the clock has gone back. */
     bool is_dump_replaced;
+    bool is_dump_of_sync; /* Release 0.4.0 kept the dump of a synchronisation, and noted that. */
     bool is_aof_replaced; /* The writer sets it if that happened before the stop. */
 };
 

@@ -8,6 +8,7 @@
 #include <unistd.h>
 
 #include "server/aof/aof.h"
+#include "server/base/disk.h"
 #include "server/base/log.h"
 #include "server/base/mem.h"
 #include "server/base/temp_file.h"
@@ -28,8 +29,7 @@ struct stored_data {
     struct stop_record last_stop;
     bool owes_record; /* The record of the last stop is removed. */
     bool is_restored;
-    bool has_old_dump; /* See cluster_note_last_stop. */
-    int claims;        /* See file_claims.h; -1: none. */
+    int claims; /* See file_claims.h; -1: none. */
 
     /* Of the shutdown that is under way. */
     bool was_primary; /* With slots, when it began. */
@@ -118,21 +118,19 @@ static bool load_dump(struct command_modules *modules) {
     enum status status = snapshot_load_file(snapshotter, &fresh, !is_replica, &loaded);
     if (status == STATUS_OK) {
         note_origin(modules, CLUSTER_DATA_SNAPSHOT);
-        modules->stored_data->has_old_dump = !last_stop->is_dump_final;
-        bool was_primary = last_stop->is_clean && !last_stop->had_no_slots;
-        if (is_replica && !was_primary && !last_stop->is_dump_replaced)
-            snapshot_set_dump_kind(snapshotter,
-                                   last_stop->is_dump_of_sync ? DUMP_OF_SYNC : DUMP_UNKNOWN);
         note_dump_position(modules, &loaded.replication);
         exclusive_begin(modules->exclusive, NULL);
         snapshot_data_adopt(snapshotter, &fresh);
         replication_restore(modules->replication, &loaded.replication, is_replica);
         bool has_aof = modules->settings.aof->is_on;
-        if (last_stop->is_dump_replaced || (has_aof && last_stop->is_aof_replaced)) {
+        // The node's own dump is no restore, even if the append-only folder is gone.
+        if (last_stop->is_dump_replaced) {
             note_restored(modules);
             if (!has_aof && modules->stored_data->is_restored &&
                 snapshot_save_now(snapshotter) != STATUS_OK)
                 log_warning("Until a save succeeds, a restart may undo this restore.");
+        } else if (last_stop->is_dump_of_sync && replication_is_volatile(modules->replication)) {
+            disk_clean_up(AT_FDCWD, modules->settings.snapshot->file_name);
         }
         exclusive_end(modules->exclusive, NULL);
         return true;
@@ -208,9 +206,8 @@ static bool load(struct command_modules *modules, struct start_error *error) {
     if (!stored->is_awaited || load_files(modules)) {
         const struct stop_record *last = &stored->last_stop;
         if (modules->is_cluster)
-            cluster_note_last_stop(
-                modules->cluster, last->is_clean && (!last->had_no_slots || will_follow(modules)),
-                stored->has_old_dump && !stored->is_restored && !last->had_no_slots);
+            cluster_note_last_stop(modules->cluster,
+                                   last->is_clean && (!last->had_no_slots || will_follow(modules)));
         return true;
     }
     snprintf(error->text, sizeof(error->text), "The data could not be loaded");
@@ -351,17 +348,18 @@ static void stop(struct command_modules *modules) {
     exclusive_begin(modules->exclusive, NULL);
     replication_read_history(modules->replication, &end);
     bool is_aof_replaced = aof_is_replaced(modules->aof);
+    // While the append-only file begins, a dump with a later time would be loaded in its place.
+    bool may_mark = !stored->has_saved && !aof_is_beginning(modules->aof);
     exclusive_end(modules->exclusive, NULL);
     bool was_serving = stored->was_primary && !cluster_awaits_successor(modules->cluster);
     // The next start serves this dump only if an operator has put it back.
-    if (was_serving && !stored->has_saved && !modules->settings.aof->is_on &&
+    if (was_serving && may_mark &&
         (stored->has_handed_over || cluster_confirms_writes(modules->cluster)))
         snapshot_mark_dump_outdated(modules->snapshotter);
     stored->this_stop = (struct stop_record){
         .term_id = end.term_id,
         .offset = end.is_known ? end.offset : end.term_offset,
         .had_no_slots = !stored->was_primary,
-        .is_dump_of_sync = snapshot_dump_kind(modules->snapshotter) == DUMP_OF_SYNC,
         .is_aof_replaced = is_aof_replaced,
         .dump_digest = snapshot_own_dump(modules->snapshotter),
         .is_clean =

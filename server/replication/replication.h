@@ -113,8 +113,7 @@ void replication_restore_from_log(struct replication *replication, bool will_fol
 void replication_begin_history_at(struct replication *replication, uint64_t offset);
 
 struct failback_plan {
-    void (*force_failover)(void *arg);       /* Called on worker 0. */
-    enum status (*find_stand_in)(void *arg); /* See bus_find_stand_in. */
+    void (*force_failover)(void *arg); /* Called on worker 0. */
     void *arg;
     uint64_t stopped_ago_ms; /* See cluster_plan_failback. */
     uint64_t node_timeout_ms;
@@ -247,7 +246,9 @@ void replication_name_node(struct replication *replication, struct bytes node_id
 /* Becomes a primary: the second id is the one we followed, a new id begins, everything received
  * whole is applied. No change on a primary. Everything parked. */
 void replication_promote(struct replication *replication);
-/* As snapshot_renew_dump, unless the next start would load the append-only file. */
+/* For a replica that takes over at its primary's request: schedules a save, so that a restart does
+ * not serve an older dump. Only with save points and without an append-only file. Everything is
+ * parked. */
 void replication_renew_dump(struct replication *replication);
 
 /* Ends the waits of blocked clients if this node is a replica for good. During a FAILOVER it may

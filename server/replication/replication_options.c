@@ -220,7 +220,7 @@ const struct option replication_option_rows[] = {
         .field = OPTION_BOOL(struct replication_options, removes_sync_files),
         .live = true,
         .doc = "Delete dump files that were made for replication, if the server is configured to "
-               "save nothing.",
+               "save nothing. A replica in a cluster always does so.",
     },
     {
         .name = "repl-ping-replica-period",

@@ -73,8 +73,7 @@ static enum status put_in_place(const struct dump_file *file) {
     pthread_mutex_lock(&snapshotter->name_lock);
     if (snapshotter->named_save_number > file->number) {
         disk_clean_up(file->folder, file->temporary);
-    } else if (snapshot_replace_dump(snapshotter, file->folder, file->temporary, file->name,
-                                     false)) {
+    } else if (snapshot_replace_dump(snapshotter, file->folder, file->temporary, file->name)) {
         snapshotter->named_save_number = file->number;
     } else {
         status = STATUS_IO_ERROR;
@@ -139,7 +138,6 @@ static void note_outcome(struct snapshotter *snapshotter, enum status status, bo
             (int64_t)((clock_monotonic_ms() - snapshotter->save_began_ms) / 1000);
     if (status == STATUS_OK) {
         note_saved(snapshotter, snapshotter->changes_at_begin, snapshotter->moves_at_begin);
-        snapshot_watch_dump(snapshotter);
         return;
     }
     snapshotter->failures += !is_cancelled;

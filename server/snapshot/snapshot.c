@@ -63,7 +63,6 @@ void snapshotter_stop(struct snapshotter *snapshotter) {
 void snapshotter_destroy(struct snapshotter *snapshotter) {
     if (snapshotter == NULL) return;
     ASSERT(atomic_load(&snapshotter->threads.running) == 0);
-    if (snapshotter->origin.has_inotify) close(snapshotter->origin.inotify);
     skipped_keys_destroy(snapshotter->skipped_keys);
     pthread_mutex_destroy(&snapshotter->name_lock);
     mem_free(snapshotter);

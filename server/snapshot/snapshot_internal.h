@@ -90,13 +90,9 @@ struct snapshot_pass {
 /* See dump_origin.h. */
 struct dump_origin {
     _Atomic uint64_t digest;
-    _Atomic int kind;       /* enum dump_kind, of the file with `digest`. */
     _Atomic uint64_t place; /* Of the file with `digest`: dir and dbfilename may change. */
     void (*keep)(void *state, int folder, const char *name); /* NULL outside a cluster. */
     void *state;
-    bool has_inotify;
-    int inotify, watch;
-    uint64_t watched_digest; /* Of the file of `watch`; 0: none. */
 };
 
 struct snapshotter {

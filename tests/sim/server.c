@@ -29,7 +29,6 @@ void sim_read_facts(struct sim *sim, uint32_t node, struct bus_facts *out) {
         .repl_offset = server->memory.offset,
         .history = {server->memory.branch, server->memory.offset, server->memory.parent,
                     server->memory.left_at},
-        .change_count = server->memory.offset,
         .full_offset = server->memory.offset,
         .replicas = server->links,
         .replica_count = count,

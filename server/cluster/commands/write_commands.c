@@ -90,7 +90,8 @@ static void obey_primary(struct command_context *context) {
     cluster_unlock(cluster);
     if (!bytes_equal(context->argv[4], bytes_of(me.id.text, NODE_ID_LENGTH))) return;
     log_notice("The primary is shutting down and asks this replica to take over.");
-    run_plain(context, BUS_COMMAND_HAND_OVER);
+    replication_renew_dump(context_modules(context)->replication);
+    run_plain(context, BUS_COMMAND_FAILOVER_FORCE);
 }
 
 void cluster_command_failover(struct command_context *context) {

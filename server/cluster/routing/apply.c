@@ -197,16 +197,6 @@ static void delete_keys(struct cluster *cluster, struct dispatch_worker *worker,
  * over. So its blocked clients wait this long for MOVED before they get CLUSTERDOWN. */
 enum { DOWN_GRACE_MS = 2000 };
 
-/* This node has begun to follow another, which may have got its slots by a hand-over. */
-static void protect_own_data(struct cluster *cluster) {
-    if (cluster->may_hold_backup) replication_save_unserved(cluster->made_of.modules->replication);
-    bool has_served_alone = atomic_exchange(&cluster->has_undone_hand_over, false);
-    if (has_served_alone) cluster->has_other_data = true;
-    if (has_served_alone || cluster->may_hold_backup || cluster->may_take_back)
-        cluster_plan_failback(cluster, UINT64_MAX);
-    cluster->may_hold_backup = cluster->may_take_back = false;
-}
-
 /* The lock is held. */
 static void update_state(struct cluster *cluster) {
     const struct bus_status *status = &cluster->applied.status;
@@ -263,7 +253,8 @@ static void apply_one(struct cluster *cluster, struct dispatch_worker *worker,
         moved_keys_forget(cluster->moved_keys); // The primary's stream brings the current contents.
         tell_node_id(cluster);
         replication_follow(modules->replication, effect->ip, effect->port, effect->full_resync);
-        protect_own_data(cluster);
+        if (cluster->may_hold_backup) replication_save_unserved(modules->replication);
+        cluster->may_hold_backup = false;
         session_host_retry_paused(modules->host); // Paused writers are redirected now.
         atomic_store(&cluster->follow_number, effect->follow_number);
         // The tick returns the read lease.

@@ -8,35 +8,32 @@
 void replication_plan_failback(struct replication *replication, const struct failback_plan *plan) {
     ASSERT_PARKED();
     replication->upstream->failback = *plan;
-    replication->upstream->failback_end_ms = replication->upstream->failback_asked_ms = 0;
+    replication->upstream->failback_end_ms = 0;
 }
 
-/* Without the hand-over this node would still be the primary: it was back within the node timeout,
- * or its successor was stopped too and has only just started. */
-static bool is_back_in_time(const struct failback_plan *plan, struct bytes info) {
+/* The successor gives up its writes only if this node would still be the primary without the
+ * hand-over: it is back within the node timeout, or the successor was stopped too and has hardly
+ * served since. */
+static bool is_due(const struct failback_plan *plan, struct bytes info) {
     uint64_t uptime_s = 0;
-    return plan->stopped_ago_ms <= plan->node_timeout_ms ||
-           (plan->stopped_ago_ms != UINT64_MAX &&
-            number_parse_u64(primary_info_field(info, "uptime_in_seconds"), &uptime_s) &&
-            uptime_s <= plan->node_timeout_ms / SECOND_MS);
+    if (plan->stopped_ago_ms <= plan->node_timeout_ms) return true;
+    if (!number_parse_u64(primary_info_field(info, "uptime_in_seconds"), &uptime_s)) return false;
+    bool is_unchanged =
+        bytes_equal_text(primary_info_field(info, "rdb_saves"), "0") &&
+        bytes_equal_text(primary_info_field(info, "rdb_changes_since_last_save"), "0");
+    return uptime_s <= (is_unchanged ? plan->stopped_ago_ms : plan->node_timeout_ms) / SECOND_MS;
 }
 
 bool failback_run(struct replication *replication, struct bytes info) {
     struct failback_plan *plan = &replication->upstream->failback;
     if (plan->force_failover == NULL) return false;
     uint64_t now_ms = clock_monotonic_ms();
-    enum status stand_in = plan->find_stand_in(plan->arg);
-    uint64_t *asked_ms = &replication->upstream->failback_asked_ms;
-    if (*asked_ms == 0) *asked_ms = now_ms;
-    // The primary has answered INFO, so its bus will answer too, even if it counts as failed.
-    if (stand_in == STATUS_AGAIN && now_ms - *asked_ms < plan->node_timeout_ms) return true;
-    if (replication->upstream->failback_end_ms == 0 &&
-        (stand_in == STATUS_OK || is_back_in_time(plan, info))) {
-        log_warning("Taking the slots back, to serve the data of this node.");
+    if (replication->upstream->failback_end_ms == 0 && is_due(plan, info)) {
+        log_warning("Taking the slots back, to serve the restored files.");
         replication->upstream->failback_end_ms = now_ms + 2 * plan->failover_timeout_ms;
     }
     if (now_ms >= replication->upstream->failback_end_ms) {
-        log_notice("The primary keeps its slots, and this node follows it.");
+        log_warning("The primary keeps its slots, and its data replaces the restored files.");
         *plan = (struct failback_plan){0};
         return false;
     }

@@ -85,8 +85,6 @@ static void on_info(void *arg, const struct reply *reply) {
     if (reply->kind == REPLY_BULK) own_writes_read_info(replication, reply->text);
     if (!failback_run(replication, reply->text)) return on_informed(replication, reply);
     primary_link_drop(replication, false);
-    if (replication->upstream->failback_end_ms == 0)
-        primary_link_retry_soon(replication); // The bus has no news yet.
 }
 
 static void on_version(void *arg, const struct reply *reply) {

@@ -226,7 +226,7 @@ static enum status receive_to_file(struct loader *loader) {
     if (status == STATUS_OK &&
         (!disk_sync(loader->file) ||
          !snapshot_replace_dump(loader->replication->modules->snapshotter, loader->folder,
-                                temporary, loader->file_name, true) ||
+                                temporary, loader->file_name) ||
          !disk_sync_folder(loader->folder) || lseek(loader->file, 0, SEEK_SET) != 0)) {
         log_warning("Failed trying to rename the temp DB into %s in MASTER <-> REPLICA "
                     "synchronization: %s",
@@ -276,8 +276,10 @@ static bool enter_loading(struct loader *loader, uint32_t bit) {
         set_loading(replication, bit, true);
         snapshot_expect_bytes(replication->modules->snapshotter, loader->total_bytes);
         loader->has_set_loading = true;
+        // A cluster's replica may restart as a primary, and would serve keys that were deleted since.
         loader->removes_file =
-            loader->is_through_file && replication_removes_sync_files(replication);
+            loader->is_through_file && replication_is_volatile(replication) &&
+            (replication->options->removes_sync_files || replication->modules->is_cluster);
     }
     pthread_mutex_unlock(&loader->lock);
     if (is_wanted && loader->drops_old) {

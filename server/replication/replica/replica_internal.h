@@ -8,7 +8,6 @@
 struct upstream {
     struct replication_target target; /* Followed at present. Everything parked. */
     struct failback_plan failback;    /* All zero: none. */
-    uint64_t failback_asked_ms;       /* When the primary first answered; 0: not yet. */
     uint64_t failback_end_ms;         /* 0: it has not begun. */
     pthread_mutex_t deciding; /* See replication_begin_decision. A leaf for all but the bus. */
     bool is_decided_primary;  /* Under that lock. */

@@ -1,6 +1,6 @@
 """Whose data wins after a restart: docs/internals/whose-data-wins.md."""
+import contextlib
 import shutil
-import subprocess
 from pathlib import Path
 
 import pytest
@@ -92,7 +92,7 @@ def test_an_old_dump_wins_after_a_clean_stop_unless_writes_were_confirmed(lab, m
 
 @both_modes
 @pytest.mark.parametrize('how', ['SAVE', 'FAILOVER'])
-def test_the_folder_of_a_running_primary_wins_after_a_clean_stop(lab, mode, how):
+def test_the_folder_of_a_running_primary_wins_unless_a_replica_has_taken_over(lab, mode, how):
     _, primary, replica = start_shard(lab, mode)
     write(primary, replica, 'restored')
     back_up(primary)
@@ -106,7 +106,8 @@ def test_the_folder_of_a_running_primary_wins_after_a_clean_stop(lab, mode, how)
         (folder / name).write_bytes(content)
     primary.start()
     for node in (replica, primary):
-        wait_value(node, b'restored')
+        wait_value(node, b'restored' if how == 'SAVE' else b'mistake')
+    assert (b'restored' in kept_by(primary)) == (how == 'FAILOVER')
 
 
 def test_an_append_only_folder_that_is_put_back_before_a_hand_over_wins(lab):
@@ -121,27 +122,6 @@ def test_an_append_only_folder_that_is_put_back_before_a_hand_over_wins(lab):
     primary.start()
     for node in (replica, primary):
         wait_value(node, b'restored')
-
-
-@pytest.mark.deep
-@both_modes
-@pytest.mark.parametrize('reason', ['written', 'not-kept'])
-def test_a_hand_over_is_not_undone_with_less_data(lab, mode, reason):
-    save = '3600 1' if reason == 'written' else '""'
-    cluster, primary, replica = start_shard(lab, {**mode, 'cluster-node-timeout': 3000, 'save': save})
-    write(primary, replica, 'first')
-    others = [node for node in cluster.nodes if node not in (primary, replica)]
-    primary.stop()
-    if reason == 'written':
-        wait_for(lambda: replica.call('SET', KEY, 'first'), 'the successor takes writes')
-        shut_down(replica, *others)
-        for node in others:
-            node.start()
-    else:
-        replica.pause()
-    primary.start()
-    wait_for(lambda: int(primary.info('server')['uptime_in_seconds']) > 6, 'two node timeouts have passed')
-    assert primary.role() == 'slave'
 
 
 def test_a_dump_that_is_put_back_too_early_is_not_overwritten(lab):
@@ -160,9 +140,8 @@ def test_a_cache_does_not_come_back_with_the_file_of_a_synchronisation(lab, mode
     cluster, primary, replica = start_shard(lab, {**mode, 'save': '""'})
     write(primary, replica, 'deleted')
     replica.kill()
-    dump_of(replica).unlink()
     wait_value(replica.start(), b'deleted')
-    assert b'deleted' in dump_of(replica).read_bytes()
+    assert not dump_of(replica).exists()
     primary.call('DEL', KEY)
     primary.wait_replicated(replica)
     for node in (primary, replica):
@@ -203,26 +182,35 @@ def test_a_hand_over_goes_by_no_failover_and_priority(lab):
 
 
 @both_modes
-@pytest.mark.parametrize('is_written', [False, True])
-def test_primaries_that_handed_over_start_alone_and_lose_only_to_later_writes(lab, mode, is_written):
-    cluster, primary, replica = start_shard(lab, {**mode, 'cluster-node-timeout': 3000})
+@pytest.mark.parametrize('remedy', ['start', 'command'])
+def test_primaries_that_handed_over_wait_for_their_successors(lab, mode, remedy):
+    cluster, primary, replica = start_shard(lab, {**mode, 'cluster-node-timeout': 2000})
     write(primary, replica, 'first')
     primaries = [node for node in cluster.nodes if node.call('ROLE')[0] == b'master']
     replicas = [node for node in cluster.nodes if node not in primaries]
     for node in primaries:
         node.stop()
-    if is_written:
-        wait_for(lambda: replica.call('SET', KEY, 'successor'), 'the successor takes writes')
+    wait_for(lambda: replica.call('SET', KEY, 'successor'), 'the successor takes writes')
     for node in replicas:
         node.stop()
     for node in primaries:
         node.start()
-    wait_for(lambda: primary.call('APPEND', KEY, '+alone'), 'the former primary takes writes', 60)
+    advice = 'CLUSTER FAILOVER TAKEOVER'
+    wait_for(lambda: advice in primary.log_text(), 'the former primary names the remedy')
+    assert primary.role() == 'slave'
+    if remedy == 'command':
+        assert primary.call(*advice.split()) == b'OK'
+        for node in primaries:
+            if node.role() == 'slave':
+                with contextlib.suppress(ReplyError):  # An election may have come first.
+                    node.call(*advice.split())
+        wait_value(primary, b'first')
+        return
     for node in replicas:
         node.start()
     for node in (replica, primary):
-        wait_value(node, b'successor' if is_written else b'first+alone')
-    assert (b'+alone' in kept_by(primary)) == is_written
+        wait_value(node, b'successor')
+    assert kept_by(primary) == b''
 
 
 @all_modes
@@ -348,38 +336,33 @@ def test_a_replica_takes_over_only_if_the_append_only_file_has_lost_a_write(lab,
 
 
 @both_modes
-@pytest.mark.parametrize('meanwhile', ['nothing', 'restore', 'successor-restarts'])
-def test_an_old_dump_after_a_hand_over(lab, mode, meanwhile):
-    _, primary, replica = start_shard(lab, {**mode, 'save': '""'})
+@pytest.mark.parametrize('appendonly', ['no', 'yes'])
+@pytest.mark.parametrize('is_put_back', [False, True])
+def test_the_last_dump_undoes_a_hand_over_only_if_it_is_put_back(lab, mode, appendonly, is_put_back):
+    _, primary, replica = start_shard(lab, {**mode, 'save': '""', 'appendonly': appendonly})
     write(primary, replica, 'saved')
     backup = back_up(primary)
     write(primary, replica, 'later')
     primary.stop()
     wait_for(lambda: replica.role() == 'master' and replica.call('GET', KEY), 'the successor serves')
-    if meanwhile == 'restore':
+    assert dump_of(primary).read_bytes() == backup + b'#OUTDATED\r\n'
+    shutil.rmtree(Path(primary.folder, 'appendonlydir'), ignore_errors=True)
+    if is_put_back:
         dump_of(primary).write_bytes(backup)
-    elif meanwhile == 'successor-restarts':
-        replica.stop()
-        replica.start()
     primary.start()
-    for node in (replica, primary):
-        wait_value(node, b'later' if meanwhile == 'nothing' else b'saved')
+    for node in (primary, replica):
+        wait_value(node, b'saved' if is_put_back else b'later')
+    assert kept_by(primary) == b''
 
 
-@pytest.mark.parametrize('command, value', [('cp -p backup dump.rdb', b'saved'), ('mv backup dump.rdb', b'saved'),
-                                            ('touch dump.rdb; chmod 600 dump.rdb; ln dump.rdb link', b'later')],
-                         ids=['copied', 'moved', 'only-touched'])
-def test_a_backup_of_the_last_dump_is_put_back_before_a_hand_over(lab, command, value):
-    _, primary, replica = start_shard(lab, {**GOSSIP, 'save': '""'})
-    back_up(primary)
+def test_a_deleted_append_only_folder_loses_no_confirmed_write(lab):
+    _, primary, replica = start_shard(lab, {**CONFIRMED, 'save': '""', 'appendonly': 'yes'})
     write(primary, replica, 'saved')
-    Path(primary.folder, 'backup').write_bytes(back_up(primary))
-    write(primary, replica, 'later')
-    subprocess.run(['sh', '-ec', command], cwd=primary.folder, check=True, timeout=60)
-    primary.stop()
-    primary.start()
-    for node in (replica, primary):
-        wait_value(node, value)
+    back_up(primary)
+    write(primary, replica, 'confirmed')
+    shut_down(primary, how='NOSAVE')
+    shutil.rmtree(Path(primary.folder, 'appendonlydir'))
+    wait_value(primary.start(), b'confirmed')
 
 
 def test_a_dump_that_is_put_on_a_replica_is_kept(lab):
@@ -479,64 +462,19 @@ def test_the_sole_voter_gets_its_old_folder_back_beside_running_replicas(lab):
 
 
 @both_modes
-def test_a_successor_hears_from_others_that_the_former_primary_has_returned(lab, mode):
-    _, primary, replica = start_shard(lab, {**mode, 'cluster-node-timeout': 3000})
-    write(primary, replica, 'first')
-    primary.stop()
-    replica.stop()
-    primary.start()
-    wait_for(lambda: primary.call('SET', KEY, 'alone'), 'the former primary takes writes', 60)
-    primary.stop()
-    replica.start()
-    wait_for(lambda: replica.call('ROLE')[0] == b'slave', 'the successor steps down')
-    primary.start()
-    wait_value(replica, b'alone')
-
-
-@both_modes
-@pytest.mark.parametrize('event', ['crash', 'wipe', 'restore'])
-def test_a_successor_that_restarts_first_and_writes_nothing_gives_the_slots_back(lab, mode, event):
+def test_restored_files_win_over_a_successor_that_has_restarted_and_written_nothing(lab, mode):
     _, primary, replica = start_shard(lab, {**mode, 'cluster-node-timeout': 3000})
     write(primary, replica, 'old')
     backup = back_up(primary)
-    old_dump = back_up(replica)
     write(primary, replica, 'new')
     primary.stop()
     wait_for(lambda: replica.call('ROLE')[0] == b'master', 'the replica has taken over')
-    if event == 'crash':
-        replica.kill()
-        dump_of(replica).write_bytes(old_dump)  # As if its first save as a primary had not ended.
-    else:
-        replica.stop()
-    if event == 'wipe':
-        dump_of(replica).unlink()
-    if event == 'restore':
-        dump_of(primary).write_bytes(backup)
-    replica.start()
-    wait_value(replica, {'crash': b'old', 'wipe': None, 'restore': b'new'}[event])
+    replica.stop()
+    dump_of(primary).write_bytes(backup)
+    wait_value(replica.start(), b'new')
     wait_for(lambda: int(replica.info('server')['uptime_in_seconds']) > 3, 'the node timeout has passed')
     primary.start()
-    wait_value(replica, b'old' if event == 'restore' else b'new')
-
-
-@both_modes
-def test_a_primary_starts_alone_after_its_slots_were_handed_on(lab, mode):
-    cluster = lab.cluster(3, 2, {**mode, 'cluster-node-timeout': 3000, 'cluster-ping-interval': 100, 'save': '3600 1',
-                                 'cluster-allow-replica-migration': 'no'})
-    if mode is LOG:
-        wait_in_sync(cluster)
-    primary = cluster.owner_of(SLOT)
-    replicas = [node for node in cluster.nodes if node.call('ROLE')[2] == primary.port]
-    for replica in replicas:
-        write(primary, replica, 'first')
-    primary.stop()
-    first = wait_for(lambda: next((node for node in replicas if node.call('ROLE')[0] == b'master'), None), 'a replica leads')
-    second, = (node for node in replicas if node is not first)
-    wait_for(lambda: second.call('ROLE')[2:4] == [first.port, b'connected'], 'the other one follows it')
-    first.stop()
-    second.stop()
-    primary.start()
-    wait_for(lambda: primary.call('APPEND', KEY, '+alone') == 11, 'the former primary takes writes', 60)
+    wait_value(replica, b'old')
 
 
 @both_modes
@@ -557,48 +495,22 @@ def test_the_whole_folder_of_a_running_primary_wins_after_its_replica_has_stoppe
     assert b'mistake' in kept_by(replica)
 
 
-@pytest.mark.parametrize('mode, end, save', [(GOSSIP, 'stop', '3600 1'), (GOSSIP, 'stop', '""'),
-                                             (GOSSIP, 'kill', '""'), (LOG, 'kill', '""')])
-def test_a_replica_that_its_primary_has_chosen_keeps_no_old_dump(lab, mode, end, save):
-    _, primary, replica = start_shard(lab, {**mode, 'save': save})
-    replica.stop()
-    replica.start()
+@pytest.mark.parametrize('mode, end', [(GOSSIP, 'stop'), (GOSSIP, 'kill'), (LOG, 'kill')])
+def test_a_replica_that_its_primary_has_chosen_saves(lab, mode, end):
+    _, primary, replica = start_shard(lab, mode)
     write(primary, replica, 'latest')
-    assert dump_of(replica).exists()
     getattr(primary, end)()
     if end == 'kill':
         primary.start()
-    if save == '""':
-        wait_for(lambda: not dump_of(replica).exists(), 'the dump is gone')
-    else:
-        wait_for(lambda: b'latest' in dump_of(replica).read_bytes(), 'the successor has saved')
+    wait_for(lambda: b'latest' in dump_of(replica).read_bytes(), 'the successor has saved')
 
 
-@pytest.mark.parametrize('writer, end, is_kept', [('operator', 'stop', True), ('operator', 'kill', True),
-                                                  ('primary', 'stop', False)])
-def test_a_successor_deletes_only_a_dump_that_is_known_to_be_of_a_synchronisation(lab, writer, end, is_kept):
+def test_a_successor_without_save_points_leaves_the_dump_of_an_operator_alone(lab):
     _, primary, replica = start_shard(lab, {**GOSSIP, 'save': '""'})
-    write(primary, replica, 'saved')
-    replica.kill()
-    dump_of(replica).unlink()
-    wait_value(replica.start(), b'saved')
-    dump = back_up(replica) if writer == 'operator' else dump_of(replica).read_bytes()
-    for _ in range(2):
-        getattr(replica, end)()
-        replica.start()
-        write(primary, replica, 'later')
-    assert dump_of(replica).read_bytes() == dump
-    primary.stop()
-    wait_for(lambda: not dump_of(replica).exists(), 'the dump is gone')
-    assert kept_by(replica) == (dump if is_kept else b'')
-
-
-def test_a_successor_leaves_a_dump_that_does_not_fit_into_lost_and_found(lab):
-    _, primary, replica = start_shard(lab, {**GOSSIP, 'save': '""', 'lost-found-limit': 0})
     write(primary, replica, 'saved')
     dump = back_up(replica)
     replica.restart()
     write(primary, replica, 'later')
     primary.stop()
-    wait_for(lambda: "Can't move 'dump.rdb' to lost+found" in replica.log_text(), 'the successor warns')
-    assert dump_of(replica).read_bytes() == dump
+    wait_for(lambda: replica.role() == 'master' and replica.call('GET', KEY), 'the successor serves')
+    assert (dump_of(replica).read_bytes(), kept_by(replica)) == (dump, b'')

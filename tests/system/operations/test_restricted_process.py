@@ -170,14 +170,6 @@ int fchmod(int file, mode_t mode) { return refuse(ENOTSUP); }
 int linkat(int from, const char *name, int to, const char *second, int flags) { return refuse(EPERM); }
 #endif
 
-#ifdef NO_INOTIFY
-int inotify_init1(int flags) { errno = EMFILE; return -1; }
-#endif
-
-#ifdef NO_WATCH
-int inotify_add_watch(int inotify, const char *name, unsigned mask) { errno = ENOSPC; return -1; }
-#endif
-
 #ifdef WALL_CLOCK
 /* While the file `later` exists, the wall clock is a day ahead. */
 int clock_gettime(clockid_t clock, struct timespec *out) {
@@ -204,14 +196,6 @@ def allow_threads(node, count):
     else:
         with open(path, 'wb') as file:
             file.write(bytes(count))
-
-
-@pytest.mark.parametrize('flag', ['-DNO_INOTIFY', '-DNO_WATCH'])
-def test_a_cache_warns_if_it_cannot_watch_its_dump(lab, flag):
-    node = lab.cluster_node({'save': '""'}, start=False)
-    start(node, preloading(lab, flag))
-    assert node.call('SAVE') == b'OK'
-    assert "Can't watch 'dump.rdb' with inotify" in node.log_text()
 
 
 def test_a_start_without_enough_threads_names_the_cause(lab):
