@@ -91,6 +91,18 @@ static bool gives_node_up(const struct bus *bus, const struct request *request) 
     return false;
 }
 
+/* A replica that has restarted may have won an election in the last entries of a log that has ended.
+ * If it left its shard before it is told of that, its slots would have no owner and the other nodes of
+ * the shard would follow it. So it waits until its primary, outside the log, says that it still leads. */
+static bool may_have_missed_election(const struct bus *bus, const struct bus_command *command) {
+    const struct node *primary = bus->myself->primary;
+    bool leaves =
+        command->type == BUS_COMMAND_REPLICATE || command->type == BUS_COMMAND_REPLICATE_NO_ONE;
+    return leaves && bus->log.status.ended != 0 && bus->facts.stream_number == 0 &&
+           primary != NULL && node_is_voting(bus, primary) && !is_silent(primary) &&
+           (!primary->claims_primary || primary->log.told.generation != 0);
+}
+
 /* A replica migrates by itself only if enough others have the confirmed writes. */
 static bool must_stay(const struct bus *bus, const struct request *request) {
     const struct in_sync *set = &bus->agreement->in_sync;
@@ -119,7 +131,10 @@ static enum bus_result time_out(struct bus *bus, const struct request *request) 
 static enum bus_result decide(struct bus *bus, struct request *request) {
     struct agreement *agreement = bus->agreement;
     bus->out->result_args = (struct bus_result_args){.argument = request->command.node};
-    if (!requests_use_log(bus)) return command_run(bus, &request->command);
+    if (!requests_use_log(bus))
+        return may_have_missed_election(bus, &request->command)
+                   ? time_out(bus, request)
+                   : command_run(bus, &request->command);
     if (agreement->is_current && !agreement->log.is_changed && !must_stay(bus, request)) {
         enum bus_result result = request_advance(bus, request);
         if (result != BUS_PENDING) return result;
@@ -147,7 +162,8 @@ enum bus_result requests_submit(struct bus *bus, const struct bus_command *comma
         bus->gossip->hands_slots_over = !slot_set_is_empty(&bus->slot_state->moving);
     }
     if (!is_for_log(command->type) || command->only_checks ||
-        (requests->first == NULL && !requests_use_log(bus)))
+        (requests->first == NULL && !requests_use_log(bus) &&
+         !may_have_missed_election(bus, command)))
         return command_run(bus, command);
     if (command->from_primary_link) return BUS_OK; /* The log tells the same. */
     if (requests->count == REQUESTS_MAX) return BUS_TOO_MANY_PENDING;

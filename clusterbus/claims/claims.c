@@ -282,6 +282,11 @@ static struct node *find_successor(const struct bus *bus) {
     return NULL;
 }
 
+/* This node has only heard of that one from others, so it knows neither its slots nor its shard. */
+static bool is_hearsay(const struct bus *bus, const struct node *node) {
+    return node->data_received_ms == 0 && node->created_ms > bus->myself->created_ms;
+}
+
 void claims_apply(struct bus *bus, struct node *node, uint64_t epoch, const uint8_t *claimed) {
     struct node *me = bus->myself;
     if (node == me) {
@@ -302,10 +307,11 @@ void claims_apply(struct bus *bus, struct node *node, uint64_t epoch, const uint
     }
 
     bool follows = claim.took_from_served > 0;
-    /* A shard without slots also gets a new primary. */
+    /* A shard without slots also gets a new primary. A late packet from before a sibling's REPLICATE
+     * looks the same while their primary is unknown, and the two would follow each other. */
     if (!follows && me->primary != node && is_empty_bitmap(claimed) &&
         node_slot_count(bus, me) == 0 && claim.same_shard && claim.served != NULL &&
-        claim.served->config_epoch < epoch)
+        claim.served->config_epoch < epoch && !is_hearsay(bus, claim.served))
         follows = true;
 
     if (follows && claim.served != NULL && node_slot_count(bus, claim.served) == 0) {
@@ -521,7 +527,9 @@ static void take_missed_entry(struct bus *bus, uint64_t epoch, const uint8_t *sl
     }
     if (was_replica) {
         bool is_empty = bus->host.key_count(bus->host.context) == 0;
-        successor_await(bus, is_empty ? BUS_LOADED_NOTHING : BUS_LOADED_SNAPSHOT, false);
+        /* As a snapshot, an append-only file would count as offset 0 and yield to a shorter one. */
+        enum bus_loaded file = bus->gossip->data.is_from_log ? BUS_LOADED_LOG : BUS_LOADED_SNAPSHOT;
+        successor_await(bus, is_empty ? BUS_LOADED_NOTHING : file, false);
     }
     bus_save_durably(bus);
     message_broadcast_pong(bus, false);
