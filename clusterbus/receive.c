@@ -82,6 +82,7 @@ static void note_sender(struct bus *bus, struct node *sender, const struct wire_
     if (!withholds_spans(header)) note_config_epoch(bus, sender, header);
     sender->repl_offset = header->repl_offset;
     sender->claims_primary = claims_primary;
+    sender->claims_ok = header->state == 0;
     if (header->type <= WIRE_MEET) data_status_note(bus, sender, message);
     if (claims_primary && header->state == 0) sender->gave_up_ms = 0; /* It serves again. */
 

@@ -109,6 +109,7 @@ void agreement_note_status(struct bus *bus, struct node *sender,
     if (!(told.flags & WIRE_LOG_HAS_LEADER)) log_serve(bus, sender);
     bus->log.is_due |= (told.consent != 0 && founds_at_once(bus)) ||
                        node_same_shard(sender, bus->myself) ||
+                       (agreement->candidate_ms != 0 && its->vote_weight > 0) ||
                        (agreement->is_current && !its->is_member);
 }
 

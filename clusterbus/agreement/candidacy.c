@@ -27,7 +27,7 @@ static bool needs_primary(struct bus *bus) {
     const struct node *primary = node_find(bus, &my_shard(bus)->primary);
     if (primary == NULL || node_slot_count(bus, primary) == 0) return false;
     uint64_t silence_ms = watched_ms(bus, primary->data_received_ms);
-    /* A wrong suspicion loses nothing here, so this node's own is enough. */
+    /* A wrong suspicion loses nothing here, so this node does not wait for the mark FAIL. */
     if (is_safe_successor(bus) && bus->facts.confirms_all) {
         bool has_died =
             node_refuses(primary) && (primary->data_received_ms > primary->log.elected_ms ||
@@ -218,6 +218,26 @@ static bool is_my_turn(struct bus *bus) {
     return waited_ms >= rank * later_of(bus->config.node_timeout_ms, TURN_MIN_MS);
 }
 
+/* Asks the voters whether they hear the primary serve. This node's own finding may be from a partition
+ * that has ended, or be about a single link. True when at least half of the votes have said no. */
+static bool is_failure_confirmed(struct bus *bus) {
+    const struct node *primary = node_find(bus, &my_shard(bus)->primary);
+    if (primary == NULL) return true;
+    uint64_t since_ms = later_of(later_of(bus->agreement->candidate_ms, bus->agreement->blocked_ms),
+                                 bus->now_ms - bus->config.node_timeout_ms);
+    uint32_t weight = failure_is_refuted(bus, primary) ? 0 : bus->myself->log.vote_weight;
+    for (uint32_t i = 1; i < bus->table->count; i++) {
+        const struct node *voter = bus->table->nodes[i];
+        if (voter->log.vote_weight == 0) continue;
+        bool has_answered = voter->answered_ms >= since_ms;
+        if (has_answered && !(voter->log.told.flags & WIRE_LOG_HEARS_PRIMARY))
+            weight += voter->log.vote_weight;
+        if (!has_answered || bus->now_ms - voter->answered_ms >= BUS_TICK_MS)
+            message_ping_if_idle(bus, voter);
+    }
+    return weight * 2 >= bus->log.total_weight;
+}
+
 /* The end of a dead primary's connection comes after its last write. */
 static bool is_catching_up(const struct bus *bus) {
     return my_primary_link(bus) == BUS_PRIMARY_LINKED && bus->myself->primary != NULL &&
@@ -294,7 +314,9 @@ void candidacy_run(struct bus *bus) {
     if (!may_stand) {
         ask_outdated(bus);
         explain_not_standing(bus);
-    } else if (is_my_turn(bus) && !is_catching_up(bus)) {
-        stand(bus, false);
+        return;
     }
+    /* Both ask other nodes, and neither is to wait for the other. */
+    bool is_confirmed = is_failure_confirmed(bus);
+    if (is_my_turn(bus) && is_confirmed && !is_catching_up(bus)) stand(bus, false);
 }

@@ -456,7 +456,7 @@ static const char *refusal(const struct bus *bus, const struct node *sender,
         node_is(primary, BUS_NODE_FAILED) || (primary == bus->myself && bus_awaits_successor(bus));
     /* By an operator. */
     bool is_forced = header->message_flags[0] & WIRE_FORCE_VOTE;
-    if (!is_failed && !is_forced) return "its primary is up";
+    if (!is_forced && (!is_failed || failure_is_refuted(bus, primary))) return "its primary is up";
     if (has_voted_lately(bus, primary) && !node_id_equal(&primary->voted_for, &sender->id))
         return "I have voted about its primary lately";
 

@@ -136,11 +136,24 @@ bool failure_is_evident(const struct bus *bus, const struct node *node) {
     return bus->now_ms - node->data_received_ms > bus->config.node_timeout_ms / 2;
 }
 
+bool failure_is_refuted(const struct bus *bus, const struct node *node) {
+    if (node == bus->myself)
+        return i_am_primary(bus) && bus->gossip->state.is_ok && bus->facts.stopping_mono_ms == 0;
+    /* In a large cluster gossip about a node replaces most pings. */
+    uint64_t heard_ms = node->data_received_ms > node->pong_received_ms ? node->data_received_ms
+                                                                        : node->pong_received_ms;
+    return node->claims_primary && node->claims_ok && node->in_link != NULL &&
+           heard_ms + bus->config.node_timeout_ms * 3 / 4 >= bus->now_ms &&
+           !(node->log.told.flags & WIRE_LOG_IS_STOPPING) && !failure_is_own_word(bus, node);
+}
+
 /* A primary that still has slots is given time in which a replica may take them. It is given less
  * after a death, of which all know at once, and when it had failed before this node started
- * (nodes.conf says so). */
+ * (nodes.conf says so). It is given none when it serves, since no replica is elected then. Its own
+ * replicas do wait: the primary may be about to find that only they hear it. */
 bool failure_may_end(const struct bus *bus, const struct node *node) {
     if (!node_is(node, BUS_NODE_FAILED)) return false;
+    if (node != bus->myself->primary && failure_is_refuted(bus, node)) return true;
     uint64_t wait_ms = bus->config.node_timeout_ms * 2;
     if (node->is_soon_well && wait_ms > RETURN_MS) wait_ms = RETURN_MS;
     return !failure_is_own_word(bus, node) &&

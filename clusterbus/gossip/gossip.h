@@ -333,6 +333,9 @@ void failure_set(struct bus *bus, struct node *node); /* Sets the FAIL flag, for
 /* The node says that it has failed: it waits for its successor. It repeats that every
  * SUCCESSOR_TELL_MS until it has one, or serves again. */
 bool failure_is_own_word(const struct bus *bus, const struct node *node);
+/* This node hears that primary, which says that it serves. Whatever flags it has, they are no reason
+ * to replace it. */
+bool failure_is_refuted(const struct bus *bus, const struct node *node);
 /* Whether the next answer of a failed node makes it well again. */
 bool failure_may_end(const struct bus *bus, const struct node *node);
 void failure_clear_if_possible(struct bus *bus, struct node *node);

@@ -113,6 +113,7 @@ struct node {
     /* When it was first heard since the start; 0: known from the file or from others only. */
     uint64_t met_ms;
     bool claims_primary; /* In its last header. A metadata log may give it another role. */
+    bool claims_ok;      /* Its cluster state, in that header. */
     bool tells_data;     /* The node's last gossip packet had `data`, which is zero otherwise. */
     struct wire_data_status data;
     uint64_t gossip_ms;  /* When its last packet with gossip came. It names all whom it suspects. */

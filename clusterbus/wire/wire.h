@@ -136,6 +136,7 @@ enum wire_log_flag {
     WIRE_LOG_IS_STOPPING = 0x1000, /* It writes its last files, and serves nothing. */
     WIRE_LOG_RESIGNS = 0x8000,     /* The sender stops. A primary sets this before IS_STOPPING. */
     WIRE_LOG_KNOWS_MANY_VOTERS = 0x100000, /* The sender can decode more than eight voters. */
+    WIRE_LOG_HEARS_PRIMARY = 0x200000,     /* The sender hears the receiver's primary serve. */
 };
 
 /* What a node tells of its metadata log. On the wire: these numbers, 8 bytes each. */
