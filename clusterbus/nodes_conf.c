@@ -156,6 +156,7 @@ static const struct {
     {"primaryOffset", offsetof(struct own_data, stored_offset)},
     {"parentHistory", offsetof(struct own_data, served.parent_id)},
     {"parentOffset", offsetof(struct own_data, served.parent_offset)},
+    {"givenUpOffset", offsetof(struct own_data, given_up_offset)},
     {"endedHistory", offsetof(struct own_data, ended_id)},
     {"standbyEpoch", offsetof(struct own_data, standby_epoch)},
 };

@@ -53,6 +53,21 @@ static uint64_t shown_offset(const struct bus *bus, const struct node *replica) 
     return history_shared(data->served, history);
 }
 
+/* The node's mark is from nodes.conf. Of a failure since the crash, other nodes tell by gossip. */
+static bool is_given_up(const struct node *node) {
+    for (uint32_t i = 0; i < node->report_count; i++)
+        if (node->reports[i].is_failure) return true;
+    return node_is(node, BUS_NODE_FAILED);
+}
+
+/* Whether a replica that has failed may have confirmed writes that this node's files lack. */
+static bool may_need_failed_replica(const struct bus *bus, const struct restart_facts *facts) {
+    const struct own_data *data = &bus->gossip->data;
+    if (data->out_of_sync_ms != 0) return true;
+    if (data->given_up_offset != 0) return facts->loaded_offset < data->given_up_offset;
+    return (bus->facts.confirms_some || bus->log.is_confirming) && !data->is_from_log;
+}
+
 /* Returns the replica with most of the served history. One that has shown it counts even if it is
  * silent now, but comes after those that answer. */
 static const struct node *survey_replicas(struct bus *bus, struct restart_facts *facts) {
@@ -63,7 +78,9 @@ static const struct node *survey_replicas(struct bus *bus, struct restart_facts 
         if (node_slot_count(bus, node) > 0 || node_is(node, BUS_NODE_NOFAILOVER)) continue;
         bool follows_other = node->primary != NULL && node->primary != bus->myself &&
                              node_is_voting(bus, node->primary);
-        if (!node_is_shard_mate(bus, node) || follows_other) {
+        bool is_awaited =
+            node->answered_ms != 0 || !is_given_up(node) || may_need_failed_replica(bus, facts);
+        if (!node_is_shard_mate(bus, node) || follows_other || !is_awaited) {
             facts->is_replica_silent |= node->answered_ms == 0 && facts->waited_ms < HEAR_MS;
         } else if (node->answered_ms == 0 || node->claims_primary) {
             facts->is_replica_silent |= !bus->config.allow_data_loss;

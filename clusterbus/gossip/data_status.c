@@ -19,8 +19,16 @@ void data_note_history(struct bus *bus) {
     if (!is_fed || data->served.id == bus->facts.history.id) return;
     data->served = bus->facts.history;
     data->stored_offset = 0;
+    if (data->given_up_offset > data->served.offset) data->given_up_offset = data->served.offset;
     bus_save_durably(bus);
     if (i_am_primary(bus)) message_broadcast_pong(bus, true);
+}
+
+void data_note_failure(struct bus *bus, const struct node *node) {
+    bool is_current = i_am_primary(bus) ? !bus_awaits_successor(bus) : bus->facts.stream_number > 0;
+    if (!is_current || !node_is_shard_mate(bus, node)) return;
+    bus->gossip->data.given_up_offset =
+        bus->log.is_confirming ? bus->facts.history.offset - bus->facts.idle_bytes : 0;
 }
 
 struct bus_history data_history(const struct bus *bus) {

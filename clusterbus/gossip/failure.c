@@ -34,6 +34,7 @@ void failure_set(struct bus *bus, struct node *node) {
     node_changed(bus, node);
     bus->wants_state = true;
     if (node == bus->myself->primary) bus->gossip->primary_has_failed = true;
+    data_note_failure(bus, node);
     bus->log.is_due = true;
     bus_save(bus);
 }

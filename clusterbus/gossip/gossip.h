@@ -36,7 +36,10 @@ struct own_data {
     struct bus_history served; /* The last that this node served or followed. In nodes.conf. */
     bool awaits_successor;     /* As a primary: a replica may have newer data. */
     struct node_id chosen;     /* The replica that is to take over then; zero: none. */
-    uint64_t ended_id;         /* A history whose primary has stopped cleanly. In nodes.conf. */
+    /* With confirmed writes: where the data ended when a node of this shard last failed. 0: unknown.
+     * In nodes.conf. */
+    uint64_t given_up_offset;
+    uint64_t ended_id; /* A history whose primary has stopped cleanly. In nodes.conf. */
     uint64_t
         stored_offset; /* The primary's `served.offset` when this replica stopped. In nodes.conf. */
     uint64_t standby_epoch; /* See struct bus_epochs. In nodes.conf. */
@@ -211,6 +214,7 @@ struct bus_history data_history(const struct bus *bus);
 bool data_status_for(const struct bus *bus, const struct node *to, struct wire_data_status *out);
 void data_status_note(struct bus *bus, struct node *sender, const struct wire_message *message);
 void data_note_history(struct bus *bus); /* At each step. */
+void data_note_failure(struct bus *bus, const struct node *node);
 
 static inline bool node_is_shard_mate(const struct bus *bus, const struct node *node) {
     return node_same_shard(node, bus->myself) || node->primary == bus->myself ||
