@@ -268,11 +268,9 @@ static void explain_not_standing(struct bus *bus) {
     } else if (may_be_elected(bus)) {
         if (bus->myself->primary != NULL && find_chooser(bus) == NULL)
             failover_explain_not_standing(bus);
-    } else if (!bus->elections->current.is_explained) {
-        bus->elections->current.is_explained = true;
-        bus_log(bus, LOG_LEVEL_WARNING,
-                "Not taking over: another node may have acknowledged writes that this one lacks. "
-                "If it is gone for good: CLUSTER FAILOVER FORCE.");
+    } else {
+        failover_explain_wait(
+            bus, "Not taking over: another node may have acknowledged writes that this one lacks");
     }
 }
 

@@ -124,6 +124,8 @@ bool failover_has_data(const struct bus *bus);
 bool failover_has_recent_data(const struct bus *bus);
 /* Whether `a` goes before `b` if their data is equal. */
 bool failover_is_preferred(const struct bus *bus, const struct node *a, const struct node *b);
+/* Logs the finding, with the command that ends this replica's wait. Once for each failure. */
+void failover_explain_wait(struct bus *bus, const char *finding);
 void failover_explain_not_standing(struct bus *bus);
 void failover_on_vote_request(struct bus *bus, struct node *sender,
                               const struct wire_message *message);

@@ -118,26 +118,38 @@ static bool may_stand(const struct bus *bus) {
             my_told_offset(bus) > primary->repl_offset);
 }
 
+static bool lacks_majority(const struct bus *bus) {
+    if (i_am_bound(bus)) return bus->log.status.flags & WIRE_LOG_NEEDS_RELAY;
+    return bus->now_ms - bus->gossip->state.minority_ms <= UINT64_C(2) * BUS_TICK_MS;
+}
+
 /* Otherwise an operator sees a shard without a primary, and a replica that does nothing. */
-void failover_explain_not_standing(struct bus *bus) {
-    if (bus->elections->current.is_explained || !node_is_voting(bus, bus->myself->primary)) return;
-    if (successor_is_chosen_by(bus, bus->myself->primary)) return;
+void failover_explain_wait(struct bus *bus, const char *finding) {
+    if (bus->elections->current.is_explained) return;
     bus->elections->current.is_explained = true;
-    const char *reason;
-    if (!failover_accepts_any_data(bus) && !failover_has_data(bus)) {
-        reason = "it has none of its primary's data. If that is gone for good: CONFIG SET "
-                 "cluster-allow-data-loss yes";
-    } else if (bus->config.replica_no_failover) {
-        reason = "cluster-replica-no-failover is set";
-    } else if (may_lack_confirmed_writes(bus)) {
-        reason =
-            "it may lack confirmed writes, since it was not in sync when the metadata log ended, "
-            "or has not yet followed this primary. To do without them: CLUSTER FAILOVER FORCE";
-    } else {
-        reason = "its data may be too old (cluster-replica-validity-factor). To use it all the "
-                 "same: CLUSTER FAILOVER FORCE";
-    }
-    bus_log(bus, LOG_LEVEL_WARNING, "This replica does not stand for election: %s.", reason);
+    bool lacks_data = !failover_accepts_any_data(bus) && !failover_has_data(bus);
+    bus_log(bus, LOG_LEVEL_WARNING,
+            "%s. The shard waits for its primary. If that is gone for good, send this node "
+            "%sCLUSTER FAILOVER %s, which gives up %s.",
+            finding, lacks_data ? "CONFIG SET cluster-allow-data-loss yes and " : "",
+            lacks_majority(bus) ? "TAKEOVER" : "FORCE",
+            lacks_data ? "the shard's data" : "the writes that only the primary has");
+}
+
+#define NOT_STANDING "This replica does not stand for election: "
+
+void failover_explain_not_standing(struct bus *bus) {
+    const struct node *primary = bus->myself->primary;
+    if (!node_is_voting(bus, primary) || successor_is_chosen_by(bus, primary)) return;
+    const char *finding = NOT_STANDING "its data may be too old (cluster-replica-validity-factor)";
+    if (!failover_accepts_any_data(bus) && !failover_has_data(bus))
+        finding = NOT_STANDING "it has none of its primary's data";
+    else if (bus->config.replica_no_failover)
+        finding = NOT_STANDING "cluster-replica-no-failover is set";
+    else if (may_lack_confirmed_writes(bus))
+        finding = NOT_STANDING "it may lack confirmed writes, since it was not in sync when the "
+                               "metadata log ended, or has not yet followed this primary";
+    failover_explain_wait(bus, finding);
 }
 
 /* Whether this replica of my primary may take over in my place. */
@@ -367,7 +379,12 @@ void failover_run(struct bus *bus) {
     failover_note_failure(bus);
     bus->elections->wants_failover = false;
     const struct node *primary = bus->myself->primary;
-    if (i_am_primary(bus) || primary == NULL || i_am_bound(bus)) return;
+    if (i_am_primary(bus) || primary == NULL) return;
+    /* Without a majority the primary is never marked as failed, so no election explains the wait. */
+    if (lacks_majority(bus) && node_is_voting(bus, primary) && !node_is_reachable(primary) &&
+        node_is(primary, BUS_NODE_SUSPECTED | BUS_NODE_FAILED))
+        failover_explain_wait(bus, NOT_STANDING "no majority of the voters answers");
+    if (i_am_bound(bus)) return;
     if (!node_is(primary, BUS_NODE_FAILED) && !is_manual(bus)) return;
     if (!may_stand(bus)) {
         failover_explain_not_standing(bus);
