@@ -99,7 +99,7 @@ static bool may_have_missed_election(const struct bus *bus, const struct bus_com
     bool leaves =
         command->type == BUS_COMMAND_REPLICATE || command->type == BUS_COMMAND_REPLICATE_NO_ONE;
     return leaves && bus->log.status.ended != 0 && bus->facts.stream_number == 0 &&
-           primary != NULL && node_is_voting(bus, primary) && !is_silent(primary) &&
+           primary != NULL && node_slot_count(bus, primary) > 0 && !is_silent(primary) &&
            (!primary->claims_primary || primary->log.told.generation != 0);
 }
 

@@ -1077,6 +1077,75 @@ Test(claims, an_empty_node_that_missed_its_election_waits_for_its_former_primary
     fixture_end(&f);
 }
 
+/* Seed 14001288. Neither file names an offset, so each shows 1. */
+Test(claims, a_node_that_missed_its_election_serves_its_append_only_file) {
+    struct fixture f;
+    fixture_start_with_log(&f, 'd');
+    fixture_commit(&f, TOPOLOGY_END, 'b', 'b', false);
+    f.key_count = 1;
+    f.facts = (struct bus_facts){0};
+    bus_set_facts(f.bus, &f.facts);
+    fixture_load(&f, BUS_LOADED_LOG);
+    fixture_pong_with_offset(&f, 'd', 1);
+    update(&f, 'a', 50, 0, 5460);
+    cr_assert_eq(fixture_owner(&f, 0), 'a');
+    cr_assert_not(bus_awaits_successor(f.bus));
+    fixture_end(&f);
+}
+
+/* Seed 13028952. */
+Test(claims, a_node_that_may_have_missed_its_election_stays_in_its_shard) {
+    struct fixture f;
+    struct wire_header header;
+    struct node_id other = fixture_id('b');
+    fixture_start_with_log(&f, 'd');
+    fixture_commit(&f, TOPOLOGY_END, 'b', 'b', false);
+    f.facts.stream_number = 0;
+    bus_set_facts(f.bus, &f.facts);
+    fixture_header(&f, 'd', WIRE_PONG, &header);
+    header.replica_of = fixture_id('a');
+    fixture_say(&f, BUS_LINK_NONE, &header, nothing);
+    struct bus_command order = {.type = BUS_COMMAND_REPLICATE,
+                                .node = bytes_of(other.text, NODE_ID_LENGTH)};
+    cr_assert_eq(fixture_command(&f, order), BUS_PENDING);
+    update(&f, 'a', 50, 0, 5460);
+    if (fixture_effect(&f, BUS_EFFECT_ANSWER) == NULL) fixture_tick(&f);
+    cr_assert_eq(fixture_effect(&f, BUS_EFFECT_ANSWER)->answer, BUS_REPLICATE_NOT_EMPTY);
+    cr_assert_eq(fixture_owner(&f, 0), 'a');
+    fixture_end(&f);
+}
+
+/* Seed 27201535 of the defaults. */
+Test(claims, a_late_packet_of_a_sibling_is_no_election_while_their_primary_is_unheard) {
+    struct fixture f;
+    struct wire_header header;
+    struct bus_node_view me;
+    struct wire_gossip entry = {.id = fixture_id('f'),
+                                .ip = "127.0.0.1",
+                                .port = 7005,
+                                .bus_port = 17005,
+                                .flags = BUS_NODE_PRIMARY};
+    uint8_t gossip[WIRE_GOSSIP_SIZE];
+    fixture_start(&f, fixture_replica);
+    wire_put_gossip(gossip, &entry);
+    fixture_header(&f, 'c', WIRE_PONG, &header);
+    header.gossip_count = 1;
+    fixture_say(&f, BUS_LINK_NONE, &header, bytes_of(gossip, sizeof(gossip)));
+    struct bus_command order = {.type = BUS_COMMAND_REPLICATE,
+                                .node = bytes_of(entry.id.text, NODE_ID_LENGTH)};
+    cr_assert_eq(fixture_command(&f, order), BUS_OK);
+    fixture_header(&f, 'd', WIRE_PONG, &header);
+    header.replica_of = entry.id;
+    fixture_say(&f, BUS_LINK_NONE, &header, nothing);
+    fixture_header(&f, 'd', WIRE_PONG, &header);
+    header.replica_of = (struct node_id){0};
+    header.config_epoch = header.current_epoch = 4;
+    fixture_say(&f, BUS_LINK_NONE, &header, nothing);
+    cr_assert(fixture_view(&f, 'a', &me));
+    cr_assert_eq(me.primary_id.text[0], 'f');
+    fixture_end(&f);
+}
+
 Test(claims, a_replaced_primary_holds_no_slot_that_its_shard_has_given_away) {
     struct fixture f;
     struct wire_header header;

@@ -31,6 +31,8 @@ static void note_catching_up(struct bus *bus) {
 void failover_note_link(struct bus *bus) {
     enum bus_primary_link link = my_primary_link(bus);
     if (link == BUS_PRIMARY_LINKED) note_catching_up(bus);
+    if (node_answers(bus->myself->primary) && link == BUS_PRIMARY_LINKED)
+        bus->elections->current.is_explained = false;
     if (link == BUS_PRIMARY_LINKED)
         bus->elections->copied_from = bus->myself->primary->id;
     else if (bus->gossip->data.origin != DATA_OF_OTHERS)
