@@ -6,6 +6,9 @@
 #include "server/base/mem.h"
 #include "tests/sim/sim_internal.h"
 
+#define GIVEN_UP_MS                                                                                \
+    1100u /* Well within the time that a restarted primary gives a failed replica. */
+
 /* ---- Epochs and votes ---- */
 
 void sim_check_vote(struct sim *sim, uint32_t node, const struct bus_packet *packet) {
@@ -133,13 +136,19 @@ static uint32_t find_holder(const struct sim *sim, uint32_t winner, uint32_t sha
 
 void sim_note_answers(struct sim *sim, uint32_t node) {
     struct machine *machine = &sim->machines[node];
-    if (machine->server.has_led || machine->server.replicates ||
-        sim->now_ms - machine->started_ms > sim->config.node_timeout_ms * 3 / 4)
-        return;
+    uint64_t waited_ms = sim->now_ms - machine->started_ms;
+    uint64_t timeout_ms = sim->config.node_timeout_ms;
+    if (machine->server.has_led || machine->server.replicates || waited_ms > timeout_ms) return;
     for (uint32_t i = 0; i < sim->options.node_count; i++) {
         struct bus_node_view view;
-        machine->has_answered_in_time[i] =
-            bus_node_find(machine->bus, sim_id_of(sim, i), &view) && view.answered_mono_ms != 0;
+        uint32_t report_count = 0;
+        if (!bus_node_find(machine->bus, sim_id_of(sim, i), &view)) continue;
+        bus_failure_report_count(machine->bus, sim_id_of(sim, i), sim_now_of(sim, node),
+                                 &report_count);
+        machine->is_given_up[i] |= view.flags & BUS_NODE_FAILED || report_count > 0;
+        if (waited_ms <= timeout_ms * 3 / 4 &&
+            (!machine->is_given_up[i] || waited_ms <= GIVEN_UP_MS))
+            machine->has_answered_in_time[i] = view.answered_mono_ms != 0;
     }
 }
 
@@ -166,7 +175,9 @@ static void check_continuations(struct sim *sim, uint32_t node) {
             continue;
         /* A replica can't show a write that is still on its way from the dead process. */
         if (machine->writes_at_start[i] <= loaded->values[HOME_VALUE].write) continue;
-        if (waited_ms < timeout_ms || machine->has_answered_in_time[i])
+        if (waited_ms <
+                (machine->is_given_up[i] && timeout_ms > GIVEN_UP_MS ? GIVEN_UP_MS : timeout_ms) ||
+            machine->has_answered_in_time[i])
             sim_fail(sim, "node %u serves its files, whose history node %u continues", node, i);
     }
 }
@@ -213,6 +224,8 @@ void sim_check_winner(struct sim *sim, uint32_t node) {
     if (begins_anew) sim->empty_starts[shard] = sim->write_count;
     bool was_ordered = machine->ordered_ms != 0 && sim->now_ms - machine->ordered_ms <= ORDER_MS;
     if (!was_ordered) check_age(sim, node);
+    if (server->replicates && !bus_is_bound(machine->bus))
+        sim_check_incumbent(sim, node, &sim->machines[server->primary].id);
 }
 
 /* A snapshot must come from the node that the bus gives as this one's primary. */

@@ -143,11 +143,15 @@ static void take_latest_view(struct sim *sim, uint32_t node) {
         if (!sim_are_mates(sim, node, i) || !has_id(machine)) continue;
         struct standing old = machine->standing;
         struct standing now = standing_of(sim, bus, i);
-        struct bus_node_view view;
+        struct bus_node_view view = {0};
         machine->standing = now;
         if (!old.is_in_set) machine->is_in_set_by_election = now.is_in_set && now.term != old.term;
+        struct node_id former = machine->shard_primary;
         if (bus_node_find(bus, sim_id_of(sim, i), &view))
             machine->shard_primary = view.has_primary ? view.primary_id : view.id;
+        if (old.identity != 0 && node_id_equal(&machine->shard_primary, &machine->id) &&
+            view.slot_count > 0)
+            sim_check_incumbent(sim, i, &former);
         if (old.is_in_set != now.is_in_set || old.is_in_sync != now.is_in_sync)
             sim_trace(sim, i, "is %s by entry %" PRIu64,
                       now.is_in_sync  ? "in sync"

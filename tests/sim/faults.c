@@ -116,9 +116,10 @@ static void crash_all(struct sim *sim, uint32_t node) {
 /* The node stops cleanly, and at times others with it. */
 static void shut_down(struct sim *sim, uint32_t node) {
     uint32_t permille = sim_happens(sim, 500) ? 0 : sim_draw(sim, 1000);
+    bool is_by_signal = sim_happens(sim, 600);
     for (uint32_t i = 0; i < sim->options.node_count; i++)
         if (i == node || sim_happens(sim, permille))
-            sim_shut_down(sim, i, 1 + (uint32_t)duration_ms(sim));
+            (is_by_signal ? sim_terminate : sim_shut_down)(sim, i, 1 + (uint32_t)duration_ms(sim));
     sim_aim_fault(sim, sim_any_node(sim), 200);
 }
 
@@ -186,7 +187,7 @@ static const struct {
     {make_islands, 6},    {isolate, 8},         {cut_link, 8},       {reset_connections, 5},
     {change_weather, 10}, {crash, 22},          {crash_shard, 4},    {crash_all, 1},
     {upgrade, 8},         {fail_disk, 4},       {pause_process, 10}, {order_failover, 10},
-    {order_replicate, 4}, {stop_confirming, 1}, {shut_down, 6},
+    {order_replicate, 4}, {stop_confirming, 1}, {shut_down, 10},
 };
 
 static void run_fault(struct sim *sim, uint32_t node) {

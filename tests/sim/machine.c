@@ -187,7 +187,8 @@ static void run_effect(struct sim *sim, uint32_t node, const struct bus_effect *
         break;
     case BUS_EFFECT_PAUSE_WRITES:
     case BUS_EFFECT_UNPAUSE_WRITES:
-        machine->server.writes_are_paused = effect->type == BUS_EFFECT_PAUSE_WRITES;
+        machine->server.writes_are_paused =
+            effect->type == BUS_EFFECT_PAUSE_WRITES || machine->server.hand_over_end_ms != 0;
         break;
     case BUS_EFFECT_DELETE_KEYS:
         sim_delete_keys(sim, node, machine->effects.deleted_keys);
@@ -279,10 +280,12 @@ void sim_on_tick(struct sim *sim, uint32_t node) {
         sim_plan(sim, node, EVENT_CLIENT, 0, sim_draw(sim, BUS_TICK_MS));
     sim_plan(sim, node, EVENT_TICK, 0, BUS_TICK_MS);
     sim_replicate(sim, node);
-    if (machine->bus != NULL) sim_step(sim, node, &(struct bus_input){.type = BUS_INPUT_TICK});
+    if (machine->bus == NULL) return;
+    sim_note_answers(sim, node);
+    sim_step(sim, node, &(struct bus_input){.type = BUS_INPUT_TICK});
     if (machine->bus == NULL) return;
     check_pending(sim, node);
-    sim_note_answers(sim, node);
+    sim_watch_incumbent(sim, node);
     sim_save_if_due(sim, node);
 }
 
@@ -324,6 +327,7 @@ void sim_start(struct sim *sim, uint32_t node) {
     machine->had_clean_stop = machine->has_stop_record;
     machine->has_stop_record = false;
     memset(machine->has_answered_in_time, 0, sizeof(machine->has_answered_in_time));
+    memset(machine->is_given_up, 0, sizeof(machine->is_given_up));
     for (uint32_t i = 0; i < sim->options.node_count; i++)
         machine->writes_at_start[i] = sim->machines[i].server.memory.values[HOME_VALUE].write;
     machine->out_count = machine->answer_count = 0;

@@ -1,6 +1,6 @@
 sim_sources = files(
-  'checks.c', 'clients.c', 'confirmed.c', 'disk.c', 'faults.c', 'key_moves.c', 'machine.c', 'manners.c', 'moves.c',
-  'network.c', 'operator.c', 'server.c', 'sim.c', 'stops.c') + migration_core_sources
+  'checks.c', 'clients.c', 'confirmed.c', 'disk.c', 'faults.c', 'incumbents.c', 'key_moves.c', 'machine.c', 'manners.c',
+  'moves.c', 'network.c', 'operator.c', 'server.c', 'sim.c', 'stops.c') + migration_core_sources
 
 # In one piece with the bus: most of its time goes into small functions that call each other.
 sim_flags = cc.get_id() == 'gcc' and get_option('b_sanitize') == 'none' ? ['-O3', '-flto=2'] : []
@@ -33,7 +33,8 @@ foreach scenario : [
     'log-returning-site', 'log-surviving-primary', 'log-early-takeover', 'log-refusals', 'log-two-rooms',
     'log-replicas-stop', 'log-primaries-stop', 'log-many-stop', 'log-stop-beside-death',
     'log-shrinking', 'log-forgotten-primary', 'log-restore',
-    'log-lost-file', 'log-third-node']
+    'log-lost-file', 'log-third-node', 'log-returning-zone', 'log-cut-link',
+    'hand-over', 'log-hand-over', 'failed-replica', 'log-failed-replica', 'log-failed-replica-dump']
   test('scenario-' + scenario, scenario_exe, args: files(scenario + '.scenario'), suite: 'sim')
 endforeach
 

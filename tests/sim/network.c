@@ -80,6 +80,7 @@ void sim_close_links(struct sim *sim, uint32_t node) {
 }
 
 void sim_reset_links(struct sim *sim, uint32_t node) {
+    sim->disturbed_ms = sim->now_ms;
     for (uint32_t i = 0; i < sim->conn_count; i++) {
         const struct conn *conn = &sim->conns[i];
         if (conn->ends[0] != node && conn->ends[1] != node) continue;

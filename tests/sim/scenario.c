@@ -397,6 +397,18 @@ static bool shut_down(struct scenario *scenario, const struct match *match) {
     return true;
 }
 
+static bool terminate(struct scenario *scenario, const struct match *match) {
+    for (uint32_t i = 0; i < match->node_count; i++)
+        sim_terminate(scenario->sim, match->nodes[i], 0);
+    return true;
+}
+
+static bool save(struct scenario *scenario, const struct match *match) {
+    if (scenario->sim->machines[match->nodes[0]].bus == NULL) return false;
+    sim_save(scenario->sim, match->nodes[0]);
+    return true;
+}
+
 static bool restart_as(struct scenario *scenario, const struct match *match) {
     scenario->sim->machines[match->nodes[0]].speaks_log = bytes_equal_text(match->word, "yes");
     return restart(scenario, match);
@@ -426,6 +438,12 @@ static bool cut_off(struct scenario *scenario, const struct match *match) {
     return true;
 }
 
+static bool cut_link(struct scenario *scenario, const struct match *match) {
+    scenario->sim->is_cut[match->nodes[0]][match->nodes[1]] = true;
+    scenario->sim->is_cut[match->nodes[1]][match->nodes[0]] = true;
+    return true;
+}
+
 static bool join(struct scenario *scenario, const struct match *match) {
     (void)match;
     sim_join(scenario->sim);
@@ -446,6 +464,8 @@ static const struct {
     {"all get new addresses", move_house},
     {"crash NODE", crash},
     {"shut down NODES", shut_down},
+    {"terminate NODES", terminate},
+    {"NODE saves", save},
     {"power off NODES", power_off},
     {"restart NODE", restart},
     {"restart NODE with cluster-metadata-log WORD", restart_as},
@@ -453,6 +473,7 @@ static const struct {
     {"NODE loses its folder", lose_folder},
     {"pause NODE for TIME", pause_node},
     {"cut off NODES", cut_off},
+    {"cut NODE from NODE", cut_link},
     {"join", join},
     {"run TIME", run},
 };
@@ -468,6 +489,7 @@ static const struct {
     {"cluster failover takeover", BUS_COMMAND_FAILOVER_TAKEOVER},
     {"cluster replicate NODE", BUS_COMMAND_REPLICATE},
     {"cluster forget NODE", BUS_COMMAND_FORGET},
+    {"cluster saveconfig", BUS_COMMAND_SAVECONFIG},
     {"cluster bumpepoch", BUS_COMMAND_BUMPEPOCH},
     {"cluster setslot NUMBER importing NODE", BUS_COMMAND_SETSLOT_IMPORTING},
     {"cluster setslot NUMBER migrating NODE", BUS_COMMAND_SETSLOT_MIGRATING},

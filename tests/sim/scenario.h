@@ -20,6 +20,8 @@
  * What happens:
  *   crash n0                       The process dies.
  *   shut down n0 n5                The processes begin a clean stop, without a hand-over.
+ *   terminate n0 n5                The same by SIGTERM: a primary hands its slots over first.
+ *   n0 saves                       It writes its dump.
  *   power off n0 n5                The machines fall silent, and lose what was not fsynced.
  *   restart n0                     From what its disk kept.
  *   restart n0 with cluster-metadata-log no|yes
@@ -27,6 +29,7 @@
  *   n0 loses its folder            and so this.
  *   pause n0 for 5s                The process stands still, then goes on.
  *   cut off n0 n3                  These nodes reach each other, and nobody else.
+ *   cut n0 from n3                 Only these two don't reach each other.
  *   join                           Everybody reaches everybody again.
  *   all get new addresses          All restart, and most have an address that was another's.
  *   the primaries get keys         In a cluster of new nodes there are none at first.

@@ -136,6 +136,12 @@ static void run_process_event(struct sim *sim, const struct event *event) {
     case EVENT_EXIT:
         sim_on_exit(sim, event);
         break;
+    case EVENT_HAND_OVER:
+        sim_on_hand_over(sim, event);
+        break;
+    case EVENT_TAKE_OVER:
+        sim_on_take_over(sim, event);
+        break;
     case EVENT_CLIENT:
         sim_run_clients(sim, event->node);
         break;

@@ -148,6 +148,7 @@ void sim_observe(struct sim *sim, sim_observer *observe, void *observer);
     X(packets, "packets")                                                                          \
     X(bytes, "bytes")                                                                              \
     X(failovers, "failovers")                                                                      \
+    X(hand_overs, "hand-overs")                                                                    \
     X(crashes, "crashes")                                                                          \
     X(torn_writes, "torn writes")                                                                  \
     X(logs, "logs")                                                                                \

@@ -49,7 +49,9 @@ enum event_type {
     EVENT_CLOSED,   /* the same. */
     EVENT_FOUND,    /* `index` is a place that a name has. */
     EVENT_LOG_WRITTEN,
-    EVENT_EXIT, /* If a stopping node may. `index` is the time until its restart. */
+    EVENT_EXIT,      /* If a stopping node may. `index` is the time until its restart. */
+    EVENT_HAND_OVER, /* A primary looks how far its hand-over has come. `index` as before. */
+    EVENT_TAKE_OVER, /* Its order arrives. `index` is the stream. */
     EVENT_CLIENT,
     EVENT_REPLICATE,
     EVENT_STREAM_DATA, /* `index` is a stream, here and below. */
@@ -168,6 +170,8 @@ struct server {
     bool writes_are_paused;
     bool has_readers;
     uint64_t stopping_mono_ms; /* 0: it does not stop. */
+    uint64_t hand_over_end_ms; /* When it stops without a successor; 0: it does not hand over. */
+    bool has_ordered;          /* A replica, to take over. */
     uint64_t renewed_ms;
     struct reply replies[REPLIES_MAX];
     uint32_t reply_count;
@@ -259,9 +263,12 @@ struct machine {
     uint64_t started_ms;
     bool has_stop_record, had_clean_stop;     /* On its disk; found there at its start. */
     bool has_answered_in_time[SIM_NODES_MAX]; /* Well within the node timeout after its start. */
+    bool is_given_up[SIM_NODES_MAX];          /* It has seen the node as failed since then. */
     uint32_t writes_at_start[SIM_NODES_MAX];  /* Each node's last write at that start. */
     uint64_t started_term;                    /* Of its shard, when its process began. */
     bool is_new;                              /* It has lost its folder, and has no job yet. */
+    /* Since when it has served without a break, and each node has heard it; 0: not now. */
+    uint64_t serving_ms, heard_ms[SMALL_CLUSTER_MAX];
     /* What it has told other nodes. */
     struct bus_epochs shown;
     bool had_replica[SIM_NODES_MAX]; /* By its own view, when it last led. */
@@ -379,6 +386,7 @@ struct sim {
     bool had_faults;
     uint32_t loss_permille, duplicate_permille, reorder_permille, torn_permille;
     uint32_t delay_max_ms, fsync_max_ms;
+    uint64_t disturbed_ms;  /* When packets or writes of the log were last lost or slow. */
     bool is_confirming_off; /* The operator has switched it off for a while. */
     bool may_end_log;       /* Something has happened that is a reason for it. */
     struct node_id lost_ids[SIM_LOST_MAX];
@@ -583,6 +591,12 @@ void sim_check_new_data(struct sim *sim, uint32_t node); /* Before a full synchr
 void sim_check_discard(struct sim *sim, uint32_t node);  /* Before that deletes the data. */
 bool sim_is_whole(struct sim *sim);                      /* See sim_heal. */
 
+/* ---- incumbents.c: no replica is elected by itself over a serving primary that most voters hear ---- */
+
+void sim_watch_incumbent(struct sim *sim, uint32_t node); /* At each tick. */
+/* The winner is elected in this moment, in the place of `former`. */
+void sim_check_incumbent(struct sim *sim, uint32_t winner, const struct node_id *former);
+
 /* ---- faults.c ---- */
 
 void sim_on_fault(struct sim *sim, const struct event *event);
@@ -612,3 +626,7 @@ void sim_run_migration(struct sim *sim);
 /* The node starts again `down_ms` after its exit; 0: not by itself. */
 void sim_shut_down(struct sim *sim, uint32_t node, uint32_t down_ms);
 void sim_on_exit(struct sim *sim, const struct event *event);
+/* The same by SIGTERM: a primary first hands its slots to a replica. */
+void sim_terminate(struct sim *sim, uint32_t node, uint32_t down_ms);
+void sim_on_hand_over(struct sim *sim, const struct event *event);
+void sim_on_take_over(struct sim *sim, const struct event *event);
