@@ -1,4 +1,5 @@
 """What an operator does to the files of nodes: save, copy, delete and put back."""
+import filecmp
 import shutil
 
 import values
@@ -66,10 +67,20 @@ def back_up_stopped(cluster, groups):
     restart(cluster, 'SHUTDOWN SAVE', groups, meanwhile=lambda: copy_folders(cluster))
 
 
+def has_same_dump(node):
+    dumps = [folder / 'dump.rdb' for folder in (node.backup, node.disk)]
+    return node.data_file == 'dump.rdb' and all(dump.exists() for dump in dumps) and filecmp.cmp(*dumps, shallow=False)
+
+
 def restore(cluster, files, times, numbers, when, way, groups, missing):
     """Puts the files of these nodes back, with 'old times' or 'new times', 'before' or 'after' the groups stop."""
+    # These nodes can't tell the backup from their own files, so they need not keep it if a later state wins.
+    unnoticed = set(cluster.pick(numbers)) if way == KILL or files == 'folder' else set()
+
     def put_back():
         for node in cluster.pick(numbers):
+            if when == 'before' and has_same_dump(node):
+                unnoticed.add(node)
             copy(node.backup, node.disk, files, shutil.copy2 if times == 'old times' else shutil.copy)
 
     def while_stopped():
@@ -82,4 +93,4 @@ def restore(cluster, files, times, numbers, when, way, groups, missing):
     restart(cluster, way, groups, missing, while_stopped)
     for node in cluster.pick(numbers):
         # A replica is expected to replace its files, unless it is configured to keep them.
-        node.held = node.backed_up if node.had_slots or node.keeps_files else set()
+        node.held = node.backed_up if (node.had_slots or node.keeps_files) and node not in unnoticed else set()

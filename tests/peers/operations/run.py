@@ -76,9 +76,12 @@ def new_judge(options, layout, folder):
         nodes = [Node(folder / f'{name}-{node}', f'{subnet}.{10 + layout.machine_of[node]}', 7000 + node, binary,
                       {**layout.options_of(node), **own_options}) for node in layout.nodes]
         return Cluster(name, layout, nodes, tool, timeout_s)
-    valkey = cluster('valkey', '127.0.1', options.valkey, {}, harness.REDIS_CLI, VALKEY_TIMEOUT_S)
+    # Dunlin's default is this choice of Valkey. A drawn value applies to both.
+    hands_over = {'shutdown-on-sigterm': layout.options.get('shutdown-on-sigterm', 'failover')}
+    valkey = cluster('valkey', '127.0.1', options.valkey, hands_over, harness.REDIS_CLI, VALKEY_TIMEOUT_S)
     if options.against_itself:
-        return Judge(valkey, cluster('twin', '127.0.2', options.valkey, {}, harness.REDIS_CLI, DUNLIN_TIMEOUT_S), 'no', False)
+        twin = cluster('twin', '127.0.2', options.valkey, hands_over, harness.REDIS_CLI, DUNLIN_TIMEOUT_S)
+        return Judge(valkey, twin, 'no', False)
     own_options = {'worker-threads': 2, **dict(option.split(None, 1) for option in options.option)}
     tool = harness.DUNLIN_CLI if layout.tool == 'dunlin-cli' else harness.REDIS_CLI
     dunlin = cluster('dunlin', '127.0.2', harness.DUNLIN_SERVER, own_options, tool, DUNLIN_TIMEOUT_S)
