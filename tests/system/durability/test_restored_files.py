@@ -1,6 +1,7 @@
 """Whose data wins after a restart: docs/internals/whose-data-wins.md."""
 import contextlib
 import shutil
+import subprocess
 from pathlib import Path
 
 import pytest
@@ -198,6 +199,8 @@ def test_primaries_that_handed_over_wait_for_their_successors(lab, mode, remedy)
     advice = 'CLUSTER FAILOVER TAKEOVER'
     wait_for(lambda: advice in primary.log_text(), 'the former primary names the remedy')
     assert primary.role() == 'slave'
+    check = subprocess.run([DUNLIN_CLI, '--cluster', 'check', primary.address], capture_output=True, text=True, timeout=60)
+    assert 'send %s %s, which gives up the writes' % (primary.address, advice) in check.stdout
     if remedy == 'command':
         assert primary.call(*advice.split()) == b'OK'
         for node in primaries:

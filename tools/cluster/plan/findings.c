@@ -21,6 +21,8 @@ static const struct {
                                       "bring its replicas back, or add some with add-node"},
     [FINDING_AWAITS_REPLICA] = {"awaits-replica",
                                 "start its replica, or run CLUSTER FAILOVER FORCE there"},
+    [FINDING_AWAITS_PRIMARY] = {"awaits-primary",
+                                "start its primary, or send it the command in the text"},
     [FINDING_NOT_SERVING] =
         {"not-serving",
          "bring the missing nodes back, and check that the cluster bus port is reachable"},
@@ -267,19 +269,47 @@ static void find_not_serving(const struct node_list *nodes, struct findings *out
 }
 
 /* The voters notice a lost leader long before the others, so their word counts if one answers. */
-static void find_no_leader(const struct node_list *nodes, struct findings *out) {
+static bool lacks_leader(const struct node_list *nodes) {
     bool has_log = false;
     bool has_voter = false;
     bool is_leader_known = false;
     for (size_t i = 0; i < nodes->count; i++) {
         const struct log_facts *log = &nodes->items[i]->facts.log;
         if (!nodes->items[i]->is_reachable) continue;
-        if (log->vote_weight > 0 && log->has_leader) return;
+        if (log->vote_weight > 0 && log->has_leader) return false;
         has_log |= log->is_in_force;
         has_voter |= log->vote_weight > 0;
         is_leader_known |= log->has_leader;
     }
-    if (has_log && (has_voter || !is_leader_known)) add(out, FINDING_NO_LEADER);
+    return has_log && (has_voter || !is_leader_known);
+}
+
+static bool lacks_majority(const struct node_list *nodes, const struct cluster_node *replica) {
+    if (replica->facts.log.is_in_force) return lacks_leader(nodes);
+    size_t voter_count = 0;
+    size_t reachable_count = 0;
+    for (size_t i = 0; i < nodes->count; i++) {
+        const struct cluster_node *node = nodes->items[i];
+        if (node->is_replica || slot_set_is_empty(&node->slots)) continue;
+        voter_count++;
+        reachable_count += node->is_reachable;
+    }
+    return reachable_count * 2 <= voter_count;
+}
+
+static void find_waiting_replicas(const struct node_list *nodes, struct findings *out) {
+    struct slot_set uncovered = findings_slots(out, FINDING_UNCOVERED);
+    for (size_t i = 0; i < nodes->count && !slot_set_is_empty(&uncovered); i++) {
+        const struct cluster_node *node = nodes->items[i];
+        if (!node->is_reachable || !node->is_replica) continue;
+        const struct cluster_node *primary = node_list_find(nodes, node->primary_id);
+        if (primary == NULL || primary->is_reachable || slot_set_is_empty(&primary->slots) ||
+            !slot_set_has(&uncovered, slot_set_first(&primary->slots)))
+            continue;
+        add_about(out, FINDING_AWAITS_PRIMARY, node, primary);
+        out->items[out->count - 1].slots = primary->slots;
+        out->items[out->count - 1].lacks_majority = lacks_majority(nodes, node);
+    }
 }
 
 /* ---- warnings ---- */
@@ -442,8 +472,9 @@ void findings_collect(const struct node_list *nodes, const struct finding_option
     }
     if (options->searches_outage) {
         find_nodes(nodes, FINDING_AWAITS_REPLICA, awaits_replica, out);
+        find_waiting_replicas(nodes, out);
         find_not_serving(nodes, out);
-        find_no_leader(nodes, out);
+        if (lacks_leader(nodes)) add(out, FINDING_NO_LEADER);
     }
     if (options->searches_extra) find_extra(nodes, options, out);
     // A cluster that has lost a shard or its leader would name every domain.
@@ -538,6 +569,17 @@ static void describe_single_point(const struct finding *finding, struct buffer *
                          losses[finding->loss]);
 }
 
+static void describe_waiting_replica(const struct finding *finding, struct buffer *out) {
+    bool is_empty = finding->nodes[0]->facts.key_count == 0;
+    append_sentence(finding,
+                    "The shard of %1 waits for its primary %2. If that is gone for good, send %1 ",
+                    out);
+    buffer_append_format(out, "%sCLUSTER FAILOVER %s, which gives up %s",
+                         is_empty ? "CONFIG SET cluster-allow-data-loss yes and " : "",
+                         finding->lacks_majority ? "TAKEOVER" : "FORCE",
+                         is_empty ? "the shard's data" : "the writes that only the primary has");
+}
+
 void finding_describe(const struct finding *finding, struct buffer *out) {
     static const char *const sentences[] = {
         [FINDING_DISAGREE] = "Nodes %1 and %2 name different owners for slots %s",
@@ -566,6 +608,9 @@ void finding_describe(const struct finding *finding, struct buffer *out) {
     case FINDING_KEYS_OUTSIDE_OWNER:
         append_sentence(finding, "Slots %s are claimed, or have keys, in ", out);
         append_nodes(finding, 0, finding->node_count, out);
+        break;
+    case FINDING_AWAITS_PRIMARY:
+        describe_waiting_replica(finding, out);
         break;
     case FINDING_NOT_SERVING:
         buffer_append_text(out, "The cluster is down (CLUSTERDOWN) on ");

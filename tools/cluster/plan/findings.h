@@ -26,6 +26,7 @@ enum finding_code {
     FINDING_WRITES_LACK_DISK,   /* The primary has slots, and answers writes with MISCONF, */
     FINDING_WRITES_LACK_REPLICAS, /* or with NOREPLICAS. */
     FINDING_AWAITS_REPLICA, /* The primary has restarted, and serves nothing until one takes over. */
+    FINDING_AWAITS_PRIMARY, /* The replica has not taken over from the second node, which is away. */
     FINDING_NOT_SERVING,    /* All slots have an owner, but these primaries answer CLUSTERDOWN. */
     FINDING_NO_LEADER,      /* A metadata log is in force, and has no leader. */
 
@@ -54,6 +55,7 @@ struct finding {
     size_t node_count;
     /* For an open slot: this many of the first nodes migrate it, the others import it. */
     size_t migrating_count;
+    bool lacks_majority; /* For a replica that awaits its primary: no election is possible. */
     /* For a single point of failure. */
     struct failure_domain domain;
     enum domain_loss loss;
