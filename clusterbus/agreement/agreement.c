@@ -241,7 +241,8 @@ static bool show_view(struct bus *bus) {
 /* Another member has data of a later term, and this node's view has yet to show why. */
 static bool is_superseded(const struct bus *bus) {
     const struct in_sync *set = &bus->agreement->in_sync;
-    for (const struct mate *mate = set->mates; mate < set->mates + set->mate_count; mate++) {
+    for (uint32_t at = 0; at < set->mate_count; at++) {
+        const struct mate *mate = &set->mates[at];
         const struct node *node = node_find(bus, &mate->id);
         if (node != NULL && node->log.told.nonce == bus->log.status.nonce &&
             node->log.told.applied_index > bus->agreement->log.applied_index &&

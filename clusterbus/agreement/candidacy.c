@@ -61,7 +61,8 @@ static int compare_positions(const struct bus *bus, const struct node *node) {
 /* An older word does not count: the member may have been synchronised since. */
 static bool is_none_ahead(const struct bus *bus) {
     const struct in_sync *set = &bus->agreement->in_sync;
-    for (const struct mate *mate = set->mates; mate < set->mates + set->mate_count; mate++) {
+    for (uint32_t at = 0; at < set->mate_count; at++) {
+        const struct mate *mate = &set->mates[at];
         const struct node *node = node_find(bus, &mate->id);
         if (node == NULL || !is_up_to_date(bus, mate, node) || compare_positions(bus, node) > 0)
             return false;
@@ -72,7 +73,8 @@ static bool is_none_ahead(const struct bus *bus) {
 /* For is_none_ahead. Gossip's own pace would take half a node timeout. */
 static void ask_outdated(struct bus *bus) {
     const struct in_sync *set = &bus->agreement->in_sync;
-    for (const struct mate *mate = set->mates; mate < set->mates + set->mate_count; mate++) {
+    for (uint32_t at = 0; at < set->mate_count; at++) {
+        const struct mate *mate = &set->mates[at];
         const struct node *node = node_find(bus, &mate->id);
         if (node != NULL && !is_up_to_date(bus, mate, node) &&
             bus->now_ms - node->log.told_ms >= ASK_AGAIN_MS)
@@ -106,7 +108,8 @@ static const struct node *find_chooser(const struct bus *bus) {
     if (primary != NULL && primary->config_epoch >= shard->config_epoch) return NULL;
     /* This replica has missed an election, and the log no longer names its winner. */
     const struct in_sync *set = &bus->agreement->in_sync;
-    for (const struct mate *mate = set->mates; mate < set->mates + set->mate_count; mate++) {
+    for (uint32_t at = 0; at < set->mate_count; at++) {
+        const struct mate *mate = &set->mates[at];
         const struct node *node = node_find(bus, &mate->id);
         if (may_have_restarted_as_primary(bus, node)) return node;
     }
@@ -140,9 +143,11 @@ static bool has_fit_data(const struct bus *bus) {
 
 static bool has_living_successor(const struct bus *bus) {
     const struct in_sync *set = &bus->agreement->in_sync;
-    for (const struct mate *mate = set->mates; mate < set->mates + set->mate_count; mate++)
+    for (uint32_t at = 0; at < set->mate_count; at++) {
+        const struct mate *mate = &set->mates[at];
         if (mate->standing == TOPOLOGY_IN_SYNC && !node_is_gone(node_find(bus, &mate->id)))
             return true;
+    }
     return false;
 }
 
@@ -190,7 +195,8 @@ static bool is_my_turn(struct bus *bus) {
     uint64_t waited_ms = watched_ms(bus, later_of(since_ms, bus->agreement->blocked_ms));
     bool lacks_news = false;
     uint32_t rank = 0;
-    for (const struct mate *mate = set->mates; mate < set->mates + set->mate_count; mate++) {
+    for (uint32_t at = 0; at < set->mate_count; at++) {
+        const struct mate *mate = &set->mates[at];
         const struct node *node = node_find(bus, &mate->id);
         if (node == NULL || node_id_equal(&mate->id, &my_shard(bus)->primary)) continue;
         bool has_told = node->log.told_ms >= since_ms;

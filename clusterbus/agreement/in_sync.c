@@ -186,7 +186,8 @@ static bool may_enter(const struct mate *mate) {
 static bool propose_change(struct bus *bus, uint32_t in_sync_count) {
     struct in_sync *set = &bus->agreement->in_sync;
     struct mate *entering = NULL;
-    for (struct mate *mate = set->mates; mate < set->mates + set->mate_count; mate++) {
+    for (uint32_t at = 0; at < set->mate_count; at++) {
+        struct mate *mate = &set->mates[at];
         if (must_leave(bus, mate, in_sync_count)) {
             struct topology_entry entry = entry_of(bus, TOPOLOGY_REMOVE_IN_SYNC);
             entry.other = mate->id;
@@ -230,7 +231,8 @@ void in_sync_run(struct bus *bus) {
     uint32_t counting = 0;    /* For min-replicas-to-ack. */
     bool has_outsider = false;
     bool is_growing = false;
-    for (struct mate *mate = set->mates; mate < set->mates + set->mate_count; mate++) {
+    for (uint32_t at = 0; at < set->mate_count; at++) {
+        struct mate *mate = &set->mates[at];
         read_link(bus, mate);
         if (mate->standing == TOPOLOGY_OUTSIDE)
             watch_outsider(bus, mate);
@@ -257,7 +259,8 @@ void in_sync_run(struct bus *bus) {
 
 bool in_sync_have(const struct bus *bus, uint64_t offset) {
     const struct in_sync *set = &bus->agreement->in_sync;
-    for (const struct mate *mate = set->mates; mate < set->mates + set->mate_count; mate++) {
+    for (uint32_t at = 0; at < set->mate_count; at++) {
+        const struct mate *mate = &set->mates[at];
         bool counts = mate_is_awaited(mate) || (mate->link != 0 && !is_gone(bus, mate));
         if (counts && (mate->acked_ms == 0 || mate->acked_offset < offset)) return false;
     }
@@ -279,7 +282,8 @@ static void await_link(struct in_sync *set, uint64_t link) {
 static void await_set(struct bus *bus) {
     struct in_sync *set = &bus->agreement->in_sync;
     struct bus_confirmation *out = &set->confirmation;
-    for (const struct mate *mate = set->mates; mate < set->mates + set->mate_count; mate++) {
+    for (uint32_t at = 0; at < set->mate_count; at++) {
+        const struct mate *mate = &set->mates[at];
         struct node *node = node_find(bus, &mate->id);
         if (node != NULL) node->log.is_released = !mate_is_awaited(mate);
         bool is_about_to_join = mate->standing == TOPOLOGY_OUTSIDE && mate->goal_ms != 0;

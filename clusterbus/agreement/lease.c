@@ -34,7 +34,8 @@ static void ask_for_grants(struct bus *bus) {
         bus_tick_at(bus, lease->asked_ms + ASK_AGAIN_MS);
         return;
     }
-    for (const struct mate *mate = set->mates; mate < set->mates + set->mate_count; mate++) {
+    for (uint32_t at = 0; at < set->mate_count; at++) {
+        const struct mate *mate = &set->mates[at];
         if (!mate_is_awaited(mate) || mate->grant_end_ms > bus->now_ms + BUS_LEASE_RENEW_MS)
             continue;
         uint64_t length_ms = later_of(BUS_LEASE_MS, mate->round_trip_ms * 3);
@@ -53,8 +54,10 @@ static void send_heartbeats(struct bus *bus) {
     uint64_t since_ms = bus->now_ms - lease->heartbeat_ms;
     if (since_ms < bus->config.node_timeout_ms / 8 && since_ms < HEARTBEAT_MAX_MS) return;
     lease->heartbeat_ms = bus->now_ms;
-    for (const struct mate *mate = set->mates; mate < set->mates + set->mate_count; mate++)
+    for (uint32_t at = 0; at < set->mate_count; at++) {
+        const struct mate *mate = &set->mates[at];
         log_send(bus, node_find(bus, &mate->id), LOG_MESSAGE_HEARTBEAT, BYTES_LITERAL(""));
+    }
 }
 
 /* The successor need not wait for the lease to run out once this server redirects its readers. */

@@ -141,8 +141,8 @@ static void show_marks(struct bus *bus, struct node *const *primaries) {
     uint16_t own = my_shard_number(bus);
     struct slot_set leaving = {0};
     struct slot_set coming = {0};
-    for (const struct topology_move *move = view->moves; move < view->moves + view->move_count;
-         move++) {
+    for (uint32_t at = 0; at < view->move_count; at++) {
+        const struct topology_move *move = &view->moves[at];
         bool leaves = move->kind == TOPOLOGY_MIGRATING && move->source == own;
         bool comes = move->kind == TOPOLOGY_IMPORTING && move->target == own;
         struct node *peer = primaries[leaves ? move->target : move->source];

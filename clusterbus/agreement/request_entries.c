@@ -30,8 +30,8 @@ enum bus_move_state bus_move_state(const struct bus *bus, uint64_t id) {
 /* A move that nobody here waits for: the source has given it up, or was told that it had failed. */
 void request_abort_stray_moves(struct bus *bus) {
     const struct topology *view = bus->agreement->log.view;
-    for (const struct topology_move *move = view->moves; move < view->moves + view->move_count;
-         move++) {
+    for (uint32_t at = 0; at < view->move_count; at++) {
+        const struct topology_move *move = &view->moves[at];
         if (move->kind != TOPOLOGY_WHOLE || move->source != my_shard_number(bus) ||
             slot_set_contains(&bus->slot_state->moving, &move->slots))
             continue;
@@ -280,10 +280,11 @@ static enum bus_result begin_move(struct bus *bus, struct request *request) {
         return refuse(bus, TOPOLOGY_UNKNOWN_MOVE);
     if (!i_lead(bus)) return refuse(bus, TOPOLOGY_NOT_PRIMARY);
     /* Another move as a whole ends soon. A mark may stay, and later requests would wait too. */
-    for (const struct topology_move *move = view->moves; move < view->moves + view->move_count;
-         move++)
+    for (uint32_t at = 0; at < view->move_count; at++) {
+        const struct topology_move *move = &view->moves[at];
         if (move->kind != TOPOLOGY_WHOLE && slot_set_overlaps(&move->slots, &request->slots))
             return refuse(bus, TOPOLOGY_SLOT_MOVING);
+    }
     struct topology_entry entry = entry_for(bus, request, TOPOLOGY_BEGIN_MOVE);
     if (!is_so(bus, &entry)) return propose(bus, request, &entry);
     for (uint32_t i = 0; i < view->move_count; i++) {

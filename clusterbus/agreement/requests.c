@@ -110,9 +110,11 @@ static bool must_stay(const struct bus *bus, const struct request *request) {
         request->is_proposed || i_am_primary(bus) || !my_shard(bus)->is_confirming)
         return false;
     uint32_t others = 0;
-    for (const struct mate *mate = set->mates; mate < set->mates + set->mate_count; mate++)
+    for (uint32_t at = 0; at < set->mate_count; at++) {
+        const struct mate *mate = &set->mates[at];
         others += mate->standing == TOPOLOGY_IN_SYNC &&
                   !node_id_equal(&mate->id, &my_shard(bus)->primary);
+    }
     return others < later_of(bus->facts.acks_wanted, 1);
 }
 
