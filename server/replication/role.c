@@ -119,6 +119,7 @@ void replication_promote(struct replication *replication) {
 }
 
 void replication_renew_dump(struct replication *replication) {
+    ASSERT_PARKED();
     const struct command_modules *modules = replication->modules;
     if (!aof_is_on(modules->aof)) snapshot_renew_dump(modules->snapshotter);
 }

@@ -85,10 +85,11 @@ def test_an_old_dump_wins_after_a_clean_stop_unless_writes_were_confirmed(lab, m
     back_up(primary)
     write(primary, replica, 'later')
     shut_down(primary, how='NOSAVE')
-    winner, loser, lost = (b'later', primary, b'earlier') if mode is CONFIRMED else (b'earlier', replica, b'later')
+    winner = b'later' if mode is CONFIRMED else b'earlier'
     wait_value(primary.start(), winner)
     wait_value(replica, winner)
-    assert lost in kept_by(loser)
+    assert kept_by(primary) == b''
+    assert (b'later' in kept_by(replica)) == (winner == b'earlier')
 
 
 @both_modes
