@@ -14,7 +14,7 @@ NOT_DRAWN = {
     'all nodes must agree on it, and the clients find slots by names': 'cluster-unsharded-databases',
     'addresses, and what reaches outside the folder':
         '*port bind* metrics-bind unixsocket* socket-mark-id *-announce-* cluster-seeds cluster-bootstrap-* dir pidfile '
-        'cluster-preferred-endpoint-type daemonize supervised syslog-* *-cpulist oom-score-*',
+        'cluster-preferred-endpoint-type cluster-standby-redirect daemonize supervised syslog-* *-cpulist oom-score-*',
     'the test needs access, and reads the log':
         'tls-* cluster-bus-port-protected-mode requirepass user aclfile master* cluster-*secret rename-command logfile '
         'loglevel crash-log-enabled propagation-error-behavior',
