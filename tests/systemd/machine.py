@@ -10,6 +10,9 @@ BOOT_LIMIT_S = 300
 COMMAND_LIMIT_S = 300
 KERNEL_OPTIONS = ('root=/dev/nvme0n1', 'rootwait', 'rw', 'console=ttyS0', 'quiet', 'systemd.firstboot=0',
                   'mitigations=off', 'nowatchdog', 'tsc=reliable', 'cryptomgr.notests')  # For a faster emulation.
+KVM = ('-accel', 'kvm')
+# The clock counts instructions. By the host's clock, the timers of eight idle servers would take most of an emulated processor.
+EMULATION = ('-accel', 'tcg', '-icount', 'shift=0')
 
 
 class Machine:
@@ -26,7 +29,7 @@ class Machine:
         with other:
             # One processor: on a busy host, several wait for each other's locks.
             self.process = subprocess.Popen(
-                ['qemu-system-x86_64', '-accel', 'kvm' if os.access('/dev/kvm', os.W_OK) else 'tcg', '-cpu', 'Nehalem',
+                ['qemu-system-x86_64', *(KVM if os.access('/dev/kvm', os.W_OK) else EMULATION), '-cpu', 'Nehalem',
                  '-m', '2G', '-nodefaults', '-display', 'none', '-kernel', self.kernel, '-append', ' '.join(KERNEL_OPTIONS),
                  '-drive', f'id=disk,file={self.disk},format=raw,if=none,cache=unsafe', '-device', 'nvme,drive=disk,serial=disk',
                  '-serial', f'file:{self.console}',
