@@ -122,6 +122,9 @@ static void take_aux(struct load *load, const struct rdb_item *item) {
         load->origin = origin_of(load, item->value);
     } else if (bytes_equal_text(item->name, "dunlin-ver")) {
         load->origin = REPLAY_ORIGIN_UNKNOWN; // Only Redis appends commands that depend on it.
+    } else if (bytes_equal_text(item->name, REPLAY_ORIGIN_RDB_FIELD) &&
+               number_parse_i64(item->value, &number)) {
+        load->origin = (uint32_t)number;
     } else if (bytes_equal_text_nocase(item->name, "valkey-ver")) {
         load->loaded->is_of_valkey = true;
     } else if (bytes_equal_text(item->name, SLOT_LABEL_RDB_FIELD)) {

@@ -235,6 +235,17 @@ def test_sums_in_arrays_of_floats_are_rounded_as_by_redis(lab, primary_of):
     assert client.call('JSON.NUMINCRBY', 'k', '[0]', 19.99) == b'19.99'
 
 
+def test_a_replica_passes_the_version_of_redis_on(lab, primary_of):
+    primary = primary_of('redis', stream(('JSON.SET', 'first', '$', 1)))
+    first = replica_of(lab, primary)
+    wait_for(lambda: first.call('EXISTS', 'first'), 'the stream has begun')
+    second = replica_of(lab, first)
+    for words in *json_writes(ROUNDED), *telling('k'):
+        primary.send(*words)
+    check_documents(second, ROUNDED)
+    assert first.info('stats')['sync_full'] == '1'
+
+
 def test_a_file_without_a_version_has_exact_sums(lab):
     cases = [('[0.0,0.0]', 'NUMINCRBY K $[0] 19.99', '[19.99,0.0]')]
     check_documents(with_files(lab, b'', [*json_writes(cases), *telling('k')]).start(), cases)
