@@ -121,6 +121,29 @@ static void follow_config(struct instance *peer, const struct hello *hello) {
     }
 }
 
+/* A sentinel of another make may be unable to prove its messages, for lack of a password or a right. Its
+ * failover still shows on the servers, where no publisher can forge it: the primary is down or has
+ * stepped down, and the named replica has been promoted. */
+static void follow_evident_failover(struct shard *shard, const struct hello *hello) {
+    struct address address;
+    if (primary_looks_sane(shard) || shard->failover.promoted != NULL ||
+        !address_parse(hello->primary_host, hello->primary_port, shard->sentinel->resolves_names,
+                       &address))
+        return;
+    struct instance *named = replica_at(shard, &address);
+    if (named == NULL || named->s_down_ms != 0 || !named->node.reports_primary ||
+        named->node.was_primary || named->node.is_stranger)
+        return;
+    adopt_epoch(shard, hello->config_epoch);
+    shard->config_epoch = hello->config_epoch;
+    persist(shard->sentinel);
+    event_with(named, LOG_LEVEL_WARNING, "+config-update-from",
+               "#promoted by a sentinel that can't publish at this one");
+    tell_switch(shard, &address);
+    run_reconfig_script(shard, "observer", &address);
+    shard_switch(shard, &address);
+}
+
 /* One of our own messages that has come back. */
 static bool is_ours(const struct sentinel *s, const struct address *sender) {
     if (sender->port != (s->announce_port != 0 ? s->announce_port : s->port)) return false;
@@ -152,8 +175,10 @@ void on_hello(struct sentinel *s, struct bytes payload, bool is_from_voter) {
     struct shard *shard = shard_find(s, hello.shard);
     if (shard == NULL) return;
     if (!is_from_voter && !is_signed(shard, &hello)) {
-        if (hello.config_epoch > shard->config_epoch) shard->newer_claimed_ms = s->now_ms;
         introduce_to_sender(shard, &hello);
+        if (hello.config_epoch <= shard->config_epoch) return;
+        shard->newer_claimed_ms = s->now_ms;
+        follow_evident_failover(shard, &hello);
         return;
     }
     struct instance *peer = recognise_peer(shard, &hello);

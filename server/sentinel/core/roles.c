@@ -194,7 +194,8 @@ bool config_is_confirmed(const struct shard *shard, uint64_t since_ms) {
 static bool may_be_outdated(const struct shard *shard) {
     const struct sentinel *s = shard->sentinel;
     uint64_t since_ms = s->now_ms - 4 * s->periods_ms[PERIOD_PUBLISH];
-    return shard->newer_claimed_ms > since_ms && !config_is_confirmed(shard, since_ms);
+    return shard->newer_claimed_ms > since_ms &&
+           (shard->peers.count == 0 || !config_is_confirmed(shard, since_ms));
 }
 
 /* An old primary that returns takes writes that will be lost, so it becomes a replica at once if a

@@ -77,3 +77,17 @@ def test_a_sentinel_with_a_password_joins_and_learns_of_an_earlier_failover(lab,
     late = start_sentinel(lab, lines, 'a')
     wait_for(lambda: late.address_of_primary()[1] == replica.port, 'the new sentinel follows', 30)
     wait_for(lambda: all(each.describe('SENTINELS', NAME) for each in (first, late)), 'they know each other', 30)
+
+
+@pytest.mark.parametrize('is_planned', [False, pytest.param(True, marks=pytest.mark.deep)], ids=['crash', 'planned'])
+def test_a_failover_by_a_sentinel_that_can_prove_nothing_is_followed(lab, is_planned):
+    primary, replica, lines = start_servers(lab)
+    other = add_sentinel(lab, watch(primary, quorum=1), REDIS_SERVER).start()
+    sentinel = add_sentinel(lab, lines, user=['default on nopass &* +@all -publish']).start()
+    wait_for(lambda: sees_replica(sentinel) and sees_replica(other), 'both know the replica', 30)
+    if is_planned:
+        other.ask('FAILOVER', NAME)
+    else:
+        primary.kill()
+    wait_for(lambda: sentinel.address_of_primary()[1] == replica.port, 'the sentinel follows', 60)
+    assert "can't publish at this one" in sentinel.log_text() and '+convert-to-slave' not in sentinel.log_text()
