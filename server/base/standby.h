@@ -2,7 +2,11 @@
  * the position of each slot. The server and the follower share them. */
 #pragma once
 
+#include "server/base/check.h"
 #include "server/base/slot_set.h"
+
+#define STANDBY_INVARIANT(number, condition)                                                       \
+    ((condition) ? (void)0 : check_failed("standby invariant " #number, __FILE__, __LINE__))
 
 enum standby_role {
     STANDBY_ACTIVE, /* An ordinary cluster, which takes writes. */

@@ -106,6 +106,8 @@ struct command_modules {
     struct compressor *compressor;
     /* Called when a handler has returned, also inside EXEC or a script. NULL while it is off. */
     void (*after_handler)(struct command_context *context);
+    /* Called after the effects of a command that has several keys, and has changed some. May be NULL. */
+    void (*after_write_of_keys)(struct command_context *context);
     /* May compress a loaded value that is in no keyspace yet, and returns its record. Any thread, with
      * no slot locked. */
     struct record *(*compress_loaded)(struct compressor *compressor, const struct data_type *type,

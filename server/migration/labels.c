@@ -43,6 +43,7 @@ void labels_store(struct slot_moves *moves, enum slot_label label, const struct 
             databases_have_positions(databases_of(moves)))
             databases_positions(databases_of(moves))[slot] = (struct position){0};
     }
+    if (label == SLOT_LABEL_IMPORTING) slot_set_add_all(&moves->cluster->standby.expected, slots);
     hide(moves, slots);
     for (unsigned from = 0; slot_label_next_line(label, slots, &from, &line);)
         journal_annotate(journal_of(moves), SLOT_LABEL_ANNOTATION, buffer_view(&line));

@@ -177,6 +177,8 @@ bool exports_work(struct slot_moves *moves);
 
 /* BEGIN and COMPLY; and READY, COMMIT and TAKE. */
 void import_begin(struct command_context *context, struct slot_moves *moves);
+/* ORIGIN: where in the source's stream the slots have their last state. */
+void import_note_origin(struct command_context *context, struct slot_moves *moves);
 void import_continue(struct command_context *context, struct slot_moves *moves,
                      enum move_word word);
 void imports_tick(struct slot_moves *moves);

@@ -61,6 +61,13 @@ void replication_new_history(struct replication *replication) {
     replication->has_confirmed = false;
 }
 
+void replication_renew_history(struct replication *replication) {
+    char parent[sizeof(replication->id)];
+    memcpy(parent, replication->id, sizeof(parent));
+    replication_new_history(replication);
+    lineage_note_fork(replication, parent, LINEAGE_WHOLE_PARENT);
+}
+
 void replication_name_node(struct replication *replication, struct bytes node_id) {
     ASSERT_PARKED();
     bytes_to_text(node_id, replication->node_id, sizeof(replication->node_id));
@@ -84,6 +91,7 @@ void replication_branch_history(struct replication *replication, const char *fre
         memcpy(replication->id, fresh_id, REPLICATION_ID_LEN);
     }
     replication_publish_history(replication);
+    lineage_note_fork(replication, replication->second_id, journal_offset(replication->journal));
     log_notice("Setting secondary replication ID to %s, valid up to offset: %lld. New replication "
                "ID is %s",
                replication->second_id, (long long)replication->second_offset, replication->id);
@@ -104,6 +112,7 @@ void replication_restore(struct replication *replication, const struct snapshot_
         memcpy(replication->second_id, from->id, sizeof(replication->second_id));
         replication->second_offset = (int64_t)from->offset + 1;
         journal_open_backlog(replication->journal);
+        lineage_note_fork(replication, from->id, from->offset);
     }
     replication_publish_history(replication);
 }

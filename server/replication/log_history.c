@@ -33,6 +33,8 @@ void replication_restore_from_log(struct replication *replication, bool will_fol
         .is_copy = will_follow && !note.has_own_writes,
         .can_continue = will_follow && note.has_offset && (unsigned)note.database < DATABASE_MAX,
     };
+    uint64_t end_offset = aof_loaded_end_offset(log_of(replication));
+    if (note.id[0] != '\0' && end_offset != 0) lineage_note_fork(replication, note.id, end_offset);
     // Replicas learn from the second id what the file lacks. They can't continue, since the backlog
     // begins later: an operator may have edited the file.
     if (!will_follow && note.has_offset && replication->log_history.next_offset > note.offset) {

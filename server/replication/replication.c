@@ -44,7 +44,7 @@ static void free_idle_backlog(struct replication *replication, uint64_t now_ms) 
     dispatch_exclusive_begin(replication->worker);
     if (atomic_load(&replication->downstream->served_count) == 0) {
         journal_close_backlog(replication->journal);
-        replication_new_history(replication);
+        replication_renew_history(replication);
         log_notice("Replication backlog freed after %llu seconds without connected replicas.",
                    (unsigned long long)ttl_s);
     }
@@ -224,6 +224,7 @@ static void destroy(struct command_modules *modules) {
     ASSERT(replication->downstream->replicas == NULL); // The network has closed all clients.
     pthread_mutex_destroy(&replication->own_writes.saving);
     pthread_mutex_destroy(&replication->upstream->deciding);
+    lineage_deinit(&replication->lineage);
     pthread_mutex_destroy(&replication->lock);
     mem_free(replication->upstream);
     mem_free(replication->downstream);

@@ -263,10 +263,11 @@ static bool set_purpose(struct command_context *context, uint32_t i, enum link_p
     return true;
 }
 
-/* The value names the slots that a snapshot is to have. The follower reads all that this release writes. */
+/* The value names the slots that a snapshot is to have; outside a cluster it has all keys. The follower
+ * reads all that this release writes. */
 static bool set_follower(struct command_context *context, uint32_t i) {
     struct replica *replica = replica_of(context);
-    if (context->session->kind != SESSION_NORMAL || context_modules(context)->cluster == NULL ||
+    if (context->session->kind != SESSION_NORMAL ||
         !slot_set_read(context->argv[i], &replica->peer.slots)) {
         reply_syntax_error(context->reply);
         return false;
@@ -389,8 +390,9 @@ static void replication_command_replconf(struct command_context *context) {
             return;
         }
         if (context_argument_is(context, i, "getack")) {
-            if (context->session->kind == SESSION_PRIMARY)
-                primary_link_note_getack(context_modules(context)->replication);
+            if (context->session->kind != SESSION_PRIMARY) return;
+            primary_link_note_getack(context_modules(context)->replication);
+            marks_read(context_modules(context)->replication, context->argv, context->argc);
             return;
         }
         if (context->session->kind == SESSION_PRIMARY) continue; // Words that we need not know.

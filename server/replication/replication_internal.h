@@ -15,6 +15,7 @@
 #include "server/base/rng.h"
 #include "server/journal/journal.h"
 #include "server/net/io/resp_client.h"
+#include "server/replication/lineage.h"
 #include "server/replication/replica/spool.h"
 #include "server/replication/replica/sync_line.h"
 #include "server/replication/replication.h"
@@ -240,6 +241,12 @@ struct replication_stats {
     _Atomic uint64_t output_bytes;
 };
 
+/* See lineage.h. Under the replication's lock. */
+struct lineage {
+    struct lineage_entry *entries[LINEAGE_MAX]; /* A ring. */
+    uint64_t count;
+};
+
 struct replication {
     struct command_modules *modules;
     struct replication_options *options;
@@ -276,6 +283,7 @@ struct replication {
     bool has_confirmed;
     struct own_writes own_writes;
     struct log_history log_history;
+    struct lineage lineage;
     /* True from the loss of the old data until the new data is complete. */
     _Atomic bool data_are_incomplete;
 
@@ -315,7 +323,17 @@ uint64_t replication_memory_limit(const struct replication *replication);
 uint64_t replicas_lag_max(const struct replication *replication);
 uint64_t replicas_configured_lag_max(const struct replication *replication);
 
+/* -- lineage.c -- */
+
+void lineage_add(struct replication *replication, const struct lineage_entry *entry);
+void lineage_deinit(struct lineage *lineage);
+/* The present history begins with the data that `parent` had at this offset. */
+void lineage_note_fork(struct replication *replication, const char *parent, uint64_t offset);
+
 /* -- history.c -- */
+
+/* As replication_new_history, for a primary that keeps all data of the old one. */
+void replication_renew_history(struct replication *replication);
 
 /* A new history: fresh id, no second one. Everything parked. */
 void replication_new_history(struct replication *replication);

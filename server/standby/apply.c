@@ -34,8 +34,15 @@ static const char *find_refusal(const struct command_context *context,
 void standby_set_positions(struct command_context *context, const struct slot_set *slots,
                            struct position position) {
     struct position *positions = databases_positions(context->databases);
-    SLOT_SET_FOR_EACH (slot, slots)
+    const struct cluster *cluster = context_modules(context)->cluster;
+    struct standby_epoch epoch = standby_epoch_of(databases_standby_epoch(context->databases));
+    // An installation outlasts a promotion.
+    STANDBY_INVARIANT(5, (epoch.role != STANDBY_ACTIVE && epoch.link == position.link) ||
+                             slot_set_contains(&cluster->standby.installing, slots));
+    SLOT_SET_FOR_EACH (slot, slots) {
+        STANDBY_INVARIANT(3, cluster_has_all_keys(cluster, slot));
         positions[slot] = position;
+    }
 }
 
 void standby_propagate_positions(struct command_context *context, const struct slot_set *slots) {
@@ -68,14 +75,13 @@ static void commit(struct command_context *context, const struct advance *advanc
         SLOT_SET_FOR_EACH (slot, &advance->slots)
             upkeep_delete_slot(context->worker, context, (uint16_t)slot, UINT32_MAX);
     standby_set_positions(context, &advance->slots, advance->next);
-    if (effects_run(context, effects, &db)) reply_ok(context->reply);
+    if (effects_run(context, &advance->slots, effects, &db)) reply_ok(context->reply);
     standby_propagate_positions(context, &advance->slots);
 }
 
-static bool needs_steps(const struct command_context *context, const struct slot_set *slots,
-                        uint64_t bytes) {
-    return bytes + standby_count_keys(context, slots) * DELETION_BYTES >
-           stage_step_bytes(context_modules(context));
+bool standby_needs_steps(const struct command_context *context, uint64_t key_count,
+                         uint64_t bytes) {
+    return bytes + key_count * DELETION_BYTES > stage_step_bytes(context_modules(context));
 }
 
 static bool is_exporting(const struct cluster *cluster, const struct slot_set *slots) {
@@ -102,7 +108,8 @@ void standby_command_apply(struct command_context *context) {
         return reply_syntax_error(context->reply);
     const char *refusal = find_refusal(context, &advance);
     bool has_steps = refusal == NULL && replaces &&
-                     needs_steps(context, &advance.slots, staged + argv[EFFECTS].len);
+                     standby_needs_steps(context, standby_count_keys(context, &advance.slots),
+                                         staged + argv[EFFECTS].len);
     if (has_steps && is_exporting(context_modules(context)->cluster, &advance.slots))
         refusal = "CONFLICT A slot is moving";
     struct stage *stage = NULL;

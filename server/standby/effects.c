@@ -7,6 +7,7 @@
 #include "server/dispatch/execution/foreign_effect.h"
 #include "server/dispatch/replay/origin.h"
 #include "server/standby/standby_internal.h"
+#include "server/upkeep/deletion.h"
 
 static const struct request_limits limits = {UINT64_MAX / 4, true};
 
@@ -48,6 +49,44 @@ static void resolve(const struct command_context *context, struct command_reques
                                                  effect->argc, &effect->container);
 }
 
+/* -- flushes, which empty just the batch's slots -- */
+
+static bool is_flush(const struct command_request *effect) {
+    return effect->argc == 1 && (bytes_equal_text(effect->argv[0], "FLUSHDB") ||
+                                 bytes_equal_text(effect->argv[0], "FLUSHALL"));
+}
+
+static bool flushes_all(const struct command_request *flush) {
+    return bytes_equal_text(flush->argv[0], "FLUSHALL");
+}
+
+/* The follower then copies the slots, and a copy can be installed in steps. */
+static bool is_too_long(const struct command_context *context, const struct slot_set *slots,
+                        const struct command_request *flush, uint32_t db) {
+    if (flushes_all(flush))
+        return standby_needs_steps(context, standby_count_keys(context, slots), 0);
+    const struct keyspace *keyspace = databases_whole_if_any(context->databases, db);
+    uint64_t count = 0;
+    SLOT_SET_FOR_EACH (slot, slots)
+        count += keyspace == NULL ? 0 : keyspace_slot_count(keyspace, (uint16_t)slot);
+    return standby_needs_steps(context, count, 0);
+}
+
+static void run_flush(struct command_context *context, const struct slot_set *slots,
+                      struct session *session, const struct command_request *flush) {
+    SLOT_SET_FOR_EACH (slot, slots) {
+        if (databases_slot_keys(context->databases, (uint16_t)slot) == 0) continue;
+        if (flushes_all(flush)) {
+            upkeep_delete_slot(context->worker, context, (uint16_t)slot, UINT32_MAX);
+        } else if (!upkeep_delete_in_database(context, session->db, (uint16_t)slot)) {
+            databases_positions(context->databases)[slot].state = POSITION_PARTIAL;
+            reply_error(&session->reply, "OOM The deletions of a flush do not fit into memory");
+        }
+    }
+}
+
+/* -- all effects -- */
+
 /* NULL, or why the effect can't run. */
 static const char *find_problem(const struct command_context *context, const struct slot_set *slots,
                                 struct command_request *effect, uint32_t *db) {
@@ -59,6 +98,8 @@ static const char *find_problem(const struct command_context *context, const str
                    ? NULL
                    : "the standby lacks this database: see cluster-databases";
     }
+    if (is_flush(effect))
+        return is_too_long(context, slots, effect, *db) ? "it deletes too many keys at once" : NULL;
     resolve(context, effect);
     if (effect->entry == NULL) return "the standby does not know it";
     const struct command *row = effect->entry->row;
@@ -97,8 +138,8 @@ bool effects_check(struct command_context *context, const struct slot_set *slots
     return text.len == 0;
 }
 
-static void run_effect(struct command_context *context, struct session *session,
-                       struct command_request *effect) {
+static void run_effect(struct command_context *context, const struct slot_set *slots,
+                       struct session *session, struct command_request *effect) {
     uint32_t errors = session->reply.error_count;
     uint64_t selected;
     if (is_select(effect, &selected)) {
@@ -110,6 +151,7 @@ static void run_effect(struct command_context *context, struct session *session,
                           redis_version_number(effect->argv[1]));
         return;
     }
+    if (is_flush(effect)) return run_flush(context, slots, session, effect);
     resolve(context, effect);
     effect->has_key = false; // The key was hashed before the SELECTs had run.
     dispatch_run_foreign(context, session, effect);
@@ -118,7 +160,8 @@ static void run_effect(struct command_context *context, struct session *session,
             POSITION_PARTIAL;
 }
 
-bool effects_run(struct command_context *context, struct bytes text, uint32_t *db) {
+bool effects_run(struct command_context *context, const struct slot_set *slots, struct bytes text,
+                 uint32_t *db) {
     struct command_batch ahead = {0}; // This batch prefetches the keys.
     struct buffer replies = {0};
     struct buffer error = {0};
@@ -133,7 +176,7 @@ bool effects_run(struct command_context *context, struct bytes text, uint32_t *d
     for (size_t need; text.len > 0 && command_batch_read(&ahead, context->worker, &session, text,
                                                          &limits, &need) == REQUEST_COMPLETE;) {
         for (uint32_t i = 0; i < ahead.count; i++) {
-            run_effect(context, &session, &ahead.commands[i]);
+            run_effect(context, slots, &session, &ahead.commands[i]);
             text = bytes_from(text, ahead.commands[i].wire.len);
         }
         command_batch_end(&ahead);

@@ -96,7 +96,7 @@ static bool add_new_keys(struct command_context *context, struct stage *stage) {
     if (mapping != NULL) buffer_deinit(&commands);
     size_t count;
     bool has_run = effects_check(context, &stage->advance.slots, text, stage->db, &count) &&
-                   effects_run(context, text, &stage->db);
+                   effects_run(context, &stage->advance.slots, text, &stage->db);
     spill_mapping_destroy(mapping);
     buffer_deinit(&commands);
     return has_run;
@@ -110,6 +110,9 @@ static bool take_step(struct command_context *context, struct stage *stage) {
         reply_error(context->reply, conflict);
         return false;
     }
+    const struct standby_state *state = &context_modules(context)->cluster->standby;
+    STANDBY_INVARIANT(8, state->guards_slots &&
+                             slot_set_contains(&state->installing, &advance->slots));
     context->sees_expired = true;
     stage->has_old_keys = stage->has_old_keys && delete_old_keys(context, &advance->slots);
     if (stage->has_old_keys) stage->used_ms = clock_monotonic_ms();

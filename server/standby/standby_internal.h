@@ -19,7 +19,8 @@ bool effects_check(struct command_context *context, const struct slot_set *slots
                    uint32_t db, size_t *out_count);
 /* Runs checked effects. A write that fails leaves its slot incomplete, and the others go on. False
  * after the reply that says so. */
-bool effects_run(struct command_context *context, struct bytes text, uint32_t *db);
+bool effects_run(struct command_context *context, const struct slot_set *slots, struct bytes text,
+                 uint32_t *db);
 
 /* -- apply.c -- */
 
@@ -27,6 +28,8 @@ bool effects_run(struct command_context *context, struct bytes text, uint32_t *d
 const char *advance_find_conflict(const struct command_context *context,
                                   const struct advance *advance);
 uint64_t standby_count_keys(const struct command_context *context, const struct slot_set *slots);
+/* Whether one step would stop the node for too long: it deletes these keys, and adds these bytes. */
+bool standby_needs_steps(const struct command_context *context, uint64_t key_count, uint64_t bytes);
 void standby_set_positions(struct command_context *context, const struct slot_set *slots,
                            struct position position);
 void standby_propagate_positions(struct command_context *context, const struct slot_set *slots);
@@ -78,3 +81,11 @@ bool install_begin(struct command_context *context, struct stage *stage,
                    const struct advance *advance);
 uint64_t install_continue(struct command_modules *modules); /* A module_task. */
 void standby_command_install(struct command_context *context);
+
+/* -- lineage_command.c -- */
+
+void standby_command_lineage(struct command_context *context);
+
+/* -- results.c -- */
+
+void results_note_write(struct command_context *context); /* The hook after_write_of_keys. */

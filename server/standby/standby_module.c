@@ -149,6 +149,7 @@ static void help(struct command_context *context) {
         "EPOCH <expected> <epoch> [<tag>]",
         "FORWARD",
         "INSTALL",
+        "LINEAGE <known>",
         "POSITIONS <positions>",
         "STAGE <tag> <stage> <offset> <bytes>",
         "STATUS [<tag>]",
@@ -171,6 +172,7 @@ static const struct argument stage_arguments[] = {
     TEXT("tag"), TEXT("stage"), TEXT("offset"), TEXT("bytes"), {.name = NULL}};
 static const struct argument epoch_arguments[] = {
     TEXT("expected"), TEXT("epoch"), OPTIONAL("tag"), {.name = NULL}};
+static const struct argument lineage_arguments[] = {TEXT("known"), {.name = NULL}};
 static const struct argument positions_arguments[] = {TEXT("positions"), {.name = NULL}};
 static const struct argument status_arguments[] = {OPTIONAL("tag"), {.name = NULL}};
 
@@ -256,6 +258,19 @@ static const struct command subcommands[] = {
         .complexity = "O(N) in the size of a key.",
     },
     {
+        .name = "lineage",
+        .arity = 3,
+        .group = GROUP_SERVER,
+        .class = COMMAND_CLASS_CLIENT,
+        .flags = INTERNAL | COMMAND_NO_MULTI | COMMAND_STALE,
+        .container = "standby",
+        .handler = standby_command_lineage,
+        .since = "8.0.0",
+        .summary = "Returns the forks and moves that have led to the node's data.",
+        .complexity = "O(N) in the slots.",
+        .arguments = lineage_arguments,
+    },
+    {
         .name = "positions",
         .arity = 3,
         .group = GROUP_SERVER,
@@ -316,6 +331,7 @@ struct sample {
     const char *role;
     double lag_seconds;
     uint32_t incomplete_slots;
+    uint32_t halted_slots;
 };
 
 static void read_standby(void *state, struct metric_samples *out) {
@@ -331,10 +347,12 @@ static void read_standby(void *state, struct metric_samples *out) {
     uint64_t oldest_ms = UINT64_MAX;
     for (uint16_t slot = 0; slot < SLOT_COUNT; slot++) {
         if (!cluster_has_slot(databases, slot)) continue;
-        if (positions != NULL && position_is_complete(&positions[slot], current.link))
-            oldest_ms = min_u64(oldest_ms, positions[slot].time_ms);
-        else
+        if (positions == NULL || !position_is_complete(&positions[slot], current.link)) {
             sample->incomplete_slots++;
+            continue;
+        }
+        oldest_ms = min_u64(oldest_ms, positions[slot].time_ms);
+        sample->halted_slots += positions[slot].state == POSITION_HALTED;
     }
     if (oldest_ms == UINT64_MAX && sample->incomplete_slots > 0)
         oldest_ms = cluster->standby.since_ms;
@@ -355,6 +373,10 @@ static const struct metric rows[] = {
     {.name = "standby_incomplete_slots",
      .value = METRIC_VALUE(struct sample, incomplete_slots),
      .help = "Slots of the shard that lack a whole copy from the source."},
+    {.name = "standby_halted_slots",
+     .value = METRIC_VALUE(struct sample, halted_slots),
+     .help =
+         "Slots of the shard whose data the source has lost. The link has halted to keep them."},
     METRIC_END,
 };
 
@@ -368,6 +390,11 @@ static const struct metric_group group = {
 
 static const struct metric_group *const groups[] = {&group, NULL};
 
+static bool create(struct command_modules *modules, struct start_error *error UNUSED) {
+    modules->after_write_of_keys = results_note_write;
+    return true;
+}
+
 static void destroy(struct command_modules *modules) {
     while (modules->cluster != NULL && modules->cluster->standby.stages != NULL)
         stage_remove(modules->cluster, modules->cluster->standby.stages);
@@ -378,5 +405,6 @@ const struct module standby_module = {
     .commands = (const struct command *const[]){commands, NULL},
     .metrics = (const struct module_metrics[]){{groups, MODULE_STATE(cluster)}, {.groups = NULL}},
     .tasks = (const struct module_task[]){{.run = install_continue}, {.run = NULL}},
+    .create = create,
     .destroy = destroy,
 };

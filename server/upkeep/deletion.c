@@ -108,6 +108,20 @@ uint32_t upkeep_delete_slot(struct dispatch_worker *worker, struct command_conte
     return count;
 }
 
+bool upkeep_delete_in_database(struct command_context *command, uint32_t db, uint16_t slot) {
+    const struct deletion deletion = {command->worker, command, slot, false};
+    struct keyspace *keyspace = databases_keyspace_if_any(command->databases, db, slot);
+    if (keyspace == NULL || keyspace_slot_count(keyspace, slot) == 0) return true;
+    const struct table *table = keyspace_table(keyspace, slot);
+    uint32_t count = table->count;
+    struct record **records = table_list(table, keyspace_hasher(keyspace));
+    bool fits = effects_fit(&deletion, records, count);
+    for (uint32_t i = 0; fits && i < count; i++)
+        drop_for(&deletion, keyspace, records[i]);
+    mem_free(records);
+    return fits;
+}
+
 bool upkeep_delete_key(struct dispatch_worker *worker, uint32_t db, struct bytes name) {
     struct databases *databases = databases_of(worker);
     struct session session = {.kind = SESSION_NORMAL, .db = db};

@@ -12,5 +12,9 @@
  * With a `command`, the deletions are its effects. With NULL, dispatch_end_changes must follow. */
 uint32_t upkeep_delete_slot(struct dispatch_worker *worker, struct command_context *command,
                             uint16_t slot, uint32_t max);
+/* As the command's effects, all keys that one database has in a slot. False: the effects do not fit into
+ * memory, and nothing is deleted. */
+MUST_USE bool upkeep_delete_in_database(struct command_context *command, uint32_t db,
+                                        uint16_t slot);
 /* One key. False: there was none. */
 bool upkeep_delete_key(struct dispatch_worker *worker, uint32_t db, struct bytes name);

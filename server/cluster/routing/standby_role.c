@@ -63,6 +63,26 @@ static void log_switchover(enum standby_role role) {
     if (advice != NULL) log_notice("A switchover has begun, and is undecided for now. %s", advice);
 }
 
+/* Invariant 6: a follower must not take such a slot for one that has moved here. */
+static void find_assigned(struct cluster *cluster) {
+    struct databases *databases = cluster->made_of.databases;
+    struct standby_state *state = &cluster->standby;
+    struct slot_set expected;
+    databases_find_label(databases, SLOT_LABEL_IMPORTING, &expected);
+    for (uint16_t slot = 0; slot < SLOT_COUNT; slot++) {
+        const struct route *route = databases_slot(databases, slot)->route;
+        bool is_mine = route != NULL && route->owner != NULL && route->owner->is_me;
+        if (!is_mine)
+            slot_set_remove(&state->assigned, slot);
+        else if (state->has_routes && !slot_set_has(&state->expected, slot))
+            slot_set_add(&state->assigned, slot);
+        if (cluster_has_slot(databases, slot) || (route != NULL && route->is_open))
+            slot_set_add(&expected, slot);
+    }
+    state->expected = expected;
+    state->has_routes = true;
+}
+
 void standby_role_follow(struct cluster *cluster, struct dispatch_worker *worker, uint64_t epoch) {
     struct databases *databases = cluster->made_of.databases;
     bool was_standby = databases_are_standby(databases);
@@ -71,6 +91,7 @@ void standby_role_follow(struct cluster *cluster, struct dispatch_worker *worker
     bool is_standby = databases_are_standby(databases);
     if (is_standby != was_standby) change_role(cluster, worker, is_standby);
     if (is_standby && cluster->is_primary) drop_positions(cluster);
+    find_assigned(cluster);
 }
 
 void standby_role_update_guard(struct cluster *cluster) {

@@ -11,6 +11,11 @@ struct standby_state {
     bool guards_slots;          /* Commands must check for incomplete slots: invariant 8. */
     const void *home;           /* For dispatcher_set_home. */
     struct stage *stages;       /* Of server/standby. */
+
+    /* For the followers of this node. */
+    bool has_routes;
+    struct slot_set expected; /* Slots of this shard, and those whose keys are on their way here. */
+    struct slot_set assigned; /* Slots that this node has got without their keys. */
 };
 
 /* After the routes: refuses or allows writes, and drops the positions of slots that are not all here. */

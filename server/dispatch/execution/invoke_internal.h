@@ -121,6 +121,9 @@ static inline uint64_t invoke_handler(struct command_context *context) {
         monitor_feed(worker, context);
     if (UNLIKELY(session->tracking != NULL)) tracking_note_read(worker, context, session);
     if (is_its_own_effect(context)) invoke_add_own_effect(context);
+    if (UNLIKELY(context->key_count > 1) && context->is_journaled && context->changes > 0 &&
+        worker->dispatcher->modules->after_write_of_keys != NULL)
+        worker->dispatcher->modules->after_write_of_keys(context);
     worker->stats.changes += context->changes;
     if (UNLIKELY(session->reply.error_count != errors_answered))
         invoke_count_failure(context, worker->stats.errors != errors_counted);

@@ -210,6 +210,10 @@ void cluster_command_syncslots(struct command_context *context) {
     } else if (argc == 3 && context_argument_is(context, 2, "FEATURES")) {
         bool knows = replication_all_know_vrestore(context_modules(context)->replication);
         reply_simple(context->reply, knows ? MOVE_FEATURE_VRESTORE : "none");
+    } else if (argc == 3 && context_argument_is(context, 2, "ORIGIN")) {
+        reply_ok(context->reply); // The source asks whether this release knows the word.
+    } else if (argc == 6 && context_argument_is(context, 2, "ORIGIN")) {
+        import_note_origin(context, moves);
     } else if (argc == 5 && context_argument_is(context, 2, "READY")) {
         import_continue(context, moves, MOVE_WORD_READY);
     } else if (argc == 5 && context_argument_is(context, 2, "COMMIT")) {

@@ -9,6 +9,7 @@
 #include "server/base/ledger.h"
 #include "server/base/log.h"
 #include "server/base/mem.h"
+#include "server/base/number.h"
 #include "server/base/pressure/pressure.h"
 #include "server/cluster/confirmation.h"
 #include "server/cluster/io/node_client.h"
@@ -18,6 +19,7 @@
 #include "server/migration/migration_internal.h"
 #include "server/migration/stream/slot_pace.h"
 #include "server/net/network.h"
+#include "server/replication/lineage.h"
 #include "server/replication/replication.h"
 #include "server/resp/request.h"
 #include "server/sharing/sharing.h"
@@ -55,6 +57,7 @@ struct slot_export {
     uint64_t due_number;     /* with this argument. */
     bool is_requested;       /* By the target. */
     bool knows_own_commands; /* The target and its replicas can take any value in steps. */
+    bool tells_origin;       /* This node has a follower, and the target knows ORIGIN. */
     bool is_slowing;         /* Writers wait for the target. */
 };
 
@@ -335,6 +338,40 @@ static void ask_features(struct slot_export *export) {
                            on_features, export);
 }
 
+/* -- where a follower changes streams -- */
+
+static struct replication *replication_of(const struct slot_export *export) {
+    return export->moves->cluster->made_of.modules->replication;
+}
+
+/* A target that refuses the second ORIGIN refuses the grant, too, which ends the move. */
+static void on_origin(void *arg, const struct reply *reply) {
+    struct slot_export *export = arg;
+    export->tells_origin = reply->kind != REPLY_ERROR;
+}
+
+/* An older release answers with an error, which after BEGIN would end the move. */
+static void offer_origin(struct slot_export *export) {
+    if (!replication_is_followed(replication_of(export))) return;
+    resp_client_send_words(export->client,
+                           (const char *const[]){"CLUSTER", "SYNCSLOTS", "ORIGIN", NULL}, on_origin,
+                           export);
+}
+
+/* The slots' clients wait, so the present offset lies behind their last write. */
+static void send_origin(struct slot_export *export) {
+    struct lineage_entry entry;
+    char history[NUMBER_TEXT_MAX];
+    char offset[NUMBER_TEXT_MAX];
+    replication_name_parent(replication_of(export), &entry);
+    snprintf(history, sizeof(history), "%llu", (unsigned long long)entry.parent);
+    snprintf(offset, sizeof(offset), "%llu", (unsigned long long)entry.parent_offset);
+    resp_client_send_words(export->client,
+                           (const char *const[]){"CLUSTER", "SYNCSLOTS", "ORIGIN",
+                                                 export->move->name, history, offset, NULL},
+                           on_origin, export);
+}
+
 /* -- the words of CLUSTER SYNCSLOTS -- */
 
 static void on_reply(void *arg, const struct reply *reply) {
@@ -372,6 +409,7 @@ static void send_word(struct slot_export *export) {
     export->due_word = MOVE_WORD_NONE;
     if (word == MOVE_WORD_READY && slot_stream_state(export->stream).has_own_commands)
         ask_features(export);
+    if (export->core.phase == EXPORT_GRANTED && export->tells_origin) send_origin(export);
     if (begins)
         snprintf(argument, sizeof(argument), "%.40s", move->source.text);
     else
@@ -475,6 +513,7 @@ static void connect_target(struct slot_export *export) {
         resp_client_send_encoded(export->client, buffer_view(&functions), on_functions, export);
     buffer_deinit(&functions);
     ask_features(export);
+    offer_origin(export);
 }
 
 static struct slot_export *export_create(struct slot_moves *moves, const struct slot_set *slots,

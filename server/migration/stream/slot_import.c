@@ -5,6 +5,7 @@
 #include "server/base/number.h"
 #include "server/cluster/answers.h"
 #include "server/migration/migration_internal.h"
+#include "server/replication/lineage.h"
 #include "server/replication/replication.h"
 #include "server/waiting/session_host.h"
 
@@ -15,9 +16,10 @@ struct slot_import {
     struct slot_move *move;
     struct move core;
     uint64_t session_id;
-    uint64_t ready_offset;    /* Of the stream at the first READY. */
-    uint32_t harmless_errors; /* The session's error count while no change has been refused. */
-    bool keeps_connection;    /* At its end: the source waits for a reply. */
+    struct lineage_entry origin; /* Its parent is 0 unless the source has a follower. */
+    uint64_t ready_offset;       /* Of the stream at the first READY. */
+    uint32_t harmless_errors;    /* The session's error count while no change has been refused. */
+    bool keeps_connection;       /* At its end: the source waits for a reply. */
 };
 
 static struct slot_import *find(const struct slot_moves *moves, struct bytes name) {
@@ -39,6 +41,8 @@ static void finish(struct slot_moves *moves, struct slot_import *import,
         link = &(*link)->next;
     *link = import->next;
     move_note_end(import->move, end);
+    if (end->outcome == MOVE_OUTCOME_DONE && import->origin.parent != 0)
+        replication_note_move(moves->cluster->made_of.modules->replication, &import->origin);
     if (import->move->is_requested) request_ended(moves, import->move);
     mem_free(import);
     moves_update_admission(moves);
@@ -269,6 +273,21 @@ void import_begin(struct command_context *context, struct slot_moves *moves) {
     session->kind = SESSION_IMPORTER;
     import->core = (struct move){.peer = source, .slots = slots};
     step_and_reply(context, moves, import, (struct move_input){.type = MOVE_INPUT_START});
+}
+
+/* -- ORIGIN name history offset -- */
+
+void import_note_origin(struct command_context *context, struct slot_moves *moves) {
+    struct slot_import *import = find(moves, context->argv[3]);
+    struct lineage_entry origin;
+    if (import == NULL || import->session_id != context->session->id || context->in_transaction ||
+        !number_parse_u64(context->argv[4], &origin.parent) ||
+        !number_parse_u64(context->argv[5], &origin.parent_offset))
+        return reply_syntax_error(context->reply);
+    origin.slots = import->core.slots;
+    replication_expect_move(context_modules(context)->replication, &origin);
+    import->origin = origin;
+    reply_ok(context->reply);
 }
 
 /* -- READY name ms, COMMIT name id, TAKE name epoch -- */

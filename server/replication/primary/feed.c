@@ -371,7 +371,7 @@ static void open_backlog(struct replication *replication) {
     if (!journal_has_backlog(replication->journal)) {
         // Earlier changes were not kept in the backlog, so nobody may continue from an older
         // offset.
-        if (!atomic_load(&replication->is_replica)) replication_new_history(replication);
+        if (!atomic_load(&replication->is_replica)) replication_renew_history(replication);
         log_history_open_backlog(replication);
         log_notice("Replication backlog created, my new replication IDs are '%s' and '%s'",
                    replication->id, replication->second_id);
@@ -390,20 +390,6 @@ void replication_begin_stream(struct replication *replication) {
     pthread_mutex_unlock(&replication->lock);
     journal_forget_database(replication->journal);
     replication_ask_acks(replication);
-}
-
-void replication_note_open_slot(struct replication *replication, struct bytes slot) {
-    const struct bytes argv[] = {BYTES_LITERAL("REPLCONF"), BYTES_LITERAL("GETACK"),
-                                 BYTES_LITERAL("*"), BYTES_LITERAL("OPENS"), slot};
-    struct buffer entry = {0};
-    if (!atomic_load(&replication->downstream->has_had_follower) ||
-        atomic_load(&replication->is_replica) ||
-        dispatcher_writes_paused(replication->modules->dispatcher) ||
-        !journal_has_backlog(replication->journal))
-        return;
-    request_append(&entry, argv, ARRAY_COUNT(argv));
-    journal_append_raw(replication->journal, buffer_view(&entry));
-    buffer_deinit(&entry);
 }
 
 void replica_ask_full(struct replica *replica) {

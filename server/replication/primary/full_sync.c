@@ -305,7 +305,8 @@ static void begin_for_links(struct replication *replication, enum sync_way way) 
         .done = done_transfer,
         .state = transfer,
         .unreadable = way == SYNC_OF_SLOTS ? 0 : ~(1u << way),
-        .slots = way == SYNC_OF_SLOTS ? gather_slots(transfer) : NULL,
+        .slots = way == SYNC_OF_SLOTS && replication->modules->is_cluster ? gather_slots(transfer)
+                                                                          : NULL,
     };
     // The writers wait for the lock below before they pass on the first bytes, so no replica misses
     // any.

@@ -388,3 +388,8 @@ void back_pressure_note_read(struct replica *replica, uint64_t now_ms);
 bool back_pressure_spares(struct replica *replica);
 /* It is dropped for its lag. Own worker. */
 void back_pressure_note_drop(const struct replica *replica);
+
+/* -- marks.c -- */
+
+/* On a replica, for each REPLCONF GETACK of the stream: it will tell followers of a move, too. */
+void marks_read(struct replication *replication, const struct bytes *argv, uint32_t argc);
