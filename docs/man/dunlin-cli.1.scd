@@ -315,7 +315,8 @@ _standby_ and _source_ are each a _host:port_. *-a*, *--user* and the TLS option
 _docs/guides/standby.md_.
 
 *--cluster follow* _standby_ --cluster-from _source_
-	Copy the source cluster into the standby, then apply its writes until stopped. It must reach every node of the source,
+	Copy the source into the standby, then apply its writes until stopped. The source is a cluster, one server or a
+	sentinel; several addresses are divided by commas. It must reach every node of the source,
 	and one address of the standby. The status is 0 after a promotion, and 1 when it refuses the target or halts.
 
 *--cluster switchover* _standby_ [--cluster-wait _seconds_] [--cluster-ignore-memory]
@@ -326,7 +327,13 @@ _docs/guides/standby.md_.
 	End the link for good, and let the standby take writes. Say up to which time its data is complete. It refuses a
 	partial copy without *--cluster-force*, and names its slots.
 
-With *--plan* these three check and show their steps, and change nothing.
+*--cluster accept-loss* _standby_
+	End a halt: the next follower overwrites the halted slots with what the source has now.
+
+*--cluster copy-back* _standby_ --cluster-from _source_ [--cluster-restore-on-conflict fail|skip|replace]
+	End a halt: write the keys of the halted slots to the source.
+
+With *--plan* these five check and show their steps, and change nothing.
 
 The options of *follow*:
 
@@ -336,6 +343,12 @@ The options of *follow*:
 *--cluster-replace*
 	Overwrite a target that has other data, was promoted, or whose link has halted. Give it once by hand, never in a service.
 	It says how many keys it deletes, and asks at a terminal.
+
+*--cluster-accept-loss*
+	For a cache: follow a source that has lost data, and never halt.
+
+*--cluster-from-master* _name_, *--cluster-from-sentinel-pass* _password_
+	The group's name, if the sentinels watch several, and their password, if it is not the source's.
 
 *--cluster-keep-users*
 	Leave the standby's users as they are.
@@ -353,6 +366,9 @@ The options of *follow*:
 
 *DUNLINCLI_AUTH*, *DUNLINCLI_USER*
 	Password, and the user whom it belongs to.
+
+*DUNLINCLI_FROM_SENTINEL_AUTH*
+	Password of the sentinels that *--cluster-from* names.
 
 *DUNLINCLI_FROM_AUTH*
 	As *--cluster-from-pass*.

@@ -1601,4 +1601,4 @@ spec:
               configMap: {name: dunlin, defaultMode: 0555}
             - name: auth
               secret: {secretName: "dunlin", defaultMode: 0440, optional: false}
-# sha256 848f92ac638b44c4b67bda5cbc755a0ba784bb2498762e6002cccadbc7cb9262
+# sha256 2e8f3e97aef6775f700c6586f89a5c6fc4b28babd1fd9ca853fb30776a4bb640

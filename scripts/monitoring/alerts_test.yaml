@@ -537,3 +537,15 @@ tests:
             exp_annotations:
               summary: "The standby bad has slots without a complete copy."
               runbook: docs/operations/alerts.md#a-standby-falls-behind
+  - interval: 1m
+    input_series:
+      - {series: 'dunlin_standby_halted_slots{job="bad",instance="a"}', values: 0x4 5461}
+      - {series: 'dunlin_standby_halted_slots{job="good",instance="a"}', values: 0x5}
+    alert_rule_test:
+      - alertname: DunlinStandbyHalted
+        eval_time: 5m
+        exp_alerts:
+          - exp_labels: {severity: critical, job: bad}
+            exp_annotations:
+              summary: "The standby bad has halted, since its source has lost data."
+              runbook: docs/operations/runbooks.md#a-standby-has-halted

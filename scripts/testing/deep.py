@@ -91,6 +91,8 @@ def together(stage: Stage) -> None:
 def standby(stage: Stage, rounds: int = STANDBY_ROUNDS) -> None:
     if stage.build(PLAIN, *PROGRAMS):
         stage.check(sys.executable, 'tests/standby/run.py', '--rounds', str(rounds), DUNLIN_BUILD=PLAIN.folder)
+        stage.check(sys.executable, 'tests/standby/run.py', '--rounds', str(rounds // 4), '--shape', 'sentinel',
+                    DUNLIN_BUILD=PLAIN.folder)
 
 
 def stress(stage: Stage) -> None:

@@ -42,12 +42,15 @@ def mount_pod(folder, *settings):
     ([], 'follow --cluster-replace', f'near, {FOLLOW} {FROM} --cluster-replace'),
     ([AUTH, 'standby.auth.user=u,standby.auth.passwordKey=other,standby.keepUsers=true,standby.buffer=1G'], 'follow',
      f'near,a b --user u {FOLLOW} --cluster-keep-users --cluster-from dunlin:6379 --cluster-buffer 1000000000'),
+    (['standby.acceptLoss=true'], 'follow', f'near, {FOLLOW} --cluster-accept-loss {FROM}'),
+    ([], 'copy-back', f'near, {FOLLOW.replace("follow", "copy-back")} {FROM}'),
     ([TLS], 'follow', f'near, --tls --cacert ./standby-tls/ca.crt {FOLLOW} --cluster-from-plain {FROM}'),
     ([SOURCE_TLS], 'follow', f'near, {FOLLOW} --cluster-from-tls --cluster-from-cacert ./tls/ca.crt '
                              f'--cluster-from-cert ./tls/tls.crt --cluster-from-key ./tls/tls.key {FROM}'),
     ([AUTH, TLS, 'standby.tls.existingSecret=near-tls,standby.tls.serverName=n'], 'switchover',
      ',far --tls --cacert ./standby-tls/ca.crt --sni n --cert ./standby-tls/tls.crt --key ./standby-tls/tls.key '
-     '--cluster switchover standby.test:7000')], ids=['plain', 'user', 'standby-tls', 'source-tls', 'switchover'])
+     '--cluster switchover standby.test:7000')],
+    ids=['plain', 'user', 'cache', 'copy-back', 'standby-tls', 'source-tls', 'switchover'])
 def test_each_side_gets_its_own_password_and_certificates(tmp_path, settings, words, call):
     subprocess.run(['sh', 'standby', *words.split()], check=True, timeout=60, **mount_pod(tmp_path, *settings))
     assert (tmp_path / 'calls').read_text() == call + '\n'
@@ -72,7 +75,8 @@ def test_the_follower_is_off_by_default_and_restarts_no_server():
 
 
 def test_an_address_is_enough_with_the_values_of_an_earlier_chart():
-    absent = [f'standby.{name}=null' for name in ('auth', 'tls', 'buffer', 'keepUsers', 'scratchVolume', 'resources')]
+    absent = [f'standby.{name}=null' for name in (
+        'auth', 'tls', 'buffer', 'keepUsers', 'acceptLoss', 'scratchVolume', 'resources')]
     assert find(render(STANDBY, *absent), 'Deployment') == find(render(STANDBY), 'Deployment')
 
 

@@ -1,15 +1,18 @@
 #!/usr/bin/python3
 """Faults and reshards on both sides of a standby link and on the link, under writes.
 
-The source has 3 + 3 nodes, and the standby 2 + 2, with a round trip of 50 ms. Each write is a script that changes all keys of a
-slot by a counter, so a state of the source can be recognised. After each round the clusters must be equal. A slot that a
-promotion calls complete must be such a state, and no older than it says. A switchover must keep each acknowledged write.
+The source has 3 + 3 nodes, or is one server, or a group under sentinels. The standby has 2 + 2, behind a round trip of 50 ms.
+Each write is a script that changes all keys of a slot by a counter, so a state of the source can be recognised. After each round
+the clusters must be equal. A slot that a promotion calls complete must be such a state, and no older than it says. A switchover
+must keep each acknowledged write.
+After a lost shard or a power cut the link must halt, and the standby keep what it had. No other fault may halt it.
 """
 import argparse
 import contextlib
 import json
 import pathlib
 import random
+import shutil
 import sys
 import threading
 import time
@@ -18,8 +21,9 @@ sys.path.append(str(pathlib.Path(__file__).resolve().parents[1] / 'system'))
 
 import harness  # noqa: E402
 from harness import wait_for  # noqa: E402
-from resp import Closed, ClusterClient, ReplyError, slot_of  # noqa: E402
-from standby_pair import Pair, make_cluster, move_slot  # noqa: E402
+from resp import Closed, ClusterClient, Connection, ReplyError, slot_of  # noqa: E402
+from standby_pair import Pair, make_cluster, move_slot, picture  # noqa: E402
+from standby_sources import Group, Server  # noqa: E402
 
 TAGS = [f't{n}' for n in range(12)]
 NAMES = ['n', 'list', 'hash', 'set', 'zset', 'stream', 'timed', 'hll']
@@ -35,7 +39,14 @@ redis.call('JSON.NUMINCRBY', KEYS[9], '$', 1) redis.call('ARRING', KEYS[10], 5, 
 redis.call('CMS.INCRBY', KEYS[12], 'n', 1) return n"""
 READ = """return {redis.call('GET', KEYS[1]), redis.call('LRANGE', KEYS[2], 0, -1), redis.call('HGET', KEYS[3], 'sum'),
 redis.call('SMEMBERS', KEYS[4]), redis.call('ZSCORE', KEYS[5], 'n'), redis.call('GET', KEYS[7])}"""
-NO_ANSWER = (OSError, Closed, ReplyError, KeyError)
+NO_ANSWER = (OSError, Closed, ReplyError, LookupError)
+# For a source that is no cluster. The number of keys stays, since a restarted Redis with fewer keys halts the link.
+ACROSS_SLOTS = """redis.call('SELECT', 1)
+redis.call('LPUSH', 'jobs', ARGV[1], 0) redis.call('RPOPLPUSH', 'jobs', 'working') redis.call('LTRIM', 'jobs', 0, 9)
+redis.call('LTRIM', 'working', 0, 9) redis.call('SET', 'draft', ARGV[1]) redis.call('RENAME', 'draft', 'page')
+redis.call('MSET', 'x', ARGV[1], 'y', ARGV[1])"""
+OPTIONS = {'appendonly': 'yes', 'repl-ping-replica-period': 1}
+CLUSTER_OPTIONS = {'cluster-node-timeout': 3000, 'cluster-allow-replica-migration': 'no', 'shutdown-timeout': 1, **OPTIONS}
 
 
 def run_script(client, script, tag, names, *arguments):
@@ -50,8 +61,23 @@ def read_state(client, tag):
     return n
 
 
-def connect(cluster):
-    return contextlib.closing(ClusterClient([random.choice(cluster.running()).port]))
+class PlainClient(Connection):
+    def call(self, *words, key=None):
+        return super().call(*words)
+
+
+def is_cluster(servers):
+    return not isinstance(servers, (Server, Group))
+
+
+def connect(servers):
+    if not is_cluster(servers):
+        return PlainClient(servers.primaries()[0].port)
+    return contextlib.closing(ClusterClient([random.choice(servers.running()).port]))
+
+
+def manage(verb, *words):
+    harness.run(harness.DUNLIN_CLI, '--cluster', verb, *words, '--cluster-yes')
 
 
 class Trial:
@@ -67,6 +93,8 @@ class Trial:
                     tag = random.choice(TAGS)
                     n = run_script(writer, WRITE, tag, self.names, random.random())
                     self.acknowledged.append((tag, n, time.time()))
+                    if not is_cluster(source):
+                        writer.call('EVAL', ACROSS_SLOTS, 0, n)
                     try:
                         with contextlib.suppress(*NO_ANSWER):
                             read_state(reader, random.choice(TAGS))
@@ -89,6 +117,8 @@ class Trial:
     # -- faults of one side --
 
     def fail_over(self, cluster):
+        if isinstance(cluster, Group):
+            return cluster.fail_over()
         replica = cluster.replica_of(self.rng.choice(cluster.primaries()))
         replica.call('CLUSTER', 'FAILOVER')
         wait_for(lambda: replica.role() == 'master', 'the replica has taken over')
@@ -97,7 +127,7 @@ class Trial:
         primary = self.rng.choice(cluster.primaries())
         replica = cluster.replica_of(primary)
         primary.kill()
-        if len(cluster.nodes) > 4:  # Two shards have no majority without one of them.
+        if len(cluster.nodes) > 4 or isinstance(cluster, Group):  # Two shards have no majority without one of them.
             wait_for(lambda: replica.role() == 'master', 'the replica has taken over', 60)
         primary.start()
 
@@ -110,12 +140,68 @@ class Trial:
         can_be_atomic = self.is_dunlin or cluster is self.pair.standby
         move_slot(cluster, slot_of(self.rng.choice(TAGS)), can_be_atomic and self.rng.random() < 0.5, midway)
 
+    def restart_sentinel(self, group):
+        sentinel = self.rng.choice(group.sentinels)
+        sentinel.kill()
+        time.sleep(0.5)
+        group.start_sentinel(sentinel)
+
+    def faults_of(self, servers):
+        if isinstance(servers, Server):
+            return [self.restart]
+        others = [self.move, self.move] if is_cluster(servers) else [self.restart_sentinel]
+        return [self.fail_over, self.kill_primary, self.restart, *others]
+
+    # -- losses of the source: each prepares, yields, loses data, yields, and repairs --
+
+    def cut_power(self, source):
+        """All nodes start from the files that they had a moment ago."""
+        for node in source.nodes:
+            for path in pathlib.Path(node.folder).glob('appendonly*'):
+                (shutil.copytree if path.is_dir() else shutil.copy)(path, path.with_name('old-' + path.name))
+        with connect(source) as client:
+            for tag in TAGS:
+                client.call('SET', f'{{{tag}}}late{self.rng.random()}', 1)
+        self.pair.wait_current()
+        yield
+        for node in source.nodes:
+            node.kill()
+        for node in source.nodes:
+            for old in pathlib.Path(node.folder).glob('old-*'):
+                path = old.with_name(old.name.removeprefix('old-'))
+                shutil.rmtree(path, ignore_errors=True)
+                old.replace(path)
+            node.start()
+        yield
+
+    def lose_shard(self, source):
+        yield
+        primary = source.owner_of(slot_of(self.rng.choice(TAGS)))
+        lost = {node.id: node for node in (primary, source.replica_of(primary))}
+        for node in lost.values():
+            node.kill()
+            source.nodes.remove(node)
+        wait_for(lambda: all(node.cluster_info()['cluster_slots_fail'] != '0' for node in source.nodes), 'the shard has failed')
+        manage('fix', self.pair.seed(), '--cluster-fix-with-unreachable-masters', '--cluster-fix-coverage')
+        yield
+        for node in source.nodes:
+            for node_id in lost:
+                with contextlib.suppress(ReplyError):  # Another node may have told it.
+                    node.call('CLUSTER', 'FORGET', node_id)
+        source.wait_ok()
+        new, replica = (self.pair.lab.cluster_node(CLUSTER_OPTIONS, binary=primary.binary) for _ in lost)
+        for node, role in (new, []), (replica, ['--cluster-slave', '--cluster-master-id', new.id]):
+            manage('add-node', node.address, self.pair.seed(), *role)
+            source.nodes.append(node)
+            source.wait_ok()
+        manage('rebalance', self.pair.seed(), '--cluster-use-empty-masters')
+
     # -- rounds --
 
     def disturb(self):
         pair = self.pair
         link, side = self.rng.choice(['up', 'cut', 'killed', 'twice']), self.rng.choice(['source', 'standby'])
-        fault = self.rng.choice([self.fail_over, self.kill_primary, self.restart, self.move, self.move])
+        fault = self.rng.choice(self.faults_of(getattr(pair, side)))
         print(f'  {fault.__name__} at the {side}, link {link}', flush=True)
         with self.writing():
             {'up': list, 'cut': pair.cut, 'killed': pair.kill, 'twice': pair.follow}[link]()
@@ -126,6 +212,49 @@ class Trial:
             if link in ('killed', 'twice'):
                 pair.kill()
                 pair.follow()
+
+    def lose(self):
+        pair = self.pair
+        loss = self.rng.choice([self.cut_power] + [self.lose_shard] * (len(pair.source.nodes) > 4))  # That leaves a majority.
+        is_missed, verb = self.rng.random() < 0.5, self.rng.choice(['copy-back', 'accept-loss'])
+        print(f'  {loss.__name__}, follower {"down" if is_missed else "up"}, {verb}', flush=True)
+        with self.writing():
+            steps = loss(pair.source)
+            next(steps)
+            with connect(pair.standby) as client:
+                before = {tag: read_state(client, tag) for tag in TAGS}
+            keys = picture(pair.standby).keys()
+            if is_missed:
+                pair.kill()
+            next(steps)
+            assert (pair.follow() if is_missed else pair.followers[-1]).wait(90) == 1
+        assert any(node.info('replication')['standby_halted_slots'] != '0' for node in pair.standby.primaries())
+        assert keys <= picture(pair.standby).keys()
+        self.assert_reached(pair.standby, before)
+        if not is_cluster(pair.source):
+            pair.source.wait_ok()
+        if verb == 'copy-back':
+            pair.run(verb, '--cluster-from', pair.seed(), '--cluster-restore-on-conflict', 'replace')
+            self.assert_reached(pair.source, before)
+        else:
+            pair.run(verb)
+            self.write_each_slot()
+        pair.follow()
+        pair.wait_current()
+        next(steps, None)
+        pair.source.wait_ok()
+        pair.source.wait_links()
+
+    @staticmethod
+    def assert_reached(servers, counters):
+        with connect(servers) as client:
+            for tag, counter in counters.items():
+                assert read_state(client, tag) >= counter, tag
+
+    def write_each_slot(self):
+        with connect(self.pair.source) as client:
+            for tag in TAGS:
+                run_script(client, WRITE, tag, self.names, 0)
 
     def assert_kept(self, cluster, tags, until):
         with connect(cluster) as client:
@@ -141,7 +270,7 @@ class Trial:
     def promote(self):
         pair, result = self.pair, {}
         with self.writing():
-            self.move(self.rng.choice([pair.source, pair.standby]),
+            self.move(self.rng.choice(list(filter(is_cluster, [pair.source, pair.standby]))),
                       lambda: result.update(json.loads(pair.run('promote', '--json').stdout.splitlines()[-1])))
         tags = [tag for tag in TAGS if not any(first <= slot_of(tag) <= last for first, last in result['incomplete_slots'])]
         assert len(tags) >= len(TAGS) - 1, result
@@ -150,13 +279,12 @@ class Trial:
         pair.follow('--cluster-replace')
 
     def run(self, rounds):
-        with connect(self.pair.source) as client:
-            for tag in TAGS:
-                run_script(client, WRITE, tag, self.names, 0)
+        self.write_each_slot()
         self.pair.follow()
         self.pair.assert_equal()
         for number in range(rounds):
-            step = self.rng.choice([self.disturb] * 6 + [self.promote] + [self.switch_over] * self.is_dunlin)
+            step = self.rng.choice([self.disturb] * 6 + [self.promote, self.lose]
+                                   + [self.switch_over] * (self.is_dunlin and is_cluster(self.pair.source)))
             print(f'{time.strftime("%T")} round {number}: {step.__name__}', flush=True)
             step()
             self.pair.assert_equal()
@@ -169,14 +297,17 @@ def main():
     parser.add_argument('--rounds', type=int, default=200)
     parser.add_argument('--seed', type=int, default=random.randrange(1 << 20))
     parser.add_argument('--source', help='the path of another server for the source')
+    parser.add_argument('--shape', choices=['cluster', 'server', 'sentinel'], default='cluster', help='of the source')
     arguments = parser.parse_args()
-    options = {'appendonly': 'yes', 'cluster-node-timeout': 3000, 'shutdown-timeout': 1, 'repl-ping-replica-period': 1,
-               'cluster-allow-replica-migration': 'no'}
     with contextlib.ExitStack() as stack:
         lab = harness.Lab(harness.Ports(), 'standby')
         stack.push(lambda failure, *_: lab.close(failure is not None))
         print(f'seed {arguments.seed}, logs in {lab.folder}')
-        source = make_cluster(lab, 3, 1, options, binary=arguments.source)
+        if arguments.shape == 'cluster':
+            source, options = make_cluster(lab, 3, 1, CLUSTER_OPTIONS, binary=arguments.source), CLUSTER_OPTIONS
+        else:
+            source = (Server if arguments.shape == 'server' else Group)(lab, OPTIONS, arguments.source)
+            options = {**CLUSTER_OPTIONS, 'cluster-databases': 2}
         pair = stack.enter_context(Pair(lab, source, make_cluster(lab, 2, 1, options, workers=2), 0.025))
         Trial(pair, random.Random(arguments.seed), arguments.source is None).run(arguments.rounds)
 

@@ -145,11 +145,18 @@ class Pair:
         return [DUNLIN_CLI, '--cluster', verb, self.standby.running()[0].address, '--cluster-address-map',
                 ','.join(f'127.0.0.1:{line.target}={line.address}' for line in self.lines), *more]
 
+    def seed(self):
+        """The address that names the source."""
+        return getattr(self.source, 'watching', self.source.running)()[0].address
+
     def follow(self, *more):
+        return self.start(self.words('follow', '--cluster-from', self.seed(), *more))
+
+    def start(self, words):
         with self.log.open('a') as log:
             self.followers.append(subprocess.Popen(
-                self.words('follow', '--cluster-from', self.source.running()[0].address, *more), stdout=log, stderr=log,
-                stdin=subprocess.DEVNULL, env={**os.environ, 'TMPDIR': self.lab.folder}, preexec_fn=harness.die_with_parent))
+                words, stdout=log, stderr=log, stdin=subprocess.DEVNULL, preexec_fn=harness.die_with_parent,
+                env={**os.environ, 'TMPDIR': self.lab.folder, 'XDG_STATE_HOME': self.lab.folder}))
         return self.followers[-1]
 
     def kill(self):

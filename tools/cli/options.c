@@ -401,6 +401,9 @@ static const struct row rows[] = {
     LENT("--cluster-from-cert", CLUSTER(from_tls.certificate_file)),
     LENT("--cluster-from-key", CLUSTER(from_tls.key_file)),
     TEXT("--cluster-from-sni", CLUSTER(from_tls.name)),
+    LENT("--cluster-from-master", CLUSTER(from_group)),
+    TEXT("--cluster-from-sentinel-pass", CLUSTER(sentinel_password)),
+    FLAG("--cluster-accept-loss", CLUSTER(accepts_loss)),
     LENT("--cluster-buffer", CLUSTER(buffer_size)),
     LENT("--cluster-match", CLUSTER(match)),
     LENT("--cluster-restore-mode", CLUSTER(restore_mode)),
@@ -498,7 +501,8 @@ static void hide_argument(char *argument) {
 
 static bool is_secret(const struct row *row) {
     return row->read == read_password || row->read == read_uri ||
-           (row->kind == ROW_TEXT && row->offset == CLUSTER(from_password));
+           (row->kind == ROW_TEXT &&
+            (row->offset == CLUSTER(from_password) || row->offset == CLUSTER(sentinel_password)));
 }
 
 /* Reads the further values of an option that takes many, from argv[at] on. */
@@ -641,6 +645,9 @@ static bool read_environment(struct parser *parser, cli_getenv *env) {
     const char *from_password = cli_environment(options->profile, env, "FROM_AUTH");
     if (options->cluster.from_password == NULL && from_password != NULL)
         set_secret(&options->cluster.from_password, from_password);
+    const char *sentinel_password = cli_environment(options->profile, env, "FROM_SENTINEL_AUTH");
+    if (options->cluster.sentinel_password == NULL && sentinel_password != NULL)
+        set_secret(&options->cluster.sentinel_password, sentinel_password);
     if (yes != NULL && strcmp(yes, "1") == 0) options->cluster.says_yes = true;
     if (timeout != NULL && options->connect_timeout_seconds < 0) {
         return read_timeout(parser, timeout);
@@ -715,12 +722,19 @@ enum cli_parse cli_options_parse(int argc, char **argv, cli_getenv *env, struct 
 }
 
 void cli_options_deinit(struct cli_options *options) {
-    char *texts[] = {options->host,           options->socket_path,
-                     options->user,           options->password,
-                     options->item_delimiter, options->reply_delimiter,
-                     options->stdin_tag,      options->hint_test,
-                     options->hint_test_file, options->cluster.from_password,
-                     options->scan.type,      options->scan.cursor};
+    char *texts[] = {options->host,
+                     options->socket_path,
+                     options->user,
+                     options->password,
+                     options->item_delimiter,
+                     options->reply_delimiter,
+                     options->stdin_tag,
+                     options->hint_test,
+                     options->hint_test_file,
+                     options->cluster.from_password,
+                     options->scan.type,
+                     options->scan.cursor,
+                     options->cluster.sentinel_password};
     for (size_t i = 0; i < ARRAY_COUNT(texts); i++)
         mem_free(texts[i]);
     tls_options_deinit(&options->tls);

@@ -28,6 +28,12 @@ struct subcommand {
         "--cluster-legacy-slot-migration", "--cluster-plan-out <file>", "--cluster-apply <file>",  \
         "--cluster-resume"
 
+#define SOURCE_OPTIONS                                                                             \
+    "--cluster-from <arg>", "--cluster-from-user <arg>", "--cluster-from-pass <arg>",              \
+        "--cluster-from-askpass", "--cluster-from-plain", "--cluster-from-tls",                    \
+        "--cluster-from-cacert <file>", "--cluster-from-cert <file>", "--cluster-from-key <file>", \
+        "--cluster-from-sni <name>", "--cluster-from-master <name>",                               \
+        "--cluster-from-sentinel-pass <arg>"
 #define SHAPE_OPTIONS                                                                              \
     "--cluster-masters <arg>", "--cluster-replicas <arg>", "--cluster-threshold <arg>",            \
         "--cluster-wait <seconds>", "--cluster-ignore-memory"
@@ -133,11 +139,14 @@ static const struct subcommand subcommands[] = {
      -1,
      executor_follow,
      ANY_NODE,
-     {"--cluster-from <arg>", "--cluster-from-user <arg>", "--cluster-from-pass <arg>",
-      "--cluster-from-askpass", "--cluster-from-plain", "--cluster-from-tls",
-      "--cluster-from-cacert <file>", "--cluster-from-cert <file>", "--cluster-from-key <file>",
-      "--cluster-from-sni <name>", "--cluster-buffer <size>", "--cluster-replace",
-      "--cluster-keep-users"}},
+     {SOURCE_OPTIONS, "--cluster-buffer <size>", "--cluster-replace", "--cluster-keep-users",
+      "--cluster-accept-loss"}},
+    {"accept-loss", -1, executor_accept_loss, ANY_NODE, {NULL}},
+    {"copy-back",
+     -1,
+     executor_copy_back,
+     ANY_NODE,
+     {SOURCE_OPTIONS, "--cluster-restore-on-conflict fail|skip|replace"}},
     {"switchover",
      -1,
      executor_switchover,

@@ -181,6 +181,8 @@ standby:
   buffer: 256Mi
   # Leaves the standby's shared users as they are.
   keepUsers: false
+  # For a cache: the standby follows a source that has lost data, and does not halt.
+  acceptLoss: false
   # Holds a buffer and a snapshot for each shard: a pod's volume without its name. Empty: an emptyDir.
   scratchVolume: {}
   # Empty: those of a server.

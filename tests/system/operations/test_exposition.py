@@ -141,7 +141,7 @@ def test_only_a_standby_has_the_figures_that_alerts_and_top_read(lab):
     def top():
         return run(DUNLIN_CLI, '--cluster', 'top', node.address, '--cluster-top-count', 1).stdout
 
-    assert len(used) == 2 and not exposed() and 'standby' not in top()
+    assert len(used) == 3 and not exposed() and 'standby' not in top()
     node.call('STANDBY', 'EPOCH', 0, 4398046511105)
     assert exposed() == used and '\nstandby  lag ' in top()
 

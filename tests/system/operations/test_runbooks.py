@@ -10,6 +10,7 @@ import pytest
 from harness import NODE_TIMEOUT_MS, Cluster, wait_for
 from pages import Terminal, read_sections
 from resp import ClusterClient, ReplyError
+from standby_pair import Pair, make_cluster, picture
 from test_full_disk import VALUE, check, disk, write_until_refused  # noqa: F401
 from test_slots_in_motion import migrate, slot_of, tag_of
 from tls_mode import PLAIN
@@ -380,3 +381,26 @@ def test_files_in_lost_found(lab, terminal, kind):
         terminal.watch(copy[2:])
     terminal.run(verify)
     assert new.call('GET', 'order:18') == b'open'
+
+
+@pytest.mark.parametrize('choice', [0, *(pytest.param(n, marks=pytest.mark.deep) for n in (1, 2))],
+                         ids=['back', 'accept', 'promote'])
+def test_a_standby_has_halted(lab, terminal, choice):
+    look, *remedies, verify = RUNBOOKS['A standby has halted']
+    with Pair(lab, make_cluster(lab, 1, 0, OPTIONS), make_cluster(lab, 1, 0, OPTIONS)) as pair:
+        source, standby = pair.source.nodes[0], pair.standby.nodes[0]
+        name_hosts(terminal, {1: source, 4: standby})
+        call_all(source, 'SET', 'v')
+        follower = pair.follow()
+        pair.assert_equal()
+        source.restart()
+        assert follower.wait(60) == 1 and 'The link has halted' in pair.log.read_text()
+        terminal.run(look)
+        terminal.run(remedies[choice])
+        if choice == 2:
+            assert call_all(standby, 'SET', 'w', 'GET') == [b'v'] * len(KEYS)
+            return
+        terminal.run(verify)
+        pair.follow()
+        pair.assert_equal()
+        assert len(picture(pair.source)) == (0 if choice else len(KEYS))

@@ -57,7 +57,7 @@ def test_it_follows_through_moves_and_copies_only_slots_in_doubt(lab):
         pair.follow()
         pair.assert_equal()
         for cluster, is_atomic, is_copied in ((pair.standby, True, False), (pair.standby, False, True),
-                                              (pair.source, True, True), (pair.source, False, True)):
+                                              (pair.source, True, False), (pair.source, False, True)):
             before = pair.copied_slots()
             move_slot(cluster, slot_of('a'), is_atomic)
             write(pair.source)

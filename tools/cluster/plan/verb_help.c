@@ -29,7 +29,15 @@ static const struct entry verbs[] = {
     {"follow",
      "Makes this cluster a standby of --cluster-from: copies all keys, and then follows until it "
      "is\n"
-     "stopped. Given again, it goes on where it was. It must reach each node of the source.\n"},
+     "stopped. Given again, it goes on where it was. It must reach each node of the source.\n"
+     "The source is a cluster, one server, or a sentinel. It halts if the source loses data.\n"},
+    {"accept-loss",
+     "Ends the halt of this standby: its follower then overwrites the halted slots with what the\n"
+     "source has now.\n"},
+    {"copy-back", "Ends the halt of this standby: writes the keys of the halted slots to "
+                  "--cluster-from. Changes\n"
+                  "nothing if one has another value there, unless --cluster-restore-on-conflict "
+                  "says which counts.\n"},
     {"switchover",
      "Lets this standby take over from its source without losing a write. The source becomes the\n"
      "standby. The follower must be running.\n"},
@@ -119,6 +127,9 @@ static const struct entry options[] = {
     {"--cluster-from",
      "where from: ids divided by commas, or all; an address; for import also a file"},
     {"--cluster-from-askpass", "asks for the password of the source"},
+    {"--cluster-from-master", "the group's name, if the sentinel watches several"},
+    {"--cluster-from-sentinel-pass", "password of the sentinels, if it is not the source's"},
+    {"--cluster-accept-loss", "for a cache: never halts, but follows a source that has lost data"},
     {"--cluster-buffer", "of the stream that is kept for each shard; 256mb"},
     {"--cluster-from-tls", "the source has TLS settings of its own"},
     {"--cluster-from-cacert", "authority of the source's certificates"},

@@ -15,7 +15,6 @@
 enum {
     BATCH_BYTES = 256 << 10,
     BATCH_KEYS = 8192, /* Old ones, which a batch deletes. */
-    ROUND_BYTES = 4 << 20,
     SNAPSHOT_SILENCE_MS = 60000,
     RETRY_MS = 2000,
 };
@@ -34,11 +33,14 @@ struct copy {
     pthread_t thread;
     struct address address;
     struct slot_set slots;
+    struct slot_set due;  /* Those that this round may send, and has not. */
+    struct slot_set sent; /* In this round. */
     struct position position;
     uint64_t began_ms;
     int file;
     int socket; /* Under the link's lock; -1: none. */
-    uint64_t counted_bytes;
+    _Atomic uint64_t counted_bytes;
+    _Atomic uint64_t total_bytes; /* Of `sizes`. */
     struct rdb_keys *snapshot;
     struct buffer keys[CLUSTER_SLOTS];
     uint64_t sizes[CLUSTER_SLOTS];
@@ -99,12 +101,16 @@ static bool sort_keys(struct copy *copy, struct buffer *error) {
     while (item.kind != RDB_KEYS_END) {
         if (copy->link->is_ending || rdb_keys_next(copy->snapshot, &item, error) != STATUS_OK)
             return false;
-        if (item.kind != RDB_KEYS_KEY || !slot_set_has(&copy->slots, item.slot)) continue;
+        if (item.kind != RDB_KEYS_KEY) continue;
+        // The file of one server does not know the standby's unsharded databases.
+        item.slot = slot_of_key(&copy->link->follower.effects.unsharded, item.db, item.name);
+        if (!slot_set_has(&copy->slots, item.slot)) continue;
         const struct copied_key key = {item.value, item.expires_at_ms, (uint32_t)item.name.len,
                                        (uint32_t)item.db, item.type};
         buffer_append(&copy->keys[item.slot], &key, sizeof(key));
         buffer_append_bytes(&copy->keys[item.slot], item.name);
         copy->sizes[item.slot] += sizeof(key) + item.name.len + item.value.len;
+        copy->total_bytes += sizeof(key) + item.name.len + item.value.len;
         copy->highest_dbs[item.slot] = max_u64(copy->highest_dbs[item.slot], key.db);
     }
     if (rdb_keys_slots(copy->snapshot) != NULL) copy->slots = *rdb_keys_slots(copy->snapshot);
@@ -167,6 +173,7 @@ void copy_destroy(struct copy *copy) {
 static void begin(struct reader *reader, struct stream *stream, const struct slot_set *slots) {
     struct link *link = reader->link;
     struct copy *copy = mem_alloc_zero(sizeof(*copy));
+    struct buffer reasons = {0};
     copy->link = link;
     copy->address = reader->address;
     copy->slots = stream->copying = *slots;
@@ -174,8 +181,10 @@ static void begin(struct reader *reader, struct stream *stream, const struct slo
     copy->began_ms = link->follower.now_ms;
     copy->socket = -1;
     copy->file = link_open_scratch(link);
-    link_say(link, LINK_NOTICE, "Copying %zu slots from %s:%d", slot_set_count(slots),
-             copy->address.host, copy->address.port);
+    follower_explain_doubts(&link->follower, reader->index, slots, &reasons);
+    link_say(link, LINK_NOTICE, "Copying %zu slots from %s:%d (%.*s)", slot_set_count(slots),
+             copy->address.host, copy->address.port, BYTES_PRINTED(buffer_view(&reasons)));
+    buffer_deinit(&reasons);
     if (copy->file >= 0 && link_start_thread(link, &copy->thread, fetch, copy))
         reader->copy = copy;
     else
@@ -229,7 +238,7 @@ static void send_part(struct copy *copy, struct slot_set *left) {
         .next = copy->position,
         .replaces = true,
         .effects = bytes_of(upload->text.data + upload->text_at,
-                            min_u64(upload->text.len - upload->text_at, ROUND_BYTES)),
+                            min_u64(upload->text.len - upload->text_at, BATCH_BYTES)),
         .staged = upload->sent,
     };
     slot_set_add(&batch.slots, upload->slot);
@@ -268,30 +277,63 @@ static void send_batch(struct copy *copy, struct slot_set *left) {
     buffer_deinit(&text);
 }
 
-/* False: no slot is left. */
-static bool send_slots(struct copy *copy, const struct stream *stream, struct slot_set left) {
-    struct link *link = copy->link;
-    if (copy->position.offset < stream->begin) {
-        link_say(
-            link, LINK_WARNING,
-            "The writes during a copy were more than --cluster-buffer holds. It begins again.");
-        return false;
+void copy_queue(struct reader *reader, size_t max_bytes) {
+    struct link *link = reader->link;
+    struct copy *copy = reader->copy;
+    if (copy == NULL || slot_set_is_empty(&copy->due)) return;
+    struct upload *upload = &copy->upload;
+    slot_set_add_all(&copy->sent, &copy->due);
+    for (size_t end = link->requests.len + max_bytes;
+         link->requests.len < end && !slot_set_is_empty(&copy->due);) {
+        if (upload->sent == 0) upload->slot = slot_set_first(&copy->due);
+        if (copy->sizes[upload->slot] > BATCH_BYTES)
+            send_part(copy, &copy->due);
+        else
+            send_batch(copy, &copy->due);
     }
+    slot_set_remove_all(&copy->sent, &copy->due);
+}
+
+/* False: no slot is left. */
+static bool choose_slots(struct copy *copy, const struct stream *stream, struct slot_set left) {
+    struct link *link = copy->link;
     for (size_t i = 0; i < ARRAY_COUNT(left.words); i++)
         left.words[i] &= stream->copying.words[i] & copy->slots.words[i];
     if (slot_set_is_empty(&left)) return false;
-    struct upload *upload = &copy->upload;
-    if (!slot_set_has(&left, upload->slot) || slot_set_has(&link->failed, upload->slot))
-        end_upload(upload);
-    for (size_t end = link->requests.len + ROUND_BYTES;
-         link->requests.len < end && !slot_set_is_empty(&left);) {
-        if (upload->sent == 0) upload->slot = slot_set_first(&left);
-        if (copy->sizes[upload->slot] > BATCH_BYTES)
-            send_part(copy, &left);
-        else
-            send_batch(copy, &left);
+    if (copy->position.offset < stream_reach(&link->follower, stream)) {
+        link_say(link, LINK_WARNING,
+                 "The writes during a copy were more than the copy and --cluster-buffer together. "
+                 "The slots that have not arrived get a new one.");
+        return false;
     }
+    if (!slot_set_has(&left, copy->upload.slot) || slot_set_has(&link->failed, copy->upload.slot))
+        end_upload(&copy->upload);
+    copy->due = left;
     return true;
+}
+
+/* A slot that has arrived follows the stream. If that puts it in doubt, it needs a newer snapshot. */
+static void note_arrivals(struct copy *copy, struct stream *stream) {
+    slot_set_remove_all(&copy->sent, &copy->link->failed);
+    slot_set_remove_all(&stream->copying, &copy->sent);
+    copy->sent = copy->due = (struct slot_set){0};
+}
+
+/* While a line that is faster than the writes carries a copy, these amount to less than the copy. So a
+ * buffer with that much to spare loses none of them. */
+static void size_buffer(const struct follower *follower, struct stream *stream,
+                        const struct copy *copy) {
+    if (copy != NULL) {
+        stream->spare = max_u64(stream->spare, max_u64(copy->counted_bytes, copy->total_bytes));
+        return;
+    }
+    if (stream->spare == 0) return;
+    SLOT_SET_FOR_EACH (slot, &stream->beat.owned) {
+        uint64_t offset = follower_resume_at(follower, stream, slot);
+        if (offset >= stream->begin && offset < sub_or_zero(stream->end, follower->capacity / 2))
+            return;
+    }
+    stream->spare = 0;
 }
 
 void copy_advance(struct reader *reader) {
@@ -299,17 +341,11 @@ void copy_advance(struct reader *reader) {
     struct follower *follower = &link->follower;
     struct stream *stream = follower->streams[reader->index];
     struct copy *copy = reader->copy;
-    struct slot_set slots;
-    enum copy_verdict verdict = follower_find_doubts(follower, reader->index, &slots);
-    if (verdict == COPY_HALT) {
-        follower_halt(follower, slots);
-        link_say(link, LINK_FAILURE,
-                 "%s:%d has come back without its data, so the link has stopped. The standby keeps "
-                 "its keys: "
-                 "promote it, or overwrite it with --cluster-replace.",
-                 reader->address.host, reader->address.port);
-    } else if (copy == NULL) {
-        if (verdict == COPY_SLOTS && follower->now_ms >= reader->next_copy_ms)
+    const struct slot_set slots = follower_find_doubts(follower, reader->index);
+    size_buffer(follower, stream, copy);
+    if (copy != NULL) note_arrivals(copy, stream);
+    if (copy == NULL) {
+        if (!slot_set_is_empty(&slots) && follower->now_ms >= reader->next_copy_ms)
             begin(reader, stream, &slots);
     } else if (!copy->is_fetched) {
         if (slot_set_is_empty(&stream->copying)) cancel(copy);
@@ -321,7 +357,7 @@ void copy_advance(struct reader *reader) {
             (copy->has_failed ? RETRY_MS
                               : min_u64(follower->now_ms - copy->began_ms, SNAPSHOT_SILENCE_MS));
     } else if (copy->has_failed || slot_set_is_empty(&stream->copying) ||
-               (stream->beat_count >= copy->valid_from && !send_slots(copy, stream, slots))) {
+               (stream->beat_count >= copy->valid_from && !choose_slots(copy, stream, slots))) {
         copy_destroy(copy);
         reader->copy = NULL;
         stream->copying = (struct slot_set){0};

@@ -32,6 +32,24 @@ static bool is_member(const struct node_list *view, uint64_t node) {
     return false;
 }
 
+/* Neither a server nor a group has an id. The follower halts if a group proves to have other data. */
+static bool is_of_source(const struct link *link, const struct position *position) {
+    const struct site *source = link->source;
+    if (source->kind == SITE_CLUSTER) return is_member(&source->view, position->node);
+    return source->kind == SITE_SENTINELS ||
+           position->node == site_digest_address(&source->primary) ||
+           position->history == link->server.history || position->history == link->server.parent;
+}
+
+static bool has_halted(const struct site *standby) {
+    struct standby_epoch epoch = standby_epoch_of(standby->epoch);
+    SLOT_SET_FOR_EACH (slot, &standby->known)
+        if (standby->positions[slot].state == POSITION_HALTED &&
+            standby->positions[slot].link == epoch.link)
+            return epoch.role == STANDBY_FOLLOWS;
+    return false;
+}
+
 /* NULL, or why the target's data must not be overwritten unasked. */
 static const char *find_objection(const struct link *link) {
     const struct site *standby = link->standby;
@@ -44,52 +62,17 @@ static const char *find_objection(const struct link *link) {
                 return "The target has other data";
         return NULL;
     }
+    if (has_halted(standby) && !link->source->context.options.accepts_loss)
+        return "The link has halted, since the source has lost data";
     uint64_t node = 0;
     bool is_same = false;
     SLOT_SET_FOR_EACH (slot, &standby->known) {
         const struct position *position = &standby->positions[slot];
-        if (position->link != epoch.link) continue;
-        if (position->state == POSITION_HALTED)
-            return "The link has stopped, since the source came back without its data. To keep the "
-                   "target's, promote it";
-        is_same =
-            is_same || (position->node != node && is_member(&link->source->view, position->node));
+        if (position->link != epoch.link || position->node == 0) continue;
+        is_same = is_same || (position->node != node && is_of_source(link, position));
         node = position->node;
     }
     return node == 0 || is_same ? NULL : "The target is the standby of another cluster";
-}
-
-/* Reads the view and the slots of databases, and the standby's commands. */
-static bool meet(struct link *link) {
-    struct site *source = link->source;
-    struct site *standby = link->standby;
-    site_disconnect(source);
-    source->is_direct = true;
-    if (!site_connect(source) || !site_connect(standby)) return false;
-    struct reply *info = executor_ask(source->entry, "CLUSTER INFO");
-    struct reply *commands = executor_ask(standby->entry, "COMMAND");
-    bool has_both = info != NULL && info->kind == REPLY_BULK && commands != NULL &&
-                    commands->kind == REPLY_ARRAY;
-    if (has_both) {
-        link->follower.effects.unsharded = info_unsharded(info->text);
-        link->follower.effects.keys = command_keys_create(commands);
-    } else {
-        buffer_clear(&source->error);
-        buffer_append_text(&source->error,
-                           "this is a forwarding port, or a user lacks rights. A follower must "
-                           "reach the ordinary port of each node of its source");
-    }
-    reply_destroy(info);
-    reply_destroy(commands);
-    return has_both;
-}
-
-/* Two followers that start together both try to make the target a standby. */
-static bool has_rival_begun(struct link *link, struct standby_epoch wanted) {
-    if (!link_read_standby(link)) return false;
-    struct standby_epoch epoch = standby_epoch_of(link->standby->epoch);
-    return epoch.role == STANDBY_FOLLOWS && epoch.link == wanted.link &&
-           find_objection(link) == NULL;
 }
 
 /* 0: the cluster does not say. */
@@ -102,6 +85,66 @@ static uint64_t count_databases(const struct site *site) {
     return count;
 }
 
+static bool meet_cluster(struct link *link) {
+    struct site *source = link->source;
+    site_disconnect(source);
+    source->is_direct = true;
+    if (!site_connect(source)) return false;
+    struct reply *info = executor_ask(source->entry, "CLUSTER INFO");
+    bool has_info = info != NULL && info->kind == REPLY_BULK;
+    if (has_info) link->follower.effects.unsharded = info_unsharded(info->text);
+    source->is_refused = info != NULL && !has_info;
+    buffer_clear(&source->error);
+    buffer_append_text(&source->error,
+                       "this is a forwarding port, or a user lacks rights. A follower must "
+                       "reach the ordinary port of each node of its source");
+    reply_destroy(info);
+    return has_info;
+}
+
+/* Reads the source's view and the slots of databases, and the standby's commands. */
+static bool meet(struct link *link) {
+    struct effects *effects = &link->follower.effects;
+    struct site *source = link->source;
+    effects->unsharded = link->standby->unsharded;
+    effects->is_of_one_server = source->kind != SITE_CLUSTER;
+    if (!(source->kind == SITE_CLUSTER ? meet_cluster(link)
+                                       : source_ask_server(source, &link->server)) ||
+        !site_connect(link->standby))
+        return false;
+    struct reply *commands = executor_ask(link->standby->entry, "COMMAND");
+    if (commands != NULL && commands->kind == REPLY_ARRAY)
+        effects->keys = command_keys_create(commands);
+    else
+        buffer_append_text(&source->error, " (or the standby does not answer COMMAND)");
+    source->is_refused = commands != NULL && effects->keys == NULL;
+    effects->database_count = count_databases(link->standby);
+    reply_destroy(commands);
+    return effects->keys != NULL;
+}
+
+/* Two followers that start together both try to make the target a standby. */
+static bool has_rival_begun(struct link *link, struct standby_epoch wanted) {
+    if (!link_read_standby(link)) return false;
+    struct standby_epoch epoch = standby_epoch_of(link->standby->epoch);
+    return epoch.role == STANDBY_FOLLOWS && epoch.link == wanted.link &&
+           find_objection(link) == NULL;
+}
+
+/* False ends the link. A cluster's count is that of its option, and a server's that of its keys. */
+static bool check_databases(struct link *link) {
+    bool is_cluster = link->source->kind == SITE_CLUSTER;
+    uint64_t count = link->follower.effects.database_count;
+    uint64_t wanted = is_cluster ? count_databases(link->source) : link->server.database_count;
+    if (count == 0 || count >= wanted) return true;
+    bool is_new = standby_epoch_of(link->standby->epoch).role == STANDBY_ACTIVE;
+    link_say(link, is_new && !is_cluster ? LINK_FAILURE : LINK_WARNING,
+             "The standby has fewer cluster-databases than the source, which needs %llu. A key in "
+             "one that it lacks holds up its shard.",
+             (unsigned long long)wanted);
+    return !link->is_ending;
+}
+
 static void begin(struct link *link, bool may_replace) {
     struct site *standby = link->standby;
     struct standby_epoch epoch = standby_epoch_of(standby->epoch);
@@ -111,11 +154,9 @@ static void begin(struct link *link, bool may_replace) {
     if (!unsharded_equal(&standby->unsharded, &link->follower.effects.unsharded))
         return link_say(link, LINK_FAILURE,
                         "The two clusters differ in cluster-unsharded-databases.");
-    uint64_t databases = count_databases(standby);
-    if (databases != 0 && databases < count_databases(link->source))
-        link_say(link, LINK_WARNING,
-                 "The standby has fewer cluster-databases than the source. A key in one that it "
-                 "lacks holds up its shard.");
+    if (!check_databases(link)) return;
+    if (has_halted(standby) && objection != NULL && !may_replace)
+        return link_say(link, LINK_FAILURE, "The source has lost data. " LINK_HALT_ADVICE);
     if (!link_may_begin(link, objection, may_replace)) return;
     if (objection != NULL || epoch.role == STANDBY_ACTIVE) {
         epoch = epoch_with_role(epoch, STANDBY_FOLLOWS, (uint32_t)random_number(STANDBY_PAIR_MAX));
@@ -146,6 +187,13 @@ static bool settle(struct link *link, enum link_step *out) {
     return has_epoch || source->is_refused || to.pair == 0;
 }
 
+static void save_members(struct link *link) {
+    link_lock(link);
+    members_save(link->source, &link->members);
+    members_save(link->standby, &link->standby->view);
+    link_unlock(link);
+}
+
 static void show_progress(struct link *link, bool *is_copying) {
     uint64_t count = 0;
     if (!*is_copying) return;
@@ -155,6 +203,7 @@ static void show_progress(struct link *link, bool *is_copying) {
     executor_progress(link->executor, count, link->copied_bytes);
     *is_copying = count < CLUSTER_SLOTS;
     if (!*is_copying) {
+        save_members(link);
         executor_progress_end(link->executor);
         link_say(link, LINK_NOTICE, "The standby has all slots, and follows.");
     }
@@ -190,6 +239,7 @@ static bool follow(struct link *link) {
         if (standby->epoch == settled) {
             if (clock_monotonic_ms() < shared_ms) continue;
             link_follow_shared_state(link);
+            save_members(link);
             shared_ms = clock_monotonic_ms() + SHARED_MS;
             continue;
         }
@@ -212,15 +262,23 @@ static bool follow(struct link *link) {
     return false;
 }
 
+/* Whether to wait for a source that does not answer at the start. */
+static bool may_come_back(const struct link *link) {
+    const struct cluster_options *options = &link->executor->context->options;
+    return standby_epoch_of(link->standby->epoch).role != STANDBY_ACTIVE &&
+           !link->source->is_refused && !options->replaces_keys && !options->only_plans;
+}
+
 /* As follow. A mistake on the command line fails at once, but a link that exists outlasts outages. */
 static bool run(struct link *link, bool is_first) {
-    enum link_step step;
-    while (!settle(link, &step) || (step != LINK_REVERSE && !meet(link))) {
+    enum link_step step = LINK_FOLLOW;
+    while ((link->is_as_given && !source_identify(link->source)) || !settle(link, &step) ||
+           (step != LINK_REVERSE && !meet(link))) {
         bool has_standby = link->standby->node_count > 0;
         if (!is_first && step == LINK_END && standby_epoch_of(link->standby->epoch).pair == 0)
             return end_by_promotion(link);
-        complain(link, is_first ? LINK_FAILURE : LINK_WARNING, has_standby ? "source" : "standby",
-                 has_standby ? link->source : link->standby);
+        complain(link, is_first && !may_come_back(link) ? LINK_FAILURE : LINK_WARNING,
+                 has_standby ? "source" : "standby", has_standby ? link->source : link->standby);
         link_sleep(link, STATUS_MS);
         if (link->is_ending || interrupt_is_requested()) return false;
     }
@@ -253,6 +311,7 @@ static void link_destroy(struct link *link) {
     executor_progress_end(link->executor);
     command_keys_destroy(link->follower.effects.keys);
     follower_deinit(&link->follower);
+    client_destroy(link->fetcher);
     buffer_deinit(&link->piece);
     buffer_deinit(&link->requests);
     buffer_deinit(&link->pending);
@@ -266,6 +325,7 @@ int link_run(struct executor *executor, struct site *source, struct site *standb
         struct link *link = turn % 2 == 0 ? link_create(executor, source, standby)
                                           : link_create(executor, standby, source);
         link->follower.capacity = buffer_bytes;
+        link->is_as_given = turn == 0;
         bool reverses = run(link, turn == 0 || executor->context->options.only_plans) &&
                         !interrupt_is_requested();
         if (reverses)

@@ -9,7 +9,7 @@
 #include <pthread.h>
 
 #include "tools/cluster/standby/core/follower.h"
-#include "tools/cluster/standby/site.h"
+#include "tools/cluster/standby/source.h"
 
 enum { HEARTBEAT_MS = 100, REPLICATION_ID_CAP = 41 };
 
@@ -20,7 +20,10 @@ struct reader {
     pthread_t thread;
     struct address address;
     char history[REPLICATION_ID_CAP];
-    int file;          /* A ring of the follower's capacity, indexed by offset. */
+    int file;
+    struct buffer blocks; /* A uint64_t for each block of the stream: its place in the file. */
+    struct buffer free_blocks;
+    uint64_t first_block;
     struct copy *copy; /* The main thread's, like the next. */
     uint64_t next_copy_ms;
 };
@@ -29,6 +32,7 @@ struct link {
     struct executor *executor;
     struct site *source;
     struct site *standby;
+    bool is_as_given; /* No switchover has reversed it. */
     _Atomic bool is_ending;
     _Atomic uint64_t copied_bytes;
 
@@ -38,15 +42,22 @@ struct link {
     struct watcher *watchers;
     struct node_list members; /* The source's latest view. */
     uint64_t heard_ms;        /* From any member. */
+    struct address primary;   /* Of a source that is no cluster, and its config epoch. */
+    uint64_t primary_epoch;
+    bool is_foreign; /* Another cluster answers at the source's address, and no member does. */
     bool has_failed;
     struct {
         uint64_t digest, until_ms;
     } warnings[16]; /* That are not repeated for a while. */
 
     /* The main thread's. */
+    struct server_facts server; /* Of a source that is no cluster. */
+    struct client *fetcher;     /* Of stale keys, */
+    uint64_t fetcher_node;      /* and the digest of its address. */
+    uint64_t next_fetch_ms;
     struct buffer piece;    /* Of a stream. */
-    struct buffer requests; /* The batches of a round, */
-    struct buffer pending;  /* and a struct pending_batch for each. */
+    struct buffer requests; /* The batches that are not sent yet, */
+    struct buffer pending;  /* and a struct pending_batch for each of the round. */
     uint64_t full_since_ms; /* The standby has lacked memory between these times. */
     uint64_t full_until_ms;
     uint64_t unasked_ms;    /* When the standby last had no request for a switchover; 0: never. */
@@ -78,10 +89,25 @@ void heartbeats_stop(struct link *link); /* The link is ending. */
 
 /* -- copy.c: the main thread -- */
 
-/* Fetches the stream's slots in doubt, and sends the next of them. The lock is held. */
+/* At the beginning of a round: fetches the stream's slots in doubt. The lock is held. */
 void copy_advance(struct reader *reader);
+/* Queues about `max_bytes` of the slots that this round may send. The lock is held. */
+void copy_queue(struct reader *reader, size_t max_bytes);
 /* The copy must be fetched, or the link ending. NULL is fine. */
 void copy_destroy(struct copy *copy);
+
+/* -- fetch_keys.c: the main thread -- */
+
+void link_fetch_stale_keys(struct link *link);
+
+/* -- halt.c: the main thread -- */
+
+#define LINK_HALT_ADVICE                                                                           \
+    "The link has halted, and the standby keeps its keys. Choose --cluster promote, --cluster "    \
+    "copy-back or --cluster accept-loss."
+
+/* After follower_advance: halts the link if the source has lost data. The lock is held. */
+void link_check_losses(struct link *link);
 
 /* -- shared_state.c: the main thread, just after site_read -- */
 

@@ -1,15 +1,19 @@
 standby_core_lib = static_library(
-  'standby_core', 'core/batches.c', 'core/effects.c', 'core/roles.c', 'core/streams.c',
+  'standby_core', 'core/batches.c', 'core/descent.c', 'core/effects.c', 'core/patches.c',
+  'core/roles.c', 'core/stale_keys.c', 'core/streams.c',
   dependencies: [base_dep, client_dep, cluster_plan_dep, resp_dep])
 standby_core_dep = declare_dependency(
   link_with: standby_core_lib, dependencies: [base_dep, client_dep, cluster_plan_dep, resp_dep])
 
 follower_lib = static_library(
-  'follower', 'consent.c', 'copy.c', 'heartbeats.c', 'link.c', 'reader.c', 'rounds.c', 'shared_state.c', 'site.c', 'survey.c', 'switchover.c', 'threads.c',
+  'follower', 'consent.c', 'copy.c', 'fetch_keys.c', 'halt.c', 'heartbeats.c', 'link.c', 'members.c',
+  'reader.c', 'rounds.c', 'shared_state.c', 'site.c', 'source.c', 'survey.c', 'switchover.c', 'threads.c',
   dependencies: [cluster_executor_dep, standby_core_dep])
 follower_dep = declare_dependency(link_with: follower_lib, dependencies: [cluster_executor_dep, standby_core_dep])
 
 if criterion_dep.found()
-  unit = executable('follower_test', 'core/follower_test.c', dependencies: [standby_core_dep, criterion_dep])
-  test('follower', unit, suite: ['unit', 'tools'], timeout: 300)
+  foreach name : ['descent', 'follower']
+    unit = executable(name + '_test', 'core/' + name + '_test.c', dependencies: [standby_core_dep, criterion_dep])
+    test(name, unit, suite: ['unit', 'tools'], timeout: 300)
+  endforeach
 endif

@@ -10,6 +10,7 @@
 
 enum {
     READ_BYTES = 256 << 10,
+    BLOCK_BYTES = 256 << 10,
     SHORT_BYTES = 8 << 10,
     ALIVE_MS = 1000,
     STALL_MS = 10000,
@@ -24,12 +25,40 @@ struct connection {
     uint64_t progress_ms;
 };
 
-static bool use_ring(const struct reader *reader, uint64_t offset, uint8_t *data, size_t len,
+/* -- the file: blocks of the stream, in any order, so that the buffer can grow -- */
+
+/* Gives the stream a block for each offset from its beginning up to `end`. */
+static void arrange_blocks(struct reader *reader, const struct stream *stream, uint64_t end) {
+    struct buffer *blocks = &reader->blocks;
+    uint64_t first = stream->begin / BLOCK_BYTES;
+    size_t passed_len =
+        first < reader->first_block
+            ? blocks->len
+            : min_u64(blocks->len, (first - reader->first_block) * sizeof(uint64_t));
+    if (passed_len > 0) {
+        buffer_append(&reader->free_blocks, blocks->data, passed_len);
+        blocks->len -= passed_len;
+        memmove(blocks->data, blocks->data + passed_len, blocks->len);
+    }
+    reader->first_block = first;
+    while ((first + blocks->len / sizeof(uint64_t)) * BLOCK_BYTES < end) {
+        uint64_t place = blocks->len / sizeof(uint64_t) * BLOCK_BYTES; // The end of a full file.
+        if (reader->free_blocks.len > 0) {
+            reader->free_blocks.len -= sizeof(place);
+            memcpy(&place, reader->free_blocks.data + reader->free_blocks.len, sizeof(place));
+        }
+        buffer_append(blocks, &place, sizeof(place));
+    }
+}
+
+static bool use_file(const struct reader *reader, uint64_t offset, uint8_t *data, size_t len,
                      bool writes) {
-    uint64_t capacity = reader->link->follower.capacity;
+    const uint64_t *places = (const void *)reader->blocks.data;
     for (size_t done = 0; done < len;) {
-        uint64_t at = (offset + done) % capacity;
-        size_t most = min_u64(len - done, capacity - at);
+        uint64_t index = (offset + done) / BLOCK_BYTES - reader->first_block;
+        ASSERT(index < reader->blocks.len / sizeof(*places));
+        uint64_t at = places[index] + (offset + done) % BLOCK_BYTES;
+        size_t most = min_u64(len - done, BLOCK_BYTES - at % BLOCK_BYTES);
         ssize_t count = writes ? pwrite(reader->file, data + done, most, (off_t)at)
                                : pread(reader->file, data + done, most, (off_t)at);
         if (count <= 0) {
@@ -46,8 +75,16 @@ struct bytes reader_read(void *arg, unsigned index, uint64_t offset, size_t len)
     struct link *link = arg;
     uint8_t *data = buffer_reserve(&link->piece, len);
     return bytes_of(data,
-                    len > 0 && use_ring(link->readers[index], offset, data, len, false) ? len : 0);
+                    len > 0 && use_file(link->readers[index], offset, data, len, false) ? len : 0);
 }
+
+static void keep(struct reader *reader, struct stream *stream, uint8_t *data, size_t len) {
+    arrange_blocks(reader, stream, stream->end + len);
+    if (use_file(reader, stream->end, data, len, true))
+        follower_receive(&reader->link->follower, stream, len);
+}
+
+/* -- the connection -- */
 
 /* False: the connection is to end. Heartbeats tell a stalled one from an idle one. */
 static bool is_wanted(struct connection *connection) {
@@ -120,9 +157,8 @@ static void receive(struct connection *connection, uint8_t *data) {
         if (client_wait(connection->client, HEARTBEAT_MS) == STATUS_TIMEOUT) continue;
         if (client_read_raw(connection->client, data, READ_BYTES, &len) != STATUS_OK) return;
         link_lock(link);
-        if (connection->stream->generation == connection->generation &&
-            use_ring(connection->reader, connection->stream->end, data, len, true))
-            follower_receive(&link->follower, connection->stream, len);
+        if (connection->stream->generation == connection->generation)
+            keep(connection->reader, connection->stream, data, len);
         connection->progress_ms = link->follower.now_ms;
         link_unlock(link);
         // Nothing is applied before the next heartbeat, so fewer and longer reads cost no time.
@@ -172,5 +208,7 @@ void reader_destroy(struct reader *reader) {
     pthread_join(reader->thread, NULL);
     copy_destroy(reader->copy);
     close(reader->file);
+    buffer_deinit(&reader->blocks);
+    buffer_deinit(&reader->free_blocks);
     mem_free(reader);
 }

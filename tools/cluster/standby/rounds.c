@@ -1,6 +1,11 @@
 /* A round: the follower plans batches, the standby gets them in a pipeline, and all replies come back. */
 #include "server/base/clock.h"
+#include "tools/client/interrupt.h"
 #include "tools/cluster/standby/link.h"
+
+/* The line is idle for a round trip between two rounds, so a round goes on with further parts of the
+ * copies for ROUND_MS. The slots that follow a stream wait that long. */
+enum { ROUND_MS = 2000, PART_BYTES = 512 << 10 };
 
 /* One for each reply. */
 struct pending_batch {
@@ -83,23 +88,57 @@ static void receive_replies(struct link *link, const struct pending_batch *batch
     link_unlock(link);
 }
 
-bool link_run_round(struct link *link) {
-    buffer_clear(&link->requests);
-    buffer_clear(&link->pending);
-    link_lock(link);
-    if (!link->is_ending) follower_advance(&link->follower);
-    for (unsigned i = 0; i < link->follower.stream_count && !link->is_ending; i++)
-        copy_advance(link->readers[i]);
-    link_unlock(link);
+/* Sends the queued requests. False: a connection has failed. */
+static bool send_requests(struct link *link, size_t *sent_count) {
     const struct pending_batch *batches = (const void *)link->pending.data;
     size_t count = link->pending.len / sizeof(*batches);
-    for (size_t i = 0, begin = 0; i < count; begin = batches[i++].end) {
+    bool is_sent = true;
+    for (size_t i = *sent_count, begin = 0; i < count; begin = batches[i++].end) {
         struct client *client = site_route(link->standby, slot_set_first(&batches[i].slots));
         struct bytes request = bytes_of(link->requests.data + begin, batches[i].end - begin);
         if (request.len > 0 && client != NULL && client_is_connected(client) &&
             client_send_raw(client, request) != STATUS_OK)
             client_disconnect(client);
+        is_sent &= client != NULL && client_is_connected(client);
     }
-    receive_replies(link, batches, count);
+    *sent_count = count;
+    buffer_clear(&link->requests);
+    return is_sent;
+}
+
+/* False: the streams have more for the standby, and come first. */
+static bool begin_round(struct link *link) {
+    if (link->is_ending) return false;
+    bool is_current = follower_advance(&link->follower);
+    link_check_losses(link);
+    for (unsigned i = 0; i < link->follower.stream_count && !link->is_ending; i++)
+        copy_advance(link->readers[i]);
+    return is_current;
+}
+
+/* False: no copy has a part to send. */
+static bool queue_parts(struct link *link) {
+    size_t before = link->requests.len;
+    for (unsigned i = 0; i < link->follower.stream_count && !link->is_ending; i++)
+        copy_queue(link->readers[i], PART_BYTES);
+    return link->requests.len > before;
+}
+
+bool link_run_round(struct link *link) {
+    size_t count = 0;
+    buffer_clear(&link->pending);
+    link_fetch_stale_keys(link);
+    link_lock(link);
+    uint64_t end_ms = link->follower.now_ms + ROUND_MS;
+    bool may_go_on = begin_round(link);
+    bool has_more = queue_parts(link) && may_go_on;
+    link_unlock(link);
+    while (send_requests(link, &count) && has_more && clock_monotonic_ms() < end_ms &&
+           !interrupt_is_requested()) {
+        link_lock(link);
+        has_more = queue_parts(link);
+        link_unlock(link);
+    }
+    receive_replies(link, (const void *)link->pending.data, count);
     return count > 0;
 }

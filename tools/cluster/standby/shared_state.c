@@ -54,9 +54,11 @@ static void restore_functions(struct link *link, const struct site_node *node, s
 }
 
 static void follow_functions(struct link *link, struct client *source) {
-    struct reply *list = ask(link, source, "FUNCTION LIST WITHCODE", REPLY_ARRAY);
+    struct reply *list = executor_ask(source, "FUNCTION LIST WITHCODE");
     struct reply *dump = NULL;
-    for (unsigned i = 0; list != NULL && i < link->standby->node_count; i++) {
+    if (executor_is_error(list, "unknown command")) return reply_destroy(list); // Redis 6.2.
+    if (list == NULL || list->kind != REPLY_ARRAY) return expect_ok(link, list, "Functions");
+    for (unsigned i = 0; i < link->standby->node_count; i++) {
         if (link->standby->nodes[i].functions == digest_functions(list)) continue;
         if (dump == NULL) dump = ask(link, source, "FUNCTION DUMP", REPLY_BULK);
         if (dump != NULL) restore_functions(link, &link->standby->nodes[i], dump->text);
@@ -139,7 +141,10 @@ static bool find_source(struct link *link, struct reader *out) {
     bool is_found = false;
     link_lock(link);
     follower_find_owners(&link->follower);
-    for (unsigned slot = 0; slot < CLUSTER_SLOTS && !link->is_ending; slot++) {
+    follower_find_losses(&link->follower);
+    // A source that has lost keys may have lost functions and users, too.
+    bool may_follow = slot_set_is_empty(&follower->suspects) && !link->is_ending;
+    for (unsigned slot = 0; slot < CLUSTER_SLOTS && may_follow; slot++) {
         unsigned index = follower->slots[slot].stream;
         if (index == NO_INDEX) continue;
         const struct stream *stream = follower->streams[index];
@@ -160,8 +165,10 @@ void link_follow_shared_state(struct link *link) {
     struct reply *history = ask(link, source, "INFO replication", REPLY_BULK);
     bool is_same = history != NULL && info_find(history->text, "master_replid", &value) &&
                    bytes_equal_text(value, reader.history);
-    struct reply *info = is_same ? ask(link, source, "CLUSTER INFO", REPLY_BULK) : NULL;
-    if (info != NULL) follow_functions(link, source);
+    struct reply *info = is_same && link->source->kind == SITE_CLUSTER
+                             ? ask(link, source, "CLUSTER INFO", REPLY_BULK)
+                             : NULL;
+    if (is_same) follow_functions(link, source);
     if (info != NULL && info_number(info->text, "cluster_shared_version") > 0 &&
         !link->source->context.options.keeps_users) {
         if (link->standby->shares_state)

@@ -18,6 +18,7 @@ struct site *site_create(const struct executor *executor, const struct address *
     const struct cluster_options *options = &executor->context->options;
     struct site *site = mem_alloc_zero(sizeof(*site));
     site->address = *address;
+    site->given_digest = site_digest_address(address);
     site->context = *executor->context;
     site->context.connect_timeout_ms = CONNECT_MS;
     site->executor.context = &site->context;
@@ -52,13 +53,22 @@ uint64_t site_digest(const char *id) {
     return crc64(0, bytes_of_text(id));
 }
 
+uint64_t site_digest_address(const struct address *address) {
+    return crc64((uint64_t)address->port, bytes_of_text(address->host));
+}
+
 /* -- connections -- */
 
 struct client *site_dial(const struct site *site, const struct address *address,
                          struct buffer *error) {
+    return site_dial_as(&site->executor, address, error);
+}
+
+struct client *site_dial_as(const struct executor *executor, const struct address *address,
+                            struct buffer *error) {
     const struct timeval limit = {.tv_sec = SILENCE_MS / 1000};
     buffer_clear(error);
-    struct client *client = executor_try_connect(&site->executor, address, error);
+    struct client *client = executor_try_connect(executor, address, error);
     if (client == NULL) return NULL;
     client_set_io_timeout(client, SILENCE_MS);
     setsockopt(client_socket(client), SOL_SOCKET, SO_SNDTIMEO, &limit, sizeof(limit));
@@ -146,6 +156,10 @@ static bool enter(struct site *site, struct client *client) {
 }
 
 bool site_connect(struct site *site) {
+    if (site->kind != SITE_CLUSTER) {
+        set_error(site, BYTES_LITERAL("ERR The source is no cluster"));
+        return false;
+    }
     site->is_refused = false;
     if (site->entry != NULL || enter(site, site_dial(site, &site->address, &site->error)))
         return true;

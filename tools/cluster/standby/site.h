@@ -22,6 +22,9 @@ struct site_node {
     unsigned slot;    /* One that leads to it. */
 };
 
+/* Only a source may be something other than a cluster, and then gets no STANDBY commands. */
+enum site_kind { SITE_CLUSTER, SITE_SERVER, SITE_SENTINELS };
+
 struct site {
     struct cluster_context context; /* With this cluster's credentials. */
     struct executor executor;       /* Only for connections; other threads may use it. */
@@ -29,7 +32,15 @@ struct site {
     struct buffer error;
     bool is_refused; /* The last error was the server's, and would come again. */
 
-    struct node_list view;
+    uint64_t given_digest; /* Of the first address on the command line. */
+    uint64_t saved_digest; /* Of the members in their file. */
+
+    /* From source_identify. */
+    enum site_kind kind;
+    struct address primary; /* Of a cluster: the node that has answered. */
+    char group[256];        /* The name under which the sentinels watch it. */
+
+    struct node_list view; /* The nodes of a cluster, or the other sentinels. */
     struct client *entry;
     struct client **clients; /* One for each node of the view. */
     bool is_direct;
@@ -55,9 +66,13 @@ struct site *site_create(const struct executor *executor, const struct address *
 void site_destroy(struct site *site);
 
 uint64_t site_digest(const char *id); /* Of a node id or a replication id. */
+uint64_t
+site_digest_address(const struct address *address); /* Stands for a server without an id. */
 /* A connection that gives up on a silent peer. Any thread. */
 struct client *site_dial(const struct site *site, const struct address *address,
                          struct buffer *error);
+struct client *site_dial_as(const struct executor *executor, const struct address *address,
+                            struct buffer *error);
 struct address site_address_of(const struct cluster_node *node, const struct address *asked);
 
 bool site_connect(struct site *site);

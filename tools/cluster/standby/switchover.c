@@ -257,7 +257,9 @@ void link_switch_over(struct link *link) {
     if (!is_ready || !stop_source(attempt)) {
         call_off(link, attempt->request, buffer_view(&attempt->problem));
     } else {
-        ASSERT(link->standby->epoch == attempt->request);
+        STANDBY_INVARIANT(9, link->standby->epoch == attempt->request);
+        STANDBY_INVARIANT(7, link->source->epoch == attempt->fence &&
+                                 is_replicated(link->standby, attempt->origins));
         if (!site_set_epoch(link->standby, epoch_with_role(epoch, STANDBY_ACTIVE, epoch.pair)) &&
             !bytes_start_with(buffer_view(&link->standby->error), "CONFLICT"))
             link_say(link, LINK_WARNING,

@@ -2,6 +2,7 @@
 #include <errno.h>
 #include <fcntl.h>
 #include <stdlib.h>
+#include <time.h>
 #include <unistd.h>
 
 #include "server/base/clock.h"
@@ -37,9 +38,20 @@ static bool is_news(struct link *link, const char *text) {
     return true;
 }
 
+/* Writes "2027-01-31T12:00:00.000Z ". */
+static void format_time(char *out, size_t cap) {
+    uint64_t now_ms = clock_wall_ms();
+    time_t seconds = (time_t)(now_ms / 1000);
+    struct tm parts = {0};
+    gmtime_r(&seconds, &parts);
+    size_t len = strftime(out, cap, "%FT%T", &parts);
+    snprintf(out + len, cap - len, ".%03uZ ", (unsigned)(now_ms % 1000));
+}
+
 void link_say(struct link *link, enum link_message kind, const char *format, ...) {
     struct report *report = &link->executor->report;
     char text[1024];
+    char now[48] = "";
     va_list arguments;
     va_start(arguments, format);
     vsnprintf(text, sizeof(text), format, arguments);
@@ -47,11 +59,13 @@ void link_say(struct link *link, enum link_message kind, const char *format, ...
     for (char *end = text; (end = strchr(end, '\n')) != NULL;)
         *end = end[1] == '\0' ? '\0' : ' ';
     link_lock(link);
-    if (kind == LINK_NOTICE) report_info(report, ">>> %s\n", text);
+    // A refusal at the start is an error like that of any other verb.
+    if (kind != LINK_FAILURE || link->follower.link != 0) format_time(now, sizeof(now));
+    if (kind == LINK_NOTICE) report_info(report, "%s>>> %s\n", now, text);
     if (kind == LINK_WARNING && !link->is_ending && is_news(link, text))
-        report_warning(report, "*** %s\n", text);
+        report_warning(report, "%s*** %s\n", now, text);
     if (kind == LINK_FAILURE) {
-        report_error(report, "[ERR] %s\n", text);
+        report_error(report, "%s[ERR] %s\n", now, text);
         link->has_failed = true;
         link->is_ending = true;
     }

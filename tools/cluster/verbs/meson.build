@@ -8,6 +8,7 @@ cluster_verbs_lib = static_library(
   'create.c',
   'ensure.c',
   'fix.c',
+  'halt.c',
   'import.c',
   'map.c',
   'members.c',

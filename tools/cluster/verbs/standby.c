@@ -24,6 +24,11 @@ static int fail(struct executor *executor, const char *text, const struct site *
     return CLUSTER_FAILED;
 }
 
+/* Only a follower that overwrites nothing may turn to the members that it has known. */
+static bool resumes_link(const struct executor *executor) {
+    return strcmp(executor->op, "follow") == 0 && !executor->context->options.replaces_keys;
+}
+
 static int with_standby(struct executor *executor, size_t count, const struct bytes *words,
                         int (*run)(struct executor *executor, struct site *standby)) {
     struct address address;
@@ -32,6 +37,7 @@ static int with_standby(struct executor *executor, size_t count, const struct by
         return CLUSTER_FAILED;
     }
     struct site *standby = site_create(executor, &address, false);
+    if (resumes_link(executor)) members_recall(standby);
     int status = site_read(standby, "STATUS") ? run(executor, standby)
                                               : fail(executor, "Can't use the standby: ", standby);
     executor_flush(executor);
@@ -57,10 +63,7 @@ static int show_plan(struct executor *executor, struct plan *plan) {
 
 static int follow(struct executor *executor, struct site *standby) {
     const struct cluster_options *options = &executor->context->options;
-    struct address address;
     uint64_t bytes = BUFFER_BYTES;
-    if (options->from == NULL || !address_parse(bytes_of_text(options->from), &address))
-        return fail(executor, "follow needs --cluster-from host:port, a node of the source.", NULL);
     if (options->buffer_size != NULL &&
         (!number_parse_memory(bytes_of_text(options->buffer_size), &bytes) ||
          bytes < BUFFER_MIN_BYTES))
@@ -70,7 +73,10 @@ static int follow(struct executor *executor, struct site *standby) {
             executor,
             "A standby has all keys: follow takes neither --cluster-match nor --cluster-from-db.",
             NULL);
-    struct site *source = site_create(executor, &address, true);
+    struct site *source = source_create(executor);
+    if (source == NULL)
+        return fail(executor, "follow needs --cluster-from host:port, a node of the source.", NULL);
+    if (resumes_link(executor)) members_recall(source);
     int status = link_run(executor, source, standby, bytes);
     site_destroy(source);
     return status;

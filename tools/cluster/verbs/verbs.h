@@ -35,4 +35,6 @@ int executor_map(struct executor *executor, size_t count, const struct bytes *wo
 int executor_help(struct executor *executor, size_t count, const struct bytes *words);
 int executor_follow(struct executor *executor, size_t count, const struct bytes *words);
 int executor_switchover(struct executor *executor, size_t count, const struct bytes *words);
+int executor_accept_loss(struct executor *executor, size_t count, const struct bytes *words);
+int executor_copy_back(struct executor *executor, size_t count, const struct bytes *words);
 int executor_promote(struct executor *executor, size_t count, const struct bytes *words);

@@ -176,6 +176,13 @@ groups:
         annotations:
           summary: "The standby {{ $labels.job }} has slots without a complete copy."
           runbook: docs/operations/alerts.md#a-standby-falls-behind
+      - alert: DunlinStandbyHalted
+        expr: |
+          max by (namespace, job) (dunlin_standby_halted_slots) > 0
+        labels: {severity: critical}
+        annotations:
+          summary: "The standby {{ $labels.job }} has halted, since its source has lost data."
+          runbook: docs/operations/runbooks.md#a-standby-has-halted
       - alert: DunlinDiskFailing
         expr: dunlin_rdb_last_bgsave_status == 0 or dunlin_aof_last_write_status == 0 or dunlin_aof_last_bgrewrite_status == 0
         for: 1m

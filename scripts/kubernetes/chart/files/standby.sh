@@ -1,5 +1,5 @@
 #!/bin/sh
-# usage: /etc/follower/standby [follow|switchover|promote [OPTION...]]
+# usage: /etc/follower/standby [follow|switchover|promote|copy-back|accept-loss [OPTION...]]
 # Runs a verb on the standby, with the passwords and certificates of both sides. Without a verb, keeps a follower running.
 # shellcheck source=/dev/null
 . /etc/dunlin/job
@@ -8,12 +8,13 @@ secrets=/var/run/secrets
 run_verb() {
     verb=$1
     shift
-    if [ "$verb" = follow ]; then
+    if [ "$verb" = follow ] || [ "$verb" = copy-back ]; then
         wait_for_password
         DUNLINCLI_FROM_AUTH=$(tr -d '\r\n' <"$secrets/auth/${DUNLIN_PASSWORD_KEY:-password}")
         export DUNLINCLI_FROM_AUTH
         set -- --cluster-from "$SERVICE:6379" --cluster-buffer "$BUFFER_BYTES" "$@"
         [ "$KEEP_USERS" != true ] || set -- --cluster-keep-users "$@"
+        [ "$ACCEPT_LOSS" != true ] || set -- --cluster-accept-loss "$@"
         if [ -f $secrets/tls/tls.crt ]; then
             set -- --cluster-from-tls --cluster-from-cacert $secrets/tls/ca.crt \
                 --cluster-from-cert $secrets/tls/tls.crt --cluster-from-key $secrets/tls/tls.key "$@"

@@ -41,6 +41,7 @@ spec:
             - {name: STANDBY_SNI, value: {{ ($standby.tls).serverName | default "" | quote }}}
             - {name: BUFFER_BYTES, value: {{ include "dunlin.bytes" ($standby.buffer | default "256Mi") | quote }}}
             - {name: KEEP_USERS, value: {{ $standby.keepUsers | default false | quote }}}
+            - {name: ACCEPT_LOSS, value: {{ $standby.acceptLoss | default false | quote }}}
             - {name: TMPDIR, value: /scratch}
           resources: {{- $standby.resources | default .Values.resources | toYaml | nindent 12 }}
           volumeMounts:

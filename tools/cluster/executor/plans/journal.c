@@ -63,6 +63,10 @@ static bool make_folders(char *path) {
     return mkdir(path, 0700) == 0 || errno == EEXIST;
 }
 
+bool executor_state_folder(const struct executor *executor, bool creates, char *out, size_t cap) {
+    return find_folder(executor, out, cap) && (!creates || make_folders(out));
+}
+
 static int is_journal(const struct dirent *entry) {
     size_t len = strlen(entry->d_name);
     size_t end_len = strlen(NAME_END);
@@ -139,7 +143,7 @@ struct journal executor_begin_journal(struct executor *executor, const struct pl
     struct journal journal = {.fd = -1};
     char folder[PATH_TEXT_MAX];
     char path[PATH_TEXT_MAX + 64];
-    if (!find_folder(executor, folder, sizeof(folder)) || !make_folders(folder)) return journal;
+    if (!executor_state_folder(executor, true, folder, sizeof(folder))) return journal;
     snprintf(path, sizeof(path), "%s/%014llu-%s-%d" NAME_END, folder,
              (unsigned long long)clock_wall_ms(), executor->op, (int)getpid());
     journal.fd = open(path, O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, 0600);

@@ -11,6 +11,9 @@ struct journal {
 struct journal executor_begin_journal(struct executor *executor, const struct plan *plan);
 void executor_end_journal(struct executor *executor, struct journal *journal, bool is_complete);
 
+/* The folder in which runs are remembered. False: there is none. */
+bool executor_state_folder(const struct executor *executor, bool creates, char *out, size_t cap);
+
 /* The newest plan of a killed run of this sub-command in this cluster; false when there is none. */
 MUST_USE bool executor_find_interrupted_plan(struct executor *executor, struct plan *out);
 

@@ -5,15 +5,30 @@
  *     stream  the replication stream of one shard of the source, across its failovers
  *     batch   one STANDBY APPLY
  *     doubt   a slot is in doubt if no stream can continue from its position
+ *     stale   a slot that waits for the values of keys which a write across slots has changed
+ *     suspect a slot whose data at the source does not descend from its position, as far as is known
  */
 #pragma once
 
+#include "server/base/lineage.h"
+#include "server/base/minmax.h"
 #include "server/base/standby.h"
 #include "tools/cluster/plan/slot_set.h"
 #include "tools/cluster/standby/core/effects.h"
 
 enum { STREAMS_MAX = 4096, BRANCHES_MAX = 16, TIMES_MAX = 1024, NO_INDEX = UINT16_MAX };
+enum { FORKS_MAX = 4096, MOVES_MAX = 1024 };
 #define NO_OFFSET UINT64_MAX
+
+/* The low half of a position's `db` is the database. The high half counts the bytes before its offset
+ * that have no write, such as pings: a source that lacks only those has lost nothing. */
+static inline uint32_t position_db(const struct position *position) {
+    return (uint32_t)position->db;
+}
+
+static inline uint64_t position_last_write(const struct position *position) {
+    return sub_or_zero(position->offset, position->db >> 32);
+}
 
 /* What a node of the source says. It gives the time first, then its offset, and then its slots. */
 struct heartbeat {
@@ -25,13 +40,22 @@ struct heartbeat {
     uint64_t fork;
     uint64_t backlog_begin; /* The first offset that can be continued, or NO_OFFSET. */
     uint64_t keys;
-    /* When it started, if it has had no data but its own writes; else 0. */
-    uint64_t started_empty_ms;
+    uint64_t started_ms;    /* The process has started at this time or before. */
+    bool has_undated_aof;   /* Its append-only file does not say where in a history it ends. */
     char redis_version[16]; /* Empty for another server. */
     uint64_t config_epoch;
-    bool is_ok;             /* The node serves requests. */
-    struct slot_set owned;  /* Empty on a replica. */
-    struct slot_set stable; /* Those that are not open. */
+    bool is_ok;               /* The node serves requests. */
+    struct slot_set owned;    /* Empty on a replica. */
+    struct slot_set stable;   /* Those that are not open. */
+    struct slot_set assigned; /* Those that it has got without their keys, if it tells. */
+};
+
+/* `history` begins with the data that `parent` had at `offset`. */
+struct fork {
+    uint64_t history;
+    uint64_t parent;
+    uint64_t offset;
+    uint64_t started_ms; /* Of the primary that has begun it; UINT64_MAX: unknown. */
 };
 
 struct stream {
@@ -42,6 +66,10 @@ struct stream {
     bool is_open;        /* The source has agreed to send it. */
     uint64_t begin;      /* The reader has the bytes between these two offsets. */
     uint64_t end;
+    uint64_t spare;      /* Bytes that the reader keeps beyond the capacity, for a copy. */
+    uint64_t first_keys; /* In the first heartbeat of the present history. */
+    bool has_retired;    /* Its node has given its last slots away while it served. */
+    char cause[EFFECTS_CAUSE_CAP]; /* The last command that has put slots in doubt. */
     struct branch {
         uint64_t history;
         uint64_t end; /* NO_OFFSET in the first, which is the present one. */
@@ -49,7 +77,7 @@ struct stream {
     struct {
         uint64_t offset, time_ms;
     } times[TIMES_MAX]; /* Of the last heartbeats. */
-    /* Stable ever since their copy was asked for. The caller empties it. */
+    /* Stable ever since their copy was asked for. The caller removes those that have arrived. */
     struct slot_set copying;
 };
 
@@ -83,17 +111,32 @@ struct follower {
     struct stream *streams[STREAMS_MAX];
     unsigned stream_count;
     struct slot_set doubtful; /* For what follows their positions in the stream. */
+    struct slot_set refused;  /* Those of them whose batch the standby has refused. */
+    struct slot_set suspects;
+    struct slot_set stale;
+    struct stale_keys stale_keys;
+    struct fork forks[FORKS_MAX]; /* Two rings. */
+    struct lineage_entry moves[MOVES_MAX];
+    uint64_t fork_count;
+    uint64_t move_count;
     struct followed_slot {
         struct position position; /* As it is once all batches have succeeded. */
         uint64_t changed; /* No write to the slot lies between this offset and the position. */
         uint64_t held_until_ms; /* Another follower is at work, or the standby has refused. */
-        uint16_t target;        /* The slot's node in the standby; NO_INDEX: send no batch now. */
-        uint16_t stream;        /* NO_INDEX: it is stable at no primary. */
+        uint64_t suspected_ms;
+        uint16_t move;   /* The atomic move that its position leads to, or NO_INDEX. */
+        uint16_t target; /* The slot's node in the standby; NO_INDEX: send no batch now. */
+        uint16_t stream; /* NO_INDEX: it is stable at no primary. */
+        uint8_t patch_tries;
         bool is_known;
     } slots[CLUSTER_SLOTS];
 };
 
 void follower_deinit(struct follower *follower);
+
+static inline size_t follower_move_count(const struct follower *follower) {
+    return min_u64(follower->move_count, MOVES_MAX);
+}
 
 /* -- streams.c: the source -- */
 
@@ -102,6 +145,12 @@ unsigned follower_hear(struct follower *follower, const struct heartbeat *beat);
 void follower_receive(const struct follower *follower, struct stream *stream, size_t len);
 /* Whether its node is a primary that answers. */
 bool stream_is_live(const struct follower *follower, const struct stream *stream);
+bool stream_serves(const struct follower *follower, const struct stream *stream);
+/* The first offset that the reader has, or will ask for if a slot needs it. */
+uint64_t stream_reach(const struct follower *follower, const struct stream *stream);
+/* NULL: the history up to this offset is in no stream. */
+const struct stream *follower_find_history(const struct follower *follower, uint64_t history,
+                                           uint64_t offset);
 /* Where the history ends in the stream; 0: it is no part of it. */
 uint64_t stream_find(const struct stream *stream, uint64_t history);
 /* The offset at which the stream continues the slot's position, or NO_OFFSET. */
@@ -109,6 +158,7 @@ uint64_t follower_resume_at(const struct follower *follower, const struct stream
                             unsigned slot);
 /* Whether the standby has the slot, and a stream goes on from there. */
 bool follower_continues(const struct follower *follower, unsigned slot);
+/* Sets `stream` and `move` of each slot. */
 void follower_find_owners(struct follower *follower);
 
 /* -- batches.c: the standby -- */
@@ -120,18 +170,49 @@ void follower_see(struct follower *follower, unsigned slot, const struct positio
 void follower_note_refusal(struct follower *follower, const struct slot_set *slots,
                            bool can_repeat);
 bool follower_may_write(const struct follower *follower, unsigned slot);
-/* Sends the next batches of all streams. Call it before the functions below. */
-void follower_advance(struct follower *follower);
+/* Reads whole units between two offsets into the follower's effects: about `len` bytes, and at least one
+ * unit. Returns the offset after them. */
+uint64_t follower_read_effects(struct follower *follower, unsigned stream, uint64_t from,
+                               uint64_t to, uint64_t len, uint32_t db);
+/* Sends these slots their part of those effects. Returns the bytes. */
+uint64_t follower_send_effects(struct follower *follower, unsigned stream, struct slot_set slots,
+                               uint64_t from, uint64_t to);
+/* Sends the next batches of all streams. Call it before the functions below. False: a stream has
+ * more than one round takes. */
+bool follower_advance(struct follower *follower);
 
-enum copy_verdict { COPY_NOTHING, COPY_SLOTS, COPY_HALT /* The source has lost their data. */ };
-enum copy_verdict follower_find_doubts(const struct follower *follower, unsigned stream,
-                                       struct slot_set *out);
+/* The stream's slots that need a copy and may get one. Call follower_find_losses first. */
+struct slot_set follower_find_doubts(const struct follower *follower, unsigned stream);
+/* Appends why these slots of the stream need a copy. */
+void follower_explain_doubts(const struct follower *follower, unsigned stream,
+                             const struct slot_set *slots, struct buffer *out);
 /* The position of the stream's last heartbeat. */
 struct position follower_position(const struct follower *follower, const struct stream *stream);
 /* Moves the first slot of `from` into the batch, and those with the same node and position. */
 void follower_take_alike(const struct follower *follower, struct slot_set *from, struct batch *out);
 void follower_send(struct follower *follower, const struct batch *batch);
-void follower_halt(struct follower *follower, struct slot_set slots);
+
+/* -- patches.c: writes across slots at a source that is no cluster -- */
+
+/* True: the caller is to fetch `stale_keys` from the stream's node, and to set their history and offset. */
+bool follower_list_stale_keys(struct follower *follower, unsigned stream);
+/* Advances the stale slots, once the stream has reached the fetch. */
+void follower_patch(struct follower *follower);
+
+/* -- descent.c: what the source has lost -- */
+
+void follower_hear_fork(struct follower *follower, struct fork fork);
+void follower_hear_move(struct follower *follower, const struct lineage_entry *move);
+/* Renews `suspects`, after follower_find_owners. Returns those that have been suspects for long enough. */
+struct slot_set follower_find_losses(struct follower *follower);
+struct slot_set follower_halted_slots(const struct follower *follower);
+
+/* Sends batches that change only the positions of complete slots, by one of the next two. */
+void follower_restate(struct follower *follower, struct slot_set slots,
+                      struct position (*change)(struct position position));
+struct position position_halted(struct position position);
+/* The slot stays complete, but follows no history, so that any data of the source may replace it. */
+struct position position_released(struct position position);
 
 /* -- roles.c -- */
 

@@ -18,6 +18,8 @@ struct world {
     unsigned seed, serial, applied;
     uint64_t now_ms;
     bool is_calm;
+    struct fork forks[STEPS];
+    unsigned fork_count;
     struct shard {
         struct heartbeat beat;
         struct buffer log;
@@ -63,6 +65,8 @@ static void fail_over(struct world *world, unsigned index) {
     shard->beat.parent = shard->beat.history;
     shard->beat.fork = shard->log.len = shard->replicated;
     shard->beat.node = shard->beat.history = shard->beat.config_epoch = ++world->serial;
+    world->forks[world->fork_count++] = (struct fork){
+        .history = shard->beat.history, .parent = shard->beat.parent, .offset = shard->beat.fork};
     for (EACH_KEY(key, world))
         if (key->owner == index) key->value = key->replicated;
 }
@@ -155,16 +159,23 @@ static void run_round(struct process *process, unsigned shard) {
     struct world *world = process->world;
     struct follower *follower = &process->follower;
     const struct heartbeat beat = heartbeat_of(world, shard);
-    struct slot_set doubts;
     follower->now_ms = world->now_ms += 200;
     if (world->is_calm || rng_below(&world->rng, 2) == 0)
         for (EACH_KEY(key, world))
             follower_see(follower, key->slot, &key->standby.position, key->target);
+    // Each shard keeps one complete slot, so that the follower judges only while it hears both.
+    for (unsigned i = 0; i < SHARDS; i++)
+        follower_see(follower, i, &(struct position){.state = POSITION_WHOLE, .link = 1}, 0);
+    for (unsigned i = 0; i < world->fork_count; i++)
+        follower_hear_fork(follower, world->forks[i]);
     unsigned index = follower_hear(follower, &beat);
     if (index == NO_INDEX) return;
     receive(process, index, &world->shards[shard].log);
     follower_advance(follower);
-    ASSERT(follower_find_doubts(follower, index, &doubts) != COPY_HALT);
+    struct slot_set lost = follower_find_losses(follower);
+    if (!slot_set_is_empty(&lost))
+        cr_assert_fail("seed %u: the link halts, although no data was lost", world->seed);
+    struct slot_set doubts = follower_find_doubts(follower, index);
     for (struct batch batch; !slot_set_is_empty(&doubts); follower_send(follower, &batch)) {
         follower_take_alike(follower, &doubts, &batch);
         batch.next = follower_position(follower, follower->streams[index]);
@@ -204,6 +215,7 @@ static void step(struct world *world) {
 static struct world *world_create(unsigned seed, struct command_keys *keys) {
     struct world *world = mem_alloc_zero(sizeof(*world));
     world->seed = seed;
+    world->now_ms = 1000; // The nodes have started at the time 0, before any position.
     rng_seed(&world->rng, seed);
     for (EACH_KEY(key, world)) {
         key->name[0] = (char)('a' + (key - world->keys));
@@ -213,6 +225,8 @@ static struct world *world_create(unsigned seed, struct command_keys *keys) {
     for (unsigned i = 0; i < SHARDS; i++) {
         fail_over(world, i);
         world->shards[i].beat.is_ok = true;
+        world->shards[i].beat.keys = KEYS;
+        slot_set_add(&world->shards[i].beat.owned, i); // A shard without slots may be a lost one.
         buffer_append_text(&world->shards[i].log, "PING\r\n");
         replicate(world, i);
     }

@@ -9,16 +9,29 @@ void follower_deinit(struct follower *follower) {
     for (unsigned i = 0; i < follower->stream_count; i++)
         mem_free(follower->streams[i]);
     effects_deinit(&follower->effects);
+    stale_keys_deinit(&follower->stale_keys);
 }
 
 bool stream_is_live(const struct follower *follower, const struct stream *stream) {
     return follower->now_ms < stream->heard_ms + LIVE_MS && !slot_set_is_empty(&stream->beat.owned);
 }
 
+bool stream_serves(const struct follower *follower, const struct stream *stream) {
+    return stream_is_live(follower, stream) && stream->beat.is_ok;
+}
+
 uint64_t stream_find(const struct stream *stream, uint64_t history) {
     for (size_t i = 0; i < BRANCHES_MAX && history != 0; i++)
         if (stream->branches[i].history == history) return stream->branches[i].end;
     return 0;
+}
+
+const struct stream *follower_find_history(const struct follower *follower, uint64_t history,
+                                           uint64_t offset) {
+    for (unsigned i = 0; i < follower->stream_count; i++)
+        if (stream_find(follower->streams[i], history) >= max_u64(offset, 1))
+            return follower->streams[i];
+    return NULL;
 }
 
 /* Invariant 4. A position beyond a fork still counts if its slot was not written there. */
@@ -43,7 +56,8 @@ bool follower_continues(const struct follower *follower, unsigned slot) {
 
 void follower_receive(const struct follower *follower, struct stream *stream, size_t len) {
     stream->end += len;
-    stream->begin = max_u64(stream->begin, sub_or_zero(stream->end, follower->capacity));
+    stream->begin =
+        max_u64(stream->begin, sub_or_zero(stream->end, follower->capacity + stream->spare));
 }
 
 static void reconnect(struct stream *stream) {
@@ -68,6 +82,7 @@ static void branch(struct stream *stream, const struct heartbeat *beat) {
         if (stream->times[i].offset >= stream->end) stream->times[i].time_ms = 0;
     memcpy(stream->branches, branches, sizeof(branches));
     stream->copying = (struct slot_set){0};
+    stream->first_keys = beat->keys;
     reconnect(stream);
 }
 
@@ -77,8 +92,7 @@ static unsigned find_stream(struct follower *follower, const struct heartbeat *b
     if (slot_set_is_empty(&beat->owned)) return NO_INDEX;
     for (unsigned i = 0; i < follower->stream_count; i++) {
         const struct stream *stream = follower->streams[i];
-        bool serves = stream_is_live(follower, stream) && stream->beat.is_ok &&
-                      stream->beat.node != beat->node;
+        bool serves = stream_serves(follower, stream) && stream->beat.node != beat->node;
         uint64_t parent_end = stream_find(stream, beat->parent);
         if (stream->beat.history == beat->history) return i;
         // A deposed primary may go on for a while.
@@ -97,11 +111,18 @@ static unsigned find_stream(struct follower *follower, const struct heartbeat *b
     return index;
 }
 
+static uint64_t first_to_ask_for(const struct follower *follower, const struct heartbeat *beat) {
+    return max_u64(beat->backlog_begin, sub_or_zero(beat->offset, follower->capacity / 4 * 3));
+}
+
+uint64_t stream_reach(const struct follower *follower, const struct stream *stream) {
+    return min_u64(stream->begin, first_to_ask_for(follower, &stream->beat));
+}
+
 /* The reader begins at the oldest position that the source's backlog reaches. */
 static void place_reader(const struct follower *follower, struct stream *stream) {
     const struct heartbeat *beat = &stream->beat;
-    uint64_t first =
-        max_u64(beat->backlog_begin, sub_or_zero(beat->offset, follower->capacity / 4 * 3));
+    uint64_t first = first_to_ask_for(follower, beat);
     uint64_t wanted = beat->offset;
     SLOT_SET_FOR_EACH (slot, &beat->owned) {
         uint64_t offset = follower_resume_at(follower, stream, slot);
@@ -120,14 +141,19 @@ static void place_reader(const struct follower *follower, struct stream *stream)
 
 unsigned follower_hear(struct follower *follower, const struct heartbeat *beat) {
     unsigned index = find_stream(follower, beat);
+    bool has_slots = !slot_set_is_empty(&beat->owned);
+    follower_hear_fork(follower, (struct fork){beat->history, beat->parent, beat->fork,
+                                               has_slots ? beat->started_ms : UINT64_MAX});
     for (unsigned i = 0; i < follower->stream_count; i++) {
         struct stream *former = follower->streams[i];
-        if (i != index && former->beat.node == beat->node &&
-            (beat->is_ok || slot_set_is_empty(&beat->owned)))
-            former->beat.owned = former->beat.stable = former->copying = (struct slot_set){0};
+        if (i == index || former->beat.node != beat->node || (has_slots && !beat->is_ok)) continue;
+        former->has_retired |= !has_slots && stream_serves(follower, former) &&
+                               beat->started_ms <= former->beat.started_ms;
+        former->beat.owned = former->beat.stable = former->copying = (struct slot_set){0};
     }
     if (index == NO_INDEX) return index;
     struct stream *stream = follower->streams[index];
+    stream->has_retired = false;
     stream->beat = *beat;
     stream->heard_ms = follower->now_ms;
     // A node that does not serve may have a successor, and a node without a backlog counts no writes.
@@ -147,6 +173,22 @@ static bool outranks(const struct follower *follower, const struct stream *a,
     return order != 0 ? order > 0 : a->beat.config_epoch > b->beat.config_epoch;
 }
 
+/* A slot's next move is the first that its stream has at or after its position. */
+static void note_move(struct follower *follower, uint16_t index) {
+    const struct lineage_entry *move = &follower->moves[index];
+    const struct stream *from = follower_find_history(follower, move->parent, move->parent_offset);
+    if (from == NULL || (from->end < move->parent_offset && !stream_is_live(follower, from)) ||
+        follower_find_history(follower, move->history, move->offset) == NULL)
+        return;
+    SLOT_SET_FOR_EACH (slot, &move->slots) {
+        uint16_t *next = &follower->slots[slot].move;
+        uint64_t offset = follower_resume_at(follower, from, slot);
+        if (offset >= from->begin && offset <= move->parent_offset &&
+            (*next == NO_INDEX || move->parent_offset < follower->moves[*next].parent_offset))
+            *next = index;
+    }
+}
+
 void follower_find_owners(struct follower *follower) {
     uint16_t owners[CLUSTER_SLOTS];
     memset(owners, 0xff, sizeof(owners));
@@ -161,5 +203,8 @@ void follower_find_owners(struct follower *follower) {
         bool is_stable = owners[slot] != NO_INDEX &&
                          slot_set_has(&follower->streams[owners[slot]]->beat.stable, slot);
         follower->slots[slot].stream = is_stable ? owners[slot] : NO_INDEX;
+        follower->slots[slot].move = NO_INDEX;
     }
+    for (size_t i = 0; i < follower_move_count(follower); i++)
+        note_move(follower, (uint16_t)i);
 }

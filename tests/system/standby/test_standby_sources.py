@@ -1,0 +1,154 @@
+"""One server and a group under sentinels as sources, chains of standbys, and a start without the given node."""
+import contextlib
+import re
+import time
+
+import pytest
+
+from harness import REDIS_SERVER, wait_for
+from resp import Closed, ReplyError
+from standby_pair import Pair, make_cluster
+from standby_sources import GROUP, Group, Server
+from test_standby import PATIENT, make_pair, write
+from test_standby_stream import ACROSS_SLOTS
+
+DATABASES = {**PATIENT, 'cluster-databases': 4}
+
+
+@pytest.mark.parametrize('binary, unsharded', [(REDIS_SERVER, {}), (None, {}), pytest.param(
+    REDIS_SERVER, {'cluster-unsharded-databases': 1}, marks=pytest.mark.deep)], ids=['redis', 'dunlin', 'unsharded'])
+def test_one_server_is_followed_with_its_databases_and_its_commands_across_slots(lab, binary, unsharded):
+    with Pair(lab, Server(lab, binary=binary), make_cluster(lab, 2, 0, {**DATABASES, **unsharded})) as pair:
+        source = pair.source.nodes[0]
+        with source.connect() as client:
+            client.call_all([['SELECT', 1], ['MSET', 'one', 1, 'two', 2]])
+            pair.follow()
+            pair.assert_equal()
+            for db in 0, 1:
+                client.call_all([['SELECT', db], *ACROSS_SLOTS, ['RPUSH', 'ids', 2, 1], ['MSET', 'w1', 'x', 'w2', 'y'],
+                                 ['SORT', 'ids', 'GET', 'w*', 'STORE', '{ids}sorted'], ['MOVE', 'w1', 2 + db],
+                                 ['COPY', 'w2', 'w3', 'DB', 2 + db], ['APPEND', 'w2', 'z']])
+                pair.assert_equal()
+            client.call_all([['FLUSHDB'], ['SELECT', 9], ['FLUSHDB']])
+            pair.assert_equal()
+            assert pair.copied_slots() == 16384
+            client.call('SWAPDB', 2, 3)
+        pair.assert_equal()
+        assert 'the stream has SWAPDB' in pair.log.read_text()
+
+
+def test_a_queue_that_never_rests_is_followed_without_snapshots(lab):
+    with Pair(lab, Server(lab, binary=REDIS_SERVER), make_cluster(lab, 2, 0, PATIENT)) as pair:
+        pair.follow()
+        pair.wait_current()
+        began, count = time.monotonic(), 0
+        with pair.source.nodes[0].connect() as client:
+            while time.monotonic() < began + 2:
+                count += 1
+                client.call_all([['LPUSH', 'jobs', count], ['RPOPLPUSH', 'jobs', 'working'], ['LTRIM', 'working', 0, 9],
+                                 ['SET', f'draft{count}', count], ['RENAME', f'draft{count}', f'page{count % 50}']])
+                time.sleep(0.002)
+        pair.assert_equal()
+        assert pair.copied_slots() == 16384
+
+
+def test_a_server_that_can_not_be_followed_is_refused_with_the_reason(lab):
+    with Pair(lab, Server(lab), make_cluster(lab, 1, 0, DATABASES)) as pair:
+        first, other = pair.source, Server(lab)
+        with first.nodes[0].connect() as client:
+            client.call_all([['SET', 'a', 1], ['SELECT', 4], ['SET', 'a', 1]])
+            assert pair.follow().wait(30) == 1 and 'cluster-databases than the source, which needs 5' in pair.log.read_text()
+            client.call('FLUSHDB')
+        pair.follow()
+        pair.assert_equal()
+        pair.source = other
+        assert pair.follow().wait(30) == 1 and 'standby of another' in pair.log.read_text()
+        other.nodes[0].follow(first.nodes[0])
+        assert pair.follow().wait(30) == 1 and 'it is a replica' in pair.log.read_text()
+
+
+@pytest.mark.parametrize('binary', [None, pytest.param(REDIS_SERVER, marks=pytest.mark.deep)], ids=['dunlin', 'redis'])
+def test_a_group_is_followed_through_its_failover(lab, binary):
+    group = Group(lab, binary=binary, sentinel_count=1, sentinel_options={'requirepass': 'watchword'})
+    with Pair(lab, group, make_cluster(lab, 1, 0, PATIENT)) as pair:
+        login = '--cluster-from-sentinel-pass', 'watchword'
+        assert pair.follow().wait(30) == 1 and 'NOAUTH' in pair.log.read_text()
+        assert pair.follow(*login, '--cluster-from-master', 'other').wait(30) == 1 and f'groups: {GROUP}' in pair.log.read_text()
+        pair.follow(*login)
+        old = group.primaries()[0]
+        old.call('INCR', 'n')
+        pair.assert_equal()
+        group.fail_over()
+        with contextlib.suppress(ReplyError, Closed, OSError):  # The sentinel may have demoted it already.
+            old.call('SET', 'deposed', 1)
+        wait_for(lambda: 'The sentinels name' in pair.log.read_text(), 'the follower has heard of it')
+        group.primaries()[0].call('INCR', 'n')
+        pair.assert_equal()
+        assert pair.standby.nodes[0].call('GET', 'n') == b'2' and pair.copied_slots() <= 16385
+
+
+@pytest.mark.deep
+def test_a_group_is_found_while_its_given_sentinel_is_down_and_halts_the_link_when_it_is_empty(lab):
+    with Pair(lab, Group(lab), make_cluster(lab, 1, 0, PATIENT)) as pair:
+        group, seed = pair.source, pair.seed()
+        group.primaries()[0].call('INCR', 'n')
+        pair.follow()
+        wait_for(lambda: 'has all slots' in pair.log.read_text(), 'the first copy has ended')
+        pair.kill()
+        group.sentinels[0].kill()
+        follower = pair.follow('--cluster-from', seed)
+        group.primaries()[0].call('INCR', 'n')
+        pair.assert_equal()
+        for node in group.nodes:
+            node.kill()
+        for node in group.nodes:
+            node.start()
+        assert follower.wait(60) == 1 and pair.standby.nodes[0].call('GET', 'n') == b'2'
+
+
+def test_a_follower_starts_while_the_given_nodes_are_down(lab):
+    with make_pair(lab, (1, 1), (1, 1)) as pair:
+        for cluster in pair.source, pair.standby:
+            cluster.nodes.sort(key=lambda node: node.role() == 'master')
+        words = pair.words('follow', '--cluster-from', pair.seed())
+        pair.follow()
+        wait_for(lambda: 'has all slots' in pair.log.read_text(), 'the first copy has ended')
+        pair.kill()
+        for cluster in pair.source, pair.standby:
+            cluster.nodes[0].kill()
+        write(pair.source)
+        pair.start(words)
+        pair.assert_equal()
+        assert re.match(r'\d{4}-\d\d-\d\dT[\d:.]{12}Z >>> Copying 16384 slots from \S+ \(first copy', pair.log.read_text())
+
+
+def test_a_follower_waits_for_a_source_that_it_has_followed(lab):
+    with make_pair(lab, options={'save': '3600 1'}) as pair:
+        words = pair.words('follow', '--cluster-from', pair.seed())
+        pair.follow()
+        pair.assert_equal()
+        pair.kill()
+        pair.source.nodes[0].stop()
+        pair.start(words)
+        wait_for(lambda: "Can't use the source" in pair.log.read_text(), 'the follower has tried')
+        pair.source.nodes[0].start()
+        pair.source.wait_ok()
+        write(pair.source)
+        pair.assert_equal()
+
+
+def test_the_lag_is_true_through_a_chain(lab):
+    with make_pair(lab) as first, Pair(lab, first.standby, make_cluster(lab, 1, 0, PATIENT)) as second:
+        first.follow()
+        first.wait_current()
+        second.follow()
+        write(first.source)
+        first.source.nodes[0].call('FLUSHDB')
+        write(first.source)
+        second.assert_equal()
+        first.kill()
+        stopped = time.time()
+        wait_for(lambda: time.time() > stopped + 1.5, 'some heartbeats have passed')
+        assert float(second.standby.nodes[0].info('replication')['standby_lag_seconds']) > 1.4
+        first.follow()
+        second.wait_current()

@@ -1,0 +1,308 @@
+/* accept-loss and copy-back: the ways out of a halt that keep the link (docs/reference/standby.md). */
+#include "server/base/number.h"
+#include "tools/client/interrupt.h"
+#include "tools/cluster/executor/keys/key_files.h"
+#include "tools/cluster/executor/nodes/connection.h"
+#include "tools/cluster/executor/nodes/entry.h"
+#include "tools/cluster/executor/nodes/load.h"
+#include "tools/cluster/standby/core/follower.h"
+#include "tools/cluster/standby/source.h"
+#include "tools/cluster/verbs/verbs.h"
+
+enum { SCAN_COUNT = 1000, PATIENCE_MS = 60000 };
+
+struct halt {
+    struct executor *executor;
+    struct site *standby;
+    struct slot_set slots;
+    /* Of copy-back. */
+    struct site *source;
+    struct executor loaded; /* The source, if it is a cluster. */
+    enum sender_conflict on_conflict;
+    struct key_sender *sender;
+};
+
+static bool fail(struct halt *halt, const char *text, const struct site *site) {
+    report_error(&halt->executor->report, "[ERR] %s%.*s\n", text,
+                 BYTES_PRINTED(bytes_trim(buffer_view(&site->error))));
+    return false;
+}
+
+/* -- the standby's positions -- */
+
+static bool find_halted(struct halt *halt) {
+    struct site *site = halt->standby;
+    if (!site_read(site, "STATUS") || slot_set_count(&site->known) < CLUSTER_SLOTS)
+        return fail(halt, "Can't use the standby: ", site);
+    struct standby_epoch epoch = standby_epoch_of(site->epoch);
+    buffer_clear(&site->error);
+    if (epoch.role == STANDBY_ACTIVE)
+        return fail(halt, "The cluster at this address is no standby.", site);
+    SLOT_SET_FOR_EACH (slot, &site->known)
+        if (site->positions[slot].state == POSITION_HALTED &&
+            site->positions[slot].link == epoch.link)
+            slot_set_add(&halt->slots, slot);
+    return true;
+}
+
+static bool release(struct halt *halt) {
+    struct site *site = halt->standby;
+    struct slot_set left = halt->slots;
+    SLOT_SET_FOR_EACH (first, &left) {
+        struct batch batch = {.expected = site->positions[first],
+                              .next = position_released(site->positions[first])};
+        SLOT_SET_FOR_EACH (slot, &left)
+            if (site->owners[slot] == site->owners[first] &&
+                position_equal(&site->positions[slot], &batch.expected))
+                slot_set_add(&batch.slots, slot);
+        slot_set_remove_all(&left, &batch.slots);
+        if (!site_apply(site, &batch))
+            return fail(halt, "Some slots are still halted. Run the command again. ", site);
+    }
+    report_ok(&halt->executor->report,
+              "[OK] The halt is over. Start the follower, unless a service does: it copies these "
+              "slots from the source.\n");
+    return true;
+}
+
+/* -- the standby's keys -- */
+
+/* NULL after an error. */
+static struct reply *ask(struct halt *halt, struct client *client, const char *command) {
+    struct buffer line = {0};
+    buffer_append_format(&line, "%s\r\n", command);
+    bool is_sent = client != NULL && client_send_raw(client, buffer_view(&line)) == STATUS_OK;
+    buffer_deinit(&line);
+    return is_sent ? site_receive(halt->standby, client) : NULL;
+}
+
+static bool is_halted(const struct halt *halt, uint32_t db, struct bytes name) {
+    return slot_set_has(&halt->slots, slot_of_key(&halt->standby->unsharded, db, name));
+}
+
+static bool send_key(struct halt *halt, struct client *client, uint32_t db, struct bytes name) {
+    struct reply *expiry = site_receive(halt->standby, client);
+    struct reply *value = expiry == NULL ? NULL : site_receive(halt->standby, client);
+    bool is_sent = value != NULL;
+    if (is_sent && value->kind == REPLY_BULK) // Otherwise the key has expired.
+        is_sent = key_sender_send(
+            halt->sender,
+            &(struct sent_key){.db = db,
+                               .name = name,
+                               .payload = value->text,
+                               .expires_at_ms = expiry->integer > 0 ? expiry->integer : 0,
+                               .idle_seconds = -1,
+                               .freq = -1});
+    reply_destroy(value);
+    reply_destroy(expiry);
+    return is_sent;
+}
+
+static bool send_page(struct halt *halt, struct client *client, uint32_t db,
+                      const struct reply *names) {
+    struct buffer text = {0};
+    for (const struct reply *name = names->items; name < names->items + names->count; name++) {
+        if (!is_halted(halt, db, name->text)) continue;
+        request_append(&text, (const struct bytes[]){BYTES_LITERAL("PEXPIRETIME"), name->text}, 2);
+        request_append(&text, (const struct bytes[]){BYTES_LITERAL("DUMP"), name->text}, 2);
+    }
+    bool is_sent = text.len == 0 || client_send_raw(client, buffer_view(&text)) == STATUS_OK;
+    for (size_t i = 0; is_sent && i < names->count; i++)
+        is_sent = !is_halted(halt, db, names->items[i].text) ||
+                  send_key(halt, client, db, names->items[i].text);
+    buffer_deinit(&text);
+    return is_sent;
+}
+
+static bool send_database(struct halt *halt, struct client *client, uint32_t db) {
+    char command[64];
+    uint64_t cursor = 0;
+    snprintf(command, sizeof(command), "SELECT %u", db);
+    struct reply *reply = ask(halt, client, command);
+    bool is_sent = reply != NULL;
+    for (bool has_more = is_sent; has_more; has_more = is_sent && cursor != 0) {
+        snprintf(command, sizeof(command), "SCAN %llu COUNT %d", (unsigned long long)cursor,
+                 SCAN_COUNT);
+        reply_destroy(reply);
+        reply = ask(halt, client, command);
+        is_sent = reply != NULL && reply->count == 2 && !interrupt_is_requested() &&
+                  number_parse_u64(reply->items[0].text, &cursor) &&
+                  send_page(halt, client, db, &reply->items[1]);
+    }
+    reply_destroy(reply);
+    return is_sent;
+}
+
+static bool send_node(struct halt *halt, struct client *client) {
+    struct reply *keyspace = ask(halt, client, "INFO keyspace");
+    bool is_sent = keyspace != NULL;
+    for (uint32_t db = 0; is_sent && (db = executor_next_database(keyspace, db)) != UINT32_MAX;
+         db++)
+        is_sent = send_database(halt, client, db);
+    reply_destroy(keyspace);
+    // The tags of STANDBY commands are routed as keys of database 0.
+    if (is_sent) reply_destroy(ask(halt, client, "SELECT 0"));
+    return is_sent;
+}
+
+static bool send_keys(struct halt *halt, bool only_looks) {
+    struct site *standby = halt->standby;
+    struct cluster_node server = {.port = halt->source->primary.port};
+    key_sender_destroy(halt->sender);
+    halt->sender = key_sender_create(&(struct key_sender_options){.executor = &halt->loaded,
+                                                                  .on_conflict = halt->on_conflict,
+                                                                  .only_looks = only_looks,
+                                                                  .patience_ms = PATIENCE_MS});
+    memcpy(server.host, halt->source->primary.host, sizeof(server.host));
+    slot_set_fill(&server.slots);
+    if (halt->source->kind != SITE_CLUSTER) key_sender_add_node(halt->sender, &server);
+    for (size_t i = 0; i < halt->loaded.nodes.count; i++)
+        if (!halt->loaded.nodes.items[i]->is_replica)
+            key_sender_add_node(halt->sender, halt->loaded.nodes.items[i]);
+    bool is_sent = true;
+    // A connection that forwards scans the whole cluster.
+    for (unsigned i = 0; is_sent && i < (standby->is_direct ? standby->node_count : 1); i++)
+        is_sent = send_node(halt, site_route(standby, standby->nodes[i].slot));
+    if (is_sent && key_sender_finish(halt->sender) &&
+        (only_looks || key_sender_counts(halt->sender).refused == 0))
+        return true;
+    if (key_sender_error(halt->sender)[0] == '\0')
+        return fail(halt, "Can't read the standby's keys: ", standby);
+    report_error(&halt->executor->report, "[ERR] %s\nThe link stays halted.\n",
+                 key_sender_error(halt->sender));
+    return false;
+}
+
+/* -- the standby's functions -- */
+
+static bool load_library(struct halt *halt, const struct address *address, struct bytes code) {
+    const struct bytes plain[] = {BYTES_LITERAL("FUNCTION"), BYTES_LITERAL("LOAD"), code};
+    const struct bytes forced[] = {plain[0], plain[1], BYTES_LITERAL("REPLACE"), code};
+    struct client *client = site_dial(halt->source, address, &halt->source->error);
+    struct reply *reply = client == NULL ? NULL
+                          : halt->on_conflict == SENDER_REPLACE
+                              ? executor_ask_with(client, ARRAY_COUNT(forced), forced)
+                              : executor_ask_with(client, ARRAY_COUNT(plain), plain);
+    bool is_there =
+        reply != NULL && (reply->kind != REPLY_ERROR || executor_is_error(reply, "already exists"));
+    if (reply != NULL && !is_there) buffer_append_bytes(&halt->source->error, reply->text);
+    reply_destroy(reply);
+    client_destroy(client);
+    return is_there || fail(halt, "Can't copy a library of functions back: ", halt->source);
+}
+
+static bool send_library(struct halt *halt, struct bytes code) {
+    if (halt->source->kind != SITE_CLUSTER) return load_library(halt, &halt->source->primary, code);
+    for (size_t i = 0; i < halt->loaded.nodes.count; i++) {
+        const struct cluster_node *node = halt->loaded.nodes.items[i];
+        const struct address address = site_address_of(node, &halt->source->primary);
+        if (!slot_set_is_empty(&node->slots) && !load_library(halt, &address, code)) return false;
+    }
+    return true;
+}
+
+/* The follower would delete at the standby those that the source has lost. */
+static bool send_functions(struct halt *halt) {
+    struct site *standby = halt->standby;
+    struct reply *list =
+        ask(halt, site_route(standby, standby->nodes[0].slot), "FUNCTION LIST WITHCODE");
+    bool is_sent = list != NULL || fail(halt, "Can't read the standby's functions: ", standby);
+    for (size_t n = 0; is_sent && n < list->count; n++)
+        for (size_t i = 0; is_sent && i + 1 < list->items[n].count; i += 2)
+            if (bytes_equal_text(list->items[n].items[i].text, "library_code"))
+                is_sent = send_library(halt, list->items[n].items[i + 1].text);
+    reply_destroy(list);
+    return is_sent;
+}
+
+/* -- the verbs -- */
+
+static bool reach_source(struct halt *halt) {
+    struct site *source = halt->source;
+    if (!source_identify(source)) return fail(halt, "Can't use the source: ", source);
+    bool is_loaded =
+        executor_prepare(&halt->loaded) &&
+        (source->kind != SITE_CLUSTER || executor_load(&halt->loaded, &source->primary));
+    executor_flush(&halt->loaded);
+    return is_loaded;
+}
+
+/* Only the operator knows whether a key that differs is older at the source, or was written since. */
+static bool look(struct halt *halt) {
+    struct report *report = &halt->executor->report;
+    if (!send_keys(halt, true)) return false;
+    const struct key_sender_counts counts = key_sender_counts(halt->sender);
+    report_plain(report, "The source lacks %llu of their keys, and has %llu with other values.\n",
+                 (unsigned long long)counts.missing, (unsigned long long)counts.conflicts);
+    if (counts.conflicts == 0 || halt->on_conflict != SENDER_FAIL) return true;
+    report_error(report, "[ERR] Nothing has changed. %s\n", key_sender_error(halt->sender));
+    executor_tell_conflict_options(halt->executor);
+    return false;
+}
+
+static bool copy_back(struct halt *halt) {
+    bool only_plans = halt->executor->context->options.only_plans;
+    if (!executor_conflict_policy(halt->executor, &halt->on_conflict) || !reach_source(halt) ||
+        ((only_plans || halt->on_conflict == SENDER_FAIL) && !look(halt)))
+        return false;
+    if (only_plans) return true;
+    if (!send_functions(halt) || !send_keys(halt, false)) return false;
+    const struct key_sender_counts counts = key_sender_counts(halt->sender);
+    report_plain(
+        &halt->executor->report, "%llu keys copied back, %llu left as the source has them.\n",
+        (unsigned long long)counts.arrived, (unsigned long long)counts.same + counts.skipped);
+    return true;
+}
+
+static int end_halt(struct halt *halt) {
+    struct executor *executor = halt->executor;
+    bool only_plans = executor->context->options.only_plans;
+    struct buffer runs = {0};
+    if (!find_halted(halt)) return CLUSTER_FAILED;
+    if (slot_set_is_empty(&halt->slots)) {
+        report_ok(&executor->report, "[OK] No slot has halted. Nothing has changed.\n");
+        return only_plans ? CLUSTER_NOTHING_PLANNED : CLUSTER_DONE;
+    }
+    slot_set_append_runs(&halt->slots, false, &runs);
+    report_info(&executor->report, ">>> %s %zu halted slots: %.*s\n",
+                halt->source != NULL ? "Copying back the keys of"
+                                     : "Giving up the standby's data of",
+                slot_set_count(&halt->slots), BYTES_PRINTED(buffer_view(&runs)));
+    buffer_deinit(&runs);
+    executor_flush(executor);
+    bool is_done = (halt->source == NULL || copy_back(halt)) && (only_plans || release(halt));
+    return is_done ? CLUSTER_DONE : CLUSTER_FAILED;
+}
+
+static int run(struct halt *halt, size_t count, const struct bytes *words) {
+    struct address address;
+    if (address_parse_words(count, words, &address) != count) {
+        executor_tell_invalid_address(halt->executor->context);
+        return CLUSTER_FAILED;
+    }
+    halt->standby = site_create(halt->executor, &address, false);
+    int status = end_halt(halt);
+    executor_flush(halt->executor);
+    site_destroy(halt->standby);
+    return status;
+}
+
+int executor_accept_loss(struct executor *executor, size_t count, const struct bytes *words) {
+    return run(&(struct halt){.executor = executor}, count, words);
+}
+
+int executor_copy_back(struct executor *executor, size_t count, const struct bytes *words) {
+    struct halt halt = {.executor = executor, .source = source_create(executor)};
+    if (halt.source == NULL) {
+        report_error(&executor->report,
+                     "[ERR] copy-back needs --cluster-from host:port, a node of the source.\n");
+        executor_flush(executor);
+        return CLUSTER_FAILED;
+    }
+    executor_init(&halt.loaded, &halt.source->context);
+    int status = run(&halt, count, words);
+    key_sender_destroy(halt.sender);
+    executor_deinit(&halt.loaded);
+    site_destroy(halt.source);
+    return status;
+}
