@@ -59,9 +59,10 @@ TOOL_FLOORS = {
     'tools/cluster/plan': 1, 'tools/scan': 1, 'tools/benchmark': 1, 'tools/check': 1,
     'tools/cluster/executor': 2,
     'tools/cluster/standby': 3,
-    'tools/cluster/verbs': 4,
-    'tools/cluster': 5,
-    'tools/cli': 6,
+    'tools/cluster/compare': 4,
+    'tools/cluster/verbs': 5,
+    'tools/cluster': 6,
+    'tools/cli': 7,
 }
 TOOL_EXTRA = {
     ('tools/check', 'server/rdb'): 'the checker reads dump files with the decoder that loads them',

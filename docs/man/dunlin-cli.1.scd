@@ -307,7 +307,7 @@ _host_ may be a name with several addresses, or a load balancer: every connectio
 
 With *--plan* a subcommand shows what it would do, and with *--json* it writes objects for programs.
 
-*--cluster help* lists all subcommands and options, and *--cluster help* _subcommand_ explains one.
+*--cluster help* lists all subcommands by task, and *--cluster* _subcommand_ *--help* explains one with its options.
 
 # STANDBY CLUSTER
 
@@ -334,6 +334,10 @@ _docs/guides/standby.md_.
 	End a halt: write the keys of the halted slots to the source.
 
 With *--plan* these five check and show their steps, and change nothing.
+
+*--cluster compare* _target_ --cluster-from _source_ [--cluster-rate _keys_]
+	Name the keys whose values or deadlines differ, and then exit with 1. Each side is a cluster, one server or a sentinel,
+	and may be in use. The source's options are those of *follow*.
 
 The options of *follow*:
 

@@ -118,8 +118,8 @@ def work_under_the_unit_of_redis(machine):
 
 
 def test_the_guide_leads_from_redis_and_back(machine):
-    """docs/guides/moving-from-redis.md, word for word; its cluster needs more servers (tests/system/operations/test_moving_guide.py)."""
-    with open(os.path.join(ROOT, 'docs', 'guides', 'moving-from-redis.md')) as guide:
+    """docs/guides/replacing-a-server.md, word for word; its cluster needs more servers (tests/system/operations/test_moving_guide.py)."""
+    with open(os.path.join(ROOT, 'docs', 'guides', 'replacing-a-server.md')) as guide:
         sections = [re.findall('^```(sh|sh systemd)\n(.*?)^```', text, re.M | re.S) for text in re.split('^## ', guide.read(), flags=re.M)]
     settings, before, swap, replicate, load = sections[:5]
     names = ''.join(text for _, text in settings)

@@ -402,6 +402,7 @@ static const struct row rows[] = {
     LENT("--cluster-from-key", CLUSTER(from_tls.key_file)),
     TEXT("--cluster-from-sni", CLUSTER(from_tls.name)),
     LENT("--cluster-from-master", CLUSTER(from_group)),
+    LENT("--cluster-master-name", CLUSTER(target_group)),
     TEXT("--cluster-from-sentinel-pass", CLUSTER(sentinel_password)),
     FLAG("--cluster-accept-loss", CLUSTER(accepts_loss)),
     LENT("--cluster-buffer", CLUSTER(buffer_size)),
@@ -692,6 +693,21 @@ static bool check_together(struct parser *parser) {
     return true;
 }
 
+/* Turns `--cluster VERB --help` into `--cluster help VERB`. */
+static bool asks_about_verb(const struct parser *parser) {
+    struct cli_options *options = parser->options;
+    struct word_list words = {0};
+    if (parser->result != CLI_PARSE_HELP || !options->is_cluster_command ||
+        !profile_is_own(options->profile))
+        return false;
+    word_list_append(&words, BYTES_LITERAL("help"));
+    if (options->words.count > 0) word_list_append(&words, options->words.items[0]);
+    word_list_deinit(&options->words);
+    options->words = words;
+    options->asks_password = options->cluster.asks_from_password = false;
+    return true;
+}
+
 enum cli_parse cli_options_parse(int argc, char **argv, cli_getenv *env, struct cli_options *out,
                                  struct buffer *error, struct buffer *notes) {
     struct parser parser = {.options = out, .error = error, .notes = notes};
@@ -715,7 +731,8 @@ enum cli_parse cli_options_parse(int argc, char **argv, cli_getenv *env, struct 
     set_text(&out->host, "127.0.0.1");
     set_text(&out->item_delimiter, "\n");
     set_text(&out->reply_delimiter, "\n");
-    if (!read_arguments(&parser, argc, argv)) return parser.result;
+    if (!read_arguments(&parser, argc, argv))
+        return asks_about_verb(&parser) ? CLI_PARSE_OK : parser.result;
     if (!read_environment(&parser, env)) return parser.result;
     if (!check_together(&parser)) return parser.result;
     return CLI_PARSE_OK;

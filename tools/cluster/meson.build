@@ -2,6 +2,7 @@
 subdir('plan')
 subdir('executor')
 subdir('standby')
+subdir('compare')
 subdir('verbs')
 
 cluster_tool_lib = static_library(

@@ -13,6 +13,7 @@
 #include "server/rdb/rdb_module.h"
 #include "server/resp/reply_reader.h"
 #include "server/resp/request.h"
+#include "tools/payload/payload_internal.h"
 
 /* ---- the frame ---- */
 
@@ -89,9 +90,8 @@ static enum status fill(void *context, uint8_t *out, size_t cap, size_t *out_len
     return STATUS_OK;
 }
 
-/* Gives the commands that build the key. */
-static enum status as_commands(const struct payload_key *key, struct bytes payload,
-                               struct rdb_sink sink) {
+enum status payload_as_commands(const struct payload_key *key, struct bytes payload,
+                                struct rdb_sink sink) {
     struct rdb_dump dump;
     struct small_file file;
     struct rdb_reader reader;
@@ -168,7 +168,8 @@ static enum status digest_commands(void *context, struct bytes text) {
 enum status payload_digest(struct bytes payload, int64_t now_ms, uint64_t *out) {
     struct digest digest = {.reader = reply_reader_create(), .now_ms = now_ms};
     const struct payload_key key = {.name = BYTES_LITERAL("key")};
-    enum status status = as_commands(&key, payload, (struct rdb_sink){digest_commands, &digest});
+    enum status status =
+        payload_as_commands(&key, payload, (struct rdb_sink){digest_commands, &digest});
     reply_reader_destroy(digest.reader);
     if (status == STATUS_OK) *out = digest.sum;
     return status;
@@ -179,8 +180,7 @@ static struct bytes without_footer(struct bytes payload) {
                     payload.len < RDB_DUMP_FOOTER_BYTES ? 0 : payload.len - RDB_DUMP_FOOTER_BYTES);
 }
 
-/* Writes a module's value again, without compression. False: the payload has no such value. */
-static bool copy_module_value(struct bytes payload, struct rdb_writer *out) {
+bool payload_copy_module_value(struct bytes payload, struct rdb_writer *out) {
     struct rdb_dump dump;
     struct rdb_reader reader;
     if (rdb_dump_open(payload, &dump) != STATUS_OK || dump.content.len == 0 ||
@@ -196,7 +196,8 @@ static bool is_same_module_value(struct bytes a, struct bytes b) {
     struct rdb_writer copies[2];
     rdb_writer_init(&copies[0], &(struct rdb_writer_options){0});
     rdb_writer_init(&copies[1], &(struct rdb_writer_options){0});
-    bool is_same = copy_module_value(a, &copies[0]) && copy_module_value(b, &copies[1]) &&
+    bool is_same = payload_copy_module_value(a, &copies[0]) &&
+                   payload_copy_module_value(b, &copies[1]) &&
                    bytes_equal(buffer_view(&copies[0].buffer), buffer_view(&copies[1].buffer));
     rdb_writer_deinit(&copies[0]);
     rdb_writer_deinit(&copies[1]);
@@ -236,7 +237,7 @@ enum status payload_write_commands(const struct payload_key *key, struct bytes p
     size_t start = out->len;
     buffer_append_text(out, "*1\r\n$5\r\nMULTI\r\n*2\r\n$3\r\nDEL\r\n");
     request_append_word(out, key->name);
-    enum status status = as_commands(key, payload, (struct rdb_sink){append_commands, out});
+    enum status status = payload_as_commands(key, payload, (struct rdb_sink){append_commands, out});
     buffer_append_text(out, "*1\r\n$4\r\nEXEC\r\n");
     if (status != STATUS_OK) {
         out->len = start;

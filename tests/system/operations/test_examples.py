@@ -24,7 +24,7 @@ PAGES = ['README.md', 'docs/getting-started.md', *sorted(
 # Pages whose blocks another test runs.
 OWN_TESTS = {
     'docs/getting-started.md': 'tests/system/operations/test_getting_started.py',
-    'docs/guides/moving-from-redis.md': 'tests/system/operations/test_moving_guide.py',
+    'docs/guides/replacing-a-server.md': 'tests/system/operations/test_moving_guide.py',
     'docs/operations/runbooks.md': 'tests/system/operations/test_runbooks.py',
     'docs/*kubernetes*.md': 'tests/kubernetes/test_pages.py',
 }
@@ -136,23 +136,40 @@ def scripts(reader):
     reader.paste(reader.take(), 'prices: 0.10000000000000001')
 
 
-@scene('docs/guides/standby.md')
-def standby(reader):
-    reader.start_cluster([1, 2, 3])
-    reader.start_cluster([4, 5, 6])
-    reader.paste(FILL)
+@contextlib.contextmanager
+def read_with_followers(reader):
+    """The page starts them in the background."""
     followers = pathlib.Path(reader.folder, 'followers')
     followers.touch()
     reader.definitions += "trap 'jobs -p >> followers' EXIT\n"
     try:
         reader.read()
-        expect_filled(reader, '10.0.0.4')
-        reader.wait('dunlin-cli INFO replication', 'standby_incomplete_slots:0')
+        yield
     finally:
         for pid in followers.read_text().split():
             with contextlib.suppress(OSError):
                 if os.path.samefile(f'/proc/{pid}/cwd', reader.folder):
                     os.kill(int(pid), signal.SIGKILL)
+
+
+@scene('docs/guides/standby.md')
+def standby(reader):
+    reader.start_cluster([1, 2, 3])
+    reader.start_cluster([4, 5, 6])
+    reader.paste(FILL)
+    with read_with_followers(reader):
+        expect_filled(reader, '10.0.0.4')
+        reader.wait('dunlin-cli INFO replication', 'standby_incomplete_slots:0')
+
+
+@scene('docs/guides/moving-from-redis.md')
+def moving_from_redis(reader):
+    reader.start_cluster([1, 2, 3])
+    reader.start(9)
+    reader.paste(FILL.replace(' -c ', ' -h 10.0.0.9 '))
+    with read_with_followers(reader):
+        expect_filled(reader)
+        reader.paste('dunlin-cli -c SET key:1 new', 'OK')
 
 
 @scene('docs/guides/security.md', is_deep=True)

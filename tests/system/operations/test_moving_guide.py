@@ -1,4 +1,4 @@
-"""The commands of docs/guides/moving-from-redis.md work as described, with a real redis-server as the old server."""
+"""The commands of docs/guides/replacing-a-server.md work as described, with a real redis-server as the old server."""
 import os
 import re
 import signal
@@ -19,13 +19,13 @@ pytestmark = pytest.mark.skipif(is_stand_in(), reason='the guide leads to Dunlin
 
 def read_guide():
     """{title of a section: its blocks of commands}, without those for systemd."""
-    with open(os.path.join(ROOT, 'docs', 'guides', 'moving-from-redis.md')) as guide:
+    with open(os.path.join(ROOT, 'docs', 'guides', 'replacing-a-server.md')) as guide:
         sections = re.split('^## ', guide.read(), flags=re.M)
     return {section.split('\n')[0]: re.findall('^```sh\n(.*?)^```', section, re.M | re.S) for section in sections}
 
 
 GUIDE = read_guide()
-SETTINGS, HELPERS = GUIDE['# Moving from Redis']
+SETTINGS, HELPERS = GUIDE['# Replacing a server in place']
 
 
 class Operator:

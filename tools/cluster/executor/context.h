@@ -46,9 +46,10 @@ struct cluster_options {
     int64_t from_db; /* import: only this database; -1: all. */
     bool from_plain; /* import: the source does not use TLS, only the cluster does. */
     struct tls_options
-        from_tls;            /* follow: of the source, if it is wanted. Owned as from_password. */
-    const char *from_group;  /* follow: the name under which sentinels watch the source. */
-    char *sentinel_password; /* Owned as from_password. */
+        from_tls;             /* follow: of the source, if it is wanted. Owned as from_password. */
+    const char *from_group;   /* follow: the name under which sentinels watch the source. */
+    const char *target_group; /* compare: the same of the target. */
+    char *sentinel_password;  /* Owned as from_password. */
     bool accepts_loss; /* follow: the standby takes the state of a source that has lost data. */
     const char *buffer_size;  /* follow: of the stream that is kept for each shard. */
     const char *match;        /* import: only keys of this pattern. */

@@ -1,18 +1,21 @@
-/* The long help of `--cluster help VERB`: what a verb does, and what each option means. */
+/* The texts of `--cluster help`: what each verb does, and what its options mean for it. */
 #pragma once
 
-/* Some lines about a verb, each with its line end; NULL for an unknown one. */
-const char *verb_help_text(const char *verb);
+struct verb_option {
+    const char *syntax; /* As in "--cluster-wait <seconds>". NULL ends a list. */
+    const char *meaning;
+};
 
-/* The meaning of an option, in half a line; NULL when there is no text. `option` may include its
- * argument, as in "--cluster-wait <seconds>". */
-const char *verb_help_option(const char *option);
+struct verb_help {
+    const char *group; /* The title of the task that this verb and the next ones serve, or NULL. */
+    const char *name;
+    const char *summary;
+    const char *text;    /* Some lines, each with its line end. */
+    const char *example; /* The words after the verb. */
+    const struct verb_option *options;
+};
 
-/* Options that several verbs share, ended by NULL: those of all verbs, those of verbs that move
- * slots, and those of verbs whose plan can be saved. */
-extern const char *const verb_help_common[];
-const char *const *verb_help_moving(const char *verb); /* Empty for other verbs. */
-const char *const *verb_help_keeping(const char *verb);
+/* In the order of the overview. The last one has no name. */
+extern const struct verb_help verb_helps[];
 
-/* The meaning of the exit status. */
-extern const char verb_help_status[];
+const struct verb_help *verb_help_find(const char *name); /* NULL: there is no such verb. */

@@ -4,6 +4,7 @@ cluster_verbs_lib = static_library(
   'backup.c',
   'call.c',
   'check.c',
+  'compare.c',
   'config.c',
   'create.c',
   'ensure.c',
@@ -21,6 +22,6 @@ cluster_verbs_lib = static_library(
   'tables.c',
   'top.c',
   'verify_backup.c',
-  dependencies: [cluster_executor_dep, follower_dep])
+  dependencies: [cluster_executor_dep, compare_dep, follower_dep])
 cluster_verbs_dep = declare_dependency(
-  link_with: cluster_verbs_lib, dependencies: [cluster_executor_dep, follower_dep])
+  link_with: cluster_verbs_lib, dependencies: [cluster_executor_dep, compare_dep, follower_dep])

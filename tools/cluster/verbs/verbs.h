@@ -38,3 +38,4 @@ int executor_switchover(struct executor *executor, size_t count, const struct by
 int executor_accept_loss(struct executor *executor, size_t count, const struct bytes *words);
 int executor_copy_back(struct executor *executor, size_t count, const struct bytes *words);
 int executor_promote(struct executor *executor, size_t count, const struct bytes *words);
+int executor_compare(struct executor *executor, size_t count, const struct bytes *words);

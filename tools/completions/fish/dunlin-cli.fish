@@ -1,4 +1,4 @@
 complete -c dunlin-cli -f
 complete -c dunlin-cli -n 'string match -q -- "-*" (commandline -ct)' \
-    -a '(begin; dunlin-cli --help; dunlin-cli --cluster help; end | string match -arg -- "^ +(-[\w-]+)")'
-complete -c dunlin-cli -n 'test (commandline -opc)[-1] = --cluster' -a 'create check info reshard add-node del-node call backup restore verify-backup follow switchover promote help'
+    -a '(begin; dunlin-cli --help; dunlin-cli --cluster help (commandline -pc | string match -rg -- "--cluster +([a-z-]+)"); end | string match -arg -- "^ +(-[\w-]+)")'
+complete -c dunlin-cli -n 'test (commandline -opc)[-1] = --cluster' -a '(dunlin-cli --cluster help | string match -arg -- "^  ([a-z][a-z-]*) ")'

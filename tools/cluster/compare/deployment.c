@@ -1,0 +1,290 @@
+#include "tools/cluster/compare/deployment.h"
+
+#include <stdlib.h>
+
+#include "server/base/crc.h"
+#include "server/base/mem.h"
+#include "server/base/minmax.h"
+#include "server/base/number.h"
+#include "tools/cluster/executor/nodes/connection.h"
+#include "tools/cluster/executor/nodes/databases.h"
+#include "tools/cluster/plan/info_text.h"
+#include "tools/cluster/standby/source.h"
+#include "tools/payload/fingerprint.h"
+
+enum { NO_OWNER = UINT16_MAX, REPLY_MS = 60000 /* The DUMP of a huge key takes its time. */ };
+
+static bool fail(struct deployment *deployment, struct bytes reason) {
+    buffer_clear(&deployment->site->error);
+    buffer_append_bytes(&deployment->site->error, reason);
+    return false;
+}
+
+/* -- connections -- */
+
+void deployment_disconnect(struct deployment *deployment) {
+    for (size_t i = 0; i < deployment->count; i++)
+        client_destroy(deployment->primaries[i].client);
+    mem_free(deployment->primaries);
+    deployment->primaries = NULL;
+    deployment->count = 0;
+}
+
+/* Takes `*entry` for the node that it leads to, whose own address only its peers may reach. */
+static bool add_primary(struct deployment *deployment, const struct cluster_node *node,
+                        struct client **entry) {
+    struct site *site = deployment->site;
+    struct primary primary = {.address = site_address_of(node, &site->primary)};
+    primary.client = node->is_myself ? *entry : site_dial(site, &primary.address, &site->error);
+    if (node->is_myself) *entry = NULL;
+    if (primary.client == NULL) return slot_set_is_empty(&node->slots);
+    client_set_io_timeout(primary.client, REPLY_MS);
+    // A cache would evict other keys after a comparison that has touched them all.
+    reply_destroy(executor_ask(primary.client, "CLIENT NO-TOUCH ON"));
+    SLOT_SET_FOR_EACH (slot, &node->slots)
+        deployment->owners[slot] = (uint16_t)deployment->count;
+    deployment->layout += crc64(site_digest(node->id) + (uint64_t)node->port,
+                                bytes_of(&node->slots, sizeof(node->slots)));
+    deployment->primaries[deployment->count++] = primary;
+    return true;
+}
+
+/* One server, and a forwarding port, count as one node with all slots. */
+static bool add_primaries(struct deployment *deployment, struct client **entry) {
+    struct site *site = deployment->site;
+    struct node_list view = {0};
+    struct cluster_node whole = {.is_myself = true, .port = site->primary.port};
+    slot_set_fill(&whole.slots);
+    bool has_view = site->kind == SITE_CLUSTER && executor_read_view(*entry, &view);
+    deployment->primaries = mem_alloc((view.count + 1) * sizeof(struct primary));
+    if (!has_view) return add_primary(deployment, &whole, entry);
+    deployment->unsharded = executor_ask_unsharded(*entry);
+    node_list_deinit(&site->view);
+    site->view = view;
+    for (size_t i = 0; i < view.count; i++)
+        if (!view.items[i]->is_replica && !view.items[i]->is_in_handshake &&
+            !add_primary(deployment, view.items[i], entry))
+            return false;
+    return true;
+}
+
+bool deployment_connect(struct deployment *deployment) {
+    struct site *site = deployment->site;
+    deployment_disconnect(deployment);
+    deployment->is_stale = true;
+    deployment->connection_count++;
+    deployment->layout = 0;
+    memset(deployment->owners, 0xff, sizeof(deployment->owners));
+    struct client *entry =
+        source_identify(site) ? site_dial(site, &site->primary, &site->error) : NULL;
+    bool has_all = entry != NULL && add_primaries(deployment, &entry);
+    client_destroy(entry);
+    if (!has_all) return false;
+    for (unsigned slot = 0; slot < CLUSTER_SLOTS; slot++)
+        if (deployment->owners[slot] == NO_OWNER)
+            return fail(deployment, BYTES_LITERAL("not all slots have an owner"));
+    deployment->is_stale = false;
+    return true;
+}
+
+static void send_text(struct primary *primary, struct bytes text) {
+    if (client_is_connected(primary->client) && client_send_raw(primary->client, text) != STATUS_OK)
+        client_disconnect(primary->client);
+}
+
+/* NULL for an error, too. */
+static struct reply *receive(struct deployment *deployment, struct primary *primary) {
+    struct reply *reply = site_receive(deployment->site, primary->client);
+    deployment->is_stale |=
+        !client_is_connected(primary->client) ||
+        (reply == NULL && bytes_start_with(buffer_view(&deployment->site->error), "MOVED"));
+    return reply;
+}
+
+/* A database that a server can't select has no keys there. */
+static void select_db(struct primary *primary, uint32_t db) {
+    if (primary->db == db) return;
+    struct reply *reply = executor_ask(primary->client, "SELECT %u", db);
+    primary->db = db;
+    primary->lacks_db =
+        executor_is_error(reply, "out of range") || executor_is_error(reply, "cluster mode");
+    if (reply != NULL && reply->kind == REPLY_ERROR && !primary->lacks_db)
+        client_disconnect(primary->client);
+    reply_destroy(reply);
+}
+
+/* -- listing -- */
+
+static void count_keys(const struct reply *info, uint32_t from_db, uint32_t to_db,
+                       struct census *census) {
+    for (uint32_t db = executor_next_database(info, from_db); db != UINT32_MAX && db <= to_db;
+         db = executor_next_database(info, db + 1)) {
+        char name[NUMBER_TEXT_MAX];
+        struct bytes line;
+        snprintf(name, sizeof(name), "db%u", db);
+        if (info_find(info->text, name, &line) && bytes_start_with(line, "keys="))
+            census->keys += strtoull((const char *)line.data + strlen("keys="), NULL, 10);
+        if (db < census->next_db) census->next_db = db;
+    }
+}
+
+bool deployment_census(struct deployment *deployment, uint32_t from_db, uint32_t to_db,
+                       struct census *out) {
+    *out = (struct census){.next_db = UINT32_MAX};
+    for (size_t i = 0; i < deployment->count; i++) {
+        send_text(&deployment->primaries[i], BYTES_LITERAL("INFO\r\n"));
+        struct reply *info = receive(deployment, &deployment->primaries[i]);
+        if (info == NULL) return false;
+        bool is_loading = info_number(info->text, "loading") != 0;
+        count_keys(info, from_db, to_db, out);
+        out->lag_ms = max_u64(out->lag_ms, info_number(info->text, "standby_lag_seconds") * 1000);
+        reply_destroy(info);
+        if (is_loading) return fail(deployment, BYTES_LITERAL("a server is loading its data"));
+    }
+    return true;
+}
+
+struct reply *deployment_scan(struct deployment *deployment, size_t index, uint32_t db,
+                              const char *pattern, size_t count, uint64_t *cursor) {
+    struct primary *primary = &deployment->primaries[index];
+    char numbers[2][NUMBER_TEXT_MAX];
+    const struct bytes argv[] = {
+        BYTES_LITERAL("SCAN"),  bytes_of(numbers[0], number_format_u64(*cursor, numbers[0])),
+        BYTES_LITERAL("COUNT"), bytes_of(numbers[1], number_format_u64(count, numbers[1])),
+        BYTES_LITERAL("MATCH"), bytes_of_text(pattern != NULL ? pattern : "*")};
+    struct buffer request = {0};
+    select_db(primary, db);
+    client_append_command(&request, ARRAY_COUNT(argv), argv);
+    send_text(primary, buffer_view(&request));
+    buffer_deinit(&request);
+    struct reply *reply = receive(deployment, primary);
+    if (reply == NULL || (reply->count == 2 && number_parse_u64(reply->items[0].text, cursor)))
+        return reply;
+    reply_destroy(reply);
+    fail(deployment, BYTES_LITERAL("the reply to SCAN has no cursor"));
+    return NULL;
+}
+
+/* -- reading -- */
+
+static bool is_asked(const struct deployment *deployment, const struct query *query, size_t key,
+                     const struct primary *primary) {
+    unsigned slot = slot_of_key(&deployment->unsharded, query->db, query->keys[key]);
+    return primary == &deployment->primaries[deployment->owners[slot]];
+}
+
+static void append_read(const char *name, struct bytes key, struct buffer *out) {
+    const struct bytes argv[] = {bytes_of_text(name), key};
+    client_append_command(out, ARRAY_COUNT(argv), argv);
+}
+
+/* All PTTLs come right after TIME, so that no long DUMP lies between them and shifts a deadline. */
+void deployment_send(struct deployment *deployment, const struct query *query) {
+    struct buffer request = {0};
+    for (size_t p = 0; p < deployment->count; p++) {
+        struct primary *primary = &deployment->primaries[p];
+        select_db(primary, query->db);
+        if (primary->lacks_db) continue;
+        buffer_clear(&request);
+        buffer_append_text(&request, "TIME\r\n");
+        for (unsigned is_value = 0; is_value <= query->needs_values; is_value++)
+            for (size_t i = 0; i < query->count; i++)
+                if (is_asked(deployment, query, i, primary))
+                    append_read(is_value ? "DUMP" : "PTTL", query->keys[i], &request);
+        send_text(primary, buffer_view(&request));
+    }
+    buffer_deinit(&request);
+}
+
+/* 0: the server has not told it. */
+static int64_t receive_time(struct deployment *deployment, struct primary *primary) {
+    struct reply *time = receive(deployment, primary);
+    int64_t seconds;
+    int64_t microseconds;
+    bool is_read = time != NULL && time->count == 2 &&
+                   number_parse_i64(time->items[0].text, &seconds) &&
+                   number_parse_i64(time->items[1].text, &microseconds);
+    reply_destroy(time);
+    return is_read ? seconds * 1000 + microseconds / 1000 : 0;
+}
+
+static struct sight receive_deadline(struct deployment *deployment, struct primary *primary,
+                                     int64_t now_ms) {
+    enum { NO_KEY = -2 };
+    struct reply *ttl = receive(deployment, primary);
+    struct sight sight = {.state = SIGHT_FAILED};
+    if (ttl != NULL && now_ms != 0) {
+        sight.state = ttl->integer == NO_KEY ? SIGHT_ABSENT : SIGHT_PRESENT;
+        if (ttl->integer >= 0)
+            sight.deadline_ms = now_ms + (int64_t)min_u64(ttl->integer, INT64_MAX - now_ms);
+    }
+    reply_destroy(ttl);
+    return sight;
+}
+
+static void receive_value(struct deployment *deployment, struct primary *primary, int64_t now_ms,
+                          struct sight *sight) {
+    struct reply *dump = receive(deployment, primary);
+    if (dump == NULL) {
+        sight->state = SIGHT_FAILED;
+    } else if (sight->state == SIGHT_PRESENT && dump->kind == REPLY_NULL) {
+        sight->state = SIGHT_ABSENT;
+    } else if (sight->state == SIGHT_PRESENT) {
+        sight->fingerprint = payload_fingerprint(dump->text, now_ms);
+        deployment->bytes += dump->text.len;
+    }
+    reply_destroy(dump);
+}
+
+/* Reads a key again on its own. If its slot is moving, it follows the ASK to the key's new node. */
+static struct sight read_moved(struct deployment *deployment, uint32_t db, struct bytes key) {
+    struct primary *primary =
+        &deployment->primaries[deployment->owners[slot_of_key(&deployment->unsharded, db, key)]];
+    struct sight sight = {.state = SIGHT_FAILED};
+    struct address address;
+    const struct bytes argv[] = {BYTES_LITERAL("EXISTS"), key};
+    struct reply *reply = executor_ask_with(primary->client, ARRAY_COUNT(argv), argv);
+    bool is_moved =
+        executor_is_error(reply, "ASK ") &&
+        address_parse(bytes_of_text(strrchr((const char *)reply->text.data, ' ') + 1), &address);
+    reply_destroy(reply);
+    for (size_t p = 0; is_moved && p < deployment->count; p++) {
+        primary = &deployment->primaries[p];
+        if (primary->address.port != address.port ||
+            strcmp(primary->address.host, address.host) != 0)
+            continue;
+        struct buffer request = {0};
+        buffer_append_text(&request, "TIME\r\nASKING\r\n");
+        append_read("PTTL", key, &request);
+        buffer_append_text(&request, "ASKING\r\n");
+        append_read("DUMP", key, &request);
+        send_text(primary, buffer_view(&request));
+        buffer_deinit(&request);
+        int64_t now_ms = receive_time(deployment, primary);
+        reply_destroy(receive(deployment, primary));
+        sight = receive_deadline(deployment, primary, now_ms);
+        reply_destroy(receive(deployment, primary));
+        receive_value(deployment, primary, now_ms, &sight);
+    }
+    return sight;
+}
+
+void deployment_receive(struct deployment *deployment, const struct query *query,
+                        struct sight *out) {
+    for (size_t p = 0; p < deployment->count; p++) {
+        struct primary *primary = &deployment->primaries[p];
+        int64_t now_ms = primary->lacks_db ? 0 : receive_time(deployment, primary);
+        for (size_t i = 0; i < query->count; i++)
+            if (is_asked(deployment, query, i, primary))
+                out[i] = primary->lacks_db ? (struct sight){.state = SIGHT_ABSENT}
+                                           : receive_deadline(deployment, primary, now_ms);
+        for (size_t i = 0; query->needs_values && !primary->lacks_db && i < query->count; i++)
+            if (is_asked(deployment, query, i, primary))
+                receive_value(deployment, primary, now_ms, &out[i]);
+    }
+    for (size_t i = 0; i < query->count; i++) {
+        if (out[i].state == SIGHT_FAILED && !deployment->is_stale)
+            out[i] = read_moved(deployment, query->db, query->keys[i]);
+        deployment->has_failed_read |= out[i].state == SIGHT_FAILED;
+    }
+}
