@@ -14,6 +14,7 @@ import redis
 
 import tls_mode
 from harness import DUNLIN_CLI, SYSTEM, Cluster, die_with_parent, run, wait_for
+from json_lines import read_lines
 from resp import ReplyError
 from standby_pair import Line, Pair, call_all, make_cluster, picture, role_of
 from test_standby import LIBRARY, PATIENT, make_pair, write
@@ -88,6 +89,7 @@ def test_a_commit_that_is_lost_leaves_both_sides_undecided_and_never_comes_later
             wait_for(lambda: 'undecided' in pair.log.read_text(), 'the commit is lost')
         for cluster, role in (pair.source, 'handing-over'), (pair.standby, 'taking-over'):
             assert role_of(cluster) == role and '--cluster promote' in cluster.nodes[0].log_text()
+            assert 'switchover is undecided' in verb('check', cluster).stdout
         if way_out == 'verbs':
             done = verb('switchover', pair.standby, '--cluster-wait', 1)
             assert done.returncode == 1 and 'called off' in done.stdout
@@ -254,6 +256,23 @@ def test_plans_change_nothing(lab):
         assert role_of(pair.standby) == 'standby' and not has_stopped_writes(pair.source)
         pair.run('promote')
         assert pair.run('promote', '--plan', check=False).returncode == 2
+
+
+def test_check_and_info_say_that_a_cluster_is_a_standby_and_has_halted(lab):
+    with make_pair(lab) as pair:
+        follower = pair.follow()
+        pair.wait_current()
+        for name in 'check', 'info':
+            text = pair.run(name).stdout
+            assert 'This cluster is a standby' in text and 'has halted' not in text
+            assert 'This cluster' not in verb(name, pair.source).stdout
+        pair.source.nodes[0].kill()
+        pair.source.nodes[0].start()
+        assert follower.wait(30) == 1
+        for name in 'check', 'info':
+            assert 'The standby has halted' in pair.run(name).stdout
+            state, = (each for each in read_lines(pair.run(name, '--json').stdout) if each['type'] == 'standby')
+            assert (state['role'], state['halted_count'], state['incomplete_count']) == ('standby', 16384, 0)
 
 
 # -- applications --

@@ -5,6 +5,7 @@
 #include "tools/cluster/executor/nodes/load.h"
 #include "tools/cluster/executor/nodes/readiness.h"
 #include "tools/cluster/executor/nodes/shared_state.h"
+#include "tools/cluster/executor/nodes/standby_state.h"
 #include "tools/cluster/executor/output/show.h"
 #include "tools/cluster/plan/findings.h"
 #include "tools/cluster/verbs/verbs.h"
@@ -22,6 +23,7 @@ int executor_run_check(struct executor *executor, size_t count, const struct byt
     if (!executor->context->is_json && profile_is_own(executor->report.profile))
         log_summary_describe(&log, !executor->report.is_brief, &executor->report.text);
     executor_show_differences(executor);
+    executor_show_standby(executor);
     slot_set_fill(&all);
     if (executor->context->options.searches_owners) {
         is_clean &= executor_load_slot_keys(executor, &all);
@@ -47,5 +49,6 @@ int executor_info(struct executor *executor, size_t count, const struct bytes *w
     struct address address;
     if (executor_entry_address(executor, count, words, &address) == 0) return CLUSTER_FAILED;
     bool is_shown = executor_load(executor, &address) && executor_show_nodes(executor);
+    if (is_shown) executor_show_standby(executor);
     return is_shown ? CLUSTER_DONE : CLUSTER_FAILED;
 }
