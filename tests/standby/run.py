@@ -4,7 +4,7 @@
 The source has 3 + 3 nodes, or is one server, or a group under sentinels. The standby has 2 + 2, behind a round trip of 50 ms.
 Each write is a script that changes all keys of a slot by a counter, so a state of the source can be recognised. After each round
 the clusters must be equal. A slot that a promotion calls complete must be such a state, and no older than it says. A switchover
-must keep each acknowledged write.
+must keep each acknowledged write, also if it is interrupted.
 After a lost shard or a power cut the link must halt, and the standby keep what it had. No other fault may halt it.
 """
 import argparse
@@ -13,6 +13,7 @@ import json
 import pathlib
 import random
 import shutil
+import subprocess
 import sys
 import threading
 import time
@@ -22,7 +23,7 @@ sys.path.append(str(pathlib.Path(__file__).resolve().parents[1] / 'system'))
 import harness  # noqa: E402
 from harness import wait_for  # noqa: E402
 from resp import Closed, ClusterClient, Connection, ReplyError, slot_of  # noqa: E402
-from standby_pair import Pair, make_cluster, move_slot, picture  # noqa: E402
+from standby_pair import Pair, make_cluster, move_slot, picture, role_of  # noqa: E402
 from standby_sources import Group, Server  # noqa: E402
 
 TAGS = [f't{n}' for n in range(12)]
@@ -267,6 +268,31 @@ class Trial:
             print(f'  writes paused for {time.time() - self.acknowledged[-1][2]:.2f} s')
         self.assert_kept(self.pair.source, TAGS, time.time())
 
+    def interrupt_switchover(self):
+        """The roles end as the command has said, or whole if it could not say."""
+        pair = self.pair
+        side, role = self.rng.choice([(pair.standby, 'taking-over')] + [(pair.source, 'handing-over')] * 3)
+        fault, node = self.rng.choice(['link', 'follower', 'command', 'node']), self.rng.choice(pair.standby.primaries())
+        print(f'  loses the {fault} while {role}', flush=True)
+        with self.writing(), subprocess.Popen([harness.DUNLIN_CLI, '--cluster', 'switchover', pair.standby.nodes[0].address],
+                                              stdout=subprocess.PIPE, text=True, preexec_fn=harness.die_with_parent) as command:
+            wait_for(lambda: role_of(side) == role or command.poll() is not None, 'the switchover has begun', 60, 0.005)
+            time.sleep(self.rng.random() * 0.4)
+            {'link': pair.cut, 'follower': pair.kill, 'command': command.kill, 'node': node.kill}[fault]()
+            time.sleep(self.rng.random() * 2)
+            {'link': lambda: pair.cut(False), 'follower': pair.follow, 'command': list, 'node': node.start}[fault]()
+            said = command.communicate(timeout=150)[0]
+            wait_for(lambda: {role_of(pair.source), role_of(pair.standby)} == {None, 'standby'}, 'the roles are decided', 60)
+        has_switched = role_of(pair.standby) is None
+        print(f'  {"switched" if has_switched else "called off"}: {said[:110]!r}', flush=True)
+        assert fault == 'command' or has_switched == (command.returncode == 0), said
+        if has_switched:
+            pair.source, pair.standby = pair.standby, pair.source
+        for cluster in pair.source, pair.standby:
+            cluster.wait_ok()
+            cluster.wait_links()
+        self.assert_kept(pair.source, TAGS, time.time())
+
     def promote(self):
         pair, result = self.pair, {}
         with self.writing():
@@ -282,9 +308,10 @@ class Trial:
         self.write_each_slot()
         self.pair.follow()
         self.pair.assert_equal()
+        can_switch = self.is_dunlin and is_cluster(self.pair.source)
         for number in range(rounds):
             step = self.rng.choice([self.disturb] * 6 + [self.promote, self.lose]
-                                   + [self.switch_over] * (self.is_dunlin and is_cluster(self.pair.source)))
+                                   + [self.switch_over, self.interrupt_switchover] * can_switch)
             print(f'{time.strftime("%T")} round {number}: {step.__name__}', flush=True)
             step()
             self.pair.assert_equal()
