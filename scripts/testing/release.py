@@ -30,11 +30,6 @@ STANDBY_ROUNDS = 10
 OPERATION_SEQUENCES = 6
 
 
-def builds(stage: Stage) -> None:
-    if stage.prepare('scripts/package') and stage.build(deep.ASAN):
-        stage.build(deep.TSAN, *PROGRAMS, deep.TSAN_PROGRAM)
-
-
 def faults(stage: Stage) -> None:
     for confirm in 'yes', 'no':
         stage.check(sys.executable, 'tests/faults/run.py', '--rounds', str(FAULT_ROUNDS), '--confirm', confirm,
@@ -52,18 +47,18 @@ def peers(stage: Stage) -> None:
                     DUNLIN_BUILD=PLAIN.folder)
 
 
-# These only compute, and no verdict of theirs depends on time. They use what the others leave idle.
-BACKGROUND: dict[str, Callable[[Stage], None]] = {
-    'builds': builds, 'clang': functools.partial(deep.clang, is_short=True),
-    'fuzz': functools.partial(deep.fuzz, seconds=FUZZ_SECONDS, is_quick=True),
-    'sim': functools.partial(deep.sim, seeds=SIM_SEEDS, large_count=0)}
-BESIDE_BUILDS: dict[str, Callable[[Stage], None]] = {
-    'faults': faults, 'standby': functools.partial(deep.standby, rounds=STANDBY_ROUNDS), 'peers': peers}
-AFTER_BUILDS: dict[str, Callable[[Stage], None]] = {
+# The three groups run side by side, and the stages of a group in turn. An emulated machine takes long, on one processor.
+PACKAGES: dict[str, Callable[[Stage], None]] = {'systemd': deep.systemd, 'packages': deep.packages}
+SERVERS: dict[str, Callable[[Stage], None]] = {
     'sanitize': functools.partial(deep.sanitize, seconds=SANITIZER_SECONDS),
     'tsan': functools.partial(deep.tsan, seconds=SANITIZER_SECONDS, tests=deep.TSAN_TESTS[:deep.TSAN_SHORT_COUNT]),
-    'packages': deep.packages, 'systemd': deep.systemd}
-STAGES = {**BACKGROUND, **BESIDE_BUILDS, **AFTER_BUILDS}
+    'faults': faults, 'standby': functools.partial(deep.standby, rounds=STANDBY_ROUNDS), 'peers': peers}
+# These only compute, and no verdict of theirs depends on time. They use what the others leave idle.
+BACKGROUND: dict[str, Callable[[Stage], None]] = {
+    'clang': functools.partial(deep.clang, is_short=True),
+    'fuzz': functools.partial(deep.fuzz, seconds=FUZZ_SECONDS, is_quick=True),
+    'sim': functools.partial(deep.sim, seeds=SIM_SEEDS, large_count=0)}
+STAGES = {**PACKAGES, **SERVERS, **BACKGROUND}
 NEED_ROOT = ('faults', 'peers', 'packages', 'systemd')
 
 
@@ -106,10 +101,10 @@ def run() -> list[Result]:
     if results[0].failures:
         return results
     record = Record()
-    with concurrent.futures.ThreadPoolExecutor(1) as background:
-        others = {name: background.submit(record.run, name, work, is_background=True) for name, work in BACKGROUND.items()}
-        results += [record.run(name, work) for name, work in BESIDE_BUILDS.items()]
-        others['builds'].result()
-        results += [record.run(name, work) for name, work in AFTER_BUILDS.items()]
-    results += [future.result() for future in others.values()]
+
+    def run_group(group: dict[str, Callable[[Stage], None]]) -> list[Result]:
+        return [record.run(name, work, is_background=group is BACKGROUND) for name, work in group.items()]
+
+    with concurrent.futures.ThreadPoolExecutor(3) as pool:
+        results += [result for group in pool.map(run_group, (PACKAGES, SERVERS, BACKGROUND)) for result in group]
     return results + [Result(f'deep-{name}', left_out=['not in the short form']) for name in deep.STAGES if name not in STAGES]
