@@ -7,6 +7,7 @@ import shlex
 import shutil
 import subprocess
 import sys
+import threading
 import time
 from collections.abc import Callable, Iterator, Sequence
 
@@ -18,6 +19,7 @@ COMMAND_LIMIT_S = 30 * 60  # Ends a hang. No stage adapts its work to the time t
 PYTEST = (sys.executable, '-m', 'pytest', '-q', '-p', 'no:cacheprovider')
 TAIL_LINES = 40
 SKIPPED = 77  # The exit status of a test that did not run, as in meson.
+BUILD_LOCKS: dict[str, threading.Lock] = {}  # By folder: stages run side by side, and two ninjas would spoil one folder.
 
 
 @dataclasses.dataclass(frozen=True)
@@ -77,6 +79,10 @@ class Stage:
             self.result.failures.append(outcome.text)
 
     def build(self, build: Build, *targets: str) -> bool:
+        with BUILD_LOCKS.setdefault(build.folder, threading.Lock()):
+            return self.build_alone(build, *targets)
+
+    def build_alone(self, build: Build, *targets: str) -> bool:
         stamp, options = ROOT / build.folder / 'options.stamp', build.compiler + shlex.join(build.options)
         if not stamp.exists() or stamp.read_text() != options:
             if build.compiler:  # Meson keeps the compiler that a folder was set up with.

@@ -84,7 +84,7 @@ def test_the_policies_let_the_follower_reach_both_sides():
     policies = find(render(STANDBY, 'networkPolicy.egress=true'), 'NetworkPolicy')
     own = policies['dunlin-follower']['spec']
     assert {'podSelector': own['podSelector']} in policies['dunlin']['spec']['ingress'][1]['from']
-    assert {port['port'] for rule in own['egress'] for port in rule['ports']} == {53, 6379, 7000}
+    assert {port['port'] for rule in own['egress'] for port in rule['ports']} == {53, 5353, 6379, 7000}
 
 
 @pytest.mark.parametrize('setting, named', [
