@@ -134,6 +134,18 @@ bool bus_note_no_data(struct bus *bus) {
     return is_news;
 }
 
+/* A dump may be from several histories ago, which no other node remembers. But the history that this
+ * node served last has continued it, and offsets go on from one history to the next. */
+static void note_loaded_history(struct bus *bus, struct bus_position position) {
+    struct own_data *data = &bus->gossip->data;
+    bool is_placed = position_is_of_shard(bus, position);
+    if (!is_placed && data->log_offset == 0) return;
+    uint64_t offset = is_placed ? position.offset : data->log_offset;
+    uint64_t idle_bytes = is_placed && data->is_from_log ? 0 : bus->facts.idle_bytes;
+    data->loaded = data->served;
+    data->loaded.offset = offset > idle_bytes ? offset - idle_bytes : 1;
+}
+
 static void on_dataset_loaded(struct bus *bus, const struct bus_input *input) {
     bus->has_loaded = bus->wants_state = true;
     bus->gossip->data.has_loaded_keys = bus->host.key_count(bus->host.context) > 0;
@@ -144,6 +156,7 @@ static void on_dataset_loaded(struct bus *bus, const struct bus_input *input) {
     bus->gossip->data.is_from_log = input->loaded == BUS_LOADED_LOG;
     if (input->log_history.id == bus->gossip->data.served.id)
         bus->gossip->data.log_offset = input->log_history.offset;
+    note_loaded_history(bus, input->position);
     successor_await(bus, input->loaded, input->has_stopped_cleanly);
     agreement_start(bus, input->loaded, input->position);
     if (!i_am_primary(bus)) {

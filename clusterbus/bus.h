@@ -750,6 +750,8 @@ struct bus_copy_view {
     bool has_left_shard; /* The data is not from the shard that this node is in now. */
     /* The primary that it came from answers, and the link to it lasted while this node followed it. */
     bool has_other_copy;
+    /* The data is still that of the loaded files, and this node's primary has all their writes. */
+    bool is_contained;
 };
 struct bus_copy_view bus_copy_view(const struct bus *bus);
 

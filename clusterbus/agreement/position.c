@@ -26,11 +26,15 @@ bool position_is_of_primary(const struct bus *bus, struct bus_position told) {
            told.term_id == term_id(bus, primary->config_epoch);
 }
 
+bool position_is_of_shard(const struct bus *bus, struct bus_position told) {
+    return told.term_id != 0 && told.term_id == term_id(bus, (uint32_t)told.term_id);
+}
+
 void position_load(struct bus *bus, enum bus_loaded loaded, struct bus_position told) {
     struct data_position *position = &bus->agreement->position;
     uint64_t term = (uint32_t)told.term_id;
     struct topology_position at = {0, later_of(bus->facts.repl_offset, 1)};
-    bool is_told = term != 0 && told.term_id == term_id(bus, term);
+    bool is_told = position_is_of_shard(bus, told);
     if (is_told) {
         at = (struct topology_position){term, later_of(told.offset, 1)};
     } else if (loaded == BUS_LOADED_LOG) {

@@ -75,6 +75,14 @@ void role_become_primary(struct bus *bus) {
     bus->wants_state = true;
 }
 
+static bool is_contained(const struct bus *bus) {
+    const struct node *primary = bus->myself->primary;
+    struct bus_history loaded = bus->gossip->data.loaded;
+    return primary != NULL && primary->claims_primary && loaded.id != 0 &&
+           bus->facts.stream_number == 0 && !bus->gossip->state.has_served &&
+           history_shared(loaded, primary->data.history) >= loaded.offset;
+}
+
 struct bus_copy_view bus_copy_view(const struct bus *bus) {
     const struct node *source =
         i_am_primary(bus) ? NULL : node_find(bus, &bus->elections->copied_from);
@@ -83,5 +91,6 @@ struct bus_copy_view bus_copy_view(const struct bus *bus) {
     bool answers = source != NULL && (is_linked || node_is_reachable(source)) &&
                    !node_refuses(source) && !node_is(source, BUS_NODE_SUSPECTED | BUS_NODE_FAILED);
     return (struct bus_copy_view){.has_left_shard = bus->gossip->data.origin == DATA_OF_OTHERS,
-                                  .has_other_copy = answers || source == bus->myself};
+                                  .has_other_copy = answers || source == bus->myself,
+                                  .is_contained = is_contained(bus)};
 }

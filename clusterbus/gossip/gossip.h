@@ -34,8 +34,11 @@ struct own_data {
     bool is_from_log;          /* Loaded from an append-only file, and not fed since. */
     uint64_t log_offset;       /* How much of `served` that file has; 0: unknown. */
     struct bus_history served; /* The last that this node served or followed. In nodes.conf. */
-    bool awaits_successor;     /* As a primary: a replica may have newer data. */
-    struct node_id chosen;     /* The replica that is to take over then; zero: none. */
+    /* `served` as it was at the start, with the offset of the last write in the loaded files. Zero if
+     * those files are not of this shard. */
+    struct bus_history loaded;
+    bool awaits_successor; /* As a primary: a replica may have newer data. */
+    struct node_id chosen; /* The replica that is to take over then; zero: none. */
     /* With confirmed writes: where the data ended when a node of this shard last failed. 0: unknown.
      * In nodes.conf. */
     uint64_t given_up_offset;

@@ -226,6 +226,7 @@ enum bus_result cluster_step(struct cluster *cluster, const struct bus_input *in
     cluster->copy = bus_copy_view(cluster->bus);
     replication_note_copy(cluster->made_of.modules->replication, cluster->copy.has_left_shard,
                           cluster->copy.has_other_copy);
+    replication_note_contained(cluster->made_of.modules->replication, cluster->copy.is_contained);
     replication_require_node_ids(cluster->made_of.modules->replication,
                                  !bus_has_foreign_replica(cluster->bus));
     sharing_note_step(cluster->sharing);

@@ -37,6 +37,20 @@ void replication_publish_history(struct replication *replication) {
     atomic_store(&replication->published.id, crc64(0, bytes_of_text(id)));
 }
 
+void replication_note_idle(struct replication *replication, uint64_t end, uint64_t len) {
+    if (len == 0 || len > end) return;
+    // On the bus, offset 0 means that there is no data.
+    if (end == len || atomic_load(&replication->published.idle_end) != end - len)
+        atomic_store(&replication->published.idle_begin, end > len ? end - len : 1);
+    atomic_store(&replication->published.idle_end, end);
+}
+
+uint64_t replication_idle_bytes(const struct replication *replication, uint64_t end) {
+    bool is_idle = atomic_load(&replication->published.idle_end) == end;
+    uint64_t begin = atomic_load(&replication->published.idle_begin);
+    return is_idle && begin < end ? end - begin : 0;
+}
+
 void log_history_forget_loaded(struct replication *replication) {
     ASSERT_PARKED();
     replication->log_history.loaded = (struct history_note){.id = ""};
@@ -115,6 +129,7 @@ void replication_restore(struct replication *replication, const struct snapshot_
         lineage_note_fork(replication, from->id, from->offset);
     }
     replication_publish_history(replication);
+    replication_note_idle(replication, from->offset, from->idle_bytes);
 }
 
 void replication_begin_history_at(struct replication *replication, uint64_t offset) {
@@ -171,6 +186,7 @@ void replication_read_history(void *state, struct snapshot_replication *out) {
     if (is_replica && replication_own_count(replication) > 0)
         rng_hex(&replication->rng, out->id, REPLICATION_ID_LEN);
     out->offset = journal_offset(replication->journal);
+    out->idle_bytes = replication_idle_bytes(replication, out->offset);
     const struct session *stream = &replication->primary.session;
     out->database = !is_replica                       ? journal_database(replication->journal)
                     : stream->kind == SESSION_PRIMARY ? (int)stream->db

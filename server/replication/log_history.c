@@ -16,10 +16,25 @@ static struct aof *log_of(const struct replication *replication) {
     return replication->modules->aof;
 }
 
-uint64_t replication_change_count(const struct replication *replication) {
+static uint64_t change_count(const struct replication *replication) {
     struct dispatch_stats stats;
     dispatcher_stats(replication->modules->dispatcher, &stats);
     return stats.changes;
+}
+
+/* Replicas learn from the second id what the file lacks. They can't continue, since the backlog begins
+ * later: an operator may have edited the file. */
+void log_history_name_parent(struct replication *replication) {
+    ASSERT_PARKED();
+    const struct log_history *history = &replication->log_history;
+    const struct history_note *note = &history->loaded;
+    uint64_t end = note->has_offset ? note->offset : aof_loaded_end_offset(log_of(replication));
+    bool has_end = note->id[0] != '\0' && (note->has_offset || end != 0);
+    if (!has_end || history->next_offset <= end || !log_history_is_as_loaded(replication)) return;
+    log_history_open_backlog(replication);
+    memcpy(replication->second_id, note->id, sizeof(replication->second_id));
+    replication->second_offset = (int64_t)end + 1;
+    replication_publish_history(replication);
 }
 
 void replication_restore_from_log(struct replication *replication, bool will_follow) {
@@ -27,7 +42,7 @@ void replication_restore_from_log(struct replication *replication, bool will_fol
     struct history_note note = aof_loaded_history(log_of(replication));
     replication->log_history = (struct log_history){
         .loaded = note,
-        .loaded_changes = replication_change_count(replication),
+        .loaded_changes = change_count(replication),
         .next_offset =
             replication->modules->is_cluster ? aof_offset_after_loaded(log_of(replication)) : 0,
         .is_copy = will_follow && !note.has_own_writes,
@@ -35,14 +50,12 @@ void replication_restore_from_log(struct replication *replication, bool will_fol
     };
     uint64_t end_offset = aof_loaded_end_offset(log_of(replication));
     if (note.id[0] != '\0' && end_offset != 0) lineage_note_fork(replication, note.id, end_offset);
-    // Replicas learn from the second id what the file lacks. They can't continue, since the backlog
-    // begins later: an operator may have edited the file.
-    if (!will_follow && note.has_offset && replication->log_history.next_offset > note.offset) {
-        memcpy(replication->second_id, note.id, sizeof(replication->second_id));
-        replication->second_offset = (int64_t)note.offset + 1;
-        log_history_open_backlog(replication);
-    }
+    if (!will_follow) log_history_name_parent(replication);
     replication_publish_history(replication);
+    // A note may be some pings later than the last write. They must not make this node look newer.
+    struct aof_position written = aof_loaded_position(log_of(replication));
+    if (note.has_offset && written.offset != 0 && written.offset < note.offset)
+        replication_note_idle(replication, note.offset, note.offset - written.offset);
 }
 
 void log_history_open_backlog(struct replication *replication) {
@@ -55,7 +68,7 @@ void log_history_open_backlog(struct replication *replication) {
 
 bool log_history_is_as_loaded(const struct replication *replication) {
     ASSERT_PARKED();
-    return replication_change_count(replication) == replication->log_history.loaded_changes;
+    return change_count(replication) == replication->log_history.loaded_changes;
 }
 
 void log_history_note(struct replication *replication) {

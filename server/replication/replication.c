@@ -26,7 +26,9 @@ static void ping_replicas(struct replication *replication, uint64_t now_ms) {
         replication->options->ping_period_s * SECOND_MS)
         return;
     replication->downstream->pinged_ms = now_ms;
-    journal_append_raw(replication->journal, BYTES_LITERAL("*1\r\n$4\r\nping\r\n"));
+    const struct bytes ping = BYTES_LITERAL("*1\r\n$4\r\nping\r\n");
+    uint64_t offset = journal_append_raw(replication->journal, ping);
+    replication_note_idle(replication, offset + ping.len, ping.len);
 }
 
 /* The backlog is freed when no replica has returned for a long time, and the history ends with

@@ -171,6 +171,7 @@ void replication_follow(struct replication *replication, const char *ip, uint16_
 /* What the cluster knows of this replica's data: see struct bus_copy_view. Any thread. */
 void replication_note_copy(struct replication *replication, bool has_left_shard,
                            bool has_other_copy);
+void replication_note_contained(struct replication *replication, bool is_contained);
 
 /* Saves the keys of these slots in lost+found/, before the caller deletes them. `slots` has a bit
  * for each slot; NULL: all. Everything is parked. */
@@ -182,7 +183,6 @@ void replication_keep_dump(void *replication, int folder, const char *name);
 
 /* True without save points and without an append-only file. */
 bool replication_is_volatile(const struct replication *replication);
-uint64_t replication_change_count(const struct replication *replication); /* Any thread. */
 
 /* A replica has deleted its data: nobody may continue its history, neither from here nor from a
  * file. If this server is promoted before it has new data, the history starts anew. Everything is
@@ -286,7 +286,7 @@ void replication_on_link_changed(struct replication *replication, void (*changed
 
 /* The figures that the bus and CLUSTER need. Any thread; never waits. */
 struct replication_facts {
-    uint64_t idle_bytes; /* Pings and the like at the end of a replica's history. */
+    uint64_t idle_bytes; /* Pings and the like at the end of the history. */
     struct history_point {
         uint64_t id; /* A digest of the replication id; 0: none. */
         uint64_t offset;

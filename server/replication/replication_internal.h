@@ -200,7 +200,8 @@ struct own_writes {
 
     /* In a cluster. */
     _Atomic bool has_left_shard, has_other_copy; /* See replication_note_copy. */
-    bool may_be_last_copy;                       /* A snapshot is due, whatever the commands are. */
+    _Atomic bool is_contained;    /* The primary has all of this data, so nothing is saved. */
+    bool may_be_last_copy;        /* A snapshot is due, whatever the commands are. */
     uint64_t saved_stream_number; /* The number of the first stream after the last save. */
 };
 
@@ -339,6 +340,10 @@ void replication_renew_history(struct replication *replication);
 void replication_new_history(struct replication *replication);
 /* Call it after each change of an id: the bus reads them while nothing is parked. */
 void replication_publish_history(struct replication *replication);
+/* The `len` bytes of the stream before the offset `end` change no data, as a PING. */
+void replication_note_idle(struct replication *replication, uint64_t end, uint64_t len);
+/* How many such bytes lie right before `end`. Any thread. */
+uint64_t replication_idle_bytes(const struct replication *replication, uint64_t end);
 void replication_clear_second_id(struct replication *replication);
 uint64_t replication_key_count(const struct replication *replication);
 /* How many keys have deadlines that clients of this writable replica have set: its primary doesn't
@@ -356,6 +361,8 @@ void log_history_forget_loaded(struct replication *replication);
 /* A primary's first backlog. Its offsets go on beyond those of the append-only file, so that no older
  * dump or replica outranks the writes that follow. */
 void log_history_open_backlog(struct replication *replication);
+/* For a new history on data that is still as it was loaded: the file's history becomes the second id. */
+void log_history_name_parent(struct replication *replication);
 
 /* Notes the present role, id and offset in the append-only file. Everything is parked. */
 void log_history_note(struct replication *replication);

@@ -94,6 +94,7 @@ void replication_promote(struct replication *replication) {
     replication->upstream->target = (struct replication_target){.host = ""};
     replication->has_history = true;
     // A replica that has restarted from its files, and never connected, has no backlog yet.
+    bool had_backlog = journal_has_backlog(replication->journal);
     if (journal_offset(replication->journal) > 0 || replication_has_data(replication))
         log_history_open_backlog(replication);
     if (!own_writes_are_unsaved(replication)) { // The data came from another server.
@@ -104,6 +105,7 @@ void replication_promote(struct replication *replication) {
     replication->upstream->failback = (struct failback_plan){0};
     replication->log_history.can_continue = false;
     replication_branch_history(replication, NULL);
+    if (!had_backlog) log_history_name_parent(replication);
     replication->primary.is_of_valkey = false;
     journal_forget_database(replication->journal);
     replicas_drop_all(replication, "this node was promoted and has a new replication id");
@@ -167,9 +169,7 @@ void replication_facts_read(const struct replication *replication, struct replic
     out->history.id = atomic_load(&replication->published.id); // Before its parent.
     uint64_t loaded_offset = atomic_load(&replication->published.loaded_offset);
     out->history.offset = loaded_offset != 0 ? loaded_offset : out->offset;
-    bool is_idle = atomic_load(&replication->published.idle_end) == out->offset;
-    uint64_t idle_begin = atomic_load(&replication->published.idle_begin);
-    if (is_idle && idle_begin < out->offset) out->idle_bytes = out->offset - idle_begin;
+    out->idle_bytes = replication_idle_bytes(replication, out->history.offset);
     out->parent = (struct history_point){atomic_load(&replication->published.parent_id),
                                          atomic_load(&replication->published.parent_offset)};
     // After the offset, which must not be of a later stream.

@@ -141,6 +141,9 @@ static void take_aux(struct load *load, const struct rdb_item *item) {
     } else if (bytes_equal_text(item->name, "dunlin-term-offset") &&
                number_parse_i64(item->value, &number) && number >= 0) {
         replication->term_offset = (uint64_t)number;
+    } else if (bytes_equal_text(item->name, "dunlin-idle-bytes") &&
+               number_parse_i64(item->value, &number) && number >= 0) {
+        replication->idle_bytes = (uint64_t)number;
     }
 }
 

@@ -67,6 +67,8 @@ void snapshot_write_head(const struct snapshotter *snapshotter, struct rdb_write
         // The id has 64 bits, and is written as a signed number.
         rdb_write_aux_number(writer, "dunlin-term", (int64_t)replication->term_id);
         rdb_write_aux_number(writer, "dunlin-term-offset", (int64_t)replication->term_offset);
+        if (replication->idle_bytes != 0)
+            rdb_write_aux_number(writer, "dunlin-idle-bytes", (int64_t)replication->idle_bytes);
     }
     rdb_write_aux_number(writer, "aof-base", is_log_base);
     if (is_log_base) rdb_write_aux(writer, "dunlin-ver", BYTES_LITERAL(DUNLIN_VERSION));

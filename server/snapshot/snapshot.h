@@ -72,7 +72,8 @@ struct snapshot_replication {
     bool is_known;
     char id[41];
     uint64_t offset;
-    int database; /* Database that the stream has selected; -1: none. */
+    uint64_t idle_bytes; /* So many bytes before that offset have changed no data. */
+    int database;        /* Database that the stream has selected; -1: none. */
     /* In a cluster: where the data ends in its shard's history (struct bus_position). The id is 0 if
      * that is unknown. These two do not depend on is_known. */
     uint64_t term_id;

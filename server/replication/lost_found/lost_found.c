@@ -242,6 +242,8 @@ static bool save_snapshot(struct replication *replication, const struct folder *
 static bool save(struct replication *replication) {
     const struct own_writes *own = &replication->own_writes;
     if (own->parting_offset == OFFSET_UNKNOWN && !own->has_data) return true;
+    // The bus knows this only now: the primary has answered its ping since own_writes_find.
+    if (atomic_load(&own->is_contained)) return true;
     struct folder folder = {.temporary = "unfinished"};
     if (!prepare_folder(replication, &folder)) return false;
     bool is_saved = (save_commands(replication, &folder) && !own->may_be_last_copy) ||

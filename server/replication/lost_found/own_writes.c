@@ -50,6 +50,10 @@ void replication_note_copy(struct replication *replication, bool has_left_shard,
     atomic_store(&replication->own_writes.has_other_copy, has_other_copy);
 }
 
+void replication_note_contained(struct replication *replication, bool is_contained) {
+    atomic_store(&replication->own_writes.is_contained, is_contained);
+}
+
 bool own_writes_guard_copy(const struct replication *replication) {
     return replication->modules->is_cluster && !atomic_load(&replication->data_are_incomplete) &&
            atomic_load(&replication->primary.stream_number) >=

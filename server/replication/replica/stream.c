@@ -206,14 +206,6 @@ static bool run_command(struct replication *replication, const struct request *r
     return true;
 }
 
-static void note_idle(struct replication *replication, size_t len) {
-    uint64_t end = journal_offset(replication->journal);
-    // On the bus, offset 0 means that there is no data.
-    if (end == len || atomic_load(&replication->published.idle_end) != end - len)
-        atomic_store(&replication->published.idle_begin, end > len ? end - len : 1);
-    atomic_store(&replication->published.idle_end, end);
-}
-
 /* A command that has not run becomes the next one again. */
 static void end_command(struct replication *replication, const struct request *request,
                         bool has_run) {
@@ -233,7 +225,8 @@ static void end_command(struct replication *replication, const struct request *r
         if (session->stream.len > 0) journal_append_raw(replication->journal, session->stream);
         if (request->argc > 0 && (bytes_equal_text(request->argv[0], "ping") ||
                                   bytes_equal_text(request->argv[0], "REPLCONF")))
-            note_idle(replication, primary->running_bytes);
+            replication_note_idle(replication, journal_offset(replication->journal),
+                                  primary->running_bytes);
         primary->unit_at = primary->apply_at;
     }
     session->stream = bytes_of(NULL, 0);
