@@ -169,7 +169,7 @@ static enum forward_verdict send_split(struct routing *routing) {
 /* The command goes where the watch is. False: its keys belong to another node. */
 static bool join_watch(struct routing *routing, enum command_kind kind) {
     struct pipeline *pipeline = routing->pipeline;
-    routing->command.kind = kind;
+    routing->command.kind = (uint8_t)kind;
     if (pipeline->watch.state == WATCH_NONE) return true;
     if (!are_with(routing, pipeline->watch.slot)) return false;
     routing->command.slot = pipeline->watch.slot;

@@ -39,7 +39,7 @@ static void add_round(struct pipeline *pipeline, const struct forwarded *command
                       struct bytes request) {
     struct forwarded part = {.policy = command->policy,
                              .kind = KIND_PART,
-                             .round = round,
+                             .round = (uint8_t)round,
                              .is_muted = command->is_muted,
                              .is_repeatable =
                                  command->policy->is_repeatable || round == ROUND_PROBE};
