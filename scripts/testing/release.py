@@ -18,7 +18,7 @@ import deep
 import usual
 from results import ROOT, Result
 from stage import LOGS, Stage, run_stage
-from usual import PLAIN, PROGRAMS
+from usual import PLAIN
 
 BUDGET_S = 60 * 60
 RECORD = LOGS / 'release.json'
