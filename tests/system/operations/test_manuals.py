@@ -48,7 +48,7 @@ def test_the_verbs_of_a_standby_are_completed_and_explained(lab):
 def test_a_line_is_completed(lab):
     assert '--maxmemory-policy' in complete(lab, 'dunlin-server --maxm')
     assert complete(lab, 'dunlin-cli --quoted-i') == ['--quoted-input']
-    assert complete(lab, 'dunlin-cli --cluster resh') == ['reshard']
+    assert complete(lab, 'dunlin-cli --cluster resh') == ['reshard', 'reshape']
     assert '--cluster-from' in complete(lab, 'dunlin-cli --cluster reshard --cluster-f')
     assert complete(lab, 'dunlin-benchmark --key-d') == ['--key-dist']
     assert complete(lab, 'dunlin-benchmark -t set,ge') == ['set,get']

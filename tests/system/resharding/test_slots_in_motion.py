@@ -296,7 +296,7 @@ def test_a_slot_is_not_given_away_while_its_newest_data_are_not_there(lab):
 
 def test_a_dump_that_came_from_the_primary_does_not_bring_back_what_has_moved(lab):
     """The node got it as a replica, and took over since."""
-    cluster = lab.cluster(3, 1)
+    cluster = lab.cluster(3, 1, {'save': '3600 1000000'})  # Without save points a replica keeps no dump.
     first = cluster.nodes[0]
     source = cluster.replica_of(first)
     target = next(node for node in cluster.primaries() if node is not first)
