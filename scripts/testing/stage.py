@@ -129,8 +129,9 @@ class Stage:
 
 def run_stage(name: str, work: Callable[[Stage], None], limit_s: int = COMMAND_LIMIT_S, is_background: bool = False) -> Result:
     stage, started = Stage(name, limit_s, is_background), time.monotonic()
-    print(f'{name} begins; its log is {stage.log.relative_to(ROOT)}', flush=True)
+    # Each line is one write, since stages that begin together would otherwise mix their lines.
+    print(f'{name} begins; its log is {stage.log.relative_to(ROOT)}\n', end='', flush=True)
     work(stage)
     stage.result.seconds = time.monotonic() - started
-    print(stage.result.line(), flush=True)
+    print(stage.result.line() + '\n', end='', flush=True)
     return stage.result
