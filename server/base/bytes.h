@@ -78,9 +78,15 @@ static inline bool bytes_start_with(struct bytes a, const char *text) {
     return a.len >= len && memcmp(a.data, text, len) == 0;
 }
 
+/* `len` bytes from `start` on, which lie within `a`. Empty bytes may have a null pointer, to which C
+ * forbids adding even 0, so the sum is one of integers. */
+static inline struct bytes bytes_part(struct bytes a, size_t start, size_t len) {
+    return (struct bytes){(const uint8_t *)((uintptr_t)a.data + start), len};
+}
+
 /* The bytes from `start` on; `start` is at most the length. */
 static inline struct bytes bytes_from(struct bytes a, size_t start) {
-    return (struct bytes){a.data + start, a.len - start};
+    return bytes_part(a, start, a.len - start);
 }
 
 /* The text without spaces, tabs and line ends at its beginning and end. */

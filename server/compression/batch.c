@@ -45,7 +45,7 @@ static size_t job_count(const struct batch *batch) {
 }
 
 static struct bytes copy_of(const struct batch *batch, const struct job *job) {
-    return bytes_of(batch->copies.data + job->copy_at, job->copy_len);
+    return bytes_part(buffer_view(&batch->copies), job->copy_at, job->copy_len);
 }
 
 struct keyspace *compressor_lock(struct compressor *compressor, unsigned db, uint16_t slot) {
@@ -220,8 +220,9 @@ static bool install(struct recoder *recoder, struct piece_form piece, struct pie
     if (job->result_len == 0 || piece.is_compressed != job->was_compressed ||
         !(piece.is_compressed ? compressed_equal : bytes_equal)(piece.bytes, copy_of(batch, job)))
         return false;
-    *out = (struct piece_form){bytes_of(batch->results.data + job->result_at, job->result_len),
-                               job->is_compressed};
+    *out = (struct piece_form){
+        bytes_part(buffer_view(&batch->results), job->result_at, job->result_len),
+        job->is_compressed};
     batch->replaced_bytes += piece.bytes.len;
     return true;
 }

@@ -77,7 +77,8 @@ static void note_reply(struct pipeline *pipeline, const struct forwarded *comman
     if (UNLIKELY(piece.data[0] == '-') && bytes_start_with(piece, "-NOSCRIPT"))
         memset(lane->scripts, 0, sizeof(lane->scripts));
     if (command->kind == KIND_WATCH && piece.data[0] == '+')
-        watch_add_keys(pipeline, bytes_of(lane->requests.data + lane->answered, command->len));
+        watch_add_keys(pipeline,
+                       bytes_part(buffer_view(&lane->requests), lane->answered, command->len));
     if (command->kind == KIND_EXEC) {
         pipeline->watch.lane = NULL; // The owner has ended the watch.
         watch_end(pipeline);
@@ -399,7 +400,7 @@ static bool read_reply(struct pipeline *pipeline, const struct forwarded *comman
         !listening_take_pushes(lane))
         return await_bytes(pipeline, lane);
     if (lane->read + head->held == lane->replies.len) return await_bytes(pipeline, lane);
-    const struct bytes input = {lane->replies.data + lane->read, lane->replies.len - lane->read};
+    const struct bytes input = bytes_from(buffer_view(&lane->replies), lane->read);
     if (UNLIKELY(input.data[0] == SESSION_DECLINED[0]) && !head->is_amid)
         return read_decline(pipeline, lane, input);
     // A node that has handed over may stop next, so no reply is left with it for a slow reader.

@@ -36,7 +36,7 @@ static struct sent_command *copy_command(const struct command_context *context,
     size_t at = 0;
     for (uint32_t i = 0; i < command->word_count; i++) {
         size_t len = context->argv[from + i].len;
-        command->words[i] = bytes_of(command->text.data + at, len);
+        command->words[i] = bytes_part(buffer_view(&command->text), at, len);
         at += len;
     }
     return command;

@@ -72,7 +72,8 @@ static bool holds_key(const struct key_hold *hold, const struct key *key) {
     for (uint32_t i = 0; i < hold->count; i++) {
         const struct held_key *held = &hold->keys[i];
         if (held->slot != key->slot || held->order != key->order) continue;
-        if (bytes_equal(key->name, bytes_of(hold->names.data + held->name_at, held->name_len)))
+        if (bytes_equal(key->name,
+                        bytes_part(buffer_view(&hold->names), held->name_at, held->name_len)))
             return true;
     }
     return false;

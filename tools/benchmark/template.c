@@ -259,8 +259,8 @@ static struct draws draw(const struct template *template, struct template_source
 static void apply_patches(const struct template *template, const struct section *section,
                           struct template_source *source, struct draws *draws,
                           struct template_facts *facts, uint8_t *at) {
-    const struct patch *patch = &template->patches[section->patch_start];
-    for (uint32_t i = 0; i < section->patch_count; i++, patch++) {
+    for (uint32_t i = 0; i < section->patch_count; i++) {
+        const struct patch *patch = &template->patches[section->patch_start + i];
         uint8_t *place = at + patch->offset;
         switch ((enum patch_kind)patch->kind) {
         case PATCH_NUMBER:

@@ -199,7 +199,7 @@ static void append_login(struct migrate_job *job, const struct migrate_words *wo
 
 static struct bytes name_at(const struct migrate_job *job, uint32_t index) {
     size_t begin = index == 0 ? 0 : job->name_ends[index - 1];
-    return bytes_of(job->names.data + begin, job->name_ends[index] - begin);
+    return bytes_part(buffer_view(&job->names), begin, job->name_ends[index] - begin);
 }
 
 /* The RESTORE of the job's next key. */

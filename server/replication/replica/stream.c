@@ -260,7 +260,7 @@ static bool apply_one(struct replication *replication, struct request *request,
     primary->running_bytes = consumed;
     primary->failures_before = dispatch_last_failure(replication->worker)->count;
     primary->session.stream =
-        bytes_of(primary->batch.data + primary->unit_at, primary->apply_at - primary->unit_at);
+        bytes_part(primary->batch, primary->unit_at, primary->apply_at - primary->unit_at);
     bool has_run = request->argc == 0 || run_command(replication, request);
     if (UNLIKELY(primary->running_bytes == 0)) return false; // See primary_link_finish_batch.
     end_command(replication, request, has_run);

@@ -51,7 +51,7 @@ static void found_deinit(struct found *found) {
 
 static struct bytes found_name(const struct found *found, size_t index) {
     const struct found_place *place = &found->items[index];
-    return bytes_of(found->members.data + place->member_at, place->member_len);
+    return bytes_part(buffer_view(&found->members), place->member_at, place->member_len);
 }
 
 /* -- searching -- */

@@ -22,7 +22,7 @@ static void note_member(void *arg, const struct listpack_value *member) {
 
 static struct bytes member_at(const struct member_list *list, size_t index) {
     size_t begin = index == 0 ? 0 : list->ends[index - 1];
-    return bytes_of(list->bytes.data + begin, list->ends[index] - begin);
+    return bytes_part(buffer_view(&list->bytes), begin, list->ends[index] - begin);
 }
 
 static void member_list_deinit(struct member_list *list) {

@@ -177,13 +177,13 @@ static void add_element(struct elements *elements, struct bytes text, bool stays
 }
 
 static struct bytes text_of(const struct elements *elements, const struct element *element) {
-    return bytes_of(element->is_in_place ? element->text : elements->texts.data + element->text_at,
-                    element->text_len);
+    if (element->is_in_place) return bytes_of(element->text, element->text_len);
+    return bytes_part(buffer_view(&elements->texts), element->text_at, element->text_len);
 }
 
 static struct bytes by_text_of(const struct elements *elements, const struct element *element) {
     if (element->is_by_itself) return text_of(elements, element);
-    return bytes_of(elements->texts.data + element->by_at, element->by_len);
+    return bytes_part(buffer_view(&elements->texts), element->by_at, element->by_len);
 }
 
 static const struct element *element_at(const struct elements *elements, size_t rank) {

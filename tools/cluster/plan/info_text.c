@@ -39,9 +39,10 @@ uint64_t info_number(struct bytes info, const char *name) {
 uint64_t info_key_count(struct bytes info) {
     static const char mark[] = ":keys=";
     uint64_t sum = 0;
+    if (info.len == 0) return 0;
     const uint8_t *end = info.data + info.len;
     const uint8_t *at = info.data;
-    while (at != NULL && (at = memmem(at, (size_t)(end - at), mark, sizeof(mark) - 1)) != NULL) {
+    while ((at = memmem(at, (size_t)(end - at), mark, sizeof(mark) - 1)) != NULL) {
         at += sizeof(mark) - 1;
         sum += leading_number(bytes_of(at, (size_t)(end - at)));
     }

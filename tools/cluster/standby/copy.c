@@ -237,8 +237,8 @@ static void send_part(struct copy *copy, struct slot_set *left) {
         .expected = follower->slots[upload->slot].position,
         .next = copy->position,
         .replaces = true,
-        .effects = bytes_of(upload->text.data + upload->text_at,
-                            min_u64(upload->text.len - upload->text_at, BATCH_BYTES)),
+        .effects = bytes_part(buffer_view(&upload->text), upload->text_at,
+                              min_u64(upload->text.len - upload->text_at, BATCH_BYTES)),
         .staged = upload->sent,
     };
     slot_set_add(&batch.slots, upload->slot);

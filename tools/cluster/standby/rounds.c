@@ -95,7 +95,8 @@ static bool send_requests(struct link *link, size_t *sent_count) {
     bool is_sent = true;
     for (size_t i = *sent_count, begin = 0; i < count; begin = batches[i++].end) {
         struct client *client = site_route(link->standby, slot_set_first(&batches[i].slots));
-        struct bytes request = bytes_of(link->requests.data + begin, batches[i].end - begin);
+        struct bytes request =
+            bytes_part(buffer_view(&link->requests), begin, batches[i].end - begin);
         if (request.len > 0 && client != NULL && client_is_connected(client) &&
             client_send_raw(client, request) != STATUS_OK)
             client_disconnect(client);
