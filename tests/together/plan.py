@@ -41,7 +41,8 @@ class Plan:
         self.features = [name for name in FEATURES if rng.random() < 0.6 and (not self.peer or name in self.peer.features)]
         self.database_count = 1 if self.is_cluster and self.peer else rng.choice([1, 2, 3])
         self.may_flush = rng.random() < 0.2
-        self.memory_limit = rng.choice([None, None, 256 * MB])
+        # A sanitizer's shadow memory and quarantine are resident, and would fill the usual limit by themselves.
+        self.memory_limit = rng.choice([None, None, (2048 if registry.is_sanitized else 256) * MB])
 
         share = rng.choice([0.05, 0.3, 0.7])
         self.options = {}

@@ -82,7 +82,8 @@ class Registry:
     def __init__(self):
         self.values, self.live = {}, []
         patterns = ' '.join(NOT_DRAWN.values()).split()
-        if 'malloc=jemalloc' not in harness.run(harness.DUNLIN_SERVER, '--version').stdout:
+        self.is_sanitized = 'malloc=jemalloc' not in harness.run(harness.DUNLIN_SERVER, '--version').stdout
+        if self.is_sanitized:
             patterns.append('activedefrag')  # A sanitizer's allocator can't defragment.
         for paragraph in harness.run(harness.DUNLIN_SERVER, '--print-config').stdout.split('\n\n'):
             setting = re.search(r'^#([a-z]\S*) (.*)', paragraph, re.M)
