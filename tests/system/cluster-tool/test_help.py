@@ -47,7 +47,8 @@ def members_read_by(function, definitions):
 def test_the_overview_has_a_line_for_each_verb_and_what_the_chart_looks_for(helps):
     text = run(DUNLIN_CLI, '--cluster', 'help').stdout
     assert set(helps) == set(re.findall(r'\{"([a-z-]+)", -?\d,', (TOOLS / 'cluster/cluster.c').read_text()))
-    assert len(re.findall(r'^\w.*:$', text, re.M)) > 5 and len(text.splitlines()) < 60
+    assert len(re.findall(r'^\w.*:$', text, re.M)) > 5 and len(text.split('\nOptions')[0].splitlines()) < 60
+    assert {'--cluster-yes', '--cluster-from-tls', '--plan'} <= set(text.split()), 'scripts search it for options'
     scripts = ''.join(path.read_text() for path in pathlib.Path(ROOT, 'scripts/kubernetes/chart/files').glob('*.sh'))
     wanted = re.findall(r'cli_has ([\w-]+)', scripts)
     assert wanted and all(word in text for word in wanted)
