@@ -1,4 +1,6 @@
 # Pure containers: each its own library, so that a user names exactly what it needs.
+arena_lib = static_library('arena', 'arena.c', dependencies: base_dep)
+arena_dep = declare_dependency(link_with: arena_lib, dependencies: base_dep)
 listpack_lib = static_library('listpack', 'listpack.c', dependencies: base_dep)
 listpack_dep = declare_dependency(link_with: listpack_lib, dependencies: base_dep)
 intset_lib = static_library('intset', 'intset.c', dependencies: base_dep)
