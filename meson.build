@@ -63,6 +63,8 @@ xxhash_dep = dependency('libxxhash', version: '>=0.8.0') # XXH3 is final since t
 crypto_dep = dependency('libcrypto')
 ssl_dep = dependency('openssl', version: '>=3.0') # libssl and libcrypto
 zstd_dep = dependency('libzstd', version: '>=1.4.5')
+utf8proc_dep = dependency('libutf8proc')
+stemmer_dep = cc.find_library('stemmer', has_headers: ['libstemmer.h']) # It has no pkg-config file.
 jsonc_dep = dependency('json-c')
 # Loaded when it is needed (server/http/http_library.h).
 microhttpd_headers_dep = dependency('libmicrohttpd').partial_dependency(compile_args: true, includes: true)

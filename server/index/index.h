@@ -1,0 +1,118 @@
+/* The contents of a search index on one node. This library does no IO, reads no clock and takes no lock.
+ *
+ *   text/analyzer.h     the values of a key become a document
+ *   index.h             documents are put and removed
+ *   query/query.h       a text becomes a query
+ *   match/matcher.h     a query finds and scores documents
+ *   match/statistics.h  the counts that scores depend on, summed over shards
+ *   match/ranking.h     the best k hits
+ *
+ * Each document has a small number, which it keeps until it is removed. A change edits the postings in
+ * place. So there is no garbage to collect, counts are always exact, and memory returns at once.
+ *
+ * Any number of threads may call the functions that take a const index. The others need it alone.
+ */
+#pragma once
+
+#include <stdbool.h>
+#include <stdint.h>
+
+#include "server/base/bytes.h"
+#include "server/base/mem_mover.h"
+#include "server/base/slot_set.h"
+#include "server/index/schema/schema.h"
+
+struct index;
+struct index_document;
+struct vector_index;
+
+/* The documents that a reader may see. All zero: every document. */
+struct index_scope {
+    const struct slot_set *slots; /* NULL: all slots. */
+    int64_t now_ms;               /* Hides documents whose expiry time is before it. */
+
+    /* NULL, or asked about each document that passes the other tests. It makes counting O(documents). */
+    bool (*admits)(void *arg, struct bytes key, uint16_t slot);
+    void *arg;
+};
+
+/* Keeps a reference to the schema. `seed` keys the hash tables, so clients must not know it. */
+struct index *index_create(const struct schema *schema, uint64_t seed);
+void index_destroy(struct index *index); /* NULL is fine. O(documents + terms) */
+
+/* Follows FT.ALTER or FT.SYNUPDATE. A document lacks the new fields until it is put again. Documents and
+ * queries that were made with an older schema stay usable. */
+void index_set_schema(struct index *index, const struct schema *schema);
+const struct schema *index_schema(const struct index *index);
+
+/* -- Writing. The cost is that of the one document. -- */
+
+/* Adds the document, or replaces the one with its key. Only terms, numbers and vectors that differ are
+ * touched. */
+void index_put(struct index *index, const struct index_document *document);
+
+bool index_remove(struct index *index, struct bytes key); /* False: there was no such document. */
+
+/* The vectors of a field, or NULL. The index stores and removes them, and its owner links them into their
+ * graph (vector/vector_index.h), under the same rule for threads. */
+struct vector_index *index_vectors(const struct index *index, size_t field);
+
+/* Defragments from `cursor` on (0 to begin) until the mover is spent. Returns the next cursor, or 0. */
+uint64_t index_compact(struct index *index, uint64_t cursor, struct mem_mover *mover);
+
+/* -- Reading. Views end when the index changes. -- */
+
+/* Grows with each put and each removal. */
+uint64_t index_version(const struct index *index);
+
+struct index_entry {
+    uint32_t number;
+    struct bytes key;
+    uint16_t slot;
+    int64_t expires_at_ms; /* 0: never. */
+    uint64_t version;      /* Of the index, just after the document was last put. */
+};
+
+bool index_find(const struct index *index, struct bytes key, struct index_entry *out);
+
+/* The document with the lowest number at or after `from`. False: there is none. */
+bool index_next(const struct index *index, uint32_t from, struct index_entry *out);
+
+struct index_value {
+    enum { INDEX_NO_VALUE, INDEX_NUMBER, INDEX_TEXT } kind;
+    double number;
+    struct bytes text;
+};
+
+/* Whether the index has the field's first value: it has that of NUMERIC and of SORTABLE fields. */
+bool index_keeps_value(const struct schema_field *field);
+
+/* That value of a document. A text is case-folded unless the field is UNF. */
+struct index_value index_value(const struct index *index, uint32_t number, size_t field);
+
+/* O(1), unless the scope hides documents or some may have expired: then a nanosecond for each. */
+uint64_t index_count(const struct index *index, const struct index_scope *scope);
+
+/* Visits the tags of a field that documents of the scope have, in ascending order, beginning at the tag
+ * `from`, until `visit` returns false. */
+void index_visit_tags(const struct index *index, size_t field, const struct index_scope *scope,
+                      struct bytes from, bool (*visit)(void *arg, struct bytes tag), void *arg);
+
+struct index_info {
+    uint64_t document_count;
+    uint64_t number_end;    /* All documents have lower numbers. */
+    uint64_t word_count;    /* Different words and stems. */
+    uint64_t posting_count; /* Pairs of a document and a term, number or point. */
+    uint64_t total_length;  /* Weighted words of all documents. */
+
+    size_t document_bytes; /* Keys, positions and sort values. */
+    size_t term_bytes;     /* The dictionary and the postings. */
+    size_t range_bytes;    /* Numbers and points. */
+    size_t vector_bytes;
+    size_t total_bytes;
+};
+
+struct index_info index_info(const struct index *index); /* O(fields) */
+
+/* Equal for indexes with equal documents, whatever their histories and seeds. O(postings) */
+uint64_t index_digest(const struct index *index);

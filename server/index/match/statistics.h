@@ -1,0 +1,23 @@
+/* The counts that scores depend on: the documents, their total length, and the documents with each term
+ * of a query.
+ *
+ * The counts are integers, and those of disjoint sets of slots add up. So shards that score with the sum
+ * give, bit for bit, the scores of one server with all the data.
+ */
+#pragma once
+
+#include <stdbool.h>
+#include <stdint.h>
+
+#include "server/base/buffer.h"
+#include "server/base/bytes.h"
+
+struct statistics;
+
+struct statistics *statistics_create(void);
+void statistics_destroy(struct statistics *statistics); /* NULL is fine. */
+
+void statistics_encode(const struct statistics *statistics, struct buffer *out);
+
+/* Adds encoded statistics to `sum`. False: the bytes are malformed, and nothing has changed. */
+MUST_USE bool statistics_add_encoded(struct statistics *sum, struct bytes encoded);

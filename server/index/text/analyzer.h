@@ -1,0 +1,53 @@
+/* Turns the values of a key into a document that an index can take (index.h).
+ *
+ * Analysis cuts words, finds their stems and splits tags. It reads only the schema, so it needs no lock.
+ * An analyzer has stemmers and scratch memory: one thread uses it at a time, with any schemas.
+ */
+#pragma once
+
+#include <stdbool.h>
+#include <stdint.h>
+
+#include "server/base/buffer.h"
+#include "server/base/bytes.h"
+#include "server/index/schema/schema.h"
+
+#define ANALYZER_TERMS_MAX (1u << 20)  /* Different words, stems and tags of one document. */
+#define ANALYZER_BYTES_MAX (64u << 20) /* Of all its indexed values. */
+
+struct analyzer;
+struct index_document; /* One block of memory, which borrows nothing. */
+
+struct document_head {
+    struct bytes key;
+    uint16_t slot;
+    int64_t expires_at_ms; /* 0: never. */
+    double score;          /* From SCORE_FIELD, or the schema's. */
+    unsigned language;     /* From LANGUAGE_FIELD, or the schema's. */
+};
+
+struct analyzer *analyzer_create(void);
+void analyzer_destroy(struct analyzer *analyzer); /* NULL is fine. */
+
+/* Begins a document, and forgets an unfinished one. The schema is borrowed until analyzer_finish. */
+void analyzer_begin(struct analyzer *analyzer, const struct schema *schema,
+                    const struct document_head *head);
+
+/* The next three add a value to the field at a position of the schema. Positions must not descend, and
+ * repeat for a field with several values. A field without any call is missing.
+ *
+ * analyzer_add takes a value of any type, as a hash has it: a text, tags, a number's digits, "lon,lat" or
+ * a vector's bytes. It returns NULL, or a constant text that says why the document can't be indexed. */
+MUST_USE const char *analyzer_add(struct analyzer *analyzer, size_t field, struct bytes value);
+void analyzer_add_number(struct analyzer *analyzer, size_t field, double number); /* Not NaN. */
+void analyzer_add_null(struct analyzer *analyzer, size_t field); /* Present, but without a value. */
+
+struct index_document *analyzer_finish(struct analyzer *analyzer);
+void index_document_destroy(struct index_document *document); /* NULL is fine. */
+
+struct bytes index_document_key(const struct index_document *document);
+size_t index_document_bytes(const struct index_document *document);
+
+/* The Snowball stem of a word in lower case, or the word if the language has no stemmer. The view ends at
+ * the analyzer's next call. */
+struct bytes analyzer_stem(struct analyzer *analyzer, unsigned language, struct bytes word);
