@@ -1,6 +1,6 @@
 /* The definition of a search index: which keys are its documents, and how their fields are indexed.
  *
- * A schema never changes, so any thread may read one. FT.ALTER and FT.SYNUPDATE make a new schema, in
+ * A schema never changes, so any thread may read one. A change makes a new schema, in
  * which the old fields keep their positions. A schema owns all that it points to, and is freed with
  * its last reference. Flags and enumerations have the values of Redis's dump files.
  */
@@ -96,6 +96,12 @@ enum schema_hint {
 
 struct schema {
     struct bytes name;
+    const struct bytes *aliases; /* Sorted. */
+    size_t alias_count;
+
+    uint64_t digest; /* Equal definitions have equal digests, on every node. */
+    /* The same without aliases and synonyms. While it stays, an index need not be built again. */
+    uint64_t contents_digest;
 
     bool is_json;                 /* ON JSON, and not ON HASH. */
     const struct bytes *prefixes; /* At least one, which may be empty. */
@@ -138,6 +144,10 @@ const struct schema *schema_add_synonyms(const struct schema *old, struct bytes 
                                          const struct bytes *words, size_t word_count,
                                          struct buffer *error);
 
+/* Adds an alias, or removes it. */
+const struct schema *schema_set_alias(const struct schema *old, struct bytes alias, bool is_present,
+                                      struct buffer *error);
+
 const struct schema *schema_ref(const struct schema *schema); /* Returns its argument. */
 void schema_unref(const struct schema *schema);               /* NULL is fine. */
 
@@ -145,6 +155,8 @@ void schema_unref(const struct schema *schema);               /* NULL is fine. *
 
 /* By the name in queries, or NULL. O(fields). */
 const struct schema_field *schema_find_field(const struct schema *schema, struct bytes name);
+
+bool schema_has_alias(const struct schema *schema, struct bytes alias);
 
 /* Whether the key has one of the prefixes. */
 bool schema_covers_key(const struct schema *schema, struct bytes key);

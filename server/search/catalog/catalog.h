@@ -1,0 +1,58 @@
+/* The catalog: the definitions of this server's search indexes, and the commands that change them
+ * (docs/internals/index-definitions.md).
+ *
+ * Each database has its own indexes. The catalog changes only while everything is parked, so a thread
+ * may read it during its turn. A schema that is needed for longer takes a schema_ref.
+ *
+ * A node of a cluster may have missed a change. A query therefore follows two rules:
+ *
+ *   - It sends each shard the name as the client gave it, and the digest of the schema. A shard that
+ *     finds no schema under that name, or another digest, does not answer the query. The entry node
+ *     then calls catalog_refresh, and begins again.
+ *   - Before it reports an error that depends on the definition, such as an unknown index or field,
+ *     it calls catalog_refresh once, and looks again.
+ */
+#pragma once
+
+#include "server/dispatch/module.h"
+#include "server/index/schema/schema.h"
+
+/* Libraries compare the whole text. */
+#define CATALOG_UNKNOWN_INDEX "Unknown index name"
+
+struct catalog;
+
+extern const struct module catalog_module;
+
+/* By name in O(log n), or by alias in O(n). NULL: this node knows no such index. */
+const struct schema *catalog_find(const struct catalog *catalog, uint32_t db, struct bytes name);
+
+/* Visits the indexes in the order of their databases, and then of their names (bytes_compare). */
+void catalog_each(const struct catalog *catalog,
+                  void (*visit)(void *arg, uint32_t db, const struct schema *schema), void *arg);
+
+/* The module that keeps the contents of the indexes. Everything is parked during these calls. */
+struct catalog_listener {
+    void *state;
+    /* Definitions have changed. `is_load`: they came with a data set, whose keys are all indexed in
+     * spite of SKIPINITIALSCAN. */
+    void (*changed)(void *state, bool is_load);
+    /* Visits the key of each document on this node, also while the index is being built. `visit`
+     * changes nothing. */
+    void (*each_key)(void *state, uint32_t db, const struct schema *schema,
+                     void (*visit)(void *arg, struct bytes key), void *arg);
+};
+void catalog_listen(struct catalog *catalog, const struct catalog_listener *listener);
+
+/* False if no other node can have newer definitions for the database, as outside a cluster. A command
+ * that can't wait for catalog_refresh may run only then. In a turn. */
+bool catalog_may_be_behind(const struct catalog *catalog, uint32_t db);
+
+/* `session` is NULL if the client has left. `error` is NULL, or a reply for the client. */
+typedef void catalog_refreshed(struct session *session, void *arg, const char *error);
+
+/* Brings this node and the reachable primaries up to date with all changes that were acknowledged
+ * before the call. Then calls `done` once, on the session's worker: usually after one round trip, and
+ * within about ten seconds. The caller blocks the session. Any thread; only in a cluster. */
+void catalog_refresh(struct catalog *catalog, uint32_t db, uint64_t session_id,
+                     catalog_refreshed *done, void *arg);
