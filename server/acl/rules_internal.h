@@ -77,7 +77,6 @@ const char *selector_apply(struct selector *selector, const struct rule_set *rul
 enum access_verdict selector_check(const struct selector *selector,
                                    const struct access_request *request, uint32_t *out_argument);
 bool selector_allows_channel(const struct selector *selector, struct bytes name, bool is_pattern);
-bool selector_reads_all_keys(const struct selector *selector);
 
 void selector_describe_commands(const struct selector *selector, struct buffer *out);
 void selector_describe_keys(const struct selector *selector, struct buffer *out);

@@ -628,8 +628,23 @@ static bool allows_databases(const struct selector *selector, const struct acces
     return !touches_keys(request->row) || allows_database(selector, request->db);
 }
 
-bool selector_reads_all_keys(const struct selector *selector) {
-    return allows_any_key(selector, KEYS_READABLE);
+/* A pattern that matches the prefix and ends with a wildcard matches every longer key, too. After a
+ * backslash or a bracket the star may be a literal, so such patterns don't count. */
+static bool covers_prefix(const char *pattern, struct bytes prefix) {
+    size_t len = strlen(pattern);
+    return len >= 2 && pattern[len - 1] == '*' && pattern[len - 2] != '\\' &&
+           strchr(pattern, '[') == NULL && glob_matches(bytes_of(pattern, len), prefix, false);
+}
+
+static bool allows_prefix(const struct selector *selector, const struct access_request *request) {
+    uint32_t rights = needed_rights(request->prefix_flags);
+    if (allows_any_key(selector, rights)) return true;
+    for (uint32_t i = 0; i < selector->key_count; i++) {
+        const struct key_pattern *key = &selector->keys[i];
+        if ((key->rights & rights) == rights && covers_prefix(key->pattern, request->prefix))
+            return true;
+    }
+    return false;
 }
 
 enum access_verdict selector_check(const struct selector *selector,
@@ -637,7 +652,7 @@ enum access_verdict selector_check(const struct selector *selector,
     if (!allows_databases(selector, request, out_argument)) return ACCESS_DENIED_DATABASE;
     if (!allows_command(selector, request)) return ACCESS_DENIED_COMMAND;
     if (!allows_keys(selector, request, out_argument)) return ACCESS_DENIED_KEY;
-    if (request->reads_any_key && !selector_reads_all_keys(selector)) return ACCESS_DENIED_KEY;
+    if (!allows_prefix(selector, request)) return ACCESS_DENIED_KEY;
     if (!allows_channels(selector, request, out_argument)) return ACCESS_DENIED_CHANNEL;
     return ACCESS_GRANTED;
 }

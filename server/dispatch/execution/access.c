@@ -85,6 +85,11 @@ bool access_admit_queued(const struct dispatcher *dispatcher, struct session *se
 }
 
 bool context_may_read_all_keys(const struct command_context *context) {
+    return context_may_use_prefix(context, BYTES_LITERAL(""), KEY_ACCESS);
+}
+
+bool context_may_use_prefix(const struct command_context *context, struct bytes prefix,
+                            uint32_t key_flags) {
     struct session *session = context->session;
     if (LIKELY(session->access == SESSION_ACCESS_ALL)) return true;
     const struct access_request request = {
@@ -95,7 +100,8 @@ bool context_may_read_all_keys(const struct command_context *context) {
         .db = session->db,
         .database_count = databases_count(context->databases),
         .is_question = true,
-        .reads_any_key = true,
+        .prefix_flags = key_flags,
+        .prefix = prefix,
     };
     return context->worker->dispatcher->hooks.may_run(context_modules(context)->acl, session,
                                                       &request) == ACCESS_GRANTED;

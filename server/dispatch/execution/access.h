@@ -67,8 +67,10 @@ struct access_request {
     uint32_t db;             /* The one that is selected. */
     uint32_t database_count; /* A number that is not below this names no database. */
     enum access_place place;
-    bool is_question;   /* Nothing is going to run: a denial is not logged. */
-    bool reads_any_key; /* It reads keys that its arguments do not name. */
+    bool is_question; /* Nothing is going to run: a denial is not logged. */
+    /* Unless 0: it does this (KEY_*) to any keys with the prefix, which its arguments do not name. */
+    uint32_t prefix_flags;
+    struct bytes prefix;
 };
 
 /* Asks for a command of this session in the database `db`: a script's may differ from the
@@ -103,3 +105,7 @@ bool access_admit_queued(const struct dispatcher *dispatcher, struct session *se
 /* Whether one selector of the user allows both this command and reading every key of its database.
  * SORT BY and GET need that. */
 bool context_may_read_all_keys(const struct command_context *context);
+
+/* The same for every key with a prefix. `key_flags` is KEY_ACCESS for reading, or KEY_DELETE. */
+bool context_may_use_prefix(const struct command_context *context, struct bytes prefix,
+                            uint32_t key_flags);
