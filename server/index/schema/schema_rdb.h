@@ -1,0 +1,28 @@
+/* A schema in the encoding of Redis's dump files (docs/internals/spec/rdb.md). */
+#pragma once
+
+#include "server/index/schema/schema.h"
+#include "server/rdb/rdb_module.h"
+
+/* The versions of the encoding, named by what each has added. */
+enum {
+    SCHEMA_RDB_OLDEST = 17, /* RediSearch 2.0 */
+    SCHEMA_RDB_SOURCE = 18,
+    SCHEMA_RDB_MULTI = 21,
+    SCHEMA_RDB_TIERED = 22,
+    SCHEMA_RDB_GEOSHAPE = 23, /* RediSearch 2.8 */
+    SCHEMA_RDB_INDEXALL = 24, /* Redis 8.0 */
+    SCHEMA_RDB_EPSILON = 25,  /* Redis 8.2. It holds every schema. */
+    SCHEMA_RDB_NEWEST = 27,   /* Redis 8.10 */
+};
+
+/* The oldest version, from 23 on, that holds the schema. More servers can read an older one. */
+unsigned schema_rdb_version(const struct schema *schema);
+
+/* `version` is between 23 and 26. */
+void schema_write(const struct schema *schema, unsigned version, struct rdb_writer *writer);
+
+/* NULL: the reader has failed. Or else it is past a definition that this server can't have, and
+ * `refusal` names the index and the reason. */
+const struct schema *schema_read(struct rdb_reader *reader, unsigned version,
+                                 struct buffer *refusal);
