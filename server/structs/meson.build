@@ -18,11 +18,13 @@ leaf_tree_lib = static_library('leaf_tree', 'cow.c', 'leaf_tree.c', 'pointer_lea
 leaf_tree_dep = declare_dependency(link_with: leaf_tree_lib, dependencies: table_dep)
 sparse_array_lib = static_library('sparse_array', 'sparse_array.c', dependencies: base_dep)
 sparse_array_dep = declare_dependency(link_with: sparse_array_lib, dependencies: base_dep)
+geohash_lib = static_library('geohash', 'geohash.c', dependencies: base_dep)
+geohash_dep = declare_dependency(link_with: geohash_lib, dependencies: [base_dep, m_dep])
 
 if criterion_dep.found()
   foreach name, dep : {
     'listpack': listpack_dep, 'intset': intset_dep, 'table': table_dep, 'leaf_tree': leaf_tree_dep,
-    'sparse_array': sparse_array_dep, 'slim': table_dep, 'packed_set': packed_set_dep}
+    'sparse_array': sparse_array_dep, 'slim': table_dep, 'geohash': geohash_dep, 'packed_set': packed_set_dep}
     unit = executable(name + '_test', name + '_test.c', dependencies: [dep, criterion_dep])
     test(name, unit, suite: ['unit', 'structs'])
   endforeach

@@ -2,9 +2,9 @@
 #pragma once
 
 #include "server/dispatch/context.h"
+#include "server/structs/geohash.h"
 #include "server/types/element.h"
 #include "server/types/geo/geo.h"
-#include "server/types/geo/geohash.h"
 
 /* Reads two arguments as a point. False after an error reply. */
 bool geo_parse_point(struct command_context *context, uint32_t argument, struct geo_point *out);

@@ -1,4 +1,4 @@
-#include "server/types/geo/geohash.h"
+#include "server/structs/geohash.h"
 
 #include <math.h>
 #include <stddef.h>

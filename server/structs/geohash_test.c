@@ -3,7 +3,7 @@
 #include <criterion/criterion.h>
 
 #include "server/base/rng.h"
-#include "server/types/geo/geohash.h"
+#include "server/structs/geohash.h"
 
 static struct geo_point random_point(struct rng *rng) {
     return (struct geo_point){
