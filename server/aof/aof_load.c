@@ -118,7 +118,7 @@ static bool is_own_rewrite(const struct load *load, const struct aof_event *even
 
 static void warn_of_unknown_writer(const struct load *load) {
     unsigned features = databases_rdb_features(load->aof->made_of.modules->databases);
-    if (load->knows_writer || (features & RDB_FEATURES_OF_MODULES) == 0) return;
+    if (load->knows_writer || (features & (RDB_FEATURE_JSON | RDB_FEATURE_SKETCHES)) == 0) return;
     log_warning(
         "The append-only file has no RDB preamble that names its server, so commands of modules "
         "were run as Redis and Dunlin mean them. If valkey-json or valkey-bloom wrote them, "

@@ -17,6 +17,7 @@
 #include "server/command/replica_support.h"
 
 struct command_context;
+struct link_search;
 
 /* Where a command runs: the whole concurrency story of a handler. */
 enum command_class {
@@ -242,6 +243,8 @@ struct command {
     uint8_t element;   /* The argument that names its (first) member or field; ELEMENT_ANY; or 0. */
     struct key_spec keys[COMMAND_KEY_SPEC_MAX];
     void (*handler)(struct command_context *context);
+    /* Names the further keys that the handler uses (dispatch/execution/linked_keys.h). NULL: none. */
+    void (*find_linked)(struct link_search *search);
 
     /* Whether the words are as many as there may be, where that depends on them: an option that
      * older clients do not know is one word too many without its name. NULL: arity says it all. */

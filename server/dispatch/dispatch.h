@@ -140,6 +140,8 @@ struct dispatch_hooks {
     const char *(*refuse_moved)(struct session *stream);
     /* Whether all keys of the slot are on this node; with SLOT_COUNT, those of all slots. */
     bool (*has_all_keys)(const struct cluster *cluster, uint32_t slot);
+    /* Whether this locked slot is moving key by key. */
+    bool (*is_open)(const struct cluster *cluster, uint16_t slot);
     /* With ADMISSION_ACCESS as a state of the node: its users may be outdated, so no client's
      * command runs. Returns the error, or NULL if the command is to wait. */
     const char *(*refuse_client)(const struct cluster *cluster);

@@ -178,6 +178,7 @@ static bool create(struct command_modules *modules, struct start_error *error) {
     hooks->ask_presence = stream_ask_presence;
     hooks->refuse_moved = stream_refuse_moved;
     hooks->has_all_keys = cluster_has_all_keys;
+    hooks->is_open = cluster_is_slot_open;
     cluster_transfers(modules->cluster)->observer = streams_note_transfers;
     cluster_transfers(modules->cluster)->observer_arg = forward;
     forward->sequencer = sequencer_create(&forward->workers[0]);

@@ -36,6 +36,7 @@ struct cow_reader;
 struct image;
 struct image_output;
 struct key;
+struct link_search;
 struct recoder;
 struct table_entry;
 
@@ -47,6 +48,17 @@ struct save_walk {
     uint32_t group;
     uint32_t item;
     uint64_t place[2];
+};
+
+/* The settings of a new time series whose command names none. */
+struct series_defaults {
+    int64_t retention_ms;
+    int64_t ignore_time_ms;
+    double ignore_value;
+    uint32_t chunk_bytes;
+    uint8_t duplicate_policy;
+    uint8_t encoding;
+    char *compaction_policy;
 };
 
 /* Thresholds between encodings and the like: options that types ask for. Changed only while
@@ -77,6 +89,7 @@ struct data_type_options {
     uint64_t cf_max_iterations;
     uint64_t cf_expansion_factor;
     uint64_t cf_max_expansions;
+    struct series_defaults series;
     uint64_t proto_max_bulk_len; /* Longest string that APPEND or SETRANGE may produce. */
     /* enum rdb_dialect: how to write values that not all servers can read. */
     int rdb_dialect;
@@ -119,7 +132,16 @@ struct digest {
     uint8_t double_format; /* Of the scores that are mixed in: enum double_format. */
 };
 
-enum { DATA_TYPE_PREFETCH_STEPS = 3, DATA_TYPE_EXPIRE_MAX = 64, DATA_TYPE_FEATURE_BITS = 6 };
+enum { DATA_TYPE_PREFETCH_STEPS = 3, DATA_TYPE_EXPIRE_MAX = 64, DATA_TYPE_FEATURE_BITS = 9 };
+
+/* For a type whose values name other keys (dispatch/execution/linked_keys.h). */
+struct data_type_links {
+    void (*add_all)(struct link_search *search);
+    /* Before RENAME, when `to` is free: makes the linked values name `to` instead of `from`. */
+    void (*rename)(struct command_context *context, const struct key *from, const struct key *to);
+    /* Removes the links of a value that COPY has made, and that is in no keyspace yet. */
+    void (*drop)(struct record *record);
+};
 
 struct data_type {
     const char *name; /* The reply of TYPE. For RDB_TYPE_MODULE also the name in a value's id. */
@@ -139,6 +161,8 @@ struct data_type {
 
     /* An independent copy of the value under another key, without a deadline. */
     struct record *(*copy)(const struct record *record, struct bytes key);
+
+    const struct data_type_links *links; /* NULL: its values name no keys. */
 
     /* Bytes held by the value outside the record, estimated from `samples` elements; 0: from
      * all. */

@@ -133,6 +133,10 @@ void keyspace_note_features(struct keyspace *keyspace, unsigned before, unsigned
     }
 }
 
+bool keyspace_has_feature(const struct keyspace *keyspace, unsigned feature) {
+    return atomic_load(&keyspace->features[__builtin_ctz(feature)]) > 0;
+}
+
 static NOINLINE unsigned features_of(const struct keyspace *keyspace, const struct record *record) {
     const struct data_type *type = databases_type(keyspace->databases, record);
     return type->rdb_features != NULL ? type->rdb_features(record) : 0;

@@ -321,6 +321,8 @@ void keyspace_note_parts(struct keyspace *keyspace, const struct key *key,
 
 /* Records that data_type.rdb_features of one of the keyspace's values has changed. */
 void keyspace_note_features(struct keyspace *keyspace, unsigned before, unsigned after);
+/* Whether any of its values has this one bit of them. */
+bool keyspace_has_feature(const struct keyspace *keyspace, unsigned feature);
 
 /* Destroys a record and its value, in the background when it is big and `is_lazy`. */
 void keyspace_destroy_record(struct databases *databases, struct record *record, bool is_lazy);

@@ -15,15 +15,19 @@ enum rdb_dialect {
 };
 enum { RDB_DIALECT_COUNT = RDB_DIALECT_REDIS_14 + 1 };
 
-/* Kinds of data that not all servers can read, as bits. The keyspace counts the lowest six. */
+/* Kinds of data that not all servers can read, as bits. The keyspace counts all but the last. */
 enum rdb_feature {
     RDB_FEATURE_VECTOR_SETS = 1 << 0,      /* Values of a module, which any dialect can hold. */
     RDB_FEATURE_STREAM_PRODUCERS = 1 << 1, /* The state of idempotent XADD. */
     RDB_FEATURE_STREAM_NACKS = 1 << 2,     /* Pending entries without a consumer. */
     RDB_FEATURE_ARRAYS = 1 << 3,
-    RDB_FEATURE_JSON = 1 << 4, /* These two are values of modules, too. */
+    RDB_FEATURE_JSON = 1 << 4, /* These four are data of modules, too. */
     RDB_FEATURE_SKETCHES = 1 << 5,
-    RDB_FEATURE_FIELD_DEADLINES = 1 << 6,
+    RDB_FEATURE_TIME_SERIES = 1 << 6,
+    RDB_FEATURE_SEARCH = 1 << 7,
+    RDB_FEATURE_LINKS =
+        1 << 8, /* A value that names other keys: either end of a compaction rule. */
+    RDB_FEATURE_FIELD_DEADLINES = 1 << 9,
 };
 
 /* The values of rdb-version-check. */

@@ -246,7 +246,7 @@ static bool set_version(struct command_context *context, uint32_t i) {
 }
 
 static const char *answer_version(struct replica *replica) {
-    if (replica->peer.kind != REPLICA_KIND_DUNLIN || replica->purpose != PURPOSE_STREAM)
+    if (replica->peer.kind < REPLICA_KIND_DUNLIN_0_4 || replica->purpose != PURPOSE_STREAM)
         return "OK";
     replica->peer.expects_valkey = replica->replication->primary.is_of_valkey;
     return replica->peer.expects_valkey ? STREAM_OF_VALKEY : STREAM_OF_REDIS;
@@ -316,7 +316,8 @@ static void set_capability(struct command_context *context, uint32_t i) {
         {"slot-moves", CAPA_SLOT_MOVES, REPLICA_KIND_DUNLIN_0_1},
         {"vrestore", CAPA_VRESTORE, REPLICA_KIND_OLD},
         {"rdb-14", 0, REPLICA_KIND_DUNLIN_0_2},
-        {"module-types", 0, REPLICA_KIND_DUNLIN},
+        {"module-types", 0, REPLICA_KIND_DUNLIN_0_4},
+        {"indexes", 0, REPLICA_KIND_DUNLIN},
         {"dual-channel", CAPA_DUAL_CHANNEL, REPLICA_KIND_OLD},
         {"snapshot-channel", CAPA_SNAPSHOT_CHANNEL, REPLICA_KIND_OLD},
         // Redis says this from 8.0 on, and nothing about its version.

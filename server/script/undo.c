@@ -12,6 +12,7 @@
 #include "server/command/entry.h"
 #include "server/dispatch/dispatch.h"
 #include "server/dispatch/execution/command_room.h"
+#include "server/dispatch/execution/linked_keys.h"
 #include "server/resp/request.h"
 #include "server/waiting/slot_index.h"
 
@@ -171,13 +172,18 @@ static bool find_other_database(const struct command_context *context, uint32_t 
 
 struct database_walk {
     struct script_undo *undo;
-    const struct command_context *context;
+    struct command_context *context;
 };
 
 static void save_record(void *arg, struct record *record) {
     const struct database_walk *walk = arg;
     const struct key key = context_key_anywhere(walk->context, record_key(record));
     save(walk->undo, walk->context, &key, record);
+}
+
+static void save_linked_key(void *arg, const struct key *key) {
+    const struct database_walk *walk = arg;
+    save(walk->undo, walk->context, key, context_peek(walk->context, key));
 }
 
 static void save_before_flush(struct script_undo *undo, struct command_context *context) {
@@ -203,6 +209,7 @@ const char *script_undo_prepare(struct script_undo *undo, struct command_context
     uint32_t db;
     if (context->request->entry->has_keys) {
         save_keys(undo, context);
+        linked_keys_each(context, save_linked_key, &(struct database_walk){undo, context});
         if (find_other_database(context, &db)) {
             context->keyspace = context_keyspace(context, db, &context->keys[0]);
             save_keys(undo, context);

@@ -41,6 +41,11 @@ bool cluster_has_all_keys(const struct cluster *cluster, uint32_t slot) {
     return true;
 }
 
+bool cluster_is_slot_open(const struct cluster *cluster, uint16_t slot) {
+    const struct route *route = databases_slot(cluster->made_of.databases, slot)->route;
+    return route != NULL && route->is_open;
+}
+
 bool cluster_has_member(const struct cluster *cluster, const struct node_id *id) {
     const struct route_node *node = route_find_node(cluster, id);
     return node != NULL && node->is_known;

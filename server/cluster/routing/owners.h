@@ -10,6 +10,8 @@ const struct node_id *cluster_slot_owner(const struct cluster *cluster, uint16_t
 bool cluster_owns_slot(const struct cluster *cluster, uint16_t slot);
 /* Whether no other node can have keys of the slot; with SLOT_COUNT, of any slot. */
 bool cluster_has_all_keys(const struct cluster *cluster, uint32_t slot);
+/* Whether the slot, which is locked, is moving key by key. */
+bool cluster_is_slot_open(const struct cluster *cluster, uint16_t slot);
 /* Changes whenever a slot gets another owner. */
 uint64_t cluster_owners_version(const struct cluster *cluster);
 /* Also changes when a single key begins to leave this node, or arrives. Never 0. */

@@ -7,6 +7,7 @@
 #include "server/dispatch/execution/forward_internal.h"
 #include "server/dispatch/execution/invoke_internal.h"
 #include "server/dispatch/execution/keys_internal.h"
+#include "server/dispatch/execution/linked_keys.h"
 #include "server/dispatch/execution/resolve_internal.h"
 #include "server/dispatch/session/blocking.h"
 #include "server/dispatch/session/long_reply.h"
@@ -32,6 +33,16 @@ static COLD enum outcome take_reply_back(const struct command_context *context, 
     return OUTCOME_RUN;
 }
 
+static NOINLINE enum outcome admit_linked_keys(const struct command_context *context) {
+    enum link_verdict verdict = linked_keys_secure(context);
+    if (verdict == LINKS_SECURED) return OUTCOME_RUN;
+    if (verdict == LINKS_NEED_WORLD) return OUTCOME_NEEDS_WORLD;
+    if (verdict == LINKS_HELD) return OUTCOME_PUT_ASIDE;
+    if (context->session->forwarding == FORWARDING_STREAM) session_decline(context->session);
+    reply_error(context->reply, LINKED_KEY_AWAY_ERROR);
+    return OUTCOME_REFUSED;
+}
+
 /* The steps from acquire to release. No lock outlives this function. */
 static inline enum outcome run_guarded(struct dispatch_worker *worker, struct session *session,
                                        const struct command_request *request, struct plan *plan,
@@ -49,6 +60,8 @@ static inline enum outcome run_guarded(struct dispatch_worker *worker, struct se
     session->reply.is_of_write = (context.command->flags & COMMAND_WRITE) != 0;
 
     outcome = admit_command(&context, plan);
+    if (UNLIKELY(context.command->find_linked != NULL) && outcome == OUTCOME_RUN)
+        outcome = admit_linked_keys(&context);
     if (plan->is_metered &&
         UNLIKELY(plan->class == COMMAND_CLASS_SCRIPT ||
                  request->wire.len >= COMMAND_ROOM_LONG_BYTES) &&
@@ -75,6 +88,15 @@ static inline enum outcome run_guarded(struct dispatch_worker *worker, struct se
     if (UNLIKELY(worker->noted_count > 0) && worker->guard.kind != GUARD_WORLD)
         blocking_serve(worker);
     return outcome;
+}
+
+static COLD enum outcome run_exclusive(struct dispatch_worker *worker, struct session *session,
+                                       struct command_request request, struct plan *plan,
+                                       uint64_t *out_ticks) {
+    request.has_key = false;
+    plan_keys(worker, session, &request, plan);
+    plan->class = COMMAND_CLASS_EXCLUSIVE;
+    return run_guarded(worker, session, &request, plan, out_ticks);
 }
 
 /* A refused command fails the session's transaction, and a refused EXEC ends it. */
@@ -141,6 +163,8 @@ FLATTEN enum dispatch_result dispatch_execute(struct dispatch_worker *worker,
     if (LIKELY(verdict == FORWARD_HERE && resolve_request(worker, session, request))) {
         plan_keys(worker, session, request, &plan);
         outcome = run_guarded(worker, session, request, &plan, &ticks);
+        if (UNLIKELY(outcome == OUTCOME_NEEDS_WORLD))
+            outcome = run_exclusive(worker, session, *request, &plan, &ticks);
     }
     if (UNLIKELY(session->waiting_write != NULL)) long_reply_after_attempt(session);
     if (UNLIKELY(outcome == OUTCOME_PUT_ASIDE)) return DISPATCH_PAUSED;

@@ -19,9 +19,10 @@ struct plan {
 };
 
 enum outcome {
-    OUTCOME_RUN,       /* The handler is called. */
-    OUTCOME_BLOCKED,   /* The handler was called, and the reply comes later. */
-    OUTCOME_QUEUED,    /* It joined the session's transaction. */
-    OUTCOME_REFUSED,   /* An error was answered. */
-    OUTCOME_PUT_ASIDE, /* Nothing has happened. The caller tries again later. */
+    OUTCOME_RUN,         /* The handler is called. */
+    OUTCOME_BLOCKED,     /* The handler was called, and the reply comes later. */
+    OUTCOME_QUEUED,      /* It joined the session's transaction. */
+    OUTCOME_REFUSED,     /* An error was answered. */
+    OUTCOME_PUT_ASIDE,   /* Nothing has happened. The caller tries again later. */
+    OUTCOME_NEEDS_WORLD, /* Nothing has happened, since another thread has a linked key's slot. */
 };

@@ -9,6 +9,7 @@
 #include "server/dispatch/execution/commit_internal.h"
 #include "server/dispatch/execution/guard_internal.h"
 #include "server/dispatch/execution/invoke_internal.h"
+#include "server/dispatch/execution/linked_keys.h"
 #include "server/dispatch/execution/serial_order_internal.h"
 #include "server/dispatch/session/monitor.h"
 #include "server/dispatch/session/tracking.h"
@@ -20,6 +21,7 @@ enum script_need scripted_need(const struct command_entry *entry, enum command_c
     if (class == COMMAND_CLASS_EXCLUSIVE) return SCRIPT_NEEDS_WORLD;
     // The messages of two scripts must not be mixed.
     if (class == COMMAND_CLASS_SCRIPT || (flags & COMMAND_PUBSUB) != 0) return SCRIPT_NEEDS_SERIAL;
+    if (entry->row->find_linked != NULL) return SCRIPT_NEEDS_SERIAL;
     if (class == COMMAND_CLASS_KEYS) return SCRIPT_NEEDS_KEYS;
     // Others may lock slots by themselves, or read the state of the whole server.
     bool uses_no_data = (flags & (COMMAND_FAST | COMMAND_BLOCKING)) != 0 && !entry->has_keys;
@@ -156,6 +158,25 @@ static const char *lock_keys(const struct scripted *scripted,
         guard_add_slot(&worker->guard, slot);
     }
     return NULL;
+}
+
+/* The script has the serial lock, or has stopped the world. */
+static void lock_linked_key(void *arg, const struct key *key) {
+    struct scripted *scripted = arg;
+    struct dispatch_worker *worker = scripted->outer->worker;
+    if (guard_covers(worker, key->slot) || scripted->is_killed) return;
+    if (wait_for(scripted, lock_of(worker, key->slot))) guard_add_slot(&worker->guard, key->slot);
+}
+
+static const char *lock_linked_keys(struct scripted *scripted,
+                                    const struct command_context *context) {
+    if (LIKELY(context->command->find_linked == NULL)) return NULL;
+    (void)linked_keys_each(context, lock_linked_key, scripted); // The next call has the verdict.
+    enum link_verdict verdict = linked_keys_secure(context);
+    if (scripted->is_killed || verdict == LINKS_NEED_WORLD) return KILLED;
+    return verdict == LINKS_SECURED
+               ? NULL
+               : "ERR Script attempted to access a key that is on its way to another node";
 }
 
 /* Takes what the command needs beyond the script's guard. Returns NULL, or an error. */
@@ -324,10 +345,11 @@ static const char *refusal(struct scripted *scripted, struct command_context *co
         return "OOM command not allowed when used memory > 'maxmemory'.";
     const char *refused = grow_guard(scripted, context);
     if (UNLIKELY(refused != NULL)) return refused;
-    if ((admission & ADMISSION_CLUSTER) == 0) return NULL;
+    if ((admission & ADMISSION_CLUSTER) == 0) return lock_linked_keys(scripted, context);
     uint32_t count = context->key_count;
     refused =
         count == 0 ? refuse_keyless(scripted, context) : refuse_keys(scripted, context, count);
+    if (refused == NULL) refused = lock_linked_keys(scripted, context);
     if (scripted->session.forwarding == FORWARDING_STREAM) scripted->shard_error = refused;
     return refused;
 }

@@ -2,6 +2,7 @@
 #include "server/base/number.h"
 #include "server/base/pressure/pressure.h"
 #include "server/dispatch/execution/keys_internal.h"
+#include "server/dispatch/execution/linked_keys.h"
 #include "server/dispatch/replay/replay_internal.h"
 #include "server/rdb/rdb_format.h"
 
@@ -71,6 +72,12 @@ static bool find_keys(struct parser *parser, struct replay_command *command) {
     struct command_request *request = &command->request;
     const struct command *row = request->entry->row;
     if (row->databases != DATABASES_SELECTED || (row->flags & COMMAND_ASKING) != 0) return false;
+    // Outside a cluster a linked key may be in another lane.
+    if (UNLIKELY(row->find_linked != NULL) && !parser->batch->assumes_no_links &&
+        !databases_is_cluster(worker->dispatcher->databases)) {
+        if (linked_keys_may_exist(worker->dispatcher)) return false;
+        parser->batch->assumes_no_links = true;
+    }
     request->has_key = request->entry->locked_key < request->argc;
     if (LIKELY(request->has_key)) {
         key_init(&request->key, worker->dispatcher->databases, parser->db,
@@ -218,6 +225,7 @@ FLATTEN void replay_plan(struct replay *replay, struct replay_batch *batch, stru
                          uint32_t db, uint32_t command_limit) {
     struct parser parser = {.replay = replay, .batch = batch, .rest = input, .db = db};
     batch->count = 0;
+    batch->assumes_no_links = false;
     for (uint32_t i = 0; i < REPLAY_COMMANDS_MAX && batch->count < command_limit; i++) {
         struct replay_command *command = &batch->commands[i];
         if (!parse_command(&parser, command)) break;

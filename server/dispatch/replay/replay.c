@@ -7,6 +7,7 @@
 #include "server/base/processor.h"
 #include "server/dispatch/execution/clock_internal.h"
 #include "server/dispatch/execution/guard_internal.h"
+#include "server/dispatch/execution/linked_keys.h"
 #include "server/dispatch/execution/serial_order_internal.h"
 #include "server/dispatch/replay/replay_internal.h"
 #include "server/dispatch/stats/account_internal.h"
@@ -297,6 +298,7 @@ static bool run_batch(struct replay *replay, struct replay_batch *batch, struct 
     bool is_whole = lock_slots(worker, batch);
     worker_read_clock(worker);
     if (serial_order_is_in_doubt(worker)) batch->count = 0;
+    if (batch->assumes_no_links && linked_keys_may_exist(worker->dispatcher)) batch->count = 0;
     if (!is_whole || batch->count == 0)
         set_limit(replay, batch->count); // The rest was parsed in vain.
     if (batch->count == 0) {

@@ -26,6 +26,7 @@ struct replay_command {
 /* Commands that have slots in common, also through others, are a *group*. A *lane* is a list of whole
  * groups, which one thread runs in the order of the input. The numbers are indexes of commands. */
 struct replay_batch {
+    bool assumes_no_links; /* The batch before it may still make some, so this is checked again. */
     uint32_t count;
     uint32_t slot_count;
     uint32_t lane_count;

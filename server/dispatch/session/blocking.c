@@ -51,6 +51,8 @@ struct key_waiter {
     uint32_t argc;
     enum record_type type;
     bool wants_loss;
+    bool answers_timeout;
+    _Atomic bool is_over;      /* With that: its time is. */
     uint64_t end_ms;           /* Monotonic: when its timeout is over. UINT64_MAX: never. */
     _Atomic uint64_t retry_ms; /* Of the last request. */
     bool is_timed;             /* Whether it has a timeout. */
@@ -231,6 +233,8 @@ static void retry_in_time(struct session *session, void *arg) {
 
 bool context_block(struct command_context *context, const struct block_request *request) {
     if (context->waiter != NULL) {
+        if (context->waiter->is_over) return false;
+        context->waiter->wants_loss |= request->wants_loss;
         atomic_store(&context->waiter->retry_ms, request->retry_ms);
         context->waiter->is_still_blocked = true;
         return true;
@@ -250,6 +254,7 @@ bool context_block(struct command_context *context, const struct block_request *
     waiter->entry = context->request->entry;
     waiter->type = request->type;
     waiter->wants_loss = request->wants_loss;
+    waiter->answers_timeout = request->answers_timeout;
     ledger_charge_buffer(LEDGER_CLIENTS, &waiter->out);
     session_init(&waiter->proxy, session->id, &waiter->out);
     waiter->proxy.db = session->db;
@@ -271,7 +276,7 @@ bool context_block(struct command_context *context, const struct block_request *
         ledger_alloc_zero(LEDGER_CLIENTS, waiter->entry_count * sizeof(*waiter->entries));
     for (uint32_t i = 0; i < waiter->entry_count; i++) {
         waiter->entries[i].waiter = waiter;
-        waiter->entries[i].wants_loss = waiter->wants_loss;
+        waiter->entries[i].wants_loss = waiter->wants_loss || waiter->answers_timeout;
         wait_queue_join(&dispatcher->waits, dispatcher->databases, session->db, &waiter->keys[i],
                         &waiter->entries[i]);
     }
@@ -527,7 +532,7 @@ static void attempt(struct dispatch_worker *worker, struct key_waiter *waiter) {
 
 /* Whether the key's new value can satisfy the waiter. */
 static bool may_go_on(const struct key_waiter *waiter, const struct record *record) {
-    if (waiter->wants_loss) return true;
+    if (waiter->wants_loss || waiter->is_over) return true;
     return record != NULL && record_type(record) == (unsigned)waiter->type;
 }
 
@@ -789,6 +794,15 @@ static bool try_leaving_queues(struct key_waiter *waiter) {
 static void time_is_over(struct session *session, void *arg) {
     struct dispatcher *dispatcher = arg;
     if (session->block != SESSION_BLOCKED_KEYS || session->waiter == NULL) return;
+    if (session->waiter->answers_timeout) {
+        struct key_waiter *waiter = session->waiter;
+        waiter->is_over = true;
+        session_host_block(dispatcher->modules->host, session, SCRIPT_RECHECK_MS, time_is_over,
+                           arg);
+        worker_read_clock(waiter->owner);
+        if (!script_waits_exist(dispatcher)) serve_keys_of(waiter->owner, waiter);
+        return;
+    }
     // The worker must not wait for a long script.
     if (!try_leaving_queues(session->waiter)) {
         session_host_block(dispatcher->modules->host, session, SCRIPT_RECHECK_MS, time_is_over,

@@ -29,6 +29,7 @@ struct block_request {
     uint64_t retry_ms;        /* Runs again after this time even if nothing changes; 0: never. */
     enum record_type type;    /* Values of other types are of no interest, */
     bool wants_loss;          /* unless it also has to know when the key is gone. */
+    bool answers_timeout;     /* It runs once more when its time is over, and can't block then. */
     const struct bytes *argv; /* What to run again; NULL: the command as it was sent. Copied. */
     uint32_t argc;
 };

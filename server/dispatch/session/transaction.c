@@ -6,6 +6,7 @@
 #include "server/dispatch/execution/command_room.h"
 #include "server/dispatch/execution/commit_internal.h"
 #include "server/dispatch/execution/invoke_internal.h"
+#include "server/dispatch/execution/linked_keys.h"
 #include "server/dispatch/execution/resolve_internal.h"
 #include "server/dispatch/session/queue_internal.h"
 #include "server/dispatch/stats/key_usage.h"
@@ -240,6 +241,7 @@ const struct command transaction_commands[] = {
         .categories = CATEGORY_TRANSACTION,
         .forwarding = {.way = WAY_EXEC},
         .handler = exec,
+        .find_linked = link_search_add_all, // Dispatch asks the queued commands instead.
         .since = "1.2.0",
         .summary = "Runs all queued commands of the transaction",
         .complexity = "Depends on commands in the transaction",

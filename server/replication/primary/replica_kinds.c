@@ -20,6 +20,7 @@ unsigned replica_unreadable(const struct replica *replica) {
         [REPLICA_KIND_VALKEY] = 1u << RDB_DIALECT_VALKEY,
         [REPLICA_KIND_DUNLIN_0_1] = 1u << RDB_DIALECT_VALKEY | 1u << RDB_DIALECT_REDIS,
         [REPLICA_KIND_DUNLIN_0_2] = ~0u,
+        [REPLICA_KIND_DUNLIN_0_4] = ~0u,
         [REPLICA_KIND_DUNLIN] = ~0u,
     };
     // A client that only asks for a file, and says nothing of itself, gets all the data.
@@ -38,26 +39,36 @@ static bool runs_modules(const struct replica *replica) {
            !replica->replication->primary.is_of_valkey;
 }
 
-#define MODULES_REFUSAL(values, module)                                                            \
+/* The RDB_FEATURES_OF_MODULES that the replica is known to have. */
+static unsigned modules_of(const struct replica *replica) {
+    if (replica->peer.kind == REPLICA_KIND_DUNLIN_0_4) return RDB_FEATURES_OF_0_4;
+    return replica->peer.kind == REPLICA_KIND_DUNLIN || runs_modules(replica)
+               ? RDB_FEATURES_OF_MODULES
+               : 0;
+}
+
+#define MODULES_REFUSAL(values, release, module)                                                   \
     "NOMASTERLINK Can't SYNC: there are " values " here, whose commands this replica may lack or " \
-    "run differently (it takes Dunlin 0.3 or newer, or Redis with " module                         \
+    "run differently (it takes Dunlin " release " or newer, or Redis with " module                 \
     " and 'redis-replicas-have-modules yes' on this server)"
 
 static const char *refuse_modules(const struct replica *replica) {
     if (replica->purpose == PURPOSE_SNAPSHOT || !replica_can(replica, CAPA_PSYNC)) return NULL;
-    if (replica->peer.kind == REPLICA_KIND_DUNLIN)
-        return replica->purpose == PURPOSE_STREAM &&
-                       replica->peer.expects_valkey != replica->replication->primary.is_of_valkey
-                   ? "NOMASTERLINK Can't SYNC: my primary has changed during the handshake"
-                   : NULL;
-    unsigned features = features_of(replica) & RDB_FEATURES_OF_MODULES;
-    if (features == 0 || runs_modules(replica)) return NULL;
+    if (replica->peer.kind >= REPLICA_KIND_DUNLIN_0_4 && replica->purpose == PURPOSE_STREAM &&
+        replica->peer.expects_valkey != replica->replication->primary.is_of_valkey)
+        return "NOMASTERLINK Can't SYNC: my primary has changed during the handshake";
+    unsigned features = features_of(replica) & RDB_FEATURES_OF_MODULES & ~modules_of(replica);
+    if (features == 0) return NULL;
     if (is_redis(replica) && replica->replication->primary.is_of_valkey)
         return "NOMASTERLINK Can't SYNC: I pass on the stream of Valkey, whose JSON and Bloom "
                "commands differ from those of Redis";
+    if ((features & RDB_FEATURE_SEARCH) != 0)
+        return MODULES_REFUSAL("search indexes or suggestions", "0.5", "RediSearch");
+    if ((features & RDB_FEATURE_TIME_SERIES) != 0)
+        return MODULES_REFUSAL("time series", "0.5", "RedisTimeSeries");
     return (features & RDB_FEATURE_JSON) != 0
-               ? MODULES_REFUSAL("JSON documents", "RedisJSON")
-               : MODULES_REFUSAL("Bloom filters or other sketches", "RedisBloom");
+               ? MODULES_REFUSAL("JSON documents", "0.3", "RedisJSON")
+               : MODULES_REFUSAL("Bloom filters or other sketches", "0.3", "RedisBloom");
 }
 
 const char *replica_refusal(const struct replica *replica) {
@@ -128,12 +139,14 @@ void replica_confirm_version(const struct replica *replica) {
 
 /* -- the stream -- */
 
-/* A type's commands without COMMAND_MODULE are Dunlin's own. */
+/* A type's commands without COMMAND_MODULE are Dunlin's own. A replica with only some of the modules is
+ * an earlier Dunlin. */
 static const char *find_lacking(struct bytes name, unsigned features) {
     struct module_command found = registry_find_module_command(name);
     if (found.type == NULL) return NULL;
     bool has_module = (rdb_module_feature(bytes_of_text(found.type->name)) & features) != 0;
-    return has_module && (found.row->flags & COMMAND_MODULE) != 0 ? NULL : found.row->name;
+    bool has_command = (found.row->flags & COMMAND_MODULE) != 0 || features == RDB_FEATURES_OF_0_4;
+    return has_module && has_command ? NULL : found.row->name;
 }
 
 bool replica_can_run(struct replica *replica, struct bytes next) {
@@ -143,7 +156,7 @@ bool replica_can_run(struct replica *replica, struct bytes next) {
     uint64_t known = replica->screened_offset - offset;
     if (known >= next.len) return true;
     replica->screened_offset = offset + next.len;
-    replica->screen.features = runs_modules(replica) ? RDB_FEATURES_OF_MODULES : 0;
+    replica->screen.features = modules_of(replica);
     replica->screen.commands = replica->replication->modules->commands;
     replica->screen.find_lacking = find_lacking;
     if (screen_feed(&replica->screen, replica->peer.kind, bytes_from(next, known))) return true;

@@ -69,7 +69,7 @@ static bool allows_word(struct screen *screen, enum replica_kind kind) {
     if (screen->index == 0) return rule->kinds == 0 || (rule->kinds >> kind & 1) != 0;
     if (rule->lead != NULL && !is(&screen->previous, rule->lead)) return true;
     if (screen->index == rule->payload)
-        return kind == REPLICA_KIND_DUNLIN_0_2 || can_read_payload(&screen->word, kind);
+        return kind >= REPLICA_KIND_DUNLIN_0_2 || can_read_payload(&screen->word, kind);
     if (rule->options == NULL || screen->index < rule->first) return true;
     if (is_among_fields(screen)) return true;
     if (screen->fields_end != 0) return ((IN_REDIS_8_8 | IN_DUNLIN_0_2) >> kind & 1) != 0;

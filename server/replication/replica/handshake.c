@@ -102,7 +102,7 @@ static void inform(struct replication *replication, const char *const *words) {
 }
 
 static void name_capabilities(struct replication *replication) {
-    enum { WORDS_MAX = 22 };
+    enum { WORDS_MAX = 24 };
     const struct replication_options *options = replication->options;
     bool has_channel = primary_channel_is_offered(&replication->primary);
     const char *const names[] = {
@@ -113,6 +113,7 @@ static void name_capabilities(struct replication *replication) {
         "vrestore",
         "rdb-14",
         "module-types",
+        "indexes",
         has_channel ? "snapshot-channel" : NULL,
         has_channel && options->uses_rdb_channel ? "rdb-channel-repl" : NULL,
         has_channel && options->uses_dual_channel ? "dual-channel" : NULL,

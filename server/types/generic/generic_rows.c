@@ -1,5 +1,6 @@
 /* The rows of the generic commands, and the options about freeing. */
 #include "server/command/arguments.h"
+#include "server/dispatch/execution/linked_keys.h"
 #include "server/keyspace/data_type.h"
 #include "server/rdb/rdb_format.h"
 #include "server/types/generic/generic.h"
@@ -565,6 +566,7 @@ const struct command generic_commands[] = {
                   .flags = KEY_RW | KEY_ACCESS | KEY_DELETE},
                  {.begin = KEY_BEGIN_INDEX, .index = 2, .step = 1, .flags = KEY_OW | KEY_UPDATE}},
         .handler = generic_rename,
+        .find_linked = link_search_add_all,
         .since = "1.0.0",
         .summary = "Change a key's name, replacing the target.",
         .complexity = "O(1). A value of N elements that is replaced adds O(N).",
@@ -583,6 +585,7 @@ const struct command generic_commands[] = {
                   .flags = KEY_RW | KEY_ACCESS | KEY_DELETE},
                  {.begin = KEY_BEGIN_INDEX, .index = 2, .step = 1, .flags = KEY_OW | KEY_INSERT}},
         .handler = generic_renamenx,
+        .find_linked = link_search_add_all,
         .since = "1.0.0",
         .summary = "Change a key's name unless the target exists.",
         .complexity = "O(1)",

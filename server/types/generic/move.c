@@ -32,6 +32,9 @@ static void rename_record(struct command_context *context, const struct key *sou
     bool was_there = context_find_for_write(context, target, &entry);
     unsigned old_type = was_there ? record_type(entry.record) : 0;
     if (was_there) generic_delete(context, target, &entry, context->types->lazy_server_del);
+    const struct data_type *type =
+        databases_type(context->databases, context_peek(context, source));
+    if (type->links != NULL) type->links->rename(context, source, target);
     bool is_there = context_find_for_write(context, source, &entry);
     ASSERT(is_there);
     struct record *record = context_detach(context, source, &entry);
@@ -110,6 +113,7 @@ static struct record *copy_record(struct command_context *context, const struct 
     const struct data_type *type = databases_type(context->databases, record);
     int64_t deadline_ms = record_deadline_ms(record);
     struct record *copy = type->copy(record, name);
+    if (type->links != NULL) type->links->drop(copy);
     return deadline_ms ? record_with_deadline(copy, true, deadline_ms) : copy;
 }
 
@@ -173,6 +177,11 @@ void generic_copy(struct command_context *context) {
         !has_room_for_copy(context, record, payload.len))
         return buffer_deinit(&payload);
     struct record *copy = copy_record(context, record, target.name);
+    const struct data_type *type = databases_type(context->databases, copy);
+    if (payload.len > 0 && type->links != NULL) { // The original's payload has its links.
+        buffer_deinit(&payload);
+        generic_write_payload(type, copy, context->types, &payload);
+    }
     context->keyspace = other;
     struct table_entry entry;
     bool was_there = context_find_for_write(context, &target, &entry);
