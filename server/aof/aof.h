@@ -108,6 +108,8 @@ struct aof_position aof_loaded_position(const struct aof *aof);
 struct history_note aof_loaded_history(const struct aof *aof);
 /* After aof_load: where the files end in the history of that note; 0: they don't tell. */
 uint64_t aof_loaded_end_offset(const struct aof *aof);
+/* After aof_load: how many bytes before the offset of that note are known to be only pings. */
+uint64_t aof_loaded_idle_bytes(const struct aof *aof);
 
 /* After aof_load: true when an fsync of these files failed in an earlier process. Then call
  * aof_start_waiting instead of aof_start. */

@@ -4,6 +4,7 @@
 #include "server/aof/aof_internal.h"
 #include "server/base/check.h"
 #include "server/base/disk.h"
+#include "server/base/minmax.h"
 #include "server/base/number.h"
 #include "server/journal/annotation.h"
 
@@ -69,4 +70,8 @@ struct history_note aof_loaded_history(const struct aof *aof) {
 uint64_t aof_loaded_end_offset(const struct aof *aof) {
     if (aof->history.has_offset) return aof->history.offset > 0 ? aof->history.offset : 1;
     return aof->has_positions ? aof->end_offset : 0;
+}
+
+uint64_t aof_loaded_idle_bytes(const struct aof *aof) {
+    return aof->history.has_offset ? sub_or_zero(aof->history.offset, aof->last_write_offset) : 0;
 }

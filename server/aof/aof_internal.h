@@ -49,7 +49,8 @@ struct aof {
     struct history_note history; /* The last one that was loaded or noted. */
     uint64_t loaded_offset;      /* The last replication offset that the files named. */
     uint64_t end_offset;         /* The replication offset at the end of the loaded files. */
-    bool has_positions;          /* The loaded files name each jump of that offset. */
+    uint64_t last_write_offset;  /* The offset behind the last write before the last note. */
+    bool has_positions;          /* The loaded files name each jump of the offset. */
 
     /* The files. The folder stays open, so the log stays in place when `dir` changes. */
     /* A thread that holds this lock does not ask for an exclusive section. */

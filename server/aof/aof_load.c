@@ -55,6 +55,7 @@ struct load {
     uint64_t module_commands;      /* Those that were left out. */
     struct aof_position annotated; /* The last one, also if commands follow it. */
     uint64_t named_at;             /* The place in this file that aof->end_offset belongs to. */
+    uint64_t noted_commands;       /* `commands` at the last note that had an offset. */
 };
 
 static enum status read_some(struct load *load, uint8_t *out, size_t cap, size_t *out_len) {
@@ -369,9 +370,24 @@ static enum status read_unsharded(struct load *load, struct bytes text) {
     return STATUS_BAD_FORMAT;
 }
 
-static void note_history(struct load *load, uint64_t end) {
+/* Positions name only the jumps of the offset, so the commands behind the last one count too. In doubt
+ * the result is too high: a write that was taken for a ping could be lost in an election. */
+static void note_last_write(struct load *load, uint64_t note_at) {
+    struct aof *aof = load->aof;
+    bool has_new_commands = load->commands != load->noted_commands;
+    load->noted_commands = load->commands;
+    if (has_new_commands && aof->has_positions)
+        aof->last_write_offset = aof->end_offset + note_at - load->named_at;
+    else if (has_new_commands || aof->last_write_offset == 0)
+        aof->last_write_offset = aof->history.offset;
+}
+
+static void note_history(struct load *load, struct bytes text, uint64_t end) {
     const struct history_note *note = &load->aof->history;
-    if (note->has_offset) note_offset(load, note->offset, end);
+    if (note->has_offset) {
+        note_last_write(load, end - text.len - strlen("\r\n"));
+        note_offset(load, note->offset, end);
+    }
     if (note->id[0] != '\0' && !note->has_own_writes) note_own_file(load);
 }
 
@@ -384,7 +400,7 @@ static enum status read_annotation(struct load *load, struct bytes text, uint64_
     else if (bytes_equal_text(text, AOF_WRITER_ANNOTATION))
         note_writer(load, false);
     else if (aof_read_history(load->aof, text))
-        note_history(load, end);
+        note_history(load, text, end);
     else
         read_position(load, text, end);
     return STATUS_OK;

@@ -53,9 +53,7 @@ void replication_restore_from_log(struct replication *replication, bool will_fol
     if (!will_follow) log_history_name_parent(replication);
     replication_publish_history(replication);
     // A note may be some pings later than the last write. They must not make this node look newer.
-    struct aof_position written = aof_loaded_position(log_of(replication));
-    if (note.has_offset && written.offset != 0 && written.offset < note.offset)
-        replication_note_idle(replication, note.offset, note.offset - written.offset);
+    replication_note_idle(replication, note.offset, aof_loaded_idle_bytes(log_of(replication)));
 }
 
 void log_history_open_backlog(struct replication *replication) {

@@ -94,6 +94,30 @@ def test_a_replica_that_has_only_later_pings_does_not_take_over(lab, files):
     assert_no_alarm(primary, replica)
 
 
+def test_writes_behind_the_last_position_of_an_append_only_file_are_not_taken_for_pings(lab):
+    _, primary, replica = start_shard(lab, {**GOSSIP, **AOF, 'appendfsync': 'always', 'repl-ping-replica-period': 3600})
+    write(primary, replica, 'linked')
+    wait_for(lambda: replica.info('persistence')['aof_rewrite_in_progress'] == '0', 'the replica has a base')
+
+    def increment_of(node):
+        return max(Path(node.folder).glob('appendonlydir/*.incr.aof'))
+
+    def write_without_a_position():
+        for value in ('first', 'synced', 'last'):
+            synced = increment_of(primary).read_bytes()
+            primary.call('SET', KEY, value)
+            wait_for(lambda: value.encode() in increment_of(replica).read_bytes().rpartition(b'SET')[2], 'the replica has it')
+        return b'#POSITION' not in increment_of(replica).read_bytes().rpartition(b'synced')[2] and synced
+
+    synced = wait_for(write_without_a_position, 'no request for an acknowledgement lies between two writes', 60)
+    primary.kill()
+    increment_of(primary).write_bytes(synced)
+    replica.stop()
+    replica.start()
+    primary.start()
+    wait_for(lambda: replica.call('GET', KEY) == b'last', 'the replica has taken over', 60)
+
+
 def test_a_dump_with_a_write_that_the_successor_lacks_is_saved(lab):
     _, primary, replica = start_shard(lab, {**GOSSIP, **DUMPS})
     write(primary, replica, 'both')
