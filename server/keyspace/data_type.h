@@ -25,7 +25,7 @@ enum record_type {
     RECORD_ZSET = 3,
     RECORD_HASH = 4,
     RECORD_STREAM = 6,
-    RECORD_TYPE_COUNT = 16,
+    RECORD_TYPE_COUNT = 32, /* Sets of types are 32-bit masks. A record could name 270. */
 };
 #define RECORD_CODE(code) ((enum record_type)(code))
 
@@ -33,6 +33,7 @@ struct rdb_writer;
 struct rdb_reader;
 struct command_context;
 struct cow_reader;
+struct field_reader;
 struct image;
 struct image_output;
 struct key;
@@ -232,6 +233,9 @@ struct data_type {
 
     /* Adds the value's elements to the digest (keyspace/digest.h). */
     void (*digest)(const struct record *record, struct digest *digest);
+
+    /* How an index reads the value's fields (keyspace/field_reader.h). NULL: it can't. */
+    const struct field_reader *fields;
 };
 
 /* An estimate of the bytes that saving the value has to handle. O(1) */

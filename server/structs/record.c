@@ -21,14 +21,15 @@ static void write_deadline(struct record *record, int64_t deadline_ms) {
                      (since_ms >> 32) << RECORD_DEADLINE_HIGH_SHIFT;
 }
 
-struct record *record_create(const struct record_spec *spec) {
+static inline __attribute__((always_inline)) struct record *
+create(const struct record_spec *spec, unsigned tag, size_t extra_bytes) {
     ASSERT(spec->payload.len <= RECORD_INLINE_MAX);
     bool is_wide =
         spec->key.len > RECORD_SHORT_KEY_MAX || (spec->has_deadline && !is_near(spec->deadline_ms));
     size_t head = (sizeof(uint64_t) + (spec->has_deadline ? 4u : 0u)) * (is_wide ? 2u : 1u);
-    struct record *record = mem_alloc(head + spec->key.len + spec->payload.len);
+    struct record *record = mem_alloc(head + spec->key.len + spec->payload.len + extra_bytes);
     uint64_t key_len = is_wide ? RECORD_LONG_KEY : spec->key.len;
-    record->header = (uint64_t)spec->type | ((uint64_t)spec->encoding << RECORD_ENCODING_SHIFT) |
+    record->header = (uint64_t)tag | ((uint64_t)spec->encoding << RECORD_ENCODING_SHIFT) |
                      (spec->has_deadline ? (uint64_t)1 << RECORD_DEADLINE_SHIFT : 0) |
                      ((uint64_t)(spec->access & 0xffffffu) << RECORD_ACCESS_SHIFT) |
                      (key_len << RECORD_KEY_LEN_SHIFT) |
@@ -44,6 +45,17 @@ struct record *record_create(const struct record_spec *spec) {
     if (spec->payload.data != NULL && spec->payload.len > 0)
         memcpy(at, spec->payload.data, spec->payload.len);
     return record;
+}
+
+static NOINLINE struct record *create_extended(const struct record_spec *spec) {
+    struct record *record = create(spec, RECORD_EXTENDED, 1);
+    record_payload(record)[spec->payload.len] = (uint8_t)(spec->type - RECORD_EXTENDED);
+    return record;
+}
+
+struct record *record_create(const struct record_spec *spec) {
+    return LIKELY(spec->type < RECORD_EXTENDED) ? create(spec, spec->type, 0)
+                                                : create_extended(spec);
 }
 
 struct record *record_create_pointer(const struct record_spec *spec, void *pointer) {

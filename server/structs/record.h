@@ -9,7 +9,7 @@
  *
  * The header, from the lowest bit:
  *
- *     bits  0..3   type
+ *     bits  0..3   tag: the type's code, or RECORD_EXTENDED
  *           4..7   encoding
  *           8      has a deadline
  *           9..12  marks: which snapshot passes have it
@@ -21,9 +21,11 @@
  * Those 40 bits count milliseconds from 2020 to 2054. A record is *wide* when its deadline lies
  * outside these years, or when its key is longer than RECORD_SHORT_KEY_MAX.
  *
+ * A type whose code does not fit into the tag names itself in one more byte, after the payload.
+ *
  * Where a key is all there is, as in a set, a record may be *bare*. Its header is two bytes:
  *
- *     bits  0..3   type: RECORD_BARE
+ *     bits  0..3   tag: RECORD_BARE
  *           4..8   0
  *           9..15  key length
  *
@@ -51,7 +53,8 @@
  * payload then points to a `struct timed_parts`. */
 #define RECORD_TIMED_PARTS 8u
 
-#define RECORD_BARE 15u /* The type of a bare record. */
+#define RECORD_EXTENDED 14u /* The tag of all types from this code on. */
+#define RECORD_BARE 15u     /* The tag of a bare record. */
 #define RECORD_BARE_KEY_MAX 127u
 #define RECORD_BARE_HEADER_BYTES 2u
 
@@ -70,7 +73,7 @@ enum {
     RECORD_PAYLOAD_LEN_SHIFT = 53,
 };
 
-static inline unsigned record_type(const struct record *record) {
+static inline unsigned record_tag(const struct record *record) {
     return (unsigned)record->header & 15u;
 }
 
@@ -136,7 +139,7 @@ static inline size_t record_key_len(const struct record *record) {
 }
 
 static inline bool record_is_bare(const struct record *record) {
-    return record_type(record) == RECORD_BARE;
+    return record_tag(record) == RECORD_BARE;
 }
 
 /* The view ends when the record moves or is freed. */
@@ -151,7 +154,8 @@ static inline size_t record_payload_len(const struct record *record) {
     return (size_t)(record->header >> RECORD_PAYLOAD_LEN_SHIFT);
 }
 
-/* For a payload that changes in place. The caller has checked that the allocation has room. */
+/* For a payload that changes in place. The caller has checked that the allocation has room. Not
+ * for RECORD_EXTENDED. */
 static inline void record_set_payload_len(struct record *record, size_t len) {
     record->header = (record->header & (((uint64_t)1 << RECORD_PAYLOAD_LEN_SHIFT) - 1)) |
                      ((uint64_t)len << RECORD_PAYLOAD_LEN_SHIFT);
@@ -167,6 +171,12 @@ static inline uint8_t *record_payload(const struct record *record) {
     size_t key_len = (record->header >> RECORD_KEY_LEN_SHIFT) & 255u;
     if (__builtin_expect(key_len == RECORD_LONG_KEY, 0)) return record_wide_payload(record);
     return (uint8_t *)record + sizeof(uint64_t) + (record_has_deadline(record) ? 4u : 0u) + key_len;
+}
+
+/* The byte is an offset, so the compiler reduces a comparison with a lower code to one of the tag. */
+static inline unsigned record_type(const struct record *record) {
+    if (__builtin_expect(record_tag(record) != RECORD_EXTENDED, 1)) return record_tag(record);
+    return RECORD_EXTENDED + record_payload(record)[record_payload_len(record)];
 }
 
 /* The payload of a record that is an integer or a pointer. It may be unaligned. */
