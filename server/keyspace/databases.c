@@ -33,6 +33,7 @@ struct databases *databases_create_sibling(const struct databases *databases) {
     });
     sibling->defer = databases->defer;
     sibling->defer_state = databases->defer_state;
+    observers_inherit(sibling, databases);
     return sibling;
 }
 
@@ -200,6 +201,7 @@ const struct table_hasher *databases_hasher(const struct databases *databases) {
 
 /* Everything is parked: a keyspace is about to go, or to get another number. */
 static void announce_parting(const struct databases *databases) {
+    keyspace_settle();
     if (databases->before_parting != NULL) databases->before_parting(databases->reader_state);
 }
 
@@ -212,6 +214,8 @@ void databases_swap(struct databases *databases, unsigned a, unsigned b) {
     sparse_array_set(&databases->keyspaces, b, first);
     first->db = b;
     second->db = a;
+    observers_tell_replaced(databases, a);
+    observers_tell_replaced(databases, b);
 }
 
 static void unref_job(void *arg) {
@@ -259,6 +263,7 @@ uint64_t databases_flush(struct databases *databases, unsigned db, bool is_lazy)
                      db == 0 ? keyspace_create(databases, db, true) : NULL);
     count_slot_keys(databases, old, -1);
     put_aside(databases, old, is_lazy);
+    observers_tell_replaced(databases, db);
     return count;
 }
 
@@ -271,6 +276,7 @@ void databases_adopt(struct databases *databases, struct databases *loaded) {
         sparse_array_set(&databases->keyspaces, db, NULL);
         count_slot_keys(databases, old, -1);
         put_aside(databases, old, true);
+        if (keyspace_at(loaded, db) == NULL) observers_tell_replaced(databases, db);
     }
     DATABASES_EACH (loaded, db) {
         struct keyspace *fresh = keyspace_at(loaded, db);
@@ -289,6 +295,8 @@ void databases_adopt(struct databases *databases, struct databases *loaded) {
     if (!unsharded_equal(&databases->unsharded, &loaded->unsharded))
         databases->unsharded = loaded->unsharded;
     databases_destroy(loaded);
+    DATABASES_EACH (databases, db)
+        observers_tell_replaced(databases, db);
     if (databases->adopted != NULL) databases->adopted(databases->adopted_arg);
 }
 

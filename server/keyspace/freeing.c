@@ -152,6 +152,7 @@ static void destroy_slots(struct keyspace *keyspace,
         table_deinit(table);
         if (settlement != NULL) settlement_catch_up(settlement);
     }
+    observers_destroy_derived(keyspace);
     slot_tables_deinit(&keyspace->tables);
     mem_free(keyspace);
 }

@@ -143,12 +143,12 @@ static NOINLINE unsigned features_of(const struct keyspace *keyspace, const stru
 }
 
 static inline void count_features(struct keyspace *keyspace, const struct record *record) {
-    if (UNLIKELY(record_type(record) > RECORD_HASH))
+    if (UNLIKELY(record_tag(record) > RECORD_HASH))
         keyspace_note_features(keyspace, 0, features_of(keyspace, record));
 }
 
 static inline void uncount_features(struct keyspace *keyspace, const struct record *record) {
-    if (UNLIKELY(record_type(record) > RECORD_HASH))
+    if (UNLIKELY(record_tag(record) > RECORD_HASH))
         keyspace_note_features(keyspace, features_of(keyspace, record), 0);
 }
 
@@ -162,6 +162,7 @@ void keyspace_insert_take(struct keyspace *keyspace, const struct key *key, stru
     table_insert_take(table, record, key->order, &keyspace->databases->hasher);
     table_change_end(&change, keyspace, key->slot);
     count_key(keyspace, key->slot, 1);
+    note_if_observed(keyspace, key, record);
 }
 
 void keyspace_expect(struct keyspace *keyspace, uint64_t keys) {
@@ -211,6 +212,7 @@ struct record *keyspace_detach(struct keyspace *keyspace, const struct key *key,
     record = table_detach(table, entry, &keyspace->databases->hasher);
     table_change_end(&change, keyspace, key->slot);
     count_key(keyspace, key->slot, -1);
+    note_if_observed(keyspace, key, record);
     if (was_timed) keyspace_forget_own(keyspace, key);
     return record;
 }
@@ -242,6 +244,8 @@ NOINLINE void keyspace_replace_take(struct keyspace *keyspace, const struct key 
     count_features(keyspace, record);
     if (record_is_timed(old)) keyspace_forget_own(keyspace, key);
     swap_record(keyspace, key->slot, entry, record);
+    note_if_observed(keyspace, key, old);
+    note_if_observed(keyspace, key, record);
     part_with(keyspace, old, is_lazy);
 }
 

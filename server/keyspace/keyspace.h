@@ -267,8 +267,8 @@ void keyspace_prefetch(const struct keyspace *keyspace, const struct key *key);
 void keyspace_prefetch_record(const struct keyspace *keyspace, const struct key *key);
 
 /* Must be called before any change of the value, deadline or existence of `record`. Gives the
- * record to the passes that have not seen it, and to replies that still read it. Costs two loads
- * and branches while there are none. */
+ * record to the passes that have not seen it, to replies that still read it, and to observers.
+ * Costs three loads and branches while there are none. */
 void keyspace_before_change(struct keyspace *keyspace, const struct key *key,
                             struct record *record);
 

@@ -4,6 +4,7 @@
 #include "server/base/mem.h"
 #include "server/base/turn.h"
 #include "server/keyspace/keyspace.h"
+#include "server/keyspace/observer.h"
 #include "server/keyspace/slot_tables.h"
 #include "server/structs/sparse_array.h"
 
@@ -33,8 +34,16 @@ struct keyspace {
     uint32_t pass_indexes[PASS_MAX];                   /* See keyspace_set_pass_index. */
     size_t freeing_bytes;                              /* See keyspace_charge_freeing. */
     _Atomic uint64_t features[DATA_TYPE_FEATURE_BITS]; /* Values with each bit of rdb_features. */
+    void *_Atomic derived[OBSERVERS_MAX];              /* By observer; NULL: not created yet. */
     uint32_t part_count;
     struct part_counts parts[];
+};
+
+struct observers {
+    uint32_t tags;      /* A bit for each record_tag that any of them observes, */
+    uint32_t edit_tags; /* and for those that any observes with `sees_edits`. */
+    uint32_t count;
+    struct keyspace_observer list[OBSERVERS_MAX];
 };
 
 struct databases {
@@ -59,6 +68,7 @@ struct databases {
     void (*before_parting)(void *state);
     void *reader_state;
     uint8_t secret[SECRET_SIZE];
+    struct observers observers;
     void (*adopted)(void *arg);
     void *adopted_arg;
     struct position *positions; /* NULL: none. See positions.h. */
@@ -162,6 +172,26 @@ static inline void forget_own(struct keyspace *keyspace, const struct key *key, 
         own_deadline_forget(keyspace, key, kinds);
 }
 void own_deadlines_destroy(struct keyspace *keyspace);
+
+/* -- observer.c -- */
+
+static inline bool has_tag_in(uint32_t tags, const struct record *record) {
+    return UNLIKELY((tags >> record_tag(record) & 1) != 0);
+}
+
+/* The record has just entered or left the keyspace. */
+static inline void note_if_observed(struct keyspace *keyspace, const struct key *key,
+                                    const struct record *record) {
+    if (has_tag_in(keyspace->databases->observers.tags, record))
+        keyspace_note_change(keyspace, key, record);
+}
+
+void observers_before_edit(struct keyspace *keyspace, const struct key *key,
+                           const struct record *record);
+/* Gives a data set that is about to be loaded the observers that keep their state in keyspaces. */
+void observers_inherit(struct databases *sibling, const struct databases *databases);
+void observers_tell_replaced(const struct databases *databases, unsigned db);
+void observers_destroy_derived(struct keyspace *keyspace);
 
 /* -- pin.c -- */
 

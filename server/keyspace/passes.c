@@ -63,7 +63,9 @@ static inline bool is_unseen(struct keyspace_pass *pass, const struct keyspace *
 static NOINLINE void announce_change(struct keyspace *keyspace, const struct key *key,
                                      struct record *record) {
     struct databases *databases = keyspace->databases;
-    for (unsigned i = 0; i < PASS_MAX; i++) {
+    if (has_tag_in(databases->observers.edit_tags, record))
+        observers_before_edit(keyspace, key, record);
+    for (unsigned i = 0; databases->pass_count > 0 && i < PASS_MAX; i++) {
         struct keyspace_pass *pass = databases->passes[i];
         if (!is_unseen(pass, keyspace, key, record)) continue;
         pass->save(pass, keyspace, key, record);
@@ -77,7 +79,8 @@ void keyspace_before_change(struct keyspace *keyspace, const struct key *key,
                             struct record *record) {
     const struct databases *databases = keyspace->databases;
     DEBUG_ASSERT(is_ours(databases, key->slot));
-    if (UNLIKELY(databases->slots[key->slot].long_replies != NULL || databases->pass_count > 0))
+    if (UNLIKELY(databases->slots[key->slot].long_replies != NULL || databases->pass_count > 0) ||
+        has_tag_in(databases->observers.edit_tags, record))
         announce_change(keyspace, key, record);
 }
 

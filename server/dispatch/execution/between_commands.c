@@ -58,7 +58,7 @@ uint32_t dispatch_expire_parts(struct dispatch_worker *worker, struct session *s
 }
 
 void dispatch_end_changes(struct dispatch_worker *worker) {
-    dispatch_tell_trackers(worker);
+    dispatch_publish_changes(worker);
 }
 
 bool dispatch_show_value(struct dispatch_worker *worker, uint32_t db, struct bytes name,

@@ -4,9 +4,11 @@
 
 #include "server/dispatch/session/tracking.h"
 #include "server/dispatch/worker_internal.h"
+#include "server/keyspace/observer.h"
 
-/* Where a command or another change of keys ends, before its slots are unlocked. */
-static inline void dispatch_tell_trackers(struct dispatch_worker *worker) {
+/* Tells observers and tracking clients of changed keys, before their slots are unlocked. */
+static inline void dispatch_publish_changes(struct dispatch_worker *worker) {
+    keyspace_settle();
     if (UNLIKELY(worker->invalidations.len > 0)) tracking_send(worker);
 }
 
@@ -14,7 +16,7 @@ static inline void dispatch_tell_trackers(struct dispatch_worker *worker) {
 void dispatch_commit_unit(struct dispatch_worker *worker, struct session *session);
 static inline void dispatch_commit(struct dispatch_worker *worker, struct session *session) {
     if (UNLIKELY(worker->unit.count > 0)) dispatch_commit_unit(worker, session);
-    dispatch_tell_trackers(worker);
+    dispatch_publish_changes(worker);
 }
 
 /* A primary's stream becomes ours as it is, whole units at a time. */
@@ -39,7 +41,7 @@ static inline void commit_command(const struct command_context *context) {
     dispatch_note_need(worker, session, context->command); // First: its write may cover its reads.
     if (UNLIKELY(session->kind == SESSION_PRIMARY)) {
         dispatch_commit_stream(worker, session);
-        dispatch_tell_trackers(worker);
+        dispatch_publish_changes(worker);
     } else {
         dispatch_commit(worker, session);
     }

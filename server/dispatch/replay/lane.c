@@ -46,7 +46,7 @@ static void run_command(struct replay_thread *thread, uint32_t index) {
     context_set_request(&context, &command->request, command->keys, command->key_count);
     context.in_transaction = true;
     uint64_t ticks = invoke_handler(&context);
-    dispatch_tell_trackers(worker);
+    dispatch_publish_changes(worker);
     account_request(worker, session, &command->request, OUTCOME_RUN, command->keys[0].slot, ticks);
 
     if (replay->job.is_logged)
