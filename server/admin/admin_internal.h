@@ -61,5 +61,5 @@ const struct command *admin_find_command(const struct command_context *context, 
 
 /* Replies a set of simple strings: the names of the bits that are set, each with `prefix`. */
 struct command_word;
-void admin_reply_words(struct reply_writer *reply, const struct command_word *words, uint32_t bits,
+void admin_reply_words(struct reply_writer *reply, const struct command_word *words, uint64_t bits,
                        const char *prefix);

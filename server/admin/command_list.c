@@ -15,7 +15,7 @@ const struct command *admin_find_command(const struct command_context *context, 
     return container ? command_find_subcommand(container, bytes_from(name, len + 1)) : NULL;
 }
 
-void admin_reply_words(struct reply_writer *reply, const struct command_word *words, uint32_t bits,
+void admin_reply_words(struct reply_writer *reply, const struct command_word *words, uint64_t bits,
                        const char *prefix) {
     size_t mark = reply_begin(reply);
     size_t count = 0;

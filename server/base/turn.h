@@ -23,7 +23,7 @@
 #include "server/base/check.h"
 #include "server/base/compiler.h"
 
-#define TURN_MAX 80u /* Workers, the node, passes. */
+#define TURN_MAX 144u /* Workers, the node, passes, and the threads of search. */
 
 struct exclusive;
 struct slot_lock;

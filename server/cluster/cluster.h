@@ -176,8 +176,8 @@ void cluster_publish(struct cluster *cluster, struct bytes channel, struct bytes
 
 /* Hooks of dispatch (struct dispatch_hooks). */
 bool cluster_is_arriving(const struct cluster *cluster, const struct command_context *context,
-                         uint32_t flags, uint16_t slot);
-bool cluster_redirect(struct cluster *cluster, struct command_context *context, uint32_t flags,
+                         uint64_t flags, uint16_t slot);
+bool cluster_redirect(struct cluster *cluster, struct command_context *context, uint64_t flags,
                       const struct key *keys, uint32_t key_count);
 
 /* What CLUSTER INFO says. Their state is the cluster. */

@@ -314,7 +314,7 @@ bool cluster_is_applied(const struct cluster *cluster);
 /* A task: refuses blocked clients when the cluster has been down for long enough. */
 uint64_t cluster_end_grace(struct command_modules *modules);
 /* For blocking_refuse: redirects or refuses a blocked client whose keys are not served here. */
-bool cluster_redirect_blocked(void *arg, struct command_context *context, uint32_t flags,
+bool cluster_redirect_blocked(void *arg, struct command_context *context, uint64_t flags,
                               const struct key *keys, uint32_t key_count);
 /* Replaces `former`; cluster_apply has to follow. Everything is parked, the lock not held. */
 void routes_take_former(struct cluster *cluster, struct applied_view former);

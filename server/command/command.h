@@ -69,6 +69,11 @@ enum {
     /* The command's handler calls consume_arguments, so a long request needs no copy. */
     COMMAND_CONSUMES_VALUES = 1 << 30,
 };
+/* Further flags are macros, because an enumerator is an int. */
+/* The handler calls fanout_begin. It runs with nothing locked, except in a transaction or script. */
+#define COMMAND_FANS_OUT (UINT64_C(1) << 31)
+/* Nodes send it to each other. A user may run it exactly if it may run PSYNC. */
+#define COMMAND_AS_PSYNC (UINT64_C(1) << 32)
 
 /* ACL categories beyond those that follow from the flags (@read, @write, @fast, @slow, @admin,
  * @pubsub, @blocking, @dangerous for admin commands are derived). */
@@ -95,6 +100,8 @@ enum {
     CATEGORY_CMS = 1 << 19,
     CATEGORY_TOPK = 1 << 20,
     CATEGORY_TDIGEST = 1 << 21,
+    CATEGORY_TIMESERIES = 1 << 22,
+    CATEGORY_SEARCH = 1 << 23,
 };
 
 enum {
@@ -236,8 +243,8 @@ struct command {
     int16_t arity;    /* Words including the name; negative: at least that many. */
     uint8_t group;    /* enum command_group */
     uint8_t class;    /* enum command_class */
-    uint32_t flags;
     uint32_t categories;
+    uint64_t flags;
     uint8_t channels;  /* enum channel_arguments */
     uint8_t databases; /* enum database_arguments */
     uint8_t element;   /* The argument that names its (first) member or field; ELEMENT_ANY; or 0. */

@@ -68,12 +68,14 @@ const struct command_word command_category_words[] = {
     {CATEGORY_CMS, "cms"},
     {CATEGORY_TOPK, "topk"},
     {CATEGORY_TDIGEST, "tdigest"},
+    {CATEGORY_TIMESERIES, "timeseries"},
+    {CATEGORY_SEARCH, "search"},
     {0, NULL},
 };
 
 uint32_t command_acl_categories(const struct command *command) {
     uint32_t categories = command->categories;
-    uint32_t flags = command->flags;
+    uint64_t flags = command->flags;
     if (flags & COMMAND_WRITE) categories |= CATEGORY_WRITE;
     /* Which keys a script reads depends on the script. */
     if ((flags & COMMAND_READONLY) && !(categories & CATEGORY_SCRIPTING))

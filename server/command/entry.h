@@ -60,5 +60,6 @@ static inline bool command_can_be_split(const struct command *row) {
 
 /* Whether one call is about all keys of the selected database. */
 static inline bool command_covers_database(const struct command *row) {
-    return row->forwarding.covers_keys && row->databases != DATABASES_ALL;
+    return (row->flags & COMMAND_FANS_OUT) != 0 ||
+           (row->forwarding.covers_keys && row->databases != DATABASES_ALL);
 }

@@ -88,7 +88,7 @@ struct remarkable {
 
 /* What is known about a script before it runs. */
 struct script_plan {
-    uint32_t flags;   /* COMMAND_*, by which it is admitted. */
+    uint64_t flags;   /* COMMAND_*, by which it is admitted. */
     bool is_parallel; /* It needs no slots but those of its declared keys. */
     bool is_confined; /* That is so only because a cluster refuses it any other slot. */
 };
@@ -117,11 +117,11 @@ struct dispatch_hooks {
     /* With ADMISSION_CLUSTER, slots locked. `keys` are all keys of the command (of all queued
      * commands for EXEC), at least one; they may lie in different slots. `flags` are the row's (for
      * EXEC the union). True: a redirection or a refusal was answered. */
-    bool (*redirect)(struct cluster *cluster, struct command_context *context, uint32_t flags,
+    bool (*redirect)(struct cluster *cluster, struct command_context *context, uint64_t flags,
                      const struct key *keys, uint32_t key_count);
     /* Before `redirect`: whether the command waits, since this node is about to serve the slot. */
     bool (*is_arriving)(const struct cluster *cluster, const struct command_context *context,
-                        uint32_t flags, uint16_t slot);
+                        uint64_t flags, uint16_t slot);
     /* With ADMISSION_SLOTS_LEAVE, slots locked: whether a command on these keys waits, since their
      * slot is being handed over to another node, or its changes come faster than that node takes
      * them. */

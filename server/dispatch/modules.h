@@ -49,6 +49,13 @@ struct sentinel_node;
 struct http;
 struct forward;
 struct forward_options;
+struct fanout;
+struct timeseries;
+struct timeseries_options;
+struct catalog;
+struct catalog_hooks;
+struct search;
+struct search_options;
 
 /* The values of each module's options; NULL: this server lacks the module. They change while
  * everything is parked. */
@@ -66,6 +73,8 @@ struct module_settings {
     struct replication_options *replication;
     struct cluster_options *cluster;
     struct forward_options *forward;
+    struct timeseries_options *timeseries;
+    struct search_options *search;
     struct observe_options *observe;
     struct http_options *http;
     struct admin_settings *admin;
@@ -127,6 +136,11 @@ struct command_modules {
     /* The handler of a forwarded SCAN, whose cursor covers the cluster. */
     void (*scan_cluster)(struct command_context *context);
     struct slot_span (*scan_cluster_slots)(struct command_context *context); /* Its find_slots. */
+    struct fanout *fanout;
+    struct timeseries *timeseries;
+    struct catalog *catalog; /* The definitions of indexes. */
+    const struct catalog_hooks *catalog_hooks;
+    struct search *search;
     struct observer *observer;
     struct http *http; /* The port of probes and metrics. */
     struct stored_data *stored_data;

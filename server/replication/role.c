@@ -15,7 +15,7 @@
 
 /* Nobody writes here any more, so clients would wait for keys in vain. Readers that have sent
  * READONLY stay; the others get a redirection to the primary if they understand it. */
-static bool refuse_key_waiter(void *arg, struct command_context *context, uint32_t flags,
+static bool refuse_key_waiter(void *arg, struct command_context *context, uint64_t flags,
                               const struct key *keys UNUSED, uint32_t key_count UNUSED) {
     const struct replication *replication = arg;
     if (context->session->is_readonly && (flags & COMMAND_WRITE) == 0) return false;

@@ -191,9 +191,9 @@ bool script_cache_find(struct scripts *scripts, struct dispatch_worker *owner, s
 /* -- before a script is admitted -- */
 
 /* A script with a first line says whether it writes, and is then admitted like a write or a read. */
-static uint32_t admission_flags(uint32_t row_flags, uint32_t flags) {
+static uint64_t admission_flags(uint64_t row_flags, uint32_t flags) {
     if ((flags & SCRIPT_HAS_LINE) == 0 || (row_flags & COMMAND_READONLY) != 0) return row_flags;
-    if ((flags & SCRIPT_NO_WRITES) != 0) return row_flags & ~(uint32_t)COMMAND_MAY_REPLICATE;
+    if ((flags & SCRIPT_NO_WRITES) != 0) return row_flags & ~(uint64_t)COMMAND_MAY_REPLICATE;
     return row_flags | COMMAND_WRITE | ((flags & SCRIPT_ALLOW_OOM) != 0 ? 0 : COMMAND_DENY_OOM);
 }
 

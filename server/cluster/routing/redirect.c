@@ -86,7 +86,7 @@ static uint32_t count_missing(struct command_context *context, const struct key 
 
 /* Whether the command is refused because the cluster's state is fail. */
 static bool refuse_when_down(const struct cluster *cluster, struct command_context *context,
-                             uint32_t flags, bool is_shard_channel) {
+                             uint64_t flags, bool is_shard_channel) {
     if (cluster->former.node_count > 0) return false; // Every key is redirected.
     if (is_shard_channel) {
         if (cluster->options->allows_pubsubshard_when_down) return false;
@@ -146,7 +146,7 @@ static bool refuse_if_gone(struct command_context *context, const struct key *ke
 /* Only a forwarded command may use several slots. All must be this node's. A slot that moves takes along
  * only the writes to its own keys, so a write that can't be split needs them at rest. */
 static bool refuse_slots(const struct cluster *cluster, struct command_context *context,
-                         uint32_t flags, const struct key *keys, uint32_t key_count, bool is_down) {
+                         uint64_t flags, const struct key *keys, uint32_t key_count, bool is_down) {
     if (context->session->forwarding != FORWARDING_STREAM ||
         strcmp(context->command->name, "migrate") == 0) {
         reply_error(context->reply, "CROSSSLOT Keys in request don't hash to the same slot");
@@ -173,7 +173,7 @@ static bool refuse_slots(const struct cluster *cluster, struct command_context *
 }
 
 static inline bool is_sent_away(struct cluster *cluster, struct command_context *context,
-                                uint32_t flags, const struct key *keys, uint32_t key_count,
+                                uint64_t flags, const struct key *keys, uint32_t key_count,
                                 bool is_down) {
     uint16_t number = keys[0].slot;
     const struct route *route = databases_slot(context->databases, number)->route;
@@ -258,7 +258,7 @@ static bool refuse_incomplete(const struct cluster *cluster, struct command_cont
 /* This node or another may show it as the primary already. A client that acts on that must get
  * neither MOVED nor CLUSTERDOWN. */
 bool cluster_is_arriving(const struct cluster *cluster, const struct command_context *context,
-                         uint32_t flags, uint16_t slot) {
+                         uint64_t flags, uint16_t slot) {
     bool is_asking = context->session->is_asking || (flags & COMMAND_ASKING) != 0;
     if (is_asking && cluster->migration->holds_asking(cluster->moves, context, slot)) return true;
     if (UNLIKELY(cluster->standby.guards_slots) &&
@@ -271,7 +271,7 @@ bool cluster_is_arriving(const struct cluster *cluster, const struct command_con
     return route->owner->is_me || (route->owner->is_my_primary && !is_replica_read);
 }
 
-bool cluster_redirect(struct cluster *cluster, struct command_context *context, uint32_t flags,
+bool cluster_redirect(struct cluster *cluster, struct command_context *context, uint64_t flags,
                       const struct key *keys, uint32_t key_count) {
     if (UNLIKELY(cluster->standby.guards_slots) &&
         standby_redirect_command(cluster, context, flags, keys[0].slot))
@@ -291,7 +291,7 @@ bool cluster_redirect(struct cluster *cluster, struct command_context *context, 
     return false;
 }
 
-bool cluster_redirect_blocked(void *arg, struct command_context *context, uint32_t flags,
+bool cluster_redirect_blocked(void *arg, struct command_context *context, uint64_t flags,
                               const struct key *keys, uint32_t key_count) {
     struct cluster *cluster = arg;
     if (!cluster->is_primary) context->session->is_asking = false; // A replica must never pop.

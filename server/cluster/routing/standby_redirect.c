@@ -13,21 +13,21 @@ static bool find_address(const struct cluster *cluster, struct external_address 
            external_parse(cluster->options->standby_redirect, out);
 }
 
-static bool is_write_of_client(const struct session *session, uint32_t flags) {
+static bool is_write_of_client(const struct session *session, uint64_t flags) {
     return (flags & (COMMAND_WRITE | COMMAND_MAY_REPLICATE)) != 0 &&
            (flags & (COMMAND_ADMIN | COMMAND_ASKING)) == 0 && session->kind == SESSION_NORMAL &&
            !session->is_import_source;
 }
 
 bool standby_redirects(const struct cluster *cluster, const struct session *session,
-                       uint32_t flags) {
+                       uint64_t flags) {
     struct external_address address;
     return cluster->standby.guards_slots && is_write_of_client(session, flags) &&
            find_address(cluster, &address);
 }
 
 bool standby_redirect_command(const struct cluster *cluster, struct command_context *context,
-                              uint32_t flags, uint16_t slot) {
+                              uint64_t flags, uint16_t slot) {
     struct external_address address;
     if (!is_write_of_client(context->session, flags) ||
         context->session->forwarding == FORWARDING_STREAM ||

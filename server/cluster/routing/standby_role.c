@@ -10,7 +10,7 @@
 #include "server/keyspace/positions.h"
 #include "server/replication/replication.h"
 
-static bool refuse_writer(void *arg UNUSED, struct command_context *context, uint32_t flags,
+static bool refuse_writer(void *arg UNUSED, struct command_context *context, uint64_t flags,
                           const struct key *keys UNUSED, uint32_t key_count UNUSED) {
     if ((flags & COMMAND_WRITE) == 0) return false;
     reply_error(context->reply, STANDBY_READONLY_ERROR);

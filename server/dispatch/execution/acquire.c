@@ -58,7 +58,7 @@ static COLD bool meet_busy(struct dispatch_worker *worker, struct session *sessi
 /* The size of the arguments of a command that may add data; else 0. */
 static inline uint64_t write_bytes_of(const struct command_request *request) {
     const uint32_t may_add = COMMAND_DENY_OOM | COMMAND_MAY_REPLICATE;
-    uint32_t flags = request->entry->row->flags;
+    uint64_t flags = request->entry->row->flags;
     if ((flags & may_add) == 0 || (flags & COMMAND_PUBSUB) != 0) return 0;
     uint64_t bytes = 0;
     for (uint32_t i = 0; i < request->argc; i++)
@@ -207,6 +207,7 @@ static NOINLINE enum lock_result lock_by_class(struct dispatch_worker *worker,
         if (slot_count <= LOCK_MAX) return guard_lock_slots(worker, session, slots, slot_count);
     }
     if (is_queued || will_be_denied(worker, session, request)) return LOCKS_TAKEN;
+    if ((request->entry->row->flags & COMMAND_FANS_OUT) != 0) return LOCKS_TAKEN;
     if (request->entry->row->find_slots != NULL) {
         struct slot_span span = find_slots(worker, session, request, plan);
         if (span.end - span.first <= SLOT_SPAN_MAX) return lock_span(worker, session, span);

@@ -37,7 +37,7 @@ static bool suits_subscriber(const struct command *row) {
 }
 
 /* Only a running script knows whether it writes its keys. */
-static bool may_change_keys(const struct command *row, uint32_t flags) {
+static bool may_change_keys(const struct command *row, uint64_t flags) {
     bool runs_scripts = row->group == GROUP_SCRIPTING || command_is_exec(row);
     return (flags & COMMAND_WRITE) != 0 || (runs_scripts && (flags & COMMAND_MAY_REPLICATE) != 0);
 }
@@ -46,7 +46,7 @@ static bool may_have_long_reply(const struct command *row) {
     return (row->flags & (COMMAND_FAST | COMMAND_SHARES)) == 0 && row->group != GROUP_SCRIPTING;
 }
 
-uint32_t admit_checks_of(const struct command_entry *entry, uint32_t flags) {
+uint32_t admit_checks_of(const struct command_entry *entry, uint64_t flags) {
     const struct command *row = entry->row;
     bool reads = (flags & COMMAND_READONLY) != 0;
     bool writes = (flags & COMMAND_WRITE) != 0;

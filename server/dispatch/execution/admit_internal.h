@@ -9,7 +9,7 @@
 #include "server/dispatch/execution/plan_internal.h"
 
 /* The checks that concern a command with these COMMAND_* flags. They are usually the row's. */
-uint32_t admit_checks_of(const struct command_entry *entry, uint32_t flags);
+uint32_t admit_checks_of(const struct command_entry *entry, uint64_t flags);
 
 static inline bool is_granted(const struct session *session,
                               const struct command_request *request) {

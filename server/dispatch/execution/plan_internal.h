@@ -6,7 +6,7 @@
 /* What a request needs before its handler may run. For EXEC this includes the queued commands. */
 struct plan {
     enum command_class class;
-    uint32_t flags;  /* COMMAND_* */
+    uint64_t flags;  /* COMMAND_* */
     uint32_t checks; /* The ADMISSION_* bits that concern it. */
     const struct key *keys;
     uint32_t key_count;

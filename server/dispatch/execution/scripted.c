@@ -17,7 +17,7 @@
 #include "server/dispatch/stats/refused_clients.h"
 
 enum script_need scripted_need(const struct command_entry *entry, enum command_class class) {
-    uint32_t flags = entry->row->flags;
+    uint64_t flags = entry->row->flags;
     if (class == COMMAND_CLASS_EXCLUSIVE) return SCRIPT_NEEDS_WORLD;
     // The messages of two scripts must not be mixed.
     if (class == COMMAND_CLASS_SCRIPT || (flags & COMMAND_PUBSUB) != 0) return SCRIPT_NEEDS_SERIAL;

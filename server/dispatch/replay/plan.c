@@ -140,7 +140,7 @@ static bool parse_command(struct parser *parser, struct replay_command *out) {
     if (UNLIKELY(parser->rest.data[0] != '*')) return parse_position(parser, out);
     if (!parse_request(parser, &out->request)) return false;
     bool was_in_transaction = parser->is_in_transaction;
-    uint32_t flags = out->request.entry->row->flags;
+    uint64_t flags = out->request.entry->row->flags;
     if (was_in_transaction && (flags & COMMAND_NO_MULTI) != 0) return false;
     // The caller decides which module is meant.
     const struct session *session = parser->replay->options.session;

@@ -855,7 +855,7 @@ void blocking_forget(struct dispatcher *dispatcher, struct session *session, boo
 /* -- refusing -- */
 
 void blocking_refuse(struct dispatch_worker *worker,
-                     bool (*refuse)(void *arg, struct command_context *context, uint32_t flags,
+                     bool (*refuse)(void *arg, struct command_context *context, uint64_t flags,
                                     const struct key *keys, uint32_t key_count),
                      void *arg) {
     ASSERT_PARKED();

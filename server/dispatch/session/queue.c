@@ -148,6 +148,6 @@ void transaction_queue(struct session *session, const struct command_entry *entr
     if (transaction->publish_count + transaction->has_scripts > 1) transaction->is_exclusive = true;
 }
 
-uint32_t transaction_flags(const struct session *session) {
+uint64_t transaction_flags(const struct session *session) {
     return session->transaction->flags;
 }

@@ -19,7 +19,7 @@ struct transaction {
     struct queued_command *commands;
     uint32_t count;
     uint32_t cap;
-    uint32_t flags;  /* The union of the commands' flags, */
+    uint64_t flags;  /* The union of the commands' flags, */
     uint32_t checks; /* and of the admission checks that concern them. */
     uint32_t db;     /* The database of the next queued command: a queued SELECT changes it. */
     uint32_t publish_count;

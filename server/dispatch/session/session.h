@@ -54,7 +54,7 @@ enum session_block {
     SESSION_BLOCKED_WAIT,     /* WAIT */
     SESSION_BLOCKED_PAUSE,    /* CLIENT PAUSE and everything built like it */
     SESSION_BLOCKED_SHUTDOWN, /* SHUTDOWN that waits for replicas */
-    SESSION_BLOCKED_SAVE,     /* SAVE, DEBUG RELOAD, MIGRATE: until a background thread is done */
+    SESSION_BLOCKED_SAVE,     /* SAVE, DEBUG RELOAD, MIGRATE, a fan-out: until the work is done */
     SESSION_BLOCKED_KEYS,     /* BLPOP and its like */
     SESSION_BLOCKED_OWNER,    /* The same, or WAIT, forwarded to another session */
 };

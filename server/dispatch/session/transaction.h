@@ -60,4 +60,4 @@ void transaction_key_databases(const struct command_context *context, uint32_t *
                                uint32_t count);
 
 /* The COMMAND_* flags of all queued commands together. The session has a transaction. */
-uint32_t transaction_flags(const struct session *session);
+uint64_t transaction_flags(const struct session *session);

@@ -466,7 +466,7 @@ bool room_brake_delays(const struct client *client, const struct command_request
         session->forwarding == FORWARDING_CLIENT || client->last_wait == WAIT_MEMORY ||
         client->room.has_overdraft)
         return false;
-    uint32_t flags = request->entry->row->flags;
+    uint64_t flags = request->entry->row->flags;
     if (session->transaction != NULL) {
         flags = command_is_exec(request->entry->row) ? transaction_flags(session) : 0;
     } else if ((flags & COMMAND_BLOCKING) != 0) {
