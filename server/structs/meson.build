@@ -20,6 +20,7 @@ sparse_array_lib = static_library('sparse_array', 'sparse_array.c', dependencies
 sparse_array_dep = declare_dependency(link_with: sparse_array_lib, dependencies: base_dep)
 geohash_lib = static_library('geohash', 'geohash.c', dependencies: base_dep)
 geohash_dep = declare_dependency(link_with: geohash_lib, dependencies: [base_dep, m_dep])
+subdir('hnsw')
 
 if criterion_dep.found()
   foreach name, dep : {

@@ -1,17 +1,17 @@
 vectorset_sources = files('attributes.c', 'filter.c')
 vectorset_lib = static_library(
-  'vectorset', vectorset_sources, 'graph.c', 'name_index.c', 'vectors.c', 'vectorset_arguments.c', 'vectorset_range.c',
+  'vectorset', vectorset_sources, 'name_index.c', 'vectorset_arguments.c', 'vectorset_range.c',
   'vectorset_read.c', 'vectorset_rows.c', 'vectorset_search.c', 'vectorset_type.c', 'vectorset_value.c',
   'vectorset_write.c',
   dependencies: [
-    collections_dep, dispatch_dep, rdb_dep, table_dep, blob_dep, leaf_tree_dep, m_dep,
+    collections_dep, dispatch_dep, rdb_dep, table_dep, blob_dep, leaf_tree_dep, hnsw_dep,
     xxhash_dep.partial_dependency(includes: true, compile_args: true)])
 vectorset_dep = declare_dependency(
-  link_with: vectorset_lib, dependencies: [collections_dep, dispatch_dep, rdb_dep, table_dep, blob_dep, leaf_tree_dep, m_dep])
+  link_with: vectorset_lib, dependencies: [collections_dep, dispatch_dep, rdb_dep, table_dep, blob_dep, leaf_tree_dep, hnsw_dep])
 
 if criterion_dep.found()
   unit = executable(
-    'vectorset_test', 'filter_test.c', 'graph_test.c', 'vectorset_test.c', dependencies: [vectorset_dep, criterion_dep])
+    'vectorset_test', 'filter_test.c', 'vectorset_test.c', dependencies: [vectorset_dep, criterion_dep])
   test('vectorset', unit, suite: ['unit', 'types'])
 endif
 

@@ -2,8 +2,8 @@
 #pragma once
 
 #include "server/dispatch/context.h"
+#include "server/structs/hnsw/graph.h"
 #include "server/structs/table.h"
-#include "server/types/vectorset/graph.h"
 #include "server/types/vectorset/name_index.h"
 #include "server/types/vectorset/vectorset.h"
 

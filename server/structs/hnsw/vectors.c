@@ -1,4 +1,4 @@
-#include "server/types/vectorset/vectors.h"
+#include "server/structs/hnsw/vectors.h"
 
 #include <math.h>
 #include <string.h>

@@ -16,7 +16,7 @@
 #include "server/base/compiler.h"
 #include "server/base/mem_mover.h"
 #include "server/base/rng.h"
-#include "server/types/vectorset/vectors.h"
+#include "server/structs/hnsw/vectors.h"
 
 struct record;
 

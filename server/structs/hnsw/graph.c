@@ -1,4 +1,4 @@
-#include "server/types/vectorset/graph.h"
+#include "server/structs/hnsw/graph.h"
 
 #include <math.h>
 #include <stdlib.h>

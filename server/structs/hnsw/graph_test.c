@@ -3,7 +3,7 @@
 #include <criterion/criterion.h>
 
 #include "server/base/mem.h"
-#include "server/types/vectorset/graph.h"
+#include "server/structs/hnsw/graph.h"
 
 enum { DIM = 40 };
 
