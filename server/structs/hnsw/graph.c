@@ -34,7 +34,7 @@ uint32_t graph_links_limit(const struct graph *graph, uint32_t level) {
 
 void graph_init(struct graph *graph, struct vector_shape shape, uint32_t links) {
     ASSERT(links >= 2 && links <= GRAPH_LINKS_MAX);
-    *graph = (struct graph){.shape = shape, .links = links};
+    *graph = (struct graph){.shape = shape, .links = links, .links_min = links};
 }
 
 static void free_node(struct graph_node *node) {
@@ -338,6 +338,8 @@ static void search_level(struct search *search, uint32_t level) {
         struct near nearest = heap_pop(search->open, &search->open_count);
         bool is_full = search->found_count == search->found_max;
         if (is_full && nearest.distance > -search->found[0].distance) return;
+        if (search->query->should_stop != NULL && search->query->should_stop(search->query->arg))
+            return;
         const struct graph_links *links = graph_links_of(search->graph, nearest.node, level);
         for (uint32_t at = 0; at < links->count;) {
             uint32_t count = gather(search, links, &at, batch);
@@ -449,7 +451,7 @@ static uint32_t choose(const struct graph *graph, struct near *candidates, uint3
             candidates[chosen++] = candidate;
         }
     }
-    for (uint32_t i = 0; i < covered_count && chosen < max; i++)
+    for (uint32_t i = 0; i < covered_count && chosen < graph->links_min; i++)
         candidates[chosen++] = covered[i];
     mem_free(covered);
     return chosen;
@@ -606,29 +608,111 @@ static void search_from(struct search *search, const struct near *from, uint32_t
     search_level(search, level);
 }
 
-uint32_t graph_add(struct graph *graph, const struct vector *vector, struct record *member,
-                   uint32_t ef, struct rng *rng) {
-    uint32_t level = random_level(graph, rng);
-    if (graph->count == 0) return graph->entry = graph_append(graph, vector, member, level);
-    const struct graph_query query = {.target = *vector, .count = ef, .ef = ef};
-    struct search search;
-    search_init(&search, graph, &query, ef);
-    struct near *near = mem_alloc((search.found_max + 1u) * sizeof(*near));
+struct graph_plan {
+    uint32_t level;
+    uint32_t ef;
+    uint32_t node_count; /* Of the graph when the plan was made, like the next one. */
+    uint32_t removal_count;
+    uint32_t counts[GRAPH_LEVEL_MAX + 1];
+    struct near neighbours[]; /* For each level there is room for `links`, and one more. */
+};
+
+static struct near *planned_on(const struct graph *graph, struct graph_plan *plan, uint32_t level) {
+    return &plan->neighbours[(size_t)level * (graph->links + 1)];
+}
+
+/* On how many levels the new node has others to link with. */
+static uint32_t count_shared_levels(const struct graph *graph, const struct graph_plan *plan) {
+    if (graph->count == 0) return 0;
     uint32_t top = graph->nodes[graph->entry]->level;
-    near[0] = (struct near){0, descend_to(&search, level)};
+    return (plan->level < top ? plan->level : top) + 1;
+}
+
+static void find_neighbours(const struct graph *graph, const struct vector *vector,
+                            struct graph_plan *plan) {
+    plan->node_count = graph->count;
+    plan->removal_count = graph->removal_count;
+    if (graph->count == 0) return;
+    const struct graph_query query = {.target = *vector, .count = plan->ef, .ef = plan->ef};
+    struct search search;
+    search_init(&search, graph, &query, plan->ef);
+    struct near *near = mem_alloc((search.found_max + 1u) * sizeof(*near));
+    near[0] = (struct near){0, descend_to(&search, plan->level)};
     uint32_t count = 1;
-    uint32_t node = NO_NODE;
-    for (uint32_t at = level < top ? level : top; at != UINT32_MAX; at--) {
-        search_from(&search, near, count, at);
+    for (uint32_t level = count_shared_levels(graph, plan); level-- > 0;) {
+        search_from(&search, near, count, level);
         count = take_found(&search, near, search.found_max);
-        if (node == NO_NODE) node = graph_append(graph, vector, member, level);
-        uint32_t chosen = choose(graph, near, count, graph->links);
-        link_with(graph, node, at, near, chosen, chosen);
-        count = chosen;
+        count = plan->counts[level] = choose(graph, near, count, graph->links);
+        memcpy(planned_on(graph, plan, level), near, count * sizeof(*near));
     }
-    if (level > top) graph->entry = node;
     mem_free(near);
     search_deinit(&search);
+}
+
+struct graph_plan *graph_plan(const struct graph *graph, const struct vector *vector, uint32_t ef,
+                              struct rng *rng) {
+    uint32_t level = random_level(graph, rng);
+    struct graph_plan *plan =
+        mem_alloc(sizeof(*plan) + sizeof(struct near) * (level + 1) * (graph->links + 1));
+    *plan = (struct graph_plan){.level = level, .ef = ef};
+    find_neighbours(graph, vector, plan);
+    return plan;
+}
+
+/* The distance of a node, or infinity if the level has no node of that number. */
+static float distance_on(const struct graph *graph, const struct vector *vector, uint32_t node,
+                         uint32_t level) {
+    if (node >= graph->count || graph->nodes[node]->level < level) return INFINITY;
+    struct vector other = graph_vector(graph, node);
+    return vector_distance(&graph->shape, vector, &other);
+}
+
+/* Drops the planned neighbours whose numbers have passed to other vectors, and considers the newest
+ * nodes: without that, similar vectors that were planned at the same time would miss each other. False
+ * if too little of the plan is left. */
+static bool revise(const struct graph *graph, const struct vector *vector, struct graph_plan *plan,
+                   uint32_t level) {
+    enum { NEWEST_MAX = 64 };
+    struct near *near = planned_on(graph, plan, level);
+    uint32_t count = 0;
+    float farthest = -INFINITY;
+    for (uint32_t i = 0; i < plan->counts[level]; i++) {
+        if (near[i].distance > farthest) farthest = near[i].distance;
+        if (plan->removal_count == graph->removal_count ||
+            distance_on(graph, vector, near[i].node, level) == near[i].distance)
+            near[count++] = near[i];
+    }
+    if (count <= plan->counts[level] / 2) return false;
+    for (uint32_t node = graph->count - 1;
+         node >= plan->node_count && graph->count - node <= NEWEST_MAX; node--) {
+        near[count] = (struct near){distance_on(graph, vector, node, level), node};
+        if (near[count].distance >= farthest) continue;
+        qsort(near, count + 1, sizeof(*near), compare_near);
+        count = choose(graph, near, count + 1, graph->links);
+    }
+    plan->counts[level] = count;
+    return true;
+}
+
+uint32_t graph_add_planned(struct graph *graph, const struct vector *vector, struct record *member,
+                           struct graph_plan *plan) {
+    uint32_t level_count = count_shared_levels(graph, plan);
+    for (uint32_t level = 0; level < level_count; level++)
+        if (!revise(graph, vector, plan, level)) find_neighbours(graph, vector, plan);
+    uint32_t node = graph_append(graph, vector, member, plan->level);
+    for (uint32_t level = level_count; level-- > 0;) {
+        uint32_t count = plan->counts[level];
+        link_with(graph, node, level, planned_on(graph, plan, level), count, count);
+    }
+    if (plan->level >= level_count) graph->entry = node;
+    return node;
+}
+
+uint32_t graph_add(struct graph *graph, const struct vector *vector, struct record *member,
+                   uint32_t ef, struct rng *rng) {
+    struct graph_plan *plan = graph_plan(graph, vector, ef, rng);
+    uint32_t node = graph_add_planned(graph, vector, member, plan);
+    mem_free(plan);
     return node;
 }
 
@@ -717,6 +801,7 @@ void graph_remove(struct graph *graph, uint32_t node) {
     uint32_t last = graph->count - 1;
     if (node != last) renumber(graph, last, node);
     graph->count = last;
+    graph->removal_count++;
     fit_array(graph, last);
 }
 

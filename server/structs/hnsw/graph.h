@@ -9,7 +9,8 @@
  * node can be taken out in the time that its neighbours take. Nodes have the numbers 0 .. count - 1;
  * when one leaves, the last one gets its number.
  *
- * The owner names each node by a pointer, `member`, which the graph only keeps. Not thread safe.
+ * The owner names each node by a pointer or by numbers, which the graph only keeps. Functions that take
+ * the graph as const may run on many threads at once.
  */
 #pragma once
 
@@ -32,7 +33,13 @@ struct graph_links {
 };
 
 struct graph_node {
-    struct record *member;
+    union {
+        struct record *member; /* In a vector set. */
+        struct {               /* In a search index. */
+            uint32_t document;
+            uint32_t next_of_document;
+        };
+    };
     struct graph_links **upper; /* Links of the levels 1 .. level; NULL: there are none. */
     float norm;
     float range;
@@ -47,6 +54,9 @@ struct graph {
     uint32_t cap;
     uint32_t entry; /* While there are nodes. */
     uint32_t links; /* How many a new node gets on each level; twice as many is the limit on 0. */
+    /* A new node gets so many even if some lead in the same direction. At first it equals `links`. */
+    uint32_t links_min;
+    uint32_t removal_count;     /* Tells a plan whether its numbers still hold. */
     struct cow_reader *readers; /* Each node is a part (structs/cow.h). */
 };
 
@@ -75,6 +85,13 @@ uint32_t graph_links_limit(const struct graph *graph, uint32_t level);
 uint32_t graph_add(struct graph *graph, const struct vector *vector, struct record *member,
                    uint32_t ef, struct rng *rng);
 
+/* graph_add in two steps. The first takes most of the time, and only reads the graph. The second gets
+ * an equal vector, and copes with any changes in between. Free the plan with mem_free. */
+struct graph_plan *graph_plan(const struct graph *graph, const struct vector *vector, uint32_t ef,
+                              struct rng *rng);
+uint32_t graph_add_planned(struct graph *graph, const struct vector *vector, struct record *member,
+                           struct graph_plan *plan);
+
 /* Its neighbours stay connected. The last node has its number afterwards, unless it was the last one. */
 void graph_remove(struct graph *graph, uint32_t node);
 
@@ -86,6 +103,7 @@ struct graph_query {
     bool (*accepts)(void *arg, uint32_t node);
     void *arg;
     uint64_t steps_max;
+    bool (*should_stop)(void *arg); /* Asked before each such step, unless it is NULL. */
 };
 
 /* Writes the nearest nodes, the nearest first, and returns how many: at most `count`. */

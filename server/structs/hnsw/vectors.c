@@ -212,7 +212,8 @@ struct vector_shape vector_shape_of(enum vector_form form, uint32_t dim) {
     size_t bytes = form == VECTOR_FLOATS  ? (size_t)dim * sizeof(float)
                    : form == VECTOR_BYTES ? dim
                                           : ((size_t)dim + 63) / 64 * sizeof(uint64_t);
-    return (struct vector_shape){choose_kernels(), bytes, form, dim};
+    return (struct vector_shape){
+        .kernels = choose_kernels(), .bytes = bytes, .form = form, .dim = dim};
 }
 
 static float norm_of(const float *values, uint32_t dim) {

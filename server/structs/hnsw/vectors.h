@@ -31,6 +31,10 @@ struct vector_shape {
     size_t bytes; /* Of one vector. */
     enum vector_form form;
     uint32_t dim; /* At least 1. */
+
+    /* For vectors in a form of the owner's: their distance, which is finite. NULL for the three forms. */
+    float (*measure)(const void *arg, const uint8_t *a, const uint8_t *b);
+    const void *measure_arg;
 };
 
 /* A view of a stored vector. */
@@ -50,6 +54,7 @@ void vector_decode(const struct vector_shape *shape, const struct vector *vector
 
 static inline float vector_distance(const struct vector_shape *shape, const struct vector *a,
                                     const struct vector *b) {
+    if (shape->measure != NULL) return shape->measure(shape->measure_arg, a->data, b->data);
     const float unit = 1.0f / (127.0f * 127.0f);
     float distance;
     if (shape->form == VECTOR_BYTES) {
