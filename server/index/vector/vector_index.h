@@ -44,8 +44,8 @@ struct vector_plan;
 /* How many vectors wait for vector_index_plan. Always 0 for FLAT. */
 uint32_t vector_index_backlog(const struct vector_index *index);
 
-/* Finds the neighbours of a few unlinked vectors, in about a millisecond. Concurrent calls take
- * different ones. NULL if the backlog is empty. */
+/* Finds the neighbours of a few unlinked vectors, in about a millisecond. Concurrent calls rarely
+ * take the same one. NULL if the backlog is empty. */
 struct vector_plan *vector_index_plan(const struct vector_index *index);
 
 /* Links the plan's vectors, and destroys it. The index may have changed in any way meanwhile. */
@@ -64,8 +64,8 @@ struct vector_query {
     size_t document_count;
 
     /* Each may be NULL. `is_visible` is asked only about documents that are near enough. `compare`
-     * orders those at equal distances, in place of their numbers. `should_stop` is asked at least
-     * every thousand vectors. */
+     * orders those at equal distances, in place of their numbers. `should_stop` is asked regularly.
+     */
     bool (*is_visible)(void *arg, uint32_t document);
     int (*compare)(void *arg, uint32_t left, uint32_t right);
     bool (*should_stop)(void *arg);
