@@ -1,4 +1,4 @@
-expression_sources = files('expression.c', 'functions.c', 'parser.c', 'value.c')
+expression_sources = files('expression.c', 'functions.c', 'parser.c', 'value.c', 'value_codec.c')
 expression_needs = [arena_dep, geohash_dep, xxhash_dep.partial_dependency(includes: true, compile_args: true)]
 expression_lib = static_library('expression', expression_sources, dependencies: expression_needs)
 expression_dep = declare_dependency(link_with: expression_lib, dependencies: expression_needs)
