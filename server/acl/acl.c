@@ -204,6 +204,28 @@ bool acl_authenticate(struct acl *acl, struct command_context *context, struct b
 
 /* -- what dispatch asks -- */
 
+bool acl_each_readable_pattern(const struct session *session, const struct access_request *request,
+                               void (*visit)(void *arg, struct bytes pattern), void *arg) {
+    const struct acl_user *user = session->user;
+    if (user == NULL) {
+        visit(arg, BYTES_LITERAL("*"));
+        return true;
+    }
+    bool may_run = false;
+    for (uint32_t i = 0; i <= user->selector_count; i++) {
+        const struct selector *selector = i == 0 ? &user->root : &user->selectors[i - 1];
+        uint32_t argument;
+        if (selector_check(selector, request, &argument) != ACCESS_GRANTED) continue;
+        may_run = true;
+        if (selector->has_all_keys) visit(arg, BYTES_LITERAL("*"));
+        for (uint32_t k = 0; k < selector->key_count; k++) {
+            if ((selector->keys[k].rights & KEYS_READABLE) != 0)
+                visit(arg, bytes_of_text(selector->keys[k].pattern));
+        }
+    }
+    return may_run;
+}
+
 enum access_verdict acl_may_run(struct acl *acl, struct session *session,
                                 const struct access_request *request) {
     if (session->user == NULL) return ACCESS_GRANTED;

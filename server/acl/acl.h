@@ -78,6 +78,11 @@ bool acl_session_is_nopass(const struct session *session);
 bool acl_accepts_password_tag(const struct session *session, uint64_t tag);
 bool acl_user_is_on(struct acl *acl, struct bytes user); /* False also if there is none. */
 
+/* Visits the patterns of the keys that the session may read with this command; "*" stands for all
+ * keys. False: it may not run the command. */
+bool acl_each_readable_pattern(const struct session *session, const struct access_request *request,
+                               void (*visit)(void *arg, struct bytes pattern), void *arg);
+
 /* "(superuser)" for the server's own. Valid while nothing changes users. */
 struct bytes acl_session_user_name(const struct session *session);
 bool acl_user_exists(const struct acl *acl, struct bytes name);

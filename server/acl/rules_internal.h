@@ -41,6 +41,7 @@ struct selector {
     bool has_all_keys;
     bool has_all_channels;
     uint64_t *commands;     /* A bit for each command_table_id. */
+    uint32_t psync_id;      /* For COMMAND_AS_PSYNC. */
     struct text_list rules; /* The rules about commands, after the first word: */
     bool begins_with_all;   /* "+@all", or "-@all". */
     struct first_argument *first_arguments;

@@ -23,6 +23,9 @@ void selector_init(struct selector *selector, const struct rule_set *rules) {
     *selector = (struct selector){.has_all_channels = rules->fresh_has_all_channels,
                                   .has_all_databases = true};
     selector->commands = mem_alloc_zero(set_words(rules) * sizeof(uint64_t));
+    const struct command *psync =
+        command_table_find_declared(rules->commands, BYTES_LITERAL("psync"));
+    if (psync != NULL) selector->psync_id = command_table_id(rules->commands, psync);
 }
 
 static void forget_first_arguments(struct selector *selector) {
@@ -474,6 +477,9 @@ static bool carries_commands(const struct command *row) {
 static bool allows_command(const struct selector *selector, const struct access_request *request) {
     // Carried commands are not checked, so a user that lacks any command could run it this way.
     if (carries_commands(request->row)) return selector->has_all_commands;
+    // A node's task can read every key, as a replica can.
+    if ((request->row->flags & COMMAND_AS_PSYNC) != 0)
+        return has_command(selector, selector->psync_id);
     if (has_command(selector, request->command_id)) return true;
     if ((request->row->flags & COMMAND_NO_AUTH) != 0) return true;
     if (request->argc < 2) return false;
@@ -628,20 +634,13 @@ static bool allows_databases(const struct selector *selector, const struct acces
     return !touches_keys(request->row) || allows_database(selector, request->db);
 }
 
-/* A pattern that matches the prefix and ends with a wildcard matches every longer key, too. After a
- * backslash or a bracket the star may be a literal, so such patterns don't count. */
-static bool covers_prefix(const char *pattern, struct bytes prefix) {
-    size_t len = strlen(pattern);
-    return len >= 2 && pattern[len - 1] == '*' && pattern[len - 2] != '\\' &&
-           strchr(pattern, '[') == NULL && glob_matches(bytes_of(pattern, len), prefix, false);
-}
-
 static bool allows_prefix(const struct selector *selector, const struct access_request *request) {
     uint32_t rights = needed_rights(request->prefix_flags);
     if (allows_any_key(selector, rights)) return true;
     for (uint32_t i = 0; i < selector->key_count; i++) {
         const struct key_pattern *key = &selector->keys[i];
-        if ((key->rights & rights) == rights && covers_prefix(key->pattern, request->prefix))
+        if ((key->rights & rights) == rights &&
+            glob_covers_prefix(bytes_of_text(key->pattern), request->prefix))
             return true;
     }
     return false;

@@ -16,6 +16,7 @@
 #include "server/dispatch/session/tracking.h"
 #include "server/keyspace/access.h"
 #include "server/keyspace/digest.h"
+#include "server/keyspace/observer.h"
 #include "server/rdb/rdb_writer.h"
 #include "server/snapshot/snapshot.h"
 #include "server/types/string/string.h"
@@ -287,6 +288,20 @@ static void debug_protocol(struct command_context *context) {
 
 /* -- the list -- */
 
+static void debug_verify_indexes(struct command_context *context) {
+    enum { SHOWN_MAX = 4096 };
+    struct buffer differences = {0};
+    databases_verify_derived(context->databases, &differences);
+    if (differences.len == 0) {
+        reply_ok(context->reply);
+    } else {
+        reply_error_format(context->reply, "ERR The indexes differ from the keys: %.*s",
+                           (int)(differences.len < SHOWN_MAX ? differences.len : SHOWN_MAX),
+                           (const char *)differences.data);
+    }
+    buffer_deinit(&differences);
+}
+
 static void debug_help(struct command_context *context) {
     static const char *const lines[] = {
         "DIGEST",
@@ -325,6 +340,9 @@ static void debug_help(struct command_context *context) {
         "    With 0 expired keys are deleted only when a command meets them.",
         "SLEEP <seconds>",
         "    Stop the whole server for that long. Decimals are allowed.",
+        "VERIFY-INDEXES",
+        "    Compare all that is derived from keys with a fresh scan. An error names the "
+        "differences.",
         NULL,
     };
     context_help(context, lines);
@@ -431,6 +449,7 @@ static const struct debug_action {
     {"segfault", 2, 2, debug_segfault},
     {"set-active-expire", 3, 3, debug_set_active_expire},
     {"sleep", 3, 3, debug_sleep},
+    {"verify-indexes", 2, 2, debug_verify_indexes},
 };
 
 static const struct debug_action *find_action(const struct command_context *context) {

@@ -110,3 +110,11 @@ bool glob_matches(struct bytes pattern, struct bytes text, bool ignore_case) {
         p++;
     return p == pattern.len;
 }
+
+/* A pattern that matches the prefix and ends with a wildcard matches every longer text, too. After a
+ * backslash or a bracket the star may be a literal, so such patterns don't count. */
+bool glob_covers_prefix(struct bytes pattern, struct bytes prefix) {
+    size_t len = pattern.len;
+    return len >= 2 && pattern.data[len - 1] == '*' && pattern.data[len - 2] != '\\' &&
+           memchr(pattern.data, '[', len) == NULL && glob_matches(pattern, prefix, false);
+}

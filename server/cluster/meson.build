@@ -15,10 +15,10 @@ cluster_lib = static_library(
   'commands/cluster_metrics.c', 'commands/cluster_module.c', 'commands/cluster_rows.c', 'commands/log_metrics.c',
   'commands/read_commands.c', 'commands/scan_command.c', 'commands/slot_stats.c', 'commands/write_commands.c',
   'commands/topology_commands.c',
-  dependencies: [acl_dep, script_dep, crypto_dep, clusterbus_dep, dispatch_dep, config_dep, generic_dep, net_dep, pubsub_dep, rdb_dep, replication_dep, sharing_dep, upkeep_dep])
+  dependencies: [acl_dep, script_dep, crypto_dep, clusterbus_dep, dispatch_dep, config_dep, fanout_dep, generic_dep, net_dep, pubsub_dep, rdb_dep, replication_dep, sharing_dep, upkeep_dep])
 cluster_dep = declare_dependency(
   link_with: cluster_lib,
-  dependencies: [clusterbus_dep, dispatch_dep, config_dep, generic_dep, net_dep, pubsub_dep, replication_dep, upkeep_dep])
+  dependencies: [clusterbus_dep, dispatch_dep, config_dep, fanout_dep, generic_dep, net_dep, pubsub_dep, replication_dep, upkeep_dep])
 
 if get_option('fuzzers')
   executable('external_fuzz', 'routing/external_fuzz.c', 'routing/external.c', dependencies: base_dep,

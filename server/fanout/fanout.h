@@ -101,6 +101,9 @@ struct fanout_round {
      * part, in this order, and `merge` decides what their errors mean. */
     const struct node_id *nodes;
     uint32_t node_count;
+    uint64_t delay_ms; /* A pause before the round. */
+    /* How long it waits for those nodes, or for a slot to be served. 0: cluster-forwarding-timeout. */
+    uint64_t patience_ms;
 };
 
 enum fanout_outcome {
@@ -141,7 +144,7 @@ struct fanout_caller {
 void fanout_begin(struct command_context *context, const struct fanout_caller *caller,
                   const struct fanout_round *round);
 
-/* A call without a client, with all rights. Its contexts have no command, and its reply goes nowhere.
+/* A call without a client, with all rights. Its contexts have no arguments, and its reply goes nowhere.
  * Any thread; `merge` is called later on a worker, first with no parts. */
 void fanout_begin_internal(struct fanout *fanout, uint32_t db, const struct fanout_caller *caller);
 

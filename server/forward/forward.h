@@ -28,4 +28,13 @@ struct forward_options {
     int uncertain;       /* enum forward_uncertain */
 };
 
+/* cluster-forwarding-timeout as it applies. */
+static inline uint64_t forward_options_timeout_ms(const struct forward_options *options,
+                                                  uint64_t node_timeout_ms) {
+    enum { ELECTION_MS = 5000, NODE_TIMEOUT_MAX_MS = 3600000 };
+    if (options->timeout_ms != 0) return options->timeout_ms;
+    if (node_timeout_ms > NODE_TIMEOUT_MAX_MS) node_timeout_ms = NODE_TIMEOUT_MAX_MS;
+    return 2 * node_timeout_ms + ELECTION_MS;
+}
+
 extern const struct module forward_module;

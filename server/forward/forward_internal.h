@@ -71,11 +71,8 @@ struct forward {
 
 /* How long a command waits for a slot to be served, and a tunnel for a sign of life. */
 static inline uint64_t forward_timeout_ms(const struct forward *forward) {
-    enum { ELECTION_MS = 5000, NODE_TIMEOUT_MAX_MS = 3600000 };
-    uint64_t node_timeout_ms = forward->modules->settings.cluster->node_timeout_ms;
-    if (forward->options->timeout_ms != 0) return forward->options->timeout_ms;
-    if (node_timeout_ms > NODE_TIMEOUT_MAX_MS) node_timeout_ms = NODE_TIMEOUT_MAX_MS;
-    return 2 * node_timeout_ms + ELECTION_MS;
+    return forward_options_timeout_ms(forward->options,
+                                      forward->modules->settings.cluster->node_timeout_ms);
 }
 
 /* How long a client that can do without a silent node waits for it. */

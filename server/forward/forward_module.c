@@ -235,9 +235,9 @@ static const struct option rows[] = {
         .field = OPTION_MS(struct forward_options, timeout_ms),
         .range = {.initial = 0, .min = 0, .max = 86400000},
         .live = true,
-        .doc =
-            "For this many milliseconds a forwarded command waits out a failover or a slot move, "
-            "and an owner may be silent. 0: twice cluster-node-timeout, and 5 seconds more.",
+        .doc = "For this many milliseconds a forwarded command or a query on all shards waits out "
+               "a failover or a slot move, "
+               "and an owner may be silent. 0: twice cluster-node-timeout, and 5 seconds more.",
     },
     {
         .name = "cluster-forwarding-uncertain",

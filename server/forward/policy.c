@@ -35,6 +35,9 @@ const struct forward_policy *forward_policy_refine(const struct forward_policy *
 
 static struct forward_policy policy_of(const struct command_entry *entry) {
     struct forward_policy policy = entry->row->forwarding;
+    // Such a command travels only in a transaction, and then as KEYS does.
+    if ((entry->row->flags & COMMAND_FANS_OUT) != 0 && policy.way == WAY_DEFAULT)
+        policy = (struct forward_policy){.way = WAY_SHARDS, .covers_keys = true};
     if (policy.way == WAY_DEFAULT) {
         if (entry->row->group == GROUP_CLUSTER) policy.refusal = FORWARD_NO_CLUSTER;
         policy.way = entry->has_keys && policy.refusal == NULL ? WAY_OWNER : WAY_HERE;

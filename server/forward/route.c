@@ -385,6 +385,9 @@ enum forward_verdict route_request(struct forward_worker *worker, struct session
         (policy->sets_tracking || (request->entry->row->flags & COMMAND_PUBSUB) != 0))
         return listen_here(&routing, policy->sets_tracking);
     if (policy->way == WAY_HERE || is_shared(&routing)) return run_here(session);
+    if (policy->way == WAY_SHARDS && (request->entry->row->flags & COMMAND_FANS_OUT) != 0 &&
+        session->transaction == NULL)
+        return run_here(session);
     // The ordinary path tells a RESP2 subscriber what it may send.
     if (session_is_subscriber(session) && !reply_is_resp3(&session->reply))
         return run_here(session);

@@ -226,6 +226,7 @@ void databases_verify_derived(struct databases *databases, struct buffer *out) {
         struct keyspace *keyspace = databases_whole(databases, db);
         for (uint32_t i = 0; i < databases->observers.count; i++) {
             const struct keyspace_observer *observer = &databases->observers.list[i];
+            if (observer->verify == NULL) continue;
             observer->verify(observer->state, keyspace, atomic_load(&keyspace->derived[i]), out);
         }
     }

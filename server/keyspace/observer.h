@@ -23,7 +23,7 @@ struct key_change {
         *record; /* NULL: the key is gone, or now has a type that is not observed. */
 };
 
-/* Only `after_change` and `verify` are required. */
+/* An observer with any `types` needs `after_change` and `verify`. Other functions may be NULL. */
 struct keyspace_observer {
     const char *name;
     void *state; /* The first argument of its functions. */

@@ -25,7 +25,7 @@ CLUSTER = {'cluster-enabled': 'yes', 'cluster-node-timeout': PATIENCE_S * 1000}
 # They dial other servers, end the process or the connection, or stop the round. Actions and scenarios send them.
 DISRUPTIVE = ('migrate', 'replicaof', 'slaveof', 'failover', 'cluster', 'sentinel', 'sync', 'psync', 'replconf', 'shutdown',
               'debug', 'quit', 'multi', 'wait', 'flush', 'client kill', 'client pause', 'client reply', 'script debug',
-              'forwardlink', 'standby')
+              'fanout', 'forwardlink', 'standby')
 
 
 class Round:

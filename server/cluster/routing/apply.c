@@ -15,6 +15,7 @@
 #include "server/dispatch/session/tracking.h"
 #include "server/dispatch/stats/key_usage.h"
 #include "server/dispatch/stats/slot_costs.h"
+#include "server/fanout/moves.h"
 #include "server/keyspace/positions.h"
 #include "server/pubsub/pubsub.h"
 #include "server/replication/replication.h"
@@ -155,6 +156,17 @@ void routes_take_former(struct cluster *cluster, struct applied_view former) {
     cluster_unlock(cluster);
 }
 
+/* A slot that leaves empty voids no query, or a reshard would starve long ones. A cancelled move does:
+ * the slot may get keys that the query has not listed. */
+static bool voids_queries(const struct cluster *cluster, uint16_t slot, const struct route *route) {
+    struct databases *databases = cluster->made_of.databases;
+    const struct route *old = databases_slot(databases, slot)->route;
+    if (old == NULL || old == route) return false;
+    if (owner_of(route) == NULL || !route->owner->is_me)
+        return databases_slot_keys(databases, slot) > 0;
+    return old->migrating_to != NULL && old->migrating_to != route->migrating_to;
+}
+
 /* The lock is held. */
 static void update_routes(struct cluster *cluster) {
     bool is_in_use = cluster->applied.node_count > 1 || cluster->applied.status.slots_assigned > 0;
@@ -162,8 +174,12 @@ static void update_routes(struct cluster *cluster) {
         replace_former(cluster, (struct applied_view){0});
     if (!cluster->has_changed_slots && !cluster->has_changed_nodes) return;
     if (cluster->has_changed_nodes) refresh_nodes(cluster);
+    struct fanout *fanout = cluster->made_of.modules->fanout;
+    fanout_note_routes(fanout);
     SLOT_SET_FOR_EACH (slot, &cluster->changed_slots) {
         const struct route *route = make_route(cluster, (uint16_t)slot);
+        if (voids_queries(cluster, (uint16_t)slot, route))
+            fanout_note_departure(fanout, (uint16_t)slot);
         transfers_note_route(cluster, (uint16_t)slot, route);
         set_route(cluster, (uint16_t)slot, route);
     }

@@ -4,6 +4,8 @@
 
 #include "server/base/clock.h"
 #include "server/cluster/node.h"
+#include "server/keyspace/labels.h"
+#include "server/keyspace/positions.h"
 #include "server/sharing/sharing.h"
 
 const struct node_id *cluster_slot_owner(const struct cluster *cluster, uint16_t slot) {
@@ -14,6 +16,41 @@ const struct node_id *cluster_slot_owner(const struct cluster *cluster, uint16_t
 bool cluster_owns_slot(const struct cluster *cluster, uint16_t slot) {
     const struct route *route = databases_slot(cluster->made_of.databases, slot)->route;
     return route != NULL && route->owner != NULL && route->owner->is_me;
+}
+
+const struct node_id *cluster_slot_target(const struct cluster *cluster, uint16_t slot) {
+    const struct route *route = databases_slot(cluster->made_of.databases, slot)->route;
+    if (route == NULL || route->migrating_to == NULL) return NULL;
+    return cluster_owns_slot(cluster, slot) ? &route->migrating_to->id : NULL;
+}
+
+static bool serves_reads(const struct cluster *cluster) {
+    if (!cluster->is_primary || atomic_load(&cluster->is_taking_over)) return false;
+    return cluster_is_ok_at(cluster, clock_monotonic_ms()) ||
+           (cluster->options->allows_reads_when_down && !atomic_load(&cluster->awaits_successor));
+}
+
+static bool is_incomplete_at_standby(const struct cluster *cluster, uint16_t slot) {
+    struct databases *databases = cluster->made_of.databases;
+    return cluster->standby.guards_slots &&
+           (slot_set_has(&cluster->standby.installing, slot) ||
+            (databases_have_positions(databases) &&
+             databases_positions(databases)[slot].state == POSITION_PARTIAL));
+}
+
+void cluster_remove_unreadable(const struct cluster *cluster, struct slot_set *slots) {
+    struct dispatcher *dispatcher = cluster->made_of.modules->dispatcher;
+    const struct databases *databases = cluster->made_of.databases;
+    bool may_leave = (dispatcher_admission(dispatcher) & ADMISSION_SLOTS_LEAVE) != 0;
+    if (!serves_reads(cluster)) *slots = (struct slot_set){0};
+    if (!may_leave && !cluster->standby.guards_slots && !databases_have_labels(databases)) return;
+    SLOT_SET_FOR_EACH (slot, slots) {
+        const struct key key = {.slot = (uint16_t)slot};
+        if (databases_is_hidden(databases, key.slot) ||
+            is_incomplete_at_standby(cluster, key.slot) ||
+            (may_leave && dispatcher_hooks(dispatcher)->is_leaving(cluster, &key, 1, false)))
+            slot_set_remove(slots, slot);
+    }
 }
 
 uint64_t cluster_owners_version(const struct cluster *cluster) {
@@ -72,6 +109,7 @@ static void describe(const struct cluster *cluster, const struct bus_node_view *
         .is_replica = node->has_primary,
         .primary = node->primary_id,
         .port = cluster->made_of.network->tls.encrypts_cluster ? node->tls_port : node->tcp_port,
+        .tls_port = node->tls_port,
     };
     snprintf(out->ip, sizeof(out->ip), "%s", node->ip);
 }

@@ -1,13 +1,18 @@
-/* Who owns the slots, and how to reach them: what server/forward needs of the cluster. In a turn. */
+/* Who owns the slots, and how to reach them: what forwarding and the fan-out need. In a turn. */
 #pragma once
 
 #include "clusterbus/bus.h"
+#include "server/base/slot_set.h"
 #include "server/cluster/cluster.h"
 
 /* NULL: the slot has no owner. Slots of one owner get the same pointer, which is valid until the
  * calling thread is parked. */
 const struct node_id *cluster_slot_owner(const struct cluster *cluster, uint16_t slot);
 bool cluster_owns_slot(const struct cluster *cluster, uint16_t slot);
+/* The node to which MIGRATE takes the keys of a slot of this node; NULL: none. */
+const struct node_id *cluster_slot_target(const struct cluster *cluster, uint16_t slot);
+/* Takes out the slots in which a read at this node would wait or be refused, although it has the keys. */
+void cluster_remove_unreadable(const struct cluster *cluster, struct slot_set *slots);
 /* Whether no other node can have keys of the slot; with SLOT_COUNT, of any slot. */
 bool cluster_has_all_keys(const struct cluster *cluster, uint32_t slot);
 /* Whether the slot, which is locked, is moving key by key. */
@@ -40,6 +45,7 @@ struct cluster_peer {
     struct node_id primary; /* Of a replica. */
     char ip[BUS_IP_CAP];
     uint16_t port; /* For clients, encrypted with tls-cluster; 0: unknown. */
+    uint16_t tls_port;
 };
 
 /* These two take the bus's lock. False: there is no such node. This node has the index 0. */

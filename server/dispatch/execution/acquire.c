@@ -129,10 +129,7 @@ NOINLINE enum outcome acquire_memory(struct dispatch_worker *worker, struct sess
         if (UNLIKELY(outcome != OUTCOME_RUN)) return outcome;
         worker->data_before_bytes = ledger_thread_bytes(LEDGER_DATA);
     }
-    ledger_begin_command();
-    worker->room.is_metered = true;
-    worker->room.began_at = mem_thread_bytes();
-    worker->room.granted_until = mem_thread_allocated_bytes() + COMMAND_ROOM_STEP;
+    acquire_begin_metering(worker);
 #if defined(DUNLIN_DEBUG_ASSERTS) && defined(DUNLIN_JEMALLOC)
     if (worker->room.unasked_bytes > 0 && session->kind == SESSION_NORMAL &&
         (plan->flags & COMMAND_PROTECTED) == 0) {

@@ -2,12 +2,21 @@
 #pragma once
 
 #include "server/base/ledger.h"
+#include "server/base/mem.h"
 #include "server/base/mem_watch.h"
 #include "server/dispatch/execution/clock_internal.h"
 #include "server/dispatch/execution/command_room.h"
 #include "server/dispatch/execution/guard_internal.h"
 #include "server/dispatch/execution/plan_internal.h"
 #include "server/dispatch/execution/serial_order_internal.h"
+
+/* From here until release_guard, command_room.h follows what the worker allocates. */
+static inline void acquire_begin_metering(struct dispatch_worker *worker) {
+    ledger_begin_command();
+    worker->room.is_metered = true;
+    worker->room.began_at = mem_thread_bytes();
+    worker->room.granted_until = mem_thread_allocated_bytes() + COMMAND_ROOM_STEP;
+}
 
 /* Under maxmemory: evicts keys if the command needs room. The outcome is as for acquire_guard. */
 enum outcome acquire_memory(struct dispatch_worker *worker, struct session *session,

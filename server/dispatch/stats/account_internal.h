@@ -52,8 +52,9 @@ static inline void account_request(struct dispatch_worker *worker, struct sessio
         return;
     }
     if (LIKELY(outcome != OUTCOME_QUEUED)) account_call(worker, request->entry, ticks);
-    // A command that waits for a key is offered when it has been answered (blocking.c).
-    if (LIKELY(outcome == OUTCOME_RUN) || (outcome == OUTCOME_BLOCKED && session->waiter == NULL))
+    // A command that waits for a key or for shards is offered when it has been answered.
+    if (LIKELY(outcome == OUTCOME_RUN) || (outcome == OUTCOME_BLOCKED && session->waiter == NULL &&
+                                           (request->entry->row->flags & COMMAND_FANS_OUT) == 0))
         account_cost(worker, session, request, ticks);
     if (UNLIKELY(--worker->until_noted == 0)) key_usage_note(worker, session, request, slot, ticks);
 }

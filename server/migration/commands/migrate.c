@@ -9,10 +9,12 @@
 #include "server/base/ledger.h"
 #include "server/base/log.h"
 #include "server/base/mem.h"
+#include "server/base/minmax.h"
 #include "server/base/number.h"
 #include "server/base/pressure/pressure.h"
 #include "server/cluster/node.h"
 #include "server/dispatch/execution/command_room.h"
+#include "server/fanout/moves.h"
 #include "server/journal/journal.h"
 #include "server/migration/stream/dump_steps.h"
 #include "server/net/io/resp_client.h"
@@ -27,6 +29,7 @@ enum {
     CACHED_MAX = 64, /* and how many of them each worker keeps. */
     /* Interval at which a paused job checks whether writes are allowed again. */
     PAUSE_RETRY_MS = 20,
+    QUERIES_WAIT_MAX_MS = 5000,
     /* How much may be sent before the other server has read it, plus one value. */
     AHEAD_BYTES = 1 << 20,
 };
@@ -86,6 +89,8 @@ struct migrate_job {
     struct target *target;
     struct loop_timer *timer;
     uint64_t delayed_ms; /* How long its reply has waited for cluster_delay_key_moves. */
+    uint64_t
+        queries_end_ms; /* Until when it waits for running queries; 0: it holds up no new ones. */
     uint64_t client_id;
     uint64_t role_changes; /* When it began. */
     uint64_t timeout_ms;
@@ -501,6 +506,26 @@ static bool must_await_mark(struct migrate_job *job) {
            promises_await(cluster, job->mark_promise, job->worker->index, conclude_posted, job);
 }
 
+/* A query on all keys that saw some of them go would have to start again, so the deletion lets
+ * running ones end. Writes to the keys wait meanwhile, which limits its patience. */
+static bool must_await_queries(struct migrate_job *job) {
+    const struct command_modules *modules = job->worker->migrator->modules;
+    if (modules->cluster == NULL) return false;
+    uint64_t now_ms = clock_monotonic_ms();
+    if (job->queries_end_ms == 0) {
+        job->queries_end_ms = now_ms + min_u64(job->timeout_ms / 2, QUERIES_WAIT_MAX_MS);
+        fanout_hold_tasks(modules->fanout);
+    }
+    if (now_ms < job->queries_end_ms && fanout_is_counting(modules->fanout)) return true;
+    fanout_note_departure(modules->fanout, job->keys[0].slot);
+    return false;
+}
+
+static void release_queries(struct migrate_job *job) {
+    if (job->queries_end_ms != 0) fanout_release_tasks(job->worker->migrator->modules->fanout);
+    job->queries_end_ms = 0;
+}
+
 /* All replies have arrived. While writes are paused nothing may be deleted either. */
 static void conclude(struct migrate_job *job) {
     struct dispatcher *dispatcher = job->worker->migrator->modules->dispatcher;
@@ -511,13 +536,18 @@ static void conclude(struct migrate_job *job) {
             set_error(job, "ERR This node became a replica during the MIGRATE: its keys are left "
                            "to its primary.");
         } else if (dispatcher_writes_paused(dispatcher)) {
+            release_queries(job);
             loop_timer_start(job->timer, PAUSE_RETRY_MS, 0);
             return;
         } else if (must_await_mark(job)) {
             return;
+        } else if (must_await_queries(job)) {
+            loop_timer_start(job->timer, 1, 0);
+            return;
         } else {
             delete_taken(job);
         }
+        release_queries(job);
     }
     finish(job);
 }

@@ -1,0 +1,24 @@
+#include "server/fanout/moves.h"
+
+#include "server/base/clock.h"
+#include "server/fanout/engine.h"
+
+void fanout_note_routes(struct fanout *fanout) {
+    fanout->routes_version++;
+}
+
+void fanout_hold_tasks(struct fanout *fanout) {
+    fanout->hold_count++;
+}
+
+void fanout_release_tasks(struct fanout *fanout) {
+    fanout->hold_count--;
+}
+
+bool fanout_is_counting(const struct fanout *fanout) {
+    return fanout->counting_count > 0;
+}
+
+void fanout_note_departure(struct fanout *fanout, uint16_t slot) {
+    departures_note(fanout->departures, slot, clock_monotonic_us());
+}
