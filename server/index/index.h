@@ -29,9 +29,8 @@ struct vector_index;
 /* The documents that a reader may see. All zero: every document. */
 struct index_scope {
     const struct slot_set *slots; /* NULL: all slots. */
-    int64_t now_ms;               /* Hides documents whose expiry time is before it. */
 
-    /* NULL, or asked about each document that passes the other tests. It makes counting O(documents). */
+    /* NULL, or asked about each document of these slots. It makes counting O(documents). */
     bool (*admits)(void *arg, struct bytes key, uint16_t slot);
     void *arg;
 };
@@ -62,21 +61,22 @@ uint64_t index_compact(struct index *index, uint64_t cursor, struct mem_mover *m
 
 /* -- Reading. Views end when the index changes. -- */
 
-/* Grows with each put and each removal. */
-uint64_t index_version(const struct index *index);
-
 struct index_entry {
     uint32_t number;
     struct bytes key;
     uint16_t slot;
     int64_t expires_at_ms; /* 0: never. */
-    uint64_t version;      /* Of the index, just after the document was last put. */
 };
 
 bool index_find(const struct index *index, struct bytes key, struct index_entry *out);
 
 /* The document with the lowest number at or after `from`. False: there is none. */
 bool index_next(const struct index *index, uint32_t from, struct index_entry *out);
+
+/* Visits the documents whose expiry time is at or before `now_ms`, the earliest first, until `visit` returns
+ * false. Queries find such documents until the owner removes them. */
+void index_each_stale(const struct index *index, int64_t now_ms,
+                      bool (*visit)(void *arg, struct bytes key), void *arg);
 
 struct index_value {
     enum { INDEX_NO_VALUE, INDEX_NUMBER, INDEX_TEXT } kind;
@@ -90,7 +90,7 @@ bool index_keeps_value(const struct schema_field *field);
 /* That value of a document. A text is case-folded unless the field is UNF. */
 struct index_value index_value(const struct index *index, uint32_t number, size_t field);
 
-/* O(1), unless the scope hides documents or some may have expired: then a nanosecond for each. */
+/* O(1), unless the scope hides documents: then a nanosecond for each. */
 uint64_t index_count(const struct index *index, const struct index_scope *scope);
 
 /* Visits the tags of a field that documents of the scope have, in ascending order, beginning at the tag

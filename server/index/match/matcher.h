@@ -1,13 +1,7 @@
-/* Runs a query on an index, in steps of bounded work.
+/* Runs a query on an index.
  *
- * A step only reads the index. Between steps the caller may release its lock, let the index change, move
- * to another thread, or give up at a timeout. Whatever changes meanwhile:
- *
- *   1. A document that exists from the first step to the last is judged exactly once, on one of its states.
- *   2. A document that is added after the first step is not seen. So no key is found twice.
- *
- * One server runs one matcher. A cluster that needs scores runs two on each shard: the first gathers
- * statistics, and the second scores with their sum.
+ * A single server calls index_match. A cluster that needs scores first calls index_gather on each shard,
+ * and then index_match with the sum of their statistics.
  */
 #pragma once
 
@@ -20,6 +14,8 @@
 #include "server/index/query/query.h"
 
 #define MATCHER_EXPANSIONS_MAX 200000u /* Terms that the patterns of a query stand for, together. */
+/* For the scored postings of 1,024 documents, and for the matching positions of one document. */
+#define MATCHER_SCRATCH_BYTES_MAX (64u << 20)
 
 enum scorer {
     SCORER_NONE, /* All scores are 0. The fastest, for callers that neither show nor sort by them. */
@@ -38,41 +34,38 @@ bool scorer_find(struct bytes name, enum scorer *out); /* Ignores case. */
 /* False if the scores are the same with any statistics, so that a cluster can skip gathering them. */
 bool scorer_needs_statistics(enum scorer scorer, const struct query *query);
 
-/* All that the options point to is borrowed until the last step. */
 struct matcher_options {
     struct index_scope scope;
     enum scorer scorer;
     const struct statistics *statistics; /* NULL: those of this index and scope. */
     uint32_t expansions_max;             /* 0: MATCHER_EXPANSIONS_MAX. */
 
-    /* Where the result goes: at most one of the three. With none, matches are only counted. */
-    struct statistics *gathered; /* Statistics are added to it, and nothing is matched. */
-    struct ranking *ranking;     /* RANK_BY_VALUE needs index_keeps_value. */
-    void (*visit)(void *arg, const struct hit *hit); /* Within a step, so it may read the index. */
+    /* At most one of the two gets the hits. Without either, matches are only counted. */
+    struct ranking *ranking;                         /* RANK_BY_VALUE needs index_keeps_value. */
+    bool (*visit)(void *arg, const struct hit *hit); /* False stops the query. */
 
-    /* NULL, or asked now and then within work that can't be divided, such as a search for vectors. */
-    bool (*should_stop)(void *arg);
+    bool (*should_stop)(void *arg); /* NULL, or asked after about every 100 microseconds of work. */
     void *arg;
 };
 
 enum matcher_state {
     MATCHER_DONE,
-    MATCHER_AGAIN,
-    MATCHER_STOPPED, /* By `should_stop`, and for good. */
-    MATCHER_TOO_MANY_EXPANSIONS,
+    MATCHER_STOPPED,
+    MATCHER_TOO_MANY_EXPANSIONS, /* One of the two limits above was passed. */
 };
 
-struct matcher;
+struct matcher_result {
+    uint64_t total;
+    double best_score; /* 0 if matches were only counted. */
+};
 
-/* Neither of the two touches an index. The query is borrowed until the last step. */
-struct matcher *matcher_create(const struct query *query, const struct matcher_options *options);
-void matcher_destroy(struct matcher *matcher); /* NULL is fine. */
+/* The index has the query's schema, or a later one. Unless the state is MATCHER_DONE, the hits and the
+ * result are incomplete and must be discarded. */
+MUST_USE enum matcher_state index_match(const struct index *index, const struct query *query,
+                                        const struct matcher_options *options,
+                                        struct matcher_result *out);
 
-/* Works until about `budget` units are spent; a unit is one posting, or some 10 ns. A step ends only
- * between pages of 1,024 documents. All steps take the same index, whose schema is the query's or a later
- * one. */
-MUST_USE enum matcher_state matcher_step(struct matcher *matcher, const struct index *index,
-                                         uint64_t budget);
-
-uint64_t matcher_total(const struct matcher *matcher); /* Matches so far. */
-double matcher_best_score(const struct matcher *matcher);
+/* Adds the scope's statistics for the query to `sum`. Matches nothing. */
+MUST_USE enum matcher_state index_gather(const struct index *index, const struct query *query,
+                                         const struct matcher_options *options,
+                                         struct statistics *sum);

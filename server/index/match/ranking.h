@@ -10,8 +10,7 @@
 struct hit {
     struct bytes key;
     uint16_t slot;
-    uint32_t number;  /* Of the document, until its index changes. */
-    uint64_t version; /* As in struct index_entry. */
+    uint32_t number; /* Of the document, until its index changes. */
     double score;
     struct index_value value; /* For RANK_BY_VALUE. */
     const double *distances;  /* As query_distance_name lists them. NaN: the hit lacks that one. */

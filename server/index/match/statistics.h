@@ -21,3 +21,17 @@ void statistics_encode(const struct statistics *statistics, struct buffer *out);
 
 /* Adds encoded statistics to `sum`. False: the bytes are malformed, and nothing has changed. */
 MUST_USE bool statistics_add_encoded(struct statistics *sum, struct bytes encoded);
+
+/* -- For the matcher -- */
+
+struct corpus_size {
+    uint64_t document_count;
+    uint64_t total_length;
+};
+
+struct corpus_size statistics_size(const struct statistics *statistics);
+void statistics_add_size(struct statistics *statistics, struct corpus_size size);
+
+/* The number of documents with the term of that name. */
+uint64_t statistics_of_term(const struct statistics *statistics, struct bytes name);
+void statistics_add_term(struct statistics *statistics, struct bytes name, uint64_t count);

@@ -12,12 +12,13 @@
 #include "server/base/bytes.h"
 #include "server/index/schema/schema.h"
 
-#define QUERY_BYTES_MAX (1u << 20) /* Of the text, and of the words and tags after substitution. */
+#define QUERY_BYTES_MAX (1u << 20) /* Of the text, with its parameters and synonyms. */
 #define QUERY_DEPTH_MAX 128u
-#define QUERY_NODES_MAX 65536u       /* Words, tags, ranges and operators. */
-#define QUERY_PATTERN_BYTES_MAX 256u /* Of a fuzzy word or a w'...' pattern. */
-#define QUERY_DISTANCES_MAX 8u       /* KNN and VECTOR_RANGE clauses. */
+#define QUERY_NODES_MAX 65536u   /* Words, tags, ranges and operators. */
+#define QUERY_PATTERNS_MAX 1024u /* Prefixes, fuzzy words and their like. */
+#define QUERY_DISTANCES_MAX 8u   /* KNN and VECTOR_RANGE clauses. */
 #define QUERY_NEAREST_MAX 1000000u
+#define QUERY_SYNONYMS_MAX 1024u /* Of one word. */
 
 struct analyzer;
 struct query;
@@ -60,7 +61,8 @@ bool query_is_nearest(const struct query *query, uint32_t *out_k);
 size_t query_distance_count(const struct query *query);
 struct bytes query_distance_name(const struct query *query, size_t position);
 
-/* Appends the tree of the query, a line for each node: the reply of FT.EXPLAIN. */
+/* Appends the tree of the query, a line for each node: the reply of FT.EXPLAIN. After QUERY_BYTES_MAX
+ * bytes it ends with "...". */
 void query_explain(const struct query *query, struct buffer *out);
 
 struct query_highlight {

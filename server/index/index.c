@@ -1,0 +1,268 @@
+/* The life of an index, and its changes. inspect.c has the functions that only read. */
+#include "server/index/index.h"
+
+#include "server/base/check.h"
+#include "server/base/mem.h"
+#include "server/index/store/contents.h"
+#include "server/index/vector/vector_index.h"
+
+static int compare_range_entries(const void *left, const void *right) {
+    const struct range_entry *a = left;
+    const struct range_entry *b = right;
+    if (a->key != b->key) return a->key < b->key ? -1 : 1;
+    return (a->document > b->document) - (a->document < b->document);
+}
+
+static struct ordered_set empty_range(void) {
+    return (struct ordered_set){.item_size = sizeof(struct range_entry),
+                                .compare = compare_range_entries};
+}
+
+struct index *index_create(const struct schema *schema, uint64_t seed) {
+    struct index *index = mem_alloc_zero(sizeof(*index));
+    documents_init(&index->documents, seed);
+    dictionary_init(&index->dictionary, seed);
+    index->expiries = empty_range();
+    index_set_schema(index, schema);
+    return index;
+}
+
+void index_destroy(struct index *index) {
+    if (index == NULL) return;
+    for (size_t i = 0; i < index->schema->field_count; i++) {
+        ordered_set_deinit(&index->fields[i].range);
+        vector_index_destroy(index->fields[i].vectors);
+    }
+    mem_free(index->fields);
+    ordered_set_deinit(&index->expiries);
+    documents_deinit(&index->documents);
+    dictionary_deinit(&index->dictionary);
+    buffer_deinit(&index->term_numbers);
+    buffer_deinit(&index->tokens);
+    buffer_deinit(&index->body);
+    schema_unref(index->schema);
+    mem_free(index);
+}
+
+void index_set_schema(struct index *index, const struct schema *schema) {
+    const struct schema *old = index->schema;
+    size_t known = old != NULL ? old->field_count : 0;
+    ASSERT(schema->field_count >= known);
+    if (schema->field_count > known)
+        index->fields = mem_realloc(index->fields, schema->field_count * sizeof(*index->fields));
+    for (size_t i = known; i < schema->field_count; i++) {
+        const struct schema_field *field = &schema->fields[i];
+        index->fields[i] = (struct field_contents){
+            .range = empty_range(),
+            .vectors = field->type == FIELD_VECTOR ? vector_index_create(&field->vector) : NULL,
+        };
+    }
+    index->schema = schema_ref(schema);
+    schema_unref(old);
+}
+
+/* -- Terms -- */
+
+static struct bytes name_in(const struct index_document *document, size_t term) {
+    return bytes_part(document->names, document->terms[term].name_offset,
+                      document->terms[term].name_len);
+}
+
+/* Returns the dictionary's number of each of the document's terms. */
+static const uint32_t *intern_terms(struct index *index, const struct index_document *document) {
+    uint32_t *numbers = (uint32_t *)buffer_reserve(&index->term_numbers,
+                                                   (document->term_count + 1) * sizeof(*numbers));
+    for (size_t i = 0; i < document->term_count; i++)
+        numbers[i] = dictionary_intern(&index->dictionary, name_in(document, i));
+    return numbers;
+}
+
+/* Returns the body as it is stored. */
+static struct bytes translate_body(struct index *index, struct bytes body,
+                                   const uint32_t *numbers) {
+    for (struct section section; section_next(&body, &section);) {
+        if (section.kind == SECTION_WORDS || section.kind == SECTION_TAGS) {
+            buffer_clear(&index->tokens);
+            for (struct token token; token_next(&section.contents, &token);) {
+                token.term = numbers[token.term];
+                varint_append(&index->tokens, token_code(token));
+            }
+            section.contents = buffer_view(&index->tokens);
+        }
+        if (section.kind != SECTION_VECTORS) section_append(&index->body, section);
+    }
+    return buffer_view(&index->body);
+}
+
+static bool sections_equal(struct bytes left, struct bytes right, enum section_kind kind) {
+    struct section a;
+    struct section b;
+    while (section_next_of(&left, kind, &a)) {
+        if (!section_next_of(&right, kind, &b)) return false;
+        if (a.field != b.field || !bytes_equal(a.contents, b.contents)) return false;
+    }
+    return !section_next_of(&right, kind, &b);
+}
+
+/* Removes the postings that sections of one kind list, except those of marked terms. */
+static void remove_postings(struct index *index, uint32_t number, struct bytes body,
+                            enum section_kind kind) {
+    for (struct section section; section_next_of(&body, kind, &section);) {
+        for (struct token token; token_next(&section.contents, &token);) {
+            // The term of a repeated word may have gone with the word's first token.
+            const struct term *term = dictionary_term(&index->dictionary, token.term);
+            if (term == NULL || term_head(term)->is_marked) continue;
+            dictionary_set_posting(&index->dictionary, token.term,
+                                   (struct posting){.document = number});
+        }
+    }
+}
+
+/* A put under way. */
+struct change {
+    const struct index_document *document;
+    uint32_t number;
+    const uint32_t *term_numbers;
+    struct bytes old_body;
+    struct bytes body;
+};
+
+static void mark_terms(struct index *index, const struct change *change, bool is_marked) {
+    for (size_t i = 0; i < change->document->term_count; i++)
+        term_head(name_table_entry(&index->dictionary.terms, change->term_numbers[i])->item)
+            ->is_marked = is_marked;
+}
+
+static void update_postings(struct index *index, const struct change *change,
+                            enum section_kind kind) {
+    if (sections_equal(change->old_body, change->body, kind)) return;
+    const struct index_document *document = change->document;
+    for (size_t i = 0; i < document->term_count; i++) {
+        if (term_name_is_text(name_in(document, i)) != (kind == SECTION_WORDS)) continue;
+        struct posting posting = {change->number, document->terms[i].frequency,
+                                  document->terms[i].fields};
+        dictionary_set_posting(&index->dictionary, change->term_numbers[i], posting);
+    }
+    if (change->old_body.len == 0) return;
+    mark_terms(index, change, true);
+    remove_postings(index, change->number, change->old_body, kind);
+    mark_terms(index, change, false);
+}
+
+/* -- Numbers, points and vectors -- */
+
+static void update_range(struct ordered_set *range, uint32_t number, struct bytes old_keys,
+                         struct bytes keys) {
+    if (bytes_equal(old_keys, keys)) return;
+    for (uint64_t key; number_key_next(&old_keys, &key);)
+        ordered_set_remove(range, &(struct range_entry){key, number});
+    for (uint64_t key; number_key_next(&keys, &key);) {
+        struct range_entry entry = {key, number};
+        ordered_set_add(range, &entry, &entry);
+    }
+}
+
+static void update_vectors(struct vector_index *vectors, uint32_t number, struct bytes values) {
+    if (values.len > 0) {
+        vector_index_set(vectors, number, values);
+    } else {
+        vector_index_remove(vectors, number);
+    }
+}
+
+/* `body` is that of an analysed document, or empty. */
+static void update_fields(struct index *index, uint32_t number, struct bytes old_body,
+                          struct bytes body) {
+    for (size_t i = 0; i < index->schema->field_count; i++) {
+        const struct schema_field *field = &index->schema->fields[i];
+        if (field->flags & FIELD_NOINDEX) continue;
+        if (field->type == FIELD_NUMERIC || field->type == FIELD_GEO) {
+            update_range(&index->fields[i].range, number,
+                         section_seek(&old_body, i, SECTION_NUMBERS),
+                         section_seek(&body, i, SECTION_NUMBERS));
+        } else if (field->type == FIELD_VECTOR) {
+            update_vectors(index->fields[i].vectors, number,
+                           section_seek(&body, i, SECTION_VECTORS));
+        }
+    }
+}
+
+/* -- Documents -- */
+
+static void update_expiry(struct index *index, uint32_t number, int64_t at_ms) {
+    const struct document_row *row = documents_row(&index->documents, number);
+    int64_t old_ms = row->entry.item != NULL ? document_details(row).expires_at_ms : 0;
+    update_range(&index->expiries, number, bytes_of(&old_ms, old_ms > 0 ? sizeof(old_ms) : 0),
+                 bytes_of(&at_ms, at_ms > 0 ? sizeof(at_ms) : 0));
+}
+
+void index_put(struct index *index, const struct index_document *document) {
+    struct change change = {
+        .document = document,
+        .number = documents_intern(&index->documents, document->head.key),
+        .term_numbers = intern_terms(index, document),
+    };
+    const struct document_row *row = documents_row(&index->documents, change.number);
+    if (row->entry.item != NULL) change.old_body = document_body(row);
+    change.body = translate_body(index, document->body, change.term_numbers);
+
+    update_postings(index, &change, SECTION_WORDS);
+    update_postings(index, &change, SECTION_TAGS);
+    update_fields(index, change.number, change.old_body, document->body);
+    update_expiry(index, change.number, document->head.expires_at_ms);
+    documents_store(&index->documents, change.number, document, change.body);
+
+    scratch_clear(&index->term_numbers);
+    scratch_clear(&index->tokens);
+    scratch_clear(&index->body);
+}
+
+bool index_remove(struct index *index, struct bytes key) {
+    uint32_t number = documents_find(&index->documents, key);
+    if (number == NO_NUMBER) return false;
+    struct bytes body = document_body(documents_row(&index->documents, number));
+    remove_postings(index, number, body, SECTION_WORDS);
+    remove_postings(index, number, body, SECTION_TAGS);
+    update_fields(index, number, body, (struct bytes){0});
+    update_expiry(index, number, 0);
+    documents_remove(&index->documents, number);
+    return true;
+}
+
+/* -- Defragmentation. A cursor has a part in its high bits, and a position within that part. -- */
+
+enum { PART_DOCUMENTS = 1, PART_TERMS, PART_BLOCKS, PART_ORDER, PART_EXPIRIES, PART_FIELDS };
+enum { POSITION_BITS = 48 };
+
+static bool compact_field(struct field_contents *field, uint64_t *position,
+                          struct mem_mover *mover) {
+    if (field->vectors == NULL) return ordered_set_compact(&field->range, position, mover);
+    *position = vector_index_compact(field->vectors, (uint32_t)*position, mover);
+    return *position == 0;
+}
+
+static bool compact_part(struct index *index, uint64_t part, uint64_t *position,
+                         struct mem_mover *mover) {
+    switch (part) {
+    case PART_DOCUMENTS:
+        return name_table_compact(&index->documents.rows, position, mover);
+    case PART_TERMS:
+        return name_table_compact(&index->dictionary.terms, position, mover);
+    case PART_BLOCKS:
+        return dictionary_compact_blocks(&index->dictionary, position, mover);
+    case PART_ORDER:
+        return ordered_set_compact(&index->dictionary.order, position, mover);
+    case PART_EXPIRIES:
+        return ordered_set_compact(&index->expiries, position, mover);
+    default:
+        return compact_field(&index->fields[part - PART_FIELDS], position, mover);
+    }
+}
+
+uint64_t index_compact(struct index *index, uint64_t cursor, struct mem_mover *mover) {
+    uint64_t part = cursor == 0 ? PART_DOCUMENTS : cursor >> POSITION_BITS;
+    uint64_t position = cursor & ((UINT64_C(1) << POSITION_BITS) - 1);
+    for (; part < PART_FIELDS + index->schema->field_count; part++, position = 0)
+        if (!compact_part(index, part, &position, mover)) return part << POSITION_BITS | position;
+    return 0;
+}

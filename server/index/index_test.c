@@ -1,0 +1,100 @@
+#include <stdio.h>
+
+#include <criterion/criterion.h>
+
+#include "server/index/fixture.h"
+
+static void put_numbered(struct fixture *fixture, unsigned i, unsigned round) {
+    char key[16];
+    char values[96];
+    snprintf(key, sizeof(key), "k%u", i);
+    snprintf(values, sizeof(values), "t=all w%u;g=r%u-%u;n=%u", (i + round) % 50, round, i,
+             i * round % 997);
+    fixture->head.expires_at_ms = (i + round) % 3;
+    cr_assert_null(fixture_put(fixture, key, values));
+}
+
+Test(index, memory_returns_after_rewrites_and_removals) {
+    enum { COUNT = 5000, ROUNDS = 6 };
+    struct fixture old = fixture_open("SCHEMA t TEXT g TAG n NUMERIC");
+    struct fixture fresh = fixture_open("SCHEMA t TEXT g TAG n NUMERIC");
+    for (unsigned i = 0; i < COUNT * ROUNDS; i++)
+        put_numbered(&old, i * 617 % COUNT, 1 + i / COUNT);
+    for (unsigned i = 0; i < COUNT; i++)
+        put_numbered(&fresh, i, ROUNDS);
+    cr_assert_eq(index_digest(old.index), index_digest(fresh.index));
+    cr_assert_lt(index_info(old.index).total_bytes, index_info(fresh.index).total_bytes * 11 / 10);
+    put_numbered(&fresh, 7, 1);
+    cr_assert_neq(index_digest(old.index), index_digest(fresh.index));
+
+    for (struct index_entry entry = {0}; index_next(fresh.index, entry.number, &entry);
+         entry.number++)
+        cr_assert(index_remove(old.index, entry.key));
+    struct index_info info = index_info(old.index);
+    cr_assert_arr_eq(&info, &(struct index_info){0}, sizeof(info));
+    fixture_close(&old);
+    fixture_close(&fresh);
+}
+
+static bool append_text(void *out, struct bytes text) {
+    buffer_append_format(out, "[%.*s]", BYTES_PRINTED(text));
+    return true;
+}
+
+Test(index, lists_stale_documents_by_their_latest_expiry_times) {
+    struct fixture fixture = fixture_open("SCHEMA t TEXT");
+    const struct {
+        const char *key;
+        int64_t at_ms;
+    } puts[] = {{"a", 20}, {"b", 10}, {"c", 5}, {"c", 21}, {"d", 5}, {"d", 0}};
+    for (size_t i = 0; i < ARRAY_COUNT(puts); i++) {
+        fixture.head.expires_at_ms = puts[i].at_ms;
+        fixture_put(&fixture, puts[i].key, "");
+    }
+    index_each_stale(fixture.index, 20, append_text, &fixture.answer);
+    cr_assert_str_eq(fixture_answer(&fixture), "[b][a]");
+    fixture_close(&fixture);
+}
+
+Test(index, lists_the_tags_of_one_field_and_scope) {
+    struct fixture fixture = fixture_open("SCHEMA g TAG INDEXEMPTY h TAG");
+    fixture_put(&fixture, "a", "g= New York ,b,;h=other");
+    fixture.head.slot = 1;
+    fixture_put(&fixture, "b", "g=hidden,B");
+    struct index_scope scope = {.slots = &(struct slot_set){{1}}};
+    index_visit_tags(fixture.index, 0, &scope, BYTES_LITERAL(""), append_text, &fixture.answer);
+    cr_assert_str_eq(fixture_answer(&fixture), "[][b][new york]");
+    cr_assert_eq(index_count(fixture.index, &scope), 1);
+    fixture_close(&fixture);
+}
+
+Test(index, refuses_bad_values) {
+    struct fixture fixture =
+        fixture_open("SCHEMA n NUMERIC p GEO v VECTOR FLAT 6 TYPE UINT8 DIM 2 DISTANCE_METRIC L2");
+    const char *bad[] = {"n=",   "n=nan",   "n= 1",   "n=1 ", "p=1",
+                         "p=1,", "p=181,0", "p=0,86", "v=abc"};
+    const char *good[] = {"n=+1", "n=1e3", "n=-inf", "p=1,2", "p=1, 2", "p=1 2", "v=ab"};
+    for (size_t i = 0; i < ARRAY_COUNT(bad); i++)
+        cr_expect_not_null(fixture_put(&fixture, "k", bad[i]), "%s", bad[i]);
+    for (size_t i = 0; i < ARRAY_COUNT(good); i++)
+        cr_expect_null(fixture_put(&fixture, "k", good[i]), "%s", good[i]);
+    fixture_close(&fixture);
+}
+
+Test(index, refuses_a_document_beyond_the_limits) {
+    struct fixture fixture = fixture_open("SCHEMA g TAG");
+    struct buffer *values = &fixture.answer;
+    buffer_append_text(values, "g=");
+    for (int64_t i = 0; i <= ANALYZER_TERMS_MAX; i++) {
+        buffer_append_i64(values, i);
+        buffer_append_u8(values, ',');
+    }
+    cr_assert_str_eq(fixture_put(&fixture, "k", fixture_answer(&fixture)),
+                     "The document has more than 1048576 different terms");
+    memset(buffer_reserve(values, ANALYZER_BYTES_MAX), 'x', ANALYZER_BYTES_MAX);
+    values->len = strlen("g=") + ANALYZER_BYTES_MAX + 1;
+    cr_assert_str_eq(fixture_put(&fixture, "k", fixture_answer(&fixture)),
+                     "The indexed values exceed 64 MB");
+    cr_assert_null(fixture_put(&fixture, "k", "g=small"));
+    fixture_close(&fixture);
+}

@@ -1,0 +1,185 @@
+/* The functions of index.h that only read. */
+#include <xxhash.h>
+
+#include "server/index/index.h"
+#include "server/index/store/contents.h"
+#include "server/index/vector/vector_index.h"
+
+const struct schema *index_schema(const struct index *index) {
+    return index->schema;
+}
+
+struct vector_index *index_vectors(const struct index *index, size_t field) {
+    return index->fields[field].vectors;
+}
+
+static bool describe(const struct index *index, uint32_t number, struct index_entry *out) {
+    if (number == NO_NUMBER) return false;
+    const struct document_row *row = documents_row(&index->documents, number);
+    struct document_details details = document_details(row);
+    *out = (struct index_entry){number, document_key(row), row->slot, details.expires_at_ms};
+    return true;
+}
+
+bool index_find(const struct index *index, struct bytes key, struct index_entry *out) {
+    return describe(index, documents_find(&index->documents, key), out);
+}
+
+bool index_next(const struct index *index, uint32_t from, struct index_entry *out) {
+    return describe(index, name_table_next(&index->documents.rows, from), out);
+}
+
+void index_each_stale(const struct index *index, int64_t now_ms,
+                      bool (*visit)(void *arg, struct bytes key), void *arg) {
+    struct ordered_cursor cursor;
+    ordered_set_seek(&index->expiries, &(struct range_entry){0}, &cursor);
+    for (; cursor.item != NULL; ordered_cursor_next(&cursor)) {
+        const struct range_entry *entry = (const struct range_entry *)cursor.item;
+        if ((int64_t)entry->key > now_ms) return;
+        if (!visit(arg, document_key(documents_row(&index->documents, entry->document)))) return;
+    }
+}
+
+bool index_keeps_value(const struct schema_field *field) {
+    return field->type == FIELD_NUMERIC ||
+           (field->type != FIELD_VECTOR && (field->flags & FIELD_SORTABLE));
+}
+
+struct index_value index_value(const struct index *index, uint32_t number, size_t field) {
+    struct bytes body = document_body(documents_row(&index->documents, number));
+    if (index->schema->fields[field].type != FIELD_NUMERIC) {
+        struct bytes text = section_seek(&body, field, SECTION_SORT_TEXT);
+        return (struct index_value){.kind = text.data != NULL ? INDEX_TEXT : INDEX_NO_VALUE,
+                                    .text = text};
+    }
+    struct bytes keys = section_seek(&body, field, SECTION_NUMBERS);
+    uint64_t key;
+    if (!number_key_next(&keys, &key)) return (struct index_value){.kind = INDEX_NO_VALUE};
+    return (struct index_value){.kind = INDEX_NUMBER, .number = number_of_key(key)};
+}
+
+uint64_t index_count(const struct index *index, const struct index_scope *scope) {
+    const struct documents *documents = &index->documents;
+    struct index_scope simple = documents_simplify_scope(documents, scope);
+    if (scope_shows_all(&simple)) return documents->rows.count;
+    uint64_t count = 0;
+    for (uint32_t page = 0; page < documents_page_count(documents); page++) {
+        struct page_bits bits;
+        documents_of_page(documents, page, &bits);
+        documents_keep_visible(documents, page, &simple, &bits);
+        count += page_count(&bits);
+    }
+    return count;
+}
+
+static bool is_in_scope(const struct index *index, uint32_t term, const struct index_scope *scope) {
+    struct posting_cursor cursor = posting_cursor_open(dictionary_term(&index->dictionary, term));
+    for (; cursor.posting.document != NO_NUMBER; posting_cursor_next(&cursor))
+        if (documents_is_visible(&index->documents, cursor.posting.document, scope)) return true;
+    return false;
+}
+
+void index_visit_tags(const struct index *index, size_t field, const struct index_scope *scope,
+                      struct bytes from, bool (*visit)(void *arg, struct bytes tag), void *arg) {
+    const struct dictionary *dictionary = &index->dictionary;
+    struct buffer first = {0};
+    varint_append(&first, TERMS_TAGS + field);
+    buffer_append_bytes(&first, from);
+    struct bytes prefix = bytes_of(first.data, first.len - from.len);
+    struct ordered_cursor cursor;
+    dictionary_seek(dictionary, buffer_view(&first), &cursor);
+    for (uint32_t term; (term = dictionary_next(dictionary, &cursor, prefix)) != NO_NUMBER;) {
+        if (!is_in_scope(index, term, scope)) continue;
+        if (!visit(arg, term_name_text(dictionary_name(dictionary, term)))) break;
+    }
+    buffer_deinit(&first);
+}
+
+struct index_info index_info(const struct index *index) {
+    struct index_info info = {
+        .document_count = index->documents.rows.count,
+        .number_end = name_table_end(&index->documents.rows),
+        .word_count = index->dictionary.word_count,
+        .posting_count = index->dictionary.posting_count,
+        .total_length = index->documents.total_length,
+        .document_bytes = index->documents.bytes + index->documents.rows.bytes +
+                          ordered_set_bytes(&index->expiries),
+        .term_bytes = dictionary_bytes(&index->dictionary),
+    };
+    while (info.number_end > 0 &&
+           !name_table_has(&index->documents.rows, (uint32_t)info.number_end - 1))
+        info.number_end--;
+    for (size_t i = 0; i < index->schema->field_count; i++) {
+        const struct field_contents *field = &index->fields[i];
+        info.posting_count += ordered_set_count(&field->range);
+        info.range_bytes += ordered_set_bytes(&field->range);
+        if (field->vectors != NULL) info.vector_bytes += vector_index_bytes(field->vectors);
+    }
+    info.total_bytes = info.document_bytes + info.term_bytes + info.range_bytes + info.vector_bytes;
+    return info;
+}
+
+/* -- The digest is a sum of hashes, which have names in place of the numbers that depend on history. -- */
+
+static uint64_t mix_bytes(uint64_t hash, struct bytes bytes) {
+    return XXH3_64bits_withSeed(bytes.data, bytes.len, hash);
+}
+
+static uint64_t mix(uint64_t hash, uint64_t value) {
+    return mix_bytes(hash, bytes_of(&value, sizeof(value)));
+}
+
+static uint64_t mix_key(uint64_t hash, const struct index *index, uint32_t number) {
+    return mix_bytes(hash, document_key(documents_row(&index->documents, number)));
+}
+
+static uint64_t digest_document(const struct index *index, uint32_t number) {
+    const struct document_row *row = documents_row(&index->documents, number);
+    struct document_details details = document_details(row);
+    uint64_t hash = mix(mix_key(row->length, index, number), (uint64_t)details.expires_at_ms);
+    hash = mix_bytes(hash, bytes_of(&details.score, sizeof(details.score)));
+    struct bytes body = document_body(row);
+    for (struct section section; section_next(&body, &section);) {
+        bool has_tokens = section.kind == SECTION_WORDS || section.kind == SECTION_TAGS;
+        for (struct token token; has_tokens && token_next(&section.contents, &token);)
+            hash = mix_bytes(hash, dictionary_name(&index->dictionary, token.term));
+        hash = mix_bytes(mix(hash, section.field), section.contents);
+    }
+    return hash;
+}
+
+static uint64_t digest_term(const struct index *index, const struct term *term) {
+    uint64_t hash = mix_bytes(term_head(term)->count, item_name(term));
+    uint64_t sum = hash;
+    struct posting_cursor cursor = posting_cursor_open(term);
+    for (const struct posting *at = &cursor.posting; at->document != NO_NUMBER;
+         posting_cursor_next(&cursor))
+        sum += mix_key(mix(hash, (uint64_t)at->frequency << 32 | at->fields), index, at->document);
+    return sum;
+}
+
+static uint64_t digest_field(const struct index *index, size_t position) {
+    const struct field_contents *field = &index->fields[position];
+    if (field->vectors != NULL) return mix(position, vector_index_count(field->vectors));
+    uint64_t sum = 0;
+    struct ordered_cursor cursor;
+    ordered_set_seek(&field->range, &(struct range_entry){0}, &cursor);
+    for (; cursor.item != NULL; ordered_cursor_next(&cursor)) {
+        const struct range_entry *entry = (const struct range_entry *)cursor.item;
+        sum += mix_key(mix(position, entry->key), index, entry->document);
+    }
+    return sum;
+}
+
+uint64_t index_digest(const struct index *index) {
+    uint64_t sum = index->documents.total_length;
+    NAME_TABLE_FOR_EACH (number, &index->documents.rows) {
+        sum += digest_document(index, number);
+    }
+    NAME_TABLE_FOR_EACH (number, &index->dictionary.terms) {
+        sum += digest_term(index, name_table_entry(&index->dictionary.terms, number)->item);
+    }
+    for (size_t i = 0; i < index->schema->field_count; i++)
+        sum += digest_field(index, i);
+    return sum;
+}

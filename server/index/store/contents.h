@@ -1,0 +1,33 @@
+/* What an index consists of. Only this library reads it.
+ *
+ * A stored body lists exactly the postings and the range entries of its document. A change compares the
+ * old body with the new one, so it needs no old values from the keyspace.
+ */
+#pragma once
+
+#include "server/index/store/dictionary.h"
+#include "server/index/store/documents.h"
+
+/* Ordered by key, and then by document. */
+struct __attribute__((packed)) range_entry {
+    uint64_t key; /* As in SECTION_NUMBERS. */
+    uint32_t document;
+};
+
+struct field_contents {
+    struct ordered_set range;     /* NUMERIC and GEO: of struct range_entry. */
+    struct vector_index *vectors; /* VECTOR */
+};
+
+struct index {
+    const struct schema *schema;
+    struct documents documents;
+    struct dictionary dictionary;
+    struct field_contents *fields;
+    struct ordered_set expiries; /* Of struct range_entry, whose keys are times. */
+
+    /* Scratch memory of index_put. */
+    struct buffer term_numbers;
+    struct buffer tokens;
+    struct buffer body;
+};

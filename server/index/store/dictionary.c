@@ -1,0 +1,97 @@
+#include "server/index/store/dictionary.h"
+
+#include "server/index/text/document.h"
+
+enum {
+    COMPACTED_TERMS_MAX =
+        1024, // In one step. Terms without blocks spend nothing of the mover's budget.
+    PREFETCHED_TERMS = 4,
+};
+
+struct wanted_name {
+    const struct dictionary *dictionary;
+    struct bytes name;
+};
+
+static int compare_names(const void *arg, const void *item) {
+    const struct wanted_name *wanted = arg;
+    return bytes_compare(wanted->name,
+                         dictionary_name(wanted->dictionary, *(const uint32_t *)item));
+}
+
+void dictionary_init(struct dictionary *dictionary, uint64_t seed) {
+    *dictionary = (struct dictionary){
+        .terms = {.entry_size = sizeof(struct name_entry), .seed = seed},
+        .order = {.item_size = sizeof(uint32_t), .compare = compare_names},
+    };
+}
+
+static void free_term(void *term) {
+    size_t unused_total = SIZE_MAX;
+    term_destroy(term, &unused_total);
+}
+
+void dictionary_deinit(struct dictionary *dictionary) {
+    name_table_deinit(&dictionary->terms, free_term);
+    ordered_set_deinit(&dictionary->order);
+}
+
+uint32_t dictionary_find(const struct dictionary *dictionary, struct bytes name) {
+    return name_table_find(&dictionary->terms, name, name_table_hash(&dictionary->terms, name));
+}
+
+uint32_t dictionary_intern(struct dictionary *dictionary, struct bytes name) {
+    uint32_t hash = name_table_hash(&dictionary->terms, name);
+    uint32_t number = name_table_find(&dictionary->terms, name, hash);
+    if (number != NO_NUMBER) return number;
+    number = name_table_add(&dictionary->terms, term_create(name, &dictionary->term_bytes), hash);
+    ordered_set_add(&dictionary->order, &(struct wanted_name){dictionary, name}, &number);
+    dictionary->word_count += term_name_is_text(name);
+    return number;
+}
+
+void dictionary_set_posting(struct dictionary *dictionary, uint32_t number,
+                            struct posting posting) {
+    struct name_entry *entry = name_table_entry(&dictionary->terms, number);
+    dictionary->posting_count -= term_head(entry->item)->count;
+    struct term *term = entry->item =
+        term_set_posting(entry->item, posting, &dictionary->term_bytes);
+    dictionary->posting_count += term_head(term)->count;
+    if (term_head(term)->count > 0) return;
+
+    dictionary->word_count -= term_name_is_text(item_name(term));
+    ordered_set_remove(&dictionary->order, &(struct wanted_name){dictionary, item_name(term)});
+    name_table_remove(&dictionary->terms, number);
+    term_destroy(term, &dictionary->term_bytes);
+}
+
+void dictionary_seek(const struct dictionary *dictionary, struct bytes name,
+                     struct ordered_cursor *out) {
+    ordered_set_seek(&dictionary->order, &(struct wanted_name){dictionary, name}, out);
+}
+
+uint32_t dictionary_next(const struct dictionary *dictionary, struct ordered_cursor *cursor,
+                         struct bytes prefix) {
+    const uint32_t *numbers = (const uint32_t *)cursor->item;
+    if (numbers == NULL) return NO_NUMBER;
+    if ((const uint32_t *)cursor->leaf_end - numbers > PREFETCHED_TERMS)
+        PREFETCH(name_table_entry(&dictionary->terms, numbers[PREFETCHED_TERMS])->item);
+    if (!term_name_starts_with(dictionary_name(dictionary, numbers[0]), prefix)) return NO_NUMBER;
+    ordered_cursor_next(cursor);
+    return numbers[0];
+}
+
+size_t dictionary_bytes(const struct dictionary *dictionary) {
+    return dictionary->terms.bytes + dictionary->term_bytes + ordered_set_bytes(&dictionary->order);
+}
+
+bool dictionary_compact_blocks(struct dictionary *dictionary, uint64_t *inout_number,
+                               struct mem_mover *mover) {
+    for (unsigned i = 0; i < COMPACTED_TERMS_MAX; i++, ++*inout_number) {
+        if (*inout_number >= name_table_end(&dictionary->terms)) return true;
+        struct term *term = dictionary_term(dictionary, (uint32_t)*inout_number);
+        if (term != NULL && !term_compact_blocks(term, &dictionary->compacted_blocks, mover)) break;
+        dictionary->compacted_blocks = 0;
+    }
+    return false;
+}

@@ -1,0 +1,52 @@
+/* All terms of an index: by name, by number, and in the order of their names. A term goes with its last
+ * posting, and another term may get its number. */
+#pragma once
+
+#include "server/index/store/ordered_set.h"
+#include "server/index/store/postings.h"
+
+struct dictionary {
+    struct name_table terms;
+    struct ordered_set order; /* Of their numbers. */
+    uint64_t word_count;      /* Of words and stems. */
+    uint64_t posting_count;
+    size_t term_bytes;
+    uint32_t compacted_blocks; /* Of the term at which defragmentation stopped. */
+};
+
+void dictionary_init(struct dictionary *dictionary, uint64_t seed);
+void dictionary_deinit(struct dictionary *dictionary);
+
+uint32_t dictionary_find(const struct dictionary *dictionary,
+                         struct bytes name); /* Or NO_NUMBER. */
+
+/* NULL if no term has the number. */
+static inline struct term *dictionary_term(const struct dictionary *dictionary, uint32_t number) {
+    if (!name_table_has(&dictionary->terms, number)) return NULL;
+    return name_table_entry(&dictionary->terms, number)->item;
+}
+
+/* Of a number in use. */
+static inline struct bytes dictionary_name(const struct dictionary *dictionary, uint32_t number) {
+    return item_name(name_table_entry(&dictionary->terms, number)->item);
+}
+
+/* Finds or adds a term. The caller must give a new one a posting. */
+uint32_t dictionary_intern(struct dictionary *dictionary, struct bytes name);
+
+/* As term_set_posting. */
+void dictionary_set_posting(struct dictionary *dictionary, uint32_t number, struct posting posting);
+
+/* Goes to the first term whose name is not below `name`. */
+void dictionary_seek(const struct dictionary *dictionary, struct bytes name,
+                     struct ordered_cursor *out);
+
+/* Takes the cursor's term if its name has the prefix. Otherwise returns NO_NUMBER. */
+uint32_t dictionary_next(const struct dictionary *dictionary, struct ordered_cursor *cursor,
+                         struct bytes prefix);
+
+size_t dictionary_bytes(const struct dictionary *dictionary);
+
+/* Defragments the blocks of the terms from the number on. Returns true at the end. */
+bool dictionary_compact_blocks(struct dictionary *dictionary, uint64_t *inout_number,
+                               struct mem_mover *mover);

@@ -1,0 +1,157 @@
+#include "server/index/store/ordered_set.h"
+
+#include <string.h>
+
+#include "server/index/store/counted.h"
+
+enum { LEAF_ITEMS_MAX = 128, LEAF_ITEMS_LOW = LEAF_ITEMS_MAX / 4 };
+
+/* Where an item is, or belongs. */
+struct spot {
+    uint8_t *leaf;
+    uint32_t count; /* Of the leaf's items. */
+    uint32_t offset;
+    bool is_found;
+};
+
+struct probe {
+    const struct ordered_set *set;
+    const void *wanted;
+};
+
+void ordered_set_deinit(struct ordered_set *set) {
+    leaf_tree_destroy(set->tree, mem_free);
+    set->tree = NULL;
+    set->leaf_bytes = 0;
+}
+
+/* A leaf's key is a copy of its first item. */
+static struct leaf_key key_of(const struct ordered_set *set, const void *item) {
+    struct leaf_key key = {0};
+    memcpy(&key, item, set->item_size);
+    return key;
+}
+
+static int compare_with_key(const void *arg, const struct leaf_key *key) {
+    const struct probe *probe = arg;
+    return probe->set->compare(probe->wanted, key);
+}
+
+static struct spot locate(const struct ordered_set *set, const void *wanted,
+                          struct leaf_place *out) {
+    leaf_tree_find(set->tree, compare_with_key, &(struct probe){set, wanted}, out);
+    struct spot spot = {.leaf = leaf_place_leaf(out), .count = leaf_place_count(out)};
+    for (uint32_t end = spot.count; spot.offset < end;) {
+        uint32_t middle = (spot.offset + end) / 2;
+        int order = set->compare(wanted, spot.leaf + middle * set->item_size);
+        spot.is_found |= order == 0;
+        spot.offset = order > 0 ? middle + 1 : spot.offset;
+        end = order > 0 ? end : middle;
+    }
+    return spot;
+}
+
+static uint8_t *resize_leaf(struct ordered_set *set, struct leaf_place *place, uint32_t count) {
+    uint8_t *leaf =
+        counted_resize(&set->leaf_bytes, leaf_place_leaf(place),
+                       leaf_place_count(place) * set->item_size, count * set->item_size);
+    leaf_tree_set_leaf(place, leaf);
+    leaf_tree_set_count(set->tree, place, count);
+    return leaf;
+}
+
+static void *copy_items(struct ordered_set *set, const void *items, uint32_t count) {
+    size_t size = count * set->item_size;
+    return memcpy(counted_resize(&set->leaf_bytes, NULL, 0, size), items, size);
+}
+
+static void split_leaf(struct ordered_set *set, struct leaf_place *place) {
+    const uint32_t half = LEAF_ITEMS_MAX / 2;
+    void *upper = copy_items(set, (uint8_t *)leaf_place_leaf(place) + half * set->item_size, half);
+    resize_leaf(set, place, half);
+    leaf_tree_insert_after(set->tree, place, upper, half, key_of(set, upper));
+}
+
+void ordered_set_add(struct ordered_set *set, const void *wanted, const void *item) {
+    if (set->tree == NULL) {
+        set->tree = leaf_tree_create(true);
+        leaf_tree_insert_after(set->tree, &(struct leaf_place){0}, copy_items(set, item, 1), 1,
+                               key_of(set, item));
+        return;
+    }
+    struct leaf_place place;
+    struct spot spot = locate(set, wanted, &place);
+    if (spot.is_found) return;
+    uint8_t *at = resize_leaf(set, &place, spot.count + 1) + spot.offset * set->item_size;
+    memmove(at + set->item_size, at, (spot.count - spot.offset) * set->item_size);
+    memcpy(at, item, set->item_size);
+    if (spot.offset == 0) leaf_tree_set_key(&place, key_of(set, item));
+    if (spot.count + 1 == LEAF_ITEMS_MAX) split_leaf(set, &place);
+}
+
+static void drop_leaf(struct ordered_set *set, struct leaf_place *place) {
+    counted_free(&set->leaf_bytes, leaf_place_leaf(place),
+                 leaf_place_count(place) * set->item_size);
+    leaf_tree_remove(set->tree, place);
+    if (leaf_tree_count(set->tree) == 0) ordered_set_deinit(set);
+}
+
+static void merge_with_next(struct ordered_set *set, struct leaf_place *place) {
+    struct leaf_place next = *place;
+    if (!leaf_place_next(&next)) return;
+    uint32_t count = leaf_place_count(place);
+    uint32_t more = leaf_place_count(&next);
+    if (count + more > LEAF_ITEMS_MAX - LEAF_ITEMS_LOW) return;
+    uint8_t *leaf = resize_leaf(set, place, count + more);
+    leaf_place_next(place);
+    memcpy(leaf + count * set->item_size, leaf_place_leaf(place), more * set->item_size);
+    drop_leaf(set, place);
+}
+
+void ordered_set_remove(struct ordered_set *set, const void *wanted) {
+    if (set->tree == NULL) return;
+    struct leaf_place place;
+    struct spot spot = locate(set, wanted, &place);
+    if (!spot.is_found) return;
+    if (spot.count == 1) {
+        drop_leaf(set, &place);
+        return;
+    }
+    uint8_t *at = spot.leaf + spot.offset * set->item_size;
+    memmove(at, at + set->item_size, (spot.count - spot.offset - 1) * set->item_size);
+    uint8_t *leaf = resize_leaf(set, &place, spot.count - 1);
+    if (spot.offset == 0) leaf_tree_set_key(&place, key_of(set, leaf));
+    if (spot.count <= LEAF_ITEMS_LOW) merge_with_next(set, &place);
+}
+
+uint64_t ordered_set_count(const struct ordered_set *set) {
+    return set->tree != NULL ? leaf_tree_count(set->tree) : 0;
+}
+
+size_t ordered_set_bytes(const struct ordered_set *set) {
+    return set->tree != NULL ? set->leaf_bytes + leaf_tree_memory_used(set->tree) : 0;
+}
+
+bool ordered_set_compact(struct ordered_set *set, uint64_t *inout_rank, struct mem_mover *mover) {
+    return set->tree == NULL || leaf_tree_compact_leaves(set->tree, inout_rank, mover, NULL);
+}
+
+void ordered_cursor_next_leaf(struct ordered_cursor *cursor) {
+    cursor->item = NULL;
+    if (!leaf_place_next(&cursor->place)) return;
+    cursor->item = leaf_place_leaf(&cursor->place);
+    cursor->leaf_end = cursor->item + leaf_place_count(&cursor->place) * cursor->item_size;
+}
+
+uint64_t ordered_set_seek(const struct ordered_set *set, const void *wanted,
+                          struct ordered_cursor *out) {
+    out->item = NULL;
+    if (set->tree == NULL) return 0;
+    struct spot spot = locate(set, wanted, &out->place);
+    uint64_t rank = leaf_place_rank(&out->place) + spot.offset;
+    out->item_size = set->item_size;
+    out->item = spot.leaf + spot.offset * set->item_size;
+    out->leaf_end = spot.leaf + spot.count * set->item_size;
+    if (spot.offset == spot.count) ordered_cursor_next_leaf(out);
+    return rank;
+}

@@ -1,0 +1,287 @@
+#include "server/index/store/postings.h"
+
+#include "server/index/store/counted.h"
+
+enum {
+    POSTING_BYTES_MAX = 15,
+    INLINE_BYTES_MAX = 63,
+    BLOCK_BYTES_MAX = 128,
+    // The two limits for shrinking are lower, so that one posting can't change the layout back and forth.
+    INLINE_AGAIN_BYTES = 40,
+    MERGED_BYTES_MAX = 96,
+};
+
+struct __attribute__((packed)) block_list {
+    struct posting_block *blocks;
+    uint32_t count;
+};
+
+/* A run that is being written. */
+struct draft {
+    size_t size;
+    uint32_t last;
+    uint8_t run[BLOCK_BYTES_MAX + 2 * POSTING_BYTES_MAX];
+};
+
+/* -- Runs -- */
+
+static void draft_add(struct draft *draft, struct posting posting) {
+    uint64_t gap = posting.document - draft->last;
+    bool is_short = posting.frequency == 1 &&
+                    (posting.fields == 1 || posting.fields == 2 || posting.fields == 4);
+    uint8_t *end = draft->run + draft->size;
+    end = varint_put(end, gap * 4 + (is_short ? posting.fields / 2 : POSTING_FORM_FULL));
+    if (!is_short) end = varint_put(varint_put(end, posting.frequency), posting.fields);
+    draft->size = (size_t)(end - draft->run);
+    draft->last = posting.document;
+}
+
+/* Begins with the postings of a run up to `end`, of which the last is for the document `last`. */
+static void draft_begin(struct draft *draft, const uint8_t *run, const uint8_t *end,
+                        uint32_t last) {
+    draft->size = (size_t)(end - run);
+    draft->last = last;
+    bytes_put(draft->run, bytes_of(run, draft->size));
+}
+
+/* Adds a block's postings from `at` on, where they follow the document `before`. Only the first gap changes. */
+static void draft_add_rest(struct draft *draft, const struct posting_block *block,
+                           const uint8_t *at, uint32_t before) {
+    const uint8_t *end = block->run + block->size;
+    if (at == end) return;
+    struct posting first = {.document = before};
+    posting_read(&at, &first);
+    draft_add(draft, first);
+    bytes_put(draft->run + draft->size, bytes_of(at, (size_t)(end - at)));
+    draft->size += (size_t)(end - at);
+    draft->last = block->last;
+}
+
+/* Skips the postings below a document. `*inout_before` is the document of the posting before `at`. */
+static const uint8_t *skip_below(const uint8_t *at, const uint8_t *end, uint32_t document,
+                                 uint32_t *inout_before) {
+    uint32_t before = *inout_before;
+    while (at < end) {
+        const uint8_t *next = at;
+        struct posting posting = {.document = before};
+        posting_read(&next, &posting);
+        if (posting.document >= document) break;
+        before = posting.document;
+        at = next;
+    }
+    *inout_before = before;
+    return at;
+}
+
+/* Drafts the block with one posting changed. Returns by how much the number of postings changes. */
+static int draft_change(struct draft *draft, const struct posting_block *block,
+                        struct posting change) {
+    const uint8_t *end = block->run + block->size;
+    bool is_last = change.document > block->last;
+    uint32_t before = is_last ? block->last : 0;
+    const uint8_t *at = is_last ? end : skip_below(block->run, end, change.document, &before);
+    draft_begin(draft, block->run, at, before);
+    if (change.frequency > 0) draft_add(draft, change);
+    const uint8_t *rest = skip_below(at, end, change.document + 1, &before);
+    draft_add_rest(draft, block, rest, before);
+    return (change.frequency > 0) - (rest != at);
+}
+
+/* -- Blocks -- */
+
+/* The first block that ends at or after the document, or else the last one. */
+static uint32_t find_block(const struct posting_block *blocks, uint32_t count, uint32_t document) {
+    uint32_t first = 0;
+    while (count > 1) {
+        uint32_t half = count / 2;
+        first += blocks[first + half - 1].last < document ? half : 0;
+        count -= half;
+    }
+    return first;
+}
+
+static void store_block(struct posting_block *block, const struct draft *draft, size_t *bytes) {
+    block->run = counted_resize(bytes, block->run, block->size, draft->size);
+    block->size = (uint32_t)draft->size;
+    block->last = draft->last;
+    memcpy(block->run, draft->run, draft->size);
+}
+
+static void set_block_count(struct block_list *list, uint32_t count, size_t *bytes) {
+    list->blocks = counted_resize(bytes, list->blocks, list->count * sizeof(*list->blocks),
+                                  count * sizeof(*list->blocks));
+    list->count = count;
+}
+
+static void insert_block(struct block_list *list, uint32_t position, const struct draft *draft,
+                         size_t *bytes) {
+    set_block_count(list, list->count + 1, bytes);
+    struct posting_block *block = &list->blocks[position];
+    memmove(block + 1, block, (list->count - 1 - position) * sizeof(*block));
+    *block = (struct posting_block){0};
+    store_block(block, draft, bytes);
+}
+
+static void remove_block(struct block_list *list, uint32_t position, size_t *bytes) {
+    struct posting_block *block = &list->blocks[position];
+    counted_free(bytes, block->run, block->size);
+    memmove(block, block + 1, (list->count - 1 - position) * sizeof(*block));
+    set_block_count(list, list->count - 1, bytes);
+}
+
+/* Stores a draft as two blocks, of which the first has at least `lower_size` bytes. */
+static void split_block(struct block_list *list, uint32_t position, struct draft *draft,
+                        size_t lower_size, size_t *bytes) {
+    const uint8_t *at = draft->run;
+    struct posting posting = {0};
+    while (at < draft->run + lower_size)
+        posting_read(&at, &posting);
+    struct posting_block whole = {draft->run, (uint32_t)draft->size, draft->last};
+    struct draft upper = {0};
+    draft_add_rest(&upper, &whole, at, posting.document);
+    draft->size = (size_t)(at - draft->run);
+    draft->last = posting.document;
+    store_block(&list->blocks[position], draft, bytes);
+    insert_block(list, position + 1, &upper, bytes);
+}
+
+static void merge_if_small(struct block_list *list, uint32_t position, size_t *bytes) {
+    if (position + 1 >= list->count) return;
+    struct posting_block *lower = &list->blocks[position];
+    const struct posting_block *upper = lower + 1;
+    if (lower->size + upper->size > MERGED_BYTES_MAX) return;
+    struct draft draft;
+    draft_begin(&draft, lower->run, lower->run + lower->size, lower->last);
+    draft_add_rest(&draft, upper, upper->run, 0);
+    store_block(lower, &draft, bytes);
+    remove_block(list, position + 1, bytes);
+}
+
+static int change_blocks(struct block_list *list, struct posting change, size_t *bytes) {
+    bool is_append = change.document > list->blocks[list->count - 1].last;
+    uint32_t position =
+        is_append ? list->count - 1 : find_block(list->blocks, list->count, change.document);
+    struct posting_block *block = &list->blocks[position];
+    struct draft draft;
+    int growth = draft_change(&draft, block, change);
+    if (draft.size > BLOCK_BYTES_MAX) {
+        // A growing index only appends, and would leave all blocks half empty.
+        split_block(list, position, &draft, is_append ? block->size : draft.size / 2, bytes);
+    } else if (draft.size == 0) {
+        remove_block(list, position, bytes);
+    } else {
+        store_block(block, &draft, bytes);
+        if (growth < 0) merge_if_small(list, position, bytes);
+        if (growth < 0 && position > 0) merge_if_small(list, position - 1, bytes);
+    }
+    return growth;
+}
+
+/* -- Terms -- */
+
+static struct block_list *list_of(const struct term *term) {
+    struct term_head *head = term_head(term);
+    return head->has_blocks ? (struct block_list *)head->data : NULL;
+}
+
+static size_t data_offset(const struct term *term) {
+    return (size_t)(term_head(term)->data - (const uint8_t *)term);
+}
+
+static struct term *store_data(struct term *term, struct bytes data, size_t *bytes) {
+    size_t offset = data_offset(term);
+    term = counted_resize(bytes, term, offset + term_head(term)->size, offset + data.len);
+    term_head(term)->size = data.len & INLINE_BYTES_MAX;
+    bytes_put(term_head(term)->data, data);
+    return term;
+}
+
+struct term *term_create(struct bytes name, size_t *bytes) {
+    void *term =
+        counted_resize(bytes, NULL, 0, varint_size(name.len) + name.len + sizeof(struct term_head));
+    memset(varint_put_bytes(term, name), 0, sizeof(struct term_head));
+    return term;
+}
+
+void term_destroy(struct term *term, size_t *bytes) {
+    struct block_list *list = list_of(term);
+    if (list != NULL) {
+        for (uint32_t i = 0; i < list->count; i++)
+            counted_free(bytes, list->blocks[i].run, list->blocks[i].size);
+        set_block_count(list, 0, bytes);
+    }
+    counted_free(bytes, term, data_offset(term) + term_head(term)->size);
+}
+
+static struct term *change_inline(struct term *term, struct posting change, size_t *bytes) {
+    struct term_head *head = term_head(term);
+    struct draft draft;
+    // An inline run does not know its last document.
+    head->count +=
+        draft_change(&draft, &(struct posting_block){head->data, head->size, NO_NUMBER}, change);
+    if (draft.size <= INLINE_BYTES_MAX)
+        return store_data(term, bytes_of(draft.run, draft.size), bytes);
+
+    draft.last = 0;
+    skip_below(draft.run, draft.run + draft.size, NO_NUMBER, &draft.last);
+    struct block_list list = {0};
+    insert_block(&list, 0, &draft, bytes);
+    head->has_blocks = true;
+    return store_data(term, bytes_of(&list, sizeof(list)), bytes);
+}
+
+struct term *term_set_posting(struct term *term, struct posting posting, size_t *bytes) {
+    struct term_head *head = term_head(term);
+    if (!head->has_blocks) return change_inline(term, posting, bytes);
+    head->count += change_blocks((struct block_list *)head->data, posting, bytes);
+
+    struct block_list list = *(struct block_list *)head->data;
+    if (list.count != 1 || list.blocks[0].size > INLINE_AGAIN_BYTES) return term;
+    head->has_blocks = false;
+    term = store_data(term, bytes_of(list.blocks[0].run, list.blocks[0].size), bytes);
+    remove_block(&list, 0, bytes);
+    return term;
+}
+
+bool term_compact_blocks(struct term *term, uint32_t *inout_block, struct mem_mover *mover) {
+    struct block_list *list = list_of(term);
+    if (list == NULL) return true;
+    for (; *inout_block < list->count; ++*inout_block) {
+        if (mem_mover_is_spent(mover)) return false;
+        struct posting_block *block = &list->blocks[*inout_block];
+        block->run = mem_mover_compact(mover, block->run);
+    }
+    list->blocks = mem_mover_compact(mover, list->blocks);
+    return true;
+}
+
+/* -- Cursors -- */
+
+struct posting_cursor posting_cursor_open(const struct term *term) {
+    struct posting_cursor cursor = {0};
+    const struct block_list *list = term != NULL ? list_of(term) : NULL;
+    if (list != NULL) {
+        cursor.block = list->blocks;
+        cursor.blocks_left = list->count - 1;
+        posting_cursor_skip_blocks(&cursor, 0);
+    } else if (term != NULL) {
+        cursor.at = term_head(term)->data;
+        cursor.end = cursor.at + term_head(term)->size;
+    }
+    posting_cursor_next(&cursor);
+    return cursor;
+}
+
+void posting_cursor_seek(struct posting_cursor *cursor, uint32_t document) {
+    if (cursor->posting.document >= document) return;
+    if (cursor->blocks_left > 0 && cursor->block->last < document) {
+        // Most seeks are short, so the search first doubles its reach.
+        uint32_t reach = 1;
+        while (reach < cursor->blocks_left && cursor->block[reach].last < document)
+            reach *= 2;
+        if (reach > cursor->blocks_left) reach = cursor->blocks_left;
+        posting_cursor_skip_blocks(cursor, 1 + find_block(cursor->block + 1, reach, document));
+    }
+    cursor->at = skip_below(cursor->at, cursor->end, document, &cursor->posting.document);
+    posting_cursor_next(cursor);
+}

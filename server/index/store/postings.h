@@ -1,0 +1,97 @@
+/* A term with its postings: the documents that have it, by ascending number.
+ *
+ * A *run* is a sequence of postings, each coded as
+ *
+ *     varint (gap to the document before * 4 + form) [varint frequency, varint fields]
+ *
+ * The forms 0 to 2 mean "once, in that field", and only form 3 has the part in brackets. Most terms are
+ * rare, and their one run follows their name in the same allocation. The others have an array of blocks
+ * of at most 128 bytes. So a change or a seek is a binary search and a scan of one block.
+ */
+#pragma once
+
+#include "server/index/store/name_table.h"
+
+struct term; /* An item of a name table. */
+
+struct posting {
+    uint32_t document;
+    uint32_t frequency;
+    uint32_t fields;
+};
+
+struct posting_block {
+    uint8_t *run;
+    uint32_t size;
+    uint32_t last; /* Its last document. */
+};
+
+/* Follows the term's name. */
+struct __attribute__((packed)) term_head {
+    uint32_t count;   /* Of postings. */
+    uint8_t size : 6; /* Of `data`. */
+    uint8_t has_blocks : 1;
+    uint8_t is_marked : 1; /* For the writer's own use within one change. */
+    uint8_t data[];        /* A run, or where the blocks are. */
+};
+
+static inline struct term_head *term_head(const struct term *term) {
+    return item_tail(term);
+}
+
+/* `bytes` is the sum of the memory of all terms. */
+struct term *term_create(struct bytes name, size_t *bytes);
+void term_destroy(struct term *term, size_t *bytes);
+
+/* Adds or replaces a document's posting, or removes it if the frequency is 0. The term may move. */
+MUST_USE struct term *term_set_posting(struct term *term, struct posting posting, size_t *bytes);
+
+/* Defragments the blocks from `*inout_block` on. Returns true at the end. */
+bool term_compact_blocks(struct term *term, uint32_t *inout_block, struct mem_mover *mover);
+
+/* Valid until the term changes. */
+struct posting_cursor {
+    struct posting posting; /* After the last one, its document is NO_NUMBER. */
+    uint32_t blocks_left;   /* After `block`. */
+    const struct posting_block *block;
+    const uint8_t *at;
+    const uint8_t *end;
+};
+
+enum { POSTING_FORM_FULL = 3 };
+
+/* Replaces a posting by the one that follows it at `*at`. */
+static ALWAYS_INLINE void posting_read(const uint8_t **at, struct posting *posting) {
+    uint64_t code = varint_read(at);
+    posting->document += (uint32_t)(code / 4);
+    posting->frequency = 1;
+    posting->fields = 1u << code % 4;
+    if (code % 4 != POSTING_FORM_FULL) return;
+    posting->frequency = (uint32_t)varint_read(at);
+    posting->fields = (uint32_t)varint_read(at);
+}
+
+static ALWAYS_INLINE void posting_cursor_skip_blocks(struct posting_cursor *cursor,
+                                                     uint32_t count) {
+    cursor->block += count;
+    cursor->blocks_left -= count;
+    cursor->at = cursor->block->run;
+    cursor->end = cursor->at + cursor->block->size;
+    cursor->posting.document = 0;
+    if (cursor->blocks_left > 0) PREFETCH(cursor->block[1].run);
+}
+
+static ALWAYS_INLINE void posting_cursor_next(struct posting_cursor *cursor) {
+    if (UNLIKELY(cursor->at == cursor->end)) {
+        cursor->posting.document = NO_NUMBER;
+        if (cursor->blocks_left == 0) return;
+        posting_cursor_skip_blocks(cursor, 1);
+    }
+    posting_read(&cursor->at, &cursor->posting);
+}
+
+/* At the first posting. A null term has none. */
+struct posting_cursor posting_cursor_open(const struct term *term);
+
+/* Goes forward to the first posting at or after the document. */
+void posting_cursor_seek(struct posting_cursor *cursor, uint32_t document);
