@@ -9,6 +9,7 @@
 #include "server/base/ledger.h"
 #include "server/base/log.h"
 #include "server/base/mem.h"
+#include "server/base/minmax.h"
 #include "server/base/number.h"
 #include "server/base/pressure/pressure.h"
 #include "server/cluster/confirmation.h"
@@ -30,6 +31,7 @@ enum {
     AHEAD_BYTES = 2 << 20,  /* What the walk may queue for the target. */
     LINK_BYTES = 1 << 20,   /* The part of the queue that is copied to the connection. */
     WINDOW_BYTES = 4 << 20, /* Sent and not answered: the target may have to keep them in memory. */
+    CHECKPOINT_COUNT = 32,
     LIMIT_MIN_BYTES = 2 * AHEAD_BYTES,
     CAUGHT_UP_REQUESTS = 512, /* Unanswered ones: then the rest is sent within a moment. */
 };
@@ -47,9 +49,14 @@ struct slot_export {
     uint64_t flushed_bytes; /* Of the stream, since the beginning. */
     uint64_t answers;
     uint64_t answered_bytes;
-    /* The next position at which answered_bytes is updated: in requests, and in bytes. */
-    uint64_t check_requests;
-    uint64_t check_bytes;
+    /* A ring of the positions at which answered_bytes advances. With only one, the window would stay
+     * half empty on a long path. */
+    struct checkpoint {
+        uint64_t requests;
+        uint64_t bytes;
+    } checkpoints[CHECKPOINT_COUNT];
+    uint64_t added_checkpoints;
+    uint64_t passed_checkpoints;
     uint64_t label_offset;   /* A replica with this offset knows that the slots are on the move. */
     uint64_t paused_ms;      /* Monotonic: since when the slots' clients wait; 0: they don't. */
     uint64_t unconfirmed;    /* Changes that were sent and that the target has not answered yet. */
@@ -205,6 +212,28 @@ static void fail_with_reply(struct slot_export *export, const char *what,
 
 /* -- the stream -- */
 
+static struct checkpoint *checkpoint_at(struct slot_export *export, uint64_t number) {
+    return &export->checkpoints[number % CHECKPOINT_COUNT];
+}
+
+static void add_checkpoint(struct slot_export *export) {
+    uint64_t last_bytes = checkpoint_at(export, export->added_checkpoints - 1)->bytes;
+    if (export->flushed_bytes - last_bytes < WINDOW_BYTES / CHECKPOINT_COUNT ||
+        export->added_checkpoints - export->passed_checkpoints == CHECKPOINT_COUNT)
+        return;
+    *checkpoint_at(export, export->added_checkpoints++) =
+        (struct checkpoint){export->answers + export->unconfirmed, export->flushed_bytes};
+}
+
+static void pass_checkpoints(struct slot_export *export) {
+    for (; export->passed_checkpoints < export->added_checkpoints; export->passed_checkpoints++) {
+        const struct checkpoint *next = checkpoint_at(export, export->passed_checkpoints);
+        if (export->answers < next->requests) return;
+        export->answered_bytes = max_u64(export->answered_bytes, next->bytes);
+        moves_wake(export->moves);
+    }
+}
+
 static void on_applied(void *arg, const struct reply *reply) {
     struct slot_export *export = arg;
     if (is_over(export)) return;
@@ -213,10 +242,8 @@ static void on_applied(void *arg, const struct reply *reply) {
         return;
     }
     export->unconfirmed--;
-    if (++export->answers == export->check_requests) {
-        export->answered_bytes = export->check_bytes;
-        moves_wake(export->moves);
-    }
+    export->answers++;
+    pass_checkpoints(export);
     if (export->move->state == MOVE_STREAM && export->unconfirmed < CAUGHT_UP_REQUESTS)
         moves_wake(export->moves);
 }
@@ -252,10 +279,8 @@ static void flush(struct slot_export *export, bool is_all) {
         resp_client_send_many(export->client, bytes_of(chunk->data, chunk->len), chunk->count,
                               on_applied, export);
         slot_chunk_free(chunk);
+        add_checkpoint(export);
     }
-    if (export->answers < export->check_requests) return;
-    export->check_requests = export->answers + export->unconfirmed;
-    export->check_bytes = export->flushed_bytes;
 }
 
 /* The memory that one export may use: as much as a replica's output, and its share of what the
