@@ -17,6 +17,9 @@ from long_path import FAR, long_path  # noqa: E402
 
 ROUND_TRIPS_MS = (1, 80)
 LINE_BYTES_A_SECOND = 125e6  # 1 Gbit/s.
+STANDBY_LINE_BYTES_A_SECOND = 12.5e6  # 100 Mbit/s.
+STANDBY_KEYS = 50_000
+WRITES_A_SECOND = 1000
 LIMIT_BYTES = 1 << 30
 VALUE_BYTES = 10_000
 MIGRATED_KEYS = 1000  # In one MIGRATE.
@@ -84,9 +87,12 @@ class Site:
             self.join(replica, source)
             source_id = source.call('CLUSTER', 'MYID')
             yield 'a replica synchronises', self.rate_of(lambda: replica.call('CLUSTER', 'REPLICATE', source_id), replica)
-            source.call('FLUSHALL')
-            wait_for(lambda: key_count(replica) == 0, 'the flush')
-            yield 'a replica follows', self.rate_of(lambda: self.fill(source), replica)
+            # A stream whose connection has not carried the snapshot is still in TCP's slow start during the first pass.
+            for _ in range(2):
+                source.call('FLUSHALL')
+                wait_for(lambda: key_count(replica) == 0, 'the flush')
+                rate = self.rate_of(lambda: self.fill(source), replica)
+            yield 'a replica follows', rate
 
     def backup(self, source: Server) -> float:
         words = [self.bench.cli, '-h', FAR, *source.client_words, '--rdb', '-']
@@ -96,6 +102,8 @@ class Site:
     def follower(self, source: Server) -> float:
         """The follower is near its source, so that the standby's socket is at the end of the long path."""
         with self.node(2, has_slots=True) as standby, contextlib.ExitStack() as stack:
+            source.call('CONFIG', 'SET', 'cluster-announce-ip', '127.0.0.1')  # Otherwise the copy would cross the path twice.
+            stack.callback(source.call, 'CONFIG', 'SET', 'cluster-announce-ip', FAR)
             words = [self.bench.cli, '--cluster', 'follow', f'{FAR}:{standby.port}', '--cluster-yes', '--cluster-from',
                      f'127.0.0.1:{source.port}']
 
@@ -103,6 +111,21 @@ class Site:
                 process = stack.enter_context(subprocess.Popen(words, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL))
                 stack.callback(process.kill)
             rate = self.rate_of(start, standby)
+        return rate
+
+    def follower_under_writes(self) -> float:
+        """The rate counts only the keys, although the writes take their part of the line too."""
+        with self.node(0, has_slots=True) as source:
+            source.fill(encode(['SET', f'key:{number:012}', os.urandom(VALUE_BYTES)]) for number in range(self.keys))
+            words = [self.bench.benchmark, *source.client_words, '-c', '1', '-r', str(self.keys), '--rps', str(WRITES_A_SECOND),
+                     '--duration', str(LIMIT_S), 'SETRANGE', 'key:__rand_int__', '0', 'x' * 100]
+            with subprocess.Popen(words, stdout=subprocess.DEVNULL) as writer:
+                try:
+                    rate = self.follower(source)
+                    if writer.poll() is not None:
+                        raise Failure('the writer has ended before the copy')
+                finally:
+                    writer.kill()
         return rate
 
     def moves(self, source: Server) -> Iterator[tuple[str, float]]:
@@ -140,3 +163,9 @@ def measure(bench: Bench, tables: Tables, keys: int, seconds: float) -> None:
                 for product in bench.in_turn(repeat):
                     for row, rate in Site(bench, product, keys).rates(seconds):
                         tables.add(f'MB a second over {round_trip_ms} ms', row, product.name, rate)
+    with long_path(ROUND_TRIPS_MS[-1] / 1000, STANDBY_LINE_BYTES_A_SECOND):
+        site = Site(bench, bench.products[-1], keys if bench.is_quick else STANDBY_KEYS)
+        for _ in range(bench.repeats):
+            tables.add(f'share of a line of {STANDBY_LINE_BYTES_A_SECOND * 8e-6:.0f} Mbit/s and {ROUND_TRIPS_MS[-1]} ms',
+                       "a follower's first copy under writes", site.product.name,
+                       site.follower_under_writes() * 1e6 / STANDBY_LINE_BYTES_A_SECOND)
