@@ -54,6 +54,21 @@ static const char *described(struct fixture *fixture) {
     return (const char *)fixture->text.data + strlen("user u ");
 }
 
+static bool may_read_prefix(struct fixture *fixture, const char *prefix) {
+    const struct bytes name = BYTES_LITERAL("multi");
+    const struct command *row = command_table_find(fixture->commands, name);
+    const struct access_request request = {
+        .row = row,
+        .argv = &name,
+        .argc = 1,
+        .command_id = command_table_id(fixture->commands, row),
+        .prefix_flags = KEY_ACCESS,
+        .prefix = bytes_of_text(prefix),
+    };
+    uint32_t argument;
+    return user_check(fixture->user, &request, &argument) == ACCESS_GRANTED;
+}
+
 /* "ok", "command", "db" with the argument that names it, or the key or channel that was denied.
  * Database 4 is selected. */
 static const char *ask(struct fixture *fixture, const char *line) {
@@ -282,9 +297,22 @@ Test(acl, keys_are_allowed_by_what_is_done_with_them) {
     };
     for (size_t i = 0; i < ARRAY_COUNT(cases); i++)
         cr_assert_str_eq(ask(&fixture, cases[i].line), cases[i].verdict, "%s", cases[i].line);
-    cr_assert_not(selector_reads_all_keys(&fixture.user->root));
+    cr_assert_not(may_read_prefix(&fixture, ""));
     apply(&fixture, "%R~*");
-    cr_assert(selector_reads_all_keys(&fixture.user->root));
+    cr_assert(may_read_prefix(&fixture, ""));
+    teardown(&fixture);
+}
+
+Test(acl, a_prefix_needs_a_pattern_that_matches_all_its_keys) {
+    struct fixture fixture;
+    setup(&fixture);
+    apply(&fixture, "+@all ~doc:* ~a?:* ~exact ~*end %W~written:* ~star\\*");
+    cr_assert(may_read_prefix(&fixture, "doc:"));
+    cr_assert(may_read_prefix(&fixture, "doc:1"));
+    cr_assert(may_read_prefix(&fixture, "ab:"));
+    const char *denied[] = {"", "doc", "exact", "the-end", "written:", "star*"};
+    for (size_t i = 0; i < ARRAY_COUNT(denied); i++)
+        cr_assert_not(may_read_prefix(&fixture, denied[i]), "%s", denied[i]);
     teardown(&fixture);
 }
 
