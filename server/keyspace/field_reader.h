@@ -12,6 +12,8 @@
 
 struct record;
 
+enum { FIELD_MATCHES_MAX = 100000 };
+
 /* The kinds of JSON. A hash has only strings. */
 enum item_kind { ITEM_NULL, ITEM_BOOLEAN, ITEM_NUMBER, ITEM_STRING, ITEM_ARRAY, ITEM_OBJECT };
 
@@ -27,7 +29,7 @@ typedef void field_visit_fn(void *arg, const struct field_item *item);
 
 struct field_selector {
     struct bytes text;
-    void *compiled; /* NULL for a type without `compile`. */
+    void *compiled; /* The result of `compile`, if the type has it. NULL then matches nothing. */
 };
 
 struct field_reader {
@@ -45,8 +47,22 @@ struct field_reader {
     void (*each_field)(const struct record *record, int64_t now_ms, field_visit_fn *visit,
                        void *arg);
     int64_t (*expiry_ms)(const struct record *record, struct bytes name, int64_t now_ms);
+    /* For a value with RECORD_TIMED_PARTS: a time until which some field stays, or 0 if one stays for
+     * good. It is after `now_ms` unless all fields have expired. */
+    int64_t (*lasts_until_ms)(const struct record *record, int64_t now_ms);
 
     /* For a nested type, and otherwise NULL. `print` appends the item as JSON. */
     void (*each_element)(const struct field_item *array, field_visit_fn *visit, void *arg);
+    size_t (*printed_len)(const struct field_item *item);
     void (*print)(const struct field_item *item, struct buffer *out);
 };
+
+static inline struct field_selector field_selector_create(const struct field_reader *reader,
+                                                          struct bytes text) {
+    return (struct field_selector){text, reader->compile != NULL ? reader->compile(text) : NULL};
+}
+
+static inline void field_selector_destroy(const struct field_reader *reader,
+                                          struct field_selector selector) {
+    if (selector.compiled != NULL) reader->release(selector.compiled);
+}

@@ -154,6 +154,9 @@ void hash_hsetex(struct command_context *context);
 void hash_hgetex(struct command_context *context);
 void hash_hgetdel(struct command_context *context);
 
+/* hash_reader.c */
+extern const struct field_reader hash_field_reader;
+
 /* hash_scan.c */
 void hash_hrandfield(struct command_context *context);
 void hash_hscan(struct command_context *context);

@@ -328,4 +328,5 @@ const struct data_type hash_type = {
     .compact = hash_compact,
     .recode = hash_recode,
     .digest = digest,
+    .fields = &hash_field_reader,
 };

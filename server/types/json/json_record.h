@@ -12,6 +12,8 @@ struct json_document {
     uint8_t root[JSON_TREE_SIZE];
 };
 
+extern const struct field_reader json_field_reader;
+
 /* NULL for a packed root. */
 static inline struct json_document *json_record_document(const struct record *record) {
     return record_encoding(record) == JSON_ENCODING_TREE ? record_pointer(record) : NULL;

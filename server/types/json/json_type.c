@@ -233,4 +233,5 @@ const struct data_type json_type = {
     .prefetch = prefetch,
     .compact = compact,
     .digest = digest,
+    .fields = &json_field_reader,
 };
