@@ -1,0 +1,278 @@
+#include "server/search/indexing/extractor.h"
+
+#include <math.h>
+
+#include "server/base/mem.h"
+#include "server/base/pressure/pressure.h"
+#include "server/dispatch/execution/command_room.h"
+#include "server/index/expression/expression.h"
+#include "server/index/vector/vector_index.h"
+#include "server/structs/arena.h"
+#include "server/types/json/json.h"
+
+/* Analysis and postings take up to about this multiple of a text. */
+enum { TEXT_GROWTH = 16 };
+
+struct extractor {
+    const struct schema *schema;
+    const struct data_type *type;
+    struct expression *filter; /* NULL: none. */
+    size_t selector_count;
+    /* For the schema's fields, then for the language and the score, then for the filter's fields. */
+    struct field_selector selectors[];
+};
+enum { LANGUAGE_SELECTOR, SCORE_SELECTOR, FILTER_SELECTORS }; /* After those of the fields. */
+
+const struct data_type *schema_data_type(const struct schema *schema,
+                                         const struct databases *databases) {
+    return databases_type_of(databases, schema->is_json ? RECORD_JSON : RECORD_HASH);
+}
+
+static void add_selector(struct extractor *extractor, struct bytes text) {
+    extractor->selectors[extractor->selector_count++] =
+        field_selector_create(extractor->type->fields, text);
+}
+
+struct extractor *extractor_create(const struct schema *schema, const struct data_type *type) {
+    struct buffer error = {0};
+    struct expression *filter =
+        schema->filter.len > 0 ? expression_parse(schema->filter, &error) : NULL;
+    buffer_deinit(&error);
+    size_t filter_count = filter != NULL ? expression_field_count(filter) : 0;
+    size_t count = schema->field_count + FILTER_SELECTORS + filter_count;
+    struct extractor *extractor =
+        mem_alloc(sizeof(*extractor) + count * sizeof(struct field_selector));
+    *extractor = (struct extractor){.schema = schema_ref(schema), .type = type, .filter = filter};
+    for (size_t i = 0; i < schema->field_count; i++)
+        add_selector(extractor, schema->fields[i].source);
+    add_selector(extractor, schema->language_field);
+    add_selector(extractor, schema->score_field);
+    for (size_t i = 0; i < filter_count; i++) {
+        struct bytes name = expression_field_name(filter, i);
+        const struct schema_field *field = schema_find_field(schema, name);
+        add_selector(extractor, field != NULL ? field->source : name);
+    }
+    return extractor;
+}
+
+void extractor_destroy(struct extractor *extractor) {
+    for (size_t i = 0; i < extractor->selector_count; i++)
+        field_selector_destroy(extractor->type->fields, extractor->selectors[i]);
+    expression_destroy(extractor->filter);
+    schema_unref(extractor->schema);
+    mem_free(extractor);
+}
+
+struct reading {
+    const struct extractor *extractor;
+    const struct field_reader *reader;
+    const struct record *record;
+    int64_t now_ms;
+    struct analyzer *analyzer;
+    size_t position; /* Of the field that is being read. */
+    size_t text_bytes;
+    size_t granted_bytes;
+    const char *failure;
+    struct buffer vector;
+    struct arena texts;
+    struct value first;
+};
+
+/* -- the document as a whole -- */
+
+static int64_t earlier(int64_t a_ms, int64_t b_ms) {
+    return a_ms == 0 || (b_ms != 0 && b_ms < a_ms) ? b_ms : a_ms;
+}
+
+/* 0: never. A time that has passed means that the key is gone. */
+static int64_t next_expiry_ms(const struct reading *reading) {
+    const struct extractor *extractor = reading->extractor;
+    const struct record *record = reading->record;
+    int64_t at_ms = record_deadline_ms(record);
+    if (!record_has_timed_parts(record)) return at_ms;
+    for (size_t i = 0; i < extractor->selector_count; i++) {
+        struct bytes name = extractor->selectors[i].text;
+        at_ms = earlier(at_ms, reading->reader->expiry_ms(record, name, reading->now_ms));
+    }
+    return earlier(at_ms, reading->reader->lasts_until_ms(record, reading->now_ms));
+}
+
+static void keep_first(void *arg, const struct field_item *item) {
+    struct reading *reading = arg;
+    if (reading->first.kind != VALUE_MISSING) return;
+    if (item->kind == ITEM_STRING) {
+        reading->first = value_of_text(arena_copy(&reading->texts, item->text));
+    } else if (item->kind == ITEM_NUMBER || item->kind == ITEM_BOOLEAN) {
+        reading->first = value_of_number(item->number);
+    } else {
+        reading->first = item->kind == ITEM_NULL ? value_null() : value_of_list(NULL, 0);
+    }
+}
+
+/* `selector` counts from LANGUAGE_SELECTOR. */
+static struct value first_value(struct reading *reading, size_t selector) {
+    const struct extractor *extractor = reading->extractor;
+    reading->first = (struct value){.kind = VALUE_MISSING};
+    reading->reader->select(reading->record,
+                            &extractor->selectors[extractor->schema->field_count + selector],
+                            reading->now_ms, keep_first, reading);
+    return reading->first;
+}
+
+static bool passes_filter(struct reading *reading, struct bytes key) {
+    const struct expression *filter = reading->extractor->filter;
+    if (filter == NULL) return reading->extractor->schema->filter.len == 0;
+    struct value values[EXPRESSION_FIELDS_MAX];
+    for (size_t i = 0; i < expression_field_count(filter); i++) {
+        struct bytes name = expression_field_name(filter, i);
+        const struct schema_field *field = schema_find_field(reading->extractor->schema, name);
+        double number;
+        values[i] = bytes_equal_text(name, "__key") ? value_of_text(key)
+                                                    : first_value(reading, FILTER_SELECTORS + i);
+        if (field != NULL && field->type == FIELD_NUMERIC && value_to_number(values[i], &number))
+            values[i] = value_of_number(number);
+    }
+    return expression_holds(filter, values);
+}
+
+static double read_score(struct reading *reading) {
+    const struct schema *schema = reading->extractor->schema;
+    double score;
+    bool has_own = schema->score_field.len > 0 &&
+                   value_to_number(first_value(reading, SCORE_SELECTOR), &score) && isfinite(score);
+    return has_own ? score : schema->score;
+}
+
+static unsigned read_language(struct reading *reading) {
+    const struct schema *schema = reading->extractor->schema;
+    if (schema->language_field.len == 0) return schema->language;
+    struct value name = first_value(reading, LANGUAGE_SELECTOR);
+    unsigned language;
+    bool is_known = name.kind == VALUE_TEXT && schema_find_language(value_text(name), &language);
+    return is_known ? language : schema->language;
+}
+
+/* -- its fields -- */
+
+static const struct schema_field *current_field(const struct reading *reading) {
+    return &reading->extractor->schema->fields[reading->position];
+}
+
+static void fail(struct reading *reading, const char *failure) {
+    if (reading->failure == NULL) reading->failure = failure;
+}
+
+/* The write has happened, so a document that does not fit can only be reported. */
+static bool has_room(struct reading *reading) {
+    size_t bytes = TEXT_GROWTH * reading->text_bytes;
+    if (LIKELY(bytes <= reading->granted_bytes)) return true;
+    reading->granted_bytes = bytes + COMMAND_ROOM_STEP;
+    (void)command_room_keep_ahead(reading->granted_bytes); // In a command, a cache evicts for it.
+    return pressure_fits(PRESSURE_FINISH, reading->granted_bytes);
+}
+
+static void add_bytes(struct reading *reading, struct bytes value) {
+    if (reading->failure != NULL) return;
+    reading->text_bytes += value.len;
+    fail(reading, has_room(reading) ? analyzer_add(reading->analyzer, reading->position, value)
+                                    : "The document does not fit into the server's memory limit");
+}
+
+static void add_hash_value(void *reading, const struct field_item *item) {
+    add_bytes(reading, item->text);
+}
+
+static void add_json_scalar(void *arg, const struct field_item *item) {
+    struct reading *reading = arg;
+    bool wants_number = current_field(reading)->type == FIELD_NUMERIC;
+    if (item->kind == ITEM_NULL || reading->failure != NULL) return;
+    if (item->kind != (wants_number ? ITEM_NUMBER : ITEM_STRING)) {
+        fail(reading, wants_number ? "Invalid JSON type: the field takes numbers"
+                                   : "Invalid JSON type: the field takes strings");
+    } else if (wants_number) {
+        analyzer_add_number(reading->analyzer, reading->position, item->number);
+    } else {
+        add_bytes(reading, item->text);
+    }
+}
+
+#define NO_VECTOR "Invalid vector: the field takes an array of DIM numbers that fit its TYPE"
+
+static void add_vector_element(void *arg, const struct field_item *item) {
+    struct reading *reading = arg;
+    const struct schema_vector *spec = &current_field(reading)->vector;
+    if (item->kind != ITEM_NUMBER || reading->vector.len == schema_vector_bytes(spec) ||
+        !vector_append_element(&reading->vector, spec->element, item->number))
+        fail(reading, NO_VECTOR);
+}
+
+static void add_json_vector(struct reading *reading, const struct field_item *item) {
+    buffer_clear(&reading->vector);
+    if (item->kind == ITEM_ARRAY) reading->reader->each_element(item, add_vector_element, reading);
+    if (reading->vector.len != schema_vector_bytes(&current_field(reading)->vector))
+        fail(reading, NO_VECTOR);
+    add_bytes(reading, buffer_view(&reading->vector));
+}
+
+static void add_json_match(void *arg, const struct field_item *item) {
+    struct reading *reading = arg;
+    enum field_type type = current_field(reading)->type;
+    if (reading->failure != NULL) return;
+    // A path that matches null or an empty array does not count as missing.
+    analyzer_add_null(reading->analyzer, reading->position);
+    if (item->kind == ITEM_NULL) return;
+    if (type == FIELD_VECTOR) {
+        add_json_vector(reading, item);
+    } else if (item->kind == ITEM_ARRAY) {
+        reading->reader->each_element(item, add_json_scalar, reading);
+    } else if (item->kind == ITEM_BOOLEAN && type == FIELD_TAG) {
+        add_bytes(reading, bytes_of_text(item->number != 0 ? "true" : "false"));
+    } else {
+        add_json_scalar(reading, item);
+    }
+}
+
+static struct extraction read_document(struct reading *reading, const struct key *key) {
+    const struct extractor *extractor = reading->extractor;
+    const struct schema *schema = extractor->schema;
+    int64_t expires_at_ms = next_expiry_ms(reading);
+    bool has_expired = expires_at_ms != 0 && expires_at_ms <= reading->now_ms;
+    if (has_expired || !passes_filter(reading, key->name)) return (struct extraction){0};
+    const struct document_head head = {
+        .key = key->name,
+        .slot = key->slot,
+        .expires_at_ms = expires_at_ms,
+        .score = read_score(reading),
+        .language = read_language(reading),
+    };
+    analyzer_begin(reading->analyzer, schema, &head);
+    field_visit_fn *add = schema->is_json ? add_json_match : add_hash_value;
+    for (size_t i = 0; i < schema->field_count; i++) {
+        reading->position = i;
+        if (!reading->reader->select(reading->record, &extractor->selectors[i], reading->now_ms,
+                                     add, reading))
+            fail(reading, "The JSON path takes too much work, or has too many matches");
+        if (reading->failure != NULL)
+            return (struct extraction){.failure = reading->failure, .failed_field = i};
+    }
+    return (struct extraction){.document = analyzer_finish(reading->analyzer)};
+}
+
+struct extraction extractor_read(const struct extractor *extractor, struct analyzer *analyzer,
+                                 const struct key *key, const struct record *record,
+                                 int64_t now_ms) {
+    if (record == NULL || record_type(record) != extractor->type->code)
+        return (struct extraction){0};
+    struct reading reading = {
+        .extractor = extractor,
+        .reader = extractor->type->fields,
+        .record = record,
+        .now_ms = now_ms,
+        .analyzer = analyzer,
+        .granted_bytes = COMMAND_ROOM_STEP,
+    };
+    struct extraction extraction = read_document(&reading, key);
+    if (reading.vector.data != NULL) buffer_deinit(&reading.vector);
+    if (reading.texts.block != NULL) arena_deinit(&reading.texts);
+    return extraction;
+}

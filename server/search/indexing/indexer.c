@@ -1,0 +1,347 @@
+#include "server/search/indexing/indexer.h"
+
+#include "server/base/clock.h"
+#include "server/base/ledger.h"
+#include "server/base/mem.h"
+#include "server/base/minmax.h"
+#include "server/base/pressure/pressure.h"
+#include "server/dispatch/execution/command_room.h"
+#include "server/search/catalog/catalog.h"
+#include "server/search/indexing/prefix_map.h"
+#include "server/search/indexing/scan.h"
+
+enum { BUILD_SLICE_US = 1000 };
+
+struct database_scan {
+    struct database_scan *next;
+    uint32_t db;
+    struct scan *scan;
+};
+
+struct indexer {
+    const struct command_modules *modules;
+    struct keyspace_observer observer;
+    pthread_key_t unit_key;
+
+    /* These change while everything is parked. */
+    struct live_index **indexes; /* By database, and then by name. */
+    size_t count;
+    bool has_started;
+    struct prefix_map *prefixes;
+    struct database_scan *scans;
+
+    _Atomic uint32_t old_value_demand; /* The sum over all indexes. */
+    _Atomic size_t last_worked_on;     /* Indexes take turns at background work. */
+};
+
+struct index_unit *indexer_unit(struct indexer *indexer) {
+    struct index_unit *unit = pthread_getspecific(indexer->unit_key);
+    if (UNLIKELY(unit == NULL)) {
+        unit = index_unit_create();
+        pthread_setspecific(indexer->unit_key, unit);
+    }
+    return unit;
+}
+
+struct live_index *indexer_find(const struct indexer *indexer, uint32_t db, struct bytes name) {
+    for (size_t low = 0, high = indexer->count; low < high;) {
+        size_t middle = low + (high - low) / 2;
+        struct live_index *index = indexer->indexes[middle];
+        int order = db == index->db ? bytes_compare(name, index->schema->name)
+                                    : (db > index->db) - (db < index->db);
+        if (order == 0) return index;
+        if (order < 0) {
+            high = middle;
+        } else {
+            low = middle + 1;
+        }
+    }
+    return NULL;
+}
+
+struct live_index *indexer_at(const struct indexer *indexer, size_t position) {
+    return position < indexer->count ? indexer->indexes[position] : NULL;
+}
+
+/* -- changes of keys -- */
+
+/* A key on its way to the indexes that cover it. */
+struct delivery {
+    struct indexer *indexer;
+    struct key_state state;
+    uint32_t db;
+    uint64_t scan_position;
+};
+
+static void deliver(struct delivery *delivery, void (*to)(void *delivery, void *index)) {
+    prefix_map_visit(delivery->indexer->prefixes, delivery->db, delivery->state.key->name, to,
+                     delivery);
+}
+
+/* A write reads no clock. The next query removes what has expired (view.h). */
+static struct delivery delivery_of(struct indexer *indexer, const struct key_change *change) {
+    return (struct delivery){
+        .indexer = indexer,
+        .state = {change->key, change->record, BEFORE_ALL_EXPIRY, .is_write = true},
+        .db = keyspace_database(change->keyspace),
+    };
+}
+
+static void keep_for_index(void *arg, void *index) {
+    const struct delivery *delivery = arg;
+    index_unit_keep(indexer_unit(delivery->indexer), index, delivery->state.key->name,
+                    delivery->state.record);
+}
+
+static void add_to_index(void *arg, void *index) {
+    const struct delivery *delivery = arg;
+    index_unit_add(indexer_unit(delivery->indexer), index, &delivery->state);
+}
+
+static void before_change(void *state, const struct key_change *change) {
+    struct indexer *indexer = state;
+    struct delivery delivery = delivery_of(indexer, change);
+    bool is_wanted = atomic_load(&indexer->old_value_demand) > 0;
+    if (index_unit_is_keeping(indexer_unit(indexer), delivery.db, change->key->name, is_wanted))
+        deliver(&delivery, keep_for_index);
+}
+
+static void after_change(void *indexer, const struct key_change *change) {
+    struct delivery delivery = delivery_of(indexer, change);
+    deliver(&delivery, add_to_index);
+}
+
+static void settled(void *indexer) {
+    index_unit_publish(indexer_unit(indexer));
+}
+
+void indexer_demand_old_values(struct indexer *indexer, struct live_index *index, bool is_on) {
+    uint32_t change = is_on ? 1 : (uint32_t)-1;
+    atomic_fetch_add(&index->old_value_demand, change);
+    atomic_fetch_add(&indexer->old_value_demand, change);
+}
+
+/* -- building -- */
+
+uint32_t indexer_slots_left(const struct live_index *index) {
+    return (uint32_t)min_u64(sub_or_zero(index->scan_end, scan_position(index->scan)), SLOT_COUNT);
+}
+
+bool indexer_has_room(void) {
+    return !pressure_is_limited() || pressure_fits(PRESSURE_WORK, COMMAND_ROOM_STEP);
+}
+
+static void add_if_building(void *arg, void *owner) {
+    struct delivery *delivery = arg;
+    const struct live_index *index = owner;
+    if (delivery->scan_position < index->scan_end) add_to_index(delivery, owner);
+}
+
+static void visit_scanned(void *arg, uint64_t position, const struct key *key,
+                          const struct record *record) {
+    struct delivery *delivery = arg;
+    if ((delivery->indexer->observer.types >> record_type(record) & 1) == 0) return;
+    delivery->state = (struct key_state){key, record, BEFORE_ALL_EXPIRY, .is_write = false};
+    delivery->scan_position = position;
+    deliver(delivery, add_if_building);
+}
+
+static void publish_scanned(void *arg) {
+    const struct delivery *delivery = arg;
+    settled(delivery->indexer);
+}
+
+bool indexer_build(struct indexer *indexer, const struct live_index *index, struct turn *turn,
+                   uint64_t until_us) {
+    struct delivery delivery = {.indexer = indexer, .db = index->db};
+    const struct scan_visitor visitor = {visit_scanned, publish_scanned, &delivery};
+    enum ledger_account account = ledger_enter(LEDGER_DATA);
+    bool has_worked = false;
+    while (indexer_slots_left(index) > 0 && indexer_has_room() &&
+           scan_step(index->scan, &visitor)) {
+        has_worked = true;
+        if (clock_monotonic_us() >= until_us || (turn != NULL && turn_should_yield(turn))) break;
+    }
+    ledger_leave(account);
+    return has_worked;
+}
+
+/* Building comes first: queries wait for it, while they only take longer with unlinked vectors. */
+static struct live_index *find_work(struct indexer *indexer) {
+    // A load may store keys without locking their slots.
+    if (!indexer->has_started ||
+        (dispatcher_admission(indexer->modules->dispatcher) & ADMISSION_LOADING) != 0)
+        return NULL;
+    size_t last = atomic_load(&indexer->last_worked_on);
+    size_t found = SIZE_MAX;
+    for (size_t i = 1; i <= indexer->count; i++) {
+        size_t position = (last + i) % indexer->count;
+        const struct live_index *index = indexer->indexes[position];
+        bool is_building = indexer_slots_left(index) > 0;
+        if (is_building || (found == SIZE_MAX && atomic_load(&index->may_have_unlinked)))
+            found = position;
+        if (is_building) break;
+    }
+    if (found != SIZE_MAX) atomic_store(&indexer->last_worked_on, found);
+    return indexer_at(indexer, found);
+}
+
+bool indexer_has_work(struct indexer *indexer) {
+    return find_work(indexer) != NULL;
+}
+
+bool indexer_work(struct indexer *indexer, struct turn *turn) {
+    turn_begin(turn);
+    struct live_index *index = find_work(indexer);
+    if (index != NULL) live_index_ref(index);
+    bool has_worked =
+        index != NULL && indexer_build(indexer, index, turn, clock_monotonic_us() + BUILD_SLICE_US);
+    turn_end(turn);
+    if (index != NULL && !has_worked && atomic_load(&index->may_have_unlinked) &&
+        indexer_has_room()) {
+        live_index_link_vectors(index);
+        has_worked = true;
+    }
+    live_index_unref(index);
+    return has_worked;
+}
+
+/* -- the set of indexes -- */
+
+static struct scan *scan_of(struct indexer *indexer, uint32_t db) {
+    for (const struct database_scan *each = indexer->scans; each != NULL; each = each->next) {
+        if (each->db == db) return each->scan;
+    }
+    struct database_scan *added = mem_alloc(sizeof(*added));
+    *added =
+        (struct database_scan){indexer->scans, db, scan_create(indexer->modules->databases, db)};
+    indexer->scans = added;
+    return added->scan;
+}
+
+struct renewal {
+    struct indexer *indexer;
+    bool is_load;
+    uint32_t replaced_db; /* Its keys are others now. DATABASE_NONE: there is no such database. */
+    struct buffer indexes;
+    struct buffer prefixes;
+    uint32_t types;
+};
+
+static struct live_index *index_for(const struct renewal *renewal, uint32_t db,
+                                    const struct schema *schema) {
+    struct indexer *indexer = renewal->indexer;
+    struct live_index *old = indexer_find(indexer, db, schema->name);
+    if (old != NULL && db != renewal->replaced_db &&
+        old->schema->contents_digest == schema->contents_digest)
+        return live_index_ref(old);
+    struct live_index *index = live_index_create(indexer->modules->databases, db, schema);
+    index->skips_old_keys = schema->skips_initial_scan && old == NULL && !renewal->is_load;
+    index->scan = scan_of(indexer, db);
+    if (!index->skips_old_keys) index->scan_end = scan_extend(index->scan);
+    return index;
+}
+
+static void add_definition(void *arg, uint32_t db, const struct schema *schema) {
+    struct renewal *renewal = arg;
+    struct live_index *index = index_for(renewal, db, schema);
+    buffer_append(&renewal->indexes, &index, sizeof(struct live_index *));
+    for (size_t i = 0; i < index->schema->prefix_count; i++) {
+        const struct prefix prefix = {db, index->schema->prefixes[i], index};
+        buffer_append(&renewal->prefixes, &prefix, sizeof(prefix));
+    }
+    renewal->types |= 1u << schema_data_type(schema, index->databases)->code;
+}
+
+static void take_indexes(struct indexer *indexer, struct buffer indexes) {
+    struct live_index **old = indexer->indexes;
+    size_t old_count = indexer->count;
+    indexer->indexes = (struct live_index **)indexes.data;
+    indexer->count = indexes.len / sizeof(struct live_index *);
+    for (size_t i = 0; i < old_count; i++) {
+        if (indexer_find(indexer, old[i]->db, old[i]->schema->name) != old[i])
+            old[i]->is_dropped = true;
+        live_index_unref(old[i]);
+    }
+    mem_free(old);
+}
+
+static void renew(struct renewal *renewal) {
+    struct indexer *indexer = renewal->indexer;
+    struct databases *databases = indexer->modules->databases;
+    keyspace_settle(); // A transaction's earlier changes refer to the present indexes.
+    enum ledger_account account = ledger_enter(LEDGER_DATA);
+    catalog_each(indexer->modules->catalog, add_definition, renewal);
+    take_indexes(indexer, renewal->indexes);
+    prefix_map_destroy(indexer->prefixes);
+    indexer->prefixes =
+        prefix_map_create((struct prefix *)renewal->prefixes.data,
+                          renewal->prefixes.len / sizeof(struct prefix), databases_seed(databases));
+    buffer_deinit(&renewal->prefixes);
+    indexer->observer.types = renewal->types;
+    databases_observe(databases, &indexer->observer);
+    ledger_leave(account);
+
+    // A small database is indexed at once, and needs no thread.
+    uint64_t until_us = clock_monotonic_us() + BUILD_SLICE_US;
+    for (size_t i = 0; i < indexer->count && clock_monotonic_us() < until_us; i++)
+        indexer_build(indexer, indexer->indexes[i], NULL, until_us);
+}
+
+void indexer_follow_catalog(struct indexer *indexer, bool is_load) {
+    ASSERT_PARKED();
+    renew(&(struct renewal){.indexer = indexer, .is_load = is_load, .replaced_db = DATABASE_NONE});
+}
+
+static void replaced(void *state, unsigned db) {
+    struct indexer *indexer = state;
+    bool has_index = false;
+    for (size_t i = 0; i < indexer->count; i++)
+        has_index |= indexer->indexes[i]->db == db;
+    if (has_index) renew(&(struct renewal){.indexer = indexer, .is_load = true, .replaced_db = db});
+}
+
+/* -- life -- */
+
+static void destroy_unit(void *unit) {
+    index_unit_destroy(unit);
+}
+
+struct indexer *indexer_create(const struct command_modules *modules, indexer_verify_fn *verify) {
+    struct indexer *indexer = mem_alloc_zero(sizeof(*indexer));
+    indexer->modules = modules;
+    indexer->observer = (struct keyspace_observer){
+        .name = "search",
+        .state = indexer,
+        .sees_edits = true,
+        .before_change = before_change,
+        .after_change = after_change,
+        .settled = settled,
+        .replaced = replaced,
+        .verify = verify,
+    };
+    int failure = pthread_key_create(&indexer->unit_key, destroy_unit);
+    ASSERT(failure == 0);
+    return indexer;
+}
+
+void indexer_start(struct indexer *indexer) {
+    ASSERT_PARKED();
+    indexer->has_started = true;
+}
+
+void indexer_destroy(struct indexer *indexer) {
+    for (size_t i = 0; i < indexer->count; i++)
+        live_index_unref(indexer->indexes[i]);
+    while (indexer->scans != NULL) {
+        struct database_scan *first = indexer->scans;
+        indexer->scans = first->next;
+        scan_destroy(first->scan);
+        mem_free(first);
+    }
+    index_unit_destroy(pthread_getspecific(indexer->unit_key));
+    pthread_key_delete(indexer->unit_key);
+    prefix_map_destroy(indexer->prefixes);
+    mem_free(indexer->indexes);
+    mem_free(indexer);
+}

@@ -1,0 +1,303 @@
+#include "server/search/indexing/live_index.h"
+
+#include <sched.h>
+
+#include "server/base/clock.h"
+#include "server/base/ledger.h"
+#include "server/base/mem.h"
+#include "server/base/minmax.h"
+#include "server/base/pressure/pressure.h"
+#include "server/base/processor.h"
+#include "server/base/thread.h"
+#include "server/index/vector/vector_index.h"
+
+enum {
+    QUEUE_BYTES_MAX = 64 << 20,
+    DRAIN_BATCH = 32,           /* Changes that are applied before others get the mutex. */
+    LAZY_FREE_BYTES = 1 << 20,  /* A larger index is freed in the background. */
+    LINKER_PATIENCE_US = 10000, /* Its thread may have a query to run instead. */
+};
+
+/* Most holders apply one document. A thread that slept for that would lose more time than it waits. */
+static void lock(struct live_index *index) {
+    enum { SPINS = 200 };
+    for (unsigned i = 0; i < SPINS; i++) {
+        if (LIKELY(pthread_mutex_trylock(&index->mutex) == 0)) return;
+        processor_pause();
+    }
+    pthread_mutex_lock(&index->mutex);
+}
+
+static void unlock(struct live_index *index) {
+    pthread_mutex_unlock(&index->mutex);
+}
+
+/* -- life -- */
+
+struct live_index *live_index_create(struct databases *databases, uint32_t db,
+                                     const struct schema *schema) {
+    struct live_index *index = mem_alloc_zero(sizeof(*index));
+    index->databases = databases;
+    index->db = db;
+    index->schema = schema; // The extractor keeps the reference.
+    index->extractor = extractor_create(schema, schema_data_type(schema, databases));
+    index->references = 1;
+    index->contents = index_create(schema, databases_seed(databases));
+    for (size_t i = 0; i < schema->field_count; i++) {
+        const struct schema_field *field = &schema->fields[i];
+        index->has_graphs |= field->type == FIELD_VECTOR && field->vector.algorithm == SCHEMA_HNSW;
+    }
+    pthread_mutex_init(&index->mutex, NULL);
+    pthread_cond_init(&index->drained, NULL);
+    return index;
+}
+
+struct live_index *live_index_ref(struct live_index *index) {
+    atomic_fetch_add(&index->references, 1);
+    return index;
+}
+
+/* The contents' estimated size has been moved to LEDGER_FREEING. This corrects it afterwards. */
+static void free_contents(void *contents) {
+    size_t estimate = index_info(contents).total_bytes;
+    enum ledger_account account = ledger_enter(LEDGER_FREEING);
+    int64_t before = ledger_thread_bytes(LEDGER_FREEING);
+    index_destroy(contents);
+    size_t freed = (size_t)(before - ledger_thread_bytes(LEDGER_FREEING));
+    ledger_move(LEDGER_DATA, LEDGER_FREEING, sub_or_zero(freed, estimate));
+    ledger_move(LEDGER_FREEING, LEDGER_DATA, sub_or_zero(estimate, freed));
+    ledger_leave(account);
+}
+
+void live_index_unref(struct live_index *index) {
+    if (index == NULL || atomic_fetch_sub(&index->references, 1) > 1) return;
+    ASSERT(index->queue.changes.len == 0);
+    enum ledger_account account = ledger_enter(LEDGER_DATA);
+    size_t bytes = index_info(index->contents).total_bytes;
+    if (index->is_dropped && bytes > LAZY_FREE_BYTES && !pressure_frees_at_once()) {
+        ledger_move(LEDGER_DATA, LEDGER_FREEING, bytes);
+        databases_defer(index->databases, free_contents, index->contents);
+    } else {
+        index_destroy(index->contents);
+    }
+    extractor_destroy(index->extractor);
+    pthread_mutex_destroy(&index->mutex);
+    pthread_cond_destroy(&index->drained);
+    mem_free(index->failures);
+    mem_free(index);
+    ledger_leave(account);
+}
+
+/* -- the queue; the mutex is held -- */
+
+static size_t change_bytes(const struct change *change) {
+    if (change->kind == CHANGE_PUT) return sizeof(*change) + index_document_bytes(change->document);
+    return sizeof(*change) + (change->kind == CHANGE_LINK ? 0 : change->key.len);
+}
+
+/* Takes the change. */
+static void apply(struct live_index *index, const struct change *change) {
+    switch (change->kind) {
+    case CHANGE_PUT:
+        index_put(index->contents, change->document);
+        index_document_destroy(change->document);
+        break;
+    case CHANGE_REMOVE:
+        index_remove(index->contents, change->key);
+        mem_free((void *)change->key.data);
+        break;
+    case CHANGE_OLD_VALUE:
+        old_value_unref(change->old_value);
+        mem_free((void *)change->key.data);
+        return;
+    case CHANGE_LINK:
+        vector_index_link(change->vectors, change->plan);
+        break;
+    }
+    if (index->has_graphs) atomic_store(&index->may_have_unlinked, true);
+}
+
+static size_t queued_count(const struct live_index *index) {
+    return index->queue.changes.len / sizeof(struct change) - index->queue.applied_count;
+}
+
+static void admit_waiting(struct live_index *index) {
+    while (index->waiting != NULL) {
+        struct index_snapshot *snapshot = index->waiting;
+        index->waiting = snapshot->next;
+        snapshot->next = index->admitted;
+        snapshot->is_reading = true;
+        snapshot->parked_writes = index->parked_writes;
+        index->admitted = snapshot;
+        index->reader_count++;
+    }
+}
+
+static bool can_drain(const struct live_index *index) {
+    return index->reader_count == 0 && index->queue.changes.len > 0;
+}
+
+static void drain(struct live_index *index, size_t most) {
+    const struct change *changes = (const struct change *)index->queue.changes.data;
+    for (size_t left = min_u64(most, queued_count(index)); left > 0; left--) {
+        const struct change *change = &changes[index->queue.applied_count++];
+        index->queue.bytes -= change_bytes(change);
+        apply(index, change);
+    }
+    if (queued_count(index) > 0) return;
+    buffer_deinit(&index->queue.changes);
+    index->queue.applied_count = 0;
+    admit_waiting(index);
+    pthread_cond_broadcast(&index->drained);
+}
+
+/* -- writing -- */
+
+static void tell_snapshots(struct live_index *index, const struct change *change) {
+    bool is_put = change->kind == CHANGE_PUT;
+    struct bytes key = is_put ? index_document_key(change->document) : change->key;
+    for (struct index_snapshot *each = index->admitted; each != NULL; each = each->next) {
+        old_values_add(&each->old_values, key, is_put ? NULL : change->old_value);
+        atomic_store(&each->has_changes, true);
+    }
+}
+
+void live_index_publish(struct live_index *index, const struct change *changes, size_t count) {
+    lock(index);
+    while (index->reader_count > 0 &&
+           index->queue.bytes > pressure_cap(SHARE_SMALL_BUFFER, QUEUE_BYTES_MAX))
+        pthread_cond_wait(&index->drained, &index->mutex);
+    if (changes[0].is_write && exclusive_is_mine()) index->parked_writes++;
+    bool is_idle = index->reader_count == 0 && index->queue.changes.len == 0;
+    for (const struct change *change = changes; change < changes + count; change++) {
+        if (index->admitted != NULL && change->is_write) tell_snapshots(index, change);
+        if (is_idle || change->kind == CHANGE_OLD_VALUE) {
+            apply(index, change);
+        } else {
+            buffer_append(&index->queue.changes, change, sizeof(*change));
+            index->queue.bytes += change_bytes(change);
+        }
+    }
+    // Writers apply more than they add, or they could keep the queue from ever becoming empty.
+    if (can_drain(index)) drain(index, 2 * count);
+    unlock(index);
+}
+
+void live_index_note_failure(struct live_index *index, struct bytes key,
+                             const struct extraction *extraction) {
+    lock(index);
+    if (index->failures == NULL)
+        index->failures = mem_alloc_zero(index->schema->field_count * sizeof(*index->failures));
+    struct field_failures *failures = &index->failures[extraction->failed_field];
+    failures->count++;
+    failures->last_at_us = clock_wall_us();
+    failures->last_reason = extraction->failure;
+    failures->last_key_len = min_u64(key.len, FAILURE_KEY_MAX);
+    bytes_put(failures->last_key, bytes_part(key, 0, failures->last_key_len));
+    unlock(index);
+}
+
+void live_index_link_vectors(struct live_index *index) {
+    struct index_snapshot snapshot;
+    if (!index_snapshot_open(&snapshot, index, clock_monotonic_us() + LINKER_PATIENCE_US)) return;
+    struct change change = {.kind = CHANGE_LINK, .plan = NULL};
+    for (size_t i = 0; i < index->schema->field_count && change.plan == NULL; i++) {
+        change.vectors = index_vectors(index->contents, i);
+        if (change.vectors != NULL) change.plan = vector_index_plan(change.vectors);
+    }
+    if (change.plan == NULL) atomic_store(&index->may_have_unlinked, false);
+    index_snapshot_close(&snapshot);
+    if (change.plan != NULL) live_index_publish(index, &change, 1);
+}
+
+bool live_index_compact(struct live_index *index, struct mem_mover *mover) {
+    lock(index);
+    bool is_free = index->reader_count == 0;
+    if (is_free)
+        index->compaction_cursor = index_compact(index->contents, index->compaction_cursor, mover);
+    bool has_ended = is_free && index->compaction_cursor == 0;
+    unlock(index);
+    return has_ended;
+}
+
+/* -- reading -- */
+
+static void unlink_snapshot(struct index_snapshot **list, const struct index_snapshot *snapshot) {
+    while (*list != snapshot)
+        list = &(*list)->next;
+    *list = snapshot->next;
+}
+
+bool index_snapshot_open(struct index_snapshot *snapshot, struct live_index *index,
+                         uint64_t until_us) {
+    *snapshot = (struct index_snapshot){.index = index,
+                                        .old_values.hasher = databases_hasher(index->databases)};
+    lock(index);
+    snapshot->next = index->waiting;
+    index->waiting = snapshot;
+    if (index->queue.changes.len == 0) admit_waiting(index);
+    while (!snapshot->is_reading && clock_monotonic_us() < until_us)
+        thread_wait_until(&index->drained, &index->mutex, until_us);
+    bool is_admitted = snapshot->is_reading;
+    if (!is_admitted) unlink_snapshot(&index->waiting, snapshot);
+    unlock(index);
+    return is_admitted;
+}
+
+void index_snapshot_stop_reading(struct index_snapshot *snapshot) {
+    struct live_index *index = snapshot->index;
+    if (!snapshot->is_reading) return;
+    lock(index);
+    snapshot->is_reading = false;
+    index->reader_count--;
+    while (can_drain(index)) {
+        enum ledger_account account = ledger_enter(LEDGER_DATA);
+        drain(index, DRAIN_BATCH);
+        ledger_leave(account);
+        if (!can_drain(index)) break;
+        // A mutex is not fair: without the yield, a worker could wait for the whole queue.
+        unlock(index);
+        sched_yield();
+        lock(index);
+    }
+    unlock(index);
+}
+
+enum key_history index_snapshot_find(struct index_snapshot *snapshot, struct bytes key,
+                                     const struct record **out_record) {
+    // A writer of this key has published before it unlocked the slot.
+    if (!atomic_load(&snapshot->has_changes)) return KEY_IS_UNCHANGED;
+    lock(snapshot->index);
+    enum key_history history = old_values_find(&snapshot->old_values, key, out_record);
+    unlock(snapshot->index);
+    return history;
+}
+
+void index_snapshot_close(struct index_snapshot *snapshot) {
+    lock(snapshot->index);
+    unlink_snapshot(&snapshot->index->admitted, snapshot);
+    unlock(snapshot->index);
+    index_snapshot_stop_reading(snapshot);
+    old_values_deinit(&snapshot->old_values);
+}
+
+struct field_failures live_index_failures(struct live_index *index, size_t field) {
+    struct field_failures failures = {0};
+    lock(index);
+    if (index->failures != NULL) failures = index->failures[field];
+    unlock(index);
+    return failures;
+}
+
+struct live_index_sizes live_index_sizes(struct live_index *index) {
+    lock(index);
+    struct live_index_sizes sizes = {.contents = index_info(index->contents),
+                                     .queued_count = queued_count(index)};
+    for (size_t i = 0; i < index->schema->field_count; i++) {
+        const struct vector_index *vectors = index_vectors(index->contents, i);
+        if (vectors != NULL) sizes.unlinked_count += vector_index_backlog(vectors);
+        if (index->failures != NULL) sizes.failure_count += index->failures[i].count;
+    }
+    unlock(index);
+    return sizes;
+}

@@ -1,0 +1,144 @@
+/* An index that threads write and read at once (docs/internals/search.md).
+ *
+ * A writer *publishes* the changes of a whole command or transaction. They are applied at once, or
+ * queued while the contents have readers. A reader is admitted only when that queue is empty, so it
+ * sees every earlier write, and no part of a later one. All readers that wait are admitted together.
+ *
+ * The mutex is a leaf lock. A reader of the contents never waits for a turn or a slot.
+ */
+#pragma once
+
+#include <pthread.h>
+
+#include "server/index/index.h"
+#include "server/search/indexing/extractor.h"
+#include "server/search/indexing/old_values.h"
+
+struct scan;
+struct vector_plan;
+
+enum change_kind {
+    CHANGE_PUT,
+    CHANGE_REMOVE,
+    CHANGE_OLD_VALUE, /* Only for snapshots. It precedes the key's other changes in a unit. */
+    CHANGE_LINK,      /* Adds vectors to their graph. */
+};
+
+/* It owns what its union points to. */
+struct change {
+    struct live_index *index;
+    enum change_kind kind;
+    bool is_write; /* False: the key is as it was, and has only been read again. */
+    union {
+        struct index_document *document;
+        struct {
+            struct bytes key;
+            struct old_value *old_value;
+        };
+        struct {
+            struct vector_index *vectors; /* Borrowed. */
+            struct vector_plan *plan;
+        };
+    };
+};
+
+/* The index and its keys at one moment. Only live_index.c writes the members. */
+struct index_snapshot {
+    struct live_index *index;
+    struct index_snapshot *next;
+    bool is_reading; /* The contents stand still for it. */
+    uint64_t parked_writes;
+    _Atomic bool has_changes;
+    struct old_values old_values;
+};
+
+enum { FAILURE_KEY_MAX = 256 };
+
+struct field_failures {
+    uint64_t count;
+    uint64_t last_at_us; /* Unix time. */
+    const char *last_reason;
+    size_t last_key_len;
+    uint8_t last_key[FAILURE_KEY_MAX]; /* A longer one is cut. */
+};
+
+struct live_index {
+    /* These never change. */
+    struct databases *databases;
+    uint32_t db;
+    const struct schema *schema; /* Its aliases and synonyms may be outdated. */
+    struct extractor *extractor;
+    bool has_graphs;
+    bool skips_old_keys;
+    struct scan *scan; /* The index is built when this has reached `scan_end` (scan.h). */
+    uint64_t scan_end;
+
+    bool is_dropped; /* It follows the keys no longer. Set while everything is parked. */
+
+    _Atomic uint32_t references;
+    _Atomic uint32_t old_value_demand; /* Queries for which writers copy old values. */
+    _Atomic uint64_t parked_writes;    /* Units that were published with everything parked. */
+    _Atomic bool may_have_unlinked;    /* Vectors that are not in their graph yet. */
+    _Atomic bool was_slow;             /* The last query was too long for a worker. */
+    _Atomic uint64_t dialect_uses[4];
+
+    /* The mutex covers the rest. A snapshot that is reading may use `contents` without it. */
+    pthread_mutex_t mutex;
+    pthread_cond_t drained;
+    struct index *contents;
+    uint64_t compaction_cursor;
+    uint32_t reader_count;
+    struct index_snapshot *waiting;
+    struct index_snapshot *admitted;
+    struct {
+        struct buffer changes;
+        size_t applied_count;
+        size_t bytes;
+    } queue;
+    struct field_failures *failures; /* For each field; NULL until the first one. */
+};
+
+/* The caller gets one reference. The last one frees a large index in the background. */
+struct live_index *live_index_create(struct databases *databases, uint32_t db,
+                                     const struct schema *schema);
+struct live_index *live_index_ref(struct live_index *index);
+void live_index_unref(struct live_index *index); /* NULL is fine. */
+
+/* -- writing -- */
+
+/* Takes the changes. It waits for readers only if the queue is full. The keys' slots are locked. */
+void live_index_publish(struct live_index *index, const struct change *changes, size_t count);
+
+void live_index_note_failure(struct live_index *index, struct bytes key,
+                             const struct extraction *extraction);
+
+/* Links some vectors, in a few milliseconds. The caller holds no turn. */
+void live_index_link_vectors(struct live_index *index);
+
+/* One step of defragmentation, unless there are readers. True at the end of the walk. */
+bool live_index_compact(struct live_index *index, struct mem_mover *mover);
+
+/* -- reading -- */
+
+/* Begins a snapshot that is reading. False: it was not admitted by that monotonic time. */
+MUST_USE bool index_snapshot_open(struct index_snapshot *snapshot, struct live_index *index,
+                                  uint64_t until_us);
+
+/* Lets the contents change again. The last reader applies the queue. It may be called twice. */
+void index_snapshot_stop_reading(struct index_snapshot *snapshot);
+
+/* As old_values_find. The key's slot is locked. */
+enum key_history index_snapshot_find(struct index_snapshot *snapshot, struct bytes key,
+                                     const struct record **out_record);
+
+void index_snapshot_close(struct index_snapshot *snapshot);
+
+struct field_failures live_index_failures(struct live_index *index, size_t field);
+
+struct live_index_sizes {
+    struct index_info contents;
+    uint64_t unlinked_count;
+    uint64_t queued_count;
+    uint64_t failure_count;
+};
+struct live_index_sizes live_index_sizes(struct live_index *index);

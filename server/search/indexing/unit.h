@@ -1,0 +1,31 @@
+/* The changes of indexes that one thread has prepared during a command, a transaction or a step of a
+ * scan. They are published together, before the keys' slots are unlocked. */
+#pragma once
+
+#include "server/search/indexing/live_index.h"
+
+struct index_unit;
+
+struct index_unit *index_unit_create(void);
+void index_unit_destroy(struct index_unit *unit); /* It is empty. NULL is fine. */
+
+/* Before a key changes. True if its old value must be offered to index_unit_keep. `is_wanted` counts
+ * only at the unit's first change, since a copy that is made later may show half a transaction. */
+bool index_unit_is_keeping(struct index_unit *unit, uint32_t db, struct bytes key, bool is_wanted);
+
+/* Copies the value, if a query of this index asks for old values. */
+void index_unit_keep(struct index_unit *unit, struct live_index *index, struct bytes key,
+                     const struct record *record);
+
+struct key_state {
+    const struct key *key;
+    const struct record *record; /* NULL: the key is gone. */
+    int64_t now_ms;
+    bool is_write; /* As in struct change. */
+};
+
+/* Prepares the key's document, or its removal. */
+void index_unit_add(struct index_unit *unit, struct live_index *index,
+                    const struct key_state *state);
+
+void index_unit_publish(struct index_unit *unit);

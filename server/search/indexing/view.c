@@ -1,0 +1,150 @@
+#include "server/search/indexing/view.h"
+
+#include "server/base/clock.h"
+#include "server/keyspace/key.h"
+#include "server/structs/arena.h"
+
+enum { EXPIRED_BATCH = 256 };
+
+/* -- keys -- */
+
+static void begin_turn(const struct index_view *view) {
+    if (view->thread == VIEW_ON_POOL) turn_begin(view->turn);
+}
+
+static void end_turn(const struct index_view *view) {
+    if (view->thread == VIEW_ON_POOL) turn_end(view->turn);
+}
+
+static struct slot_lock *lock_of(const struct index_view *view, const struct key *key) {
+    return &databases_slot(view->index->databases, key->slot)->lock;
+}
+
+static bool gives_up_at_once(void *arg) {
+    (void)arg;
+    return true;
+}
+
+static void unlock_key(const struct index_view *view, const struct key *key) {
+    if (view->thread != VIEW_PARKED) slot_lock_release(lock_of(view, key));
+    end_turn(view);
+}
+
+/* After VIEW_OK, `*out_record` is the key's present value or NULL, until unlock_key. */
+static enum view_status lock_key(const struct index_view *view, struct bytes name,
+                                 struct key *out_key, const struct record **out_record) {
+    const struct live_index *index = view->index;
+    begin_turn(view);
+    key_init(out_key, index->databases, index->db, name);
+    struct slot_lock *lock = lock_of(view, out_key);
+    if (view->thread == VIEW_ON_POOL) turn_lock_slot(lock);
+    if (view->thread == VIEW_ON_WORKER && !slot_lock_try(lock) &&
+        !slot_lock_wait(lock, gives_up_at_once, NULL))
+        return VIEW_BUSY;
+    if (index->is_dropped) {
+        unlock_key(view, out_key);
+        return VIEW_DROPPED;
+    }
+    *out_record =
+        keyspace_find(databases_keyspace(index->databases, index->db, out_key->slot), out_key);
+    return VIEW_OK;
+}
+
+enum view_status view_read(struct index_view *view, struct bytes name,
+                           void (*show)(void *arg, const struct record *record), void *arg) {
+    index_snapshot_stop_reading(&view->snapshot);
+    struct key key;
+    const struct record *record;
+    enum view_status status = lock_key(view, name, &key, &record);
+    if (status != VIEW_OK) return status;
+    bool is_known = index_snapshot_find(&view->snapshot, name, &record) != KEY_LACKS_OLD_VALUE;
+    if (is_known) {
+        ASSERT(record != NULL);
+        show(arg, record);
+    }
+    unlock_key(view, &key);
+    return is_known ? VIEW_OK : VIEW_CONFLICT;
+}
+
+/* -- expiry: an expired key may stay for a while, and on a replica until its primary deletes it -- */
+
+struct expired_keys {
+    struct arena arena;
+    struct bytes *names;
+    size_t count;
+};
+
+static bool collect_expired(void *arg, struct bytes name) {
+    struct expired_keys *keys = arg;
+    keys->names = arena_extend(&keys->arena, keys->names, keys->count, sizeof(name));
+    keys->names[keys->count++] = arena_copy(&keys->arena, name);
+    return keys->count < EXPIRED_BATCH;
+}
+
+static enum view_status read_again(const struct index_view *view, struct bytes name) {
+    struct key key;
+    struct key_state state = {.key = &key, .now_ms = view->now_ms};
+    enum view_status status = lock_key(view, name, &key, &state.record);
+    if (status != VIEW_OK) return status;
+    struct index_unit *unit = indexer_unit(view->indexer);
+    index_unit_add(unit, view->index, &state);
+    index_unit_publish(unit);
+    unlock_key(view, &key);
+    return VIEW_OK;
+}
+
+/* If documents have expired, it closes the view, updates some of them, and returns VIEW_CONFLICT. */
+static enum view_status check_expiry(struct index_view *view, uint64_t until_us) {
+    struct expired_keys keys = {0};
+    index_each_stale(view->index->contents, view->now_ms, collect_expired, &keys);
+    if (keys.count == 0) return VIEW_OK;
+    view_close(view);
+    enum view_status status = VIEW_OK;
+    for (size_t i = 0; i < keys.count && status == VIEW_OK; i++) {
+        status = read_again(view, keys.names[i]);
+        if (status == VIEW_OK && clock_monotonic_us() >= until_us) status = VIEW_BUSY;
+    }
+    arena_deinit(&keys.arena);
+    return status == VIEW_OK ? VIEW_CONFLICT : status;
+}
+
+/* -- opening -- */
+
+/* The turn is held. */
+static enum view_status complete(const struct index_view *view, uint64_t until_us) {
+    const struct live_index *index = view->index;
+    if (index->is_dropped) return VIEW_DROPPED;
+    if (view->may_be_unbuilt || indexer_slots_left(index) == 0) return VIEW_OK;
+    if (view->thread == VIEW_ON_WORKER) return VIEW_BUSY;
+    if (!indexer_build(view->indexer, index, view->turn, until_us) && view->thread == VIEW_ON_POOL)
+        turn_nap(view->turn);
+    if (index->is_dropped) return VIEW_DROPPED;
+    return indexer_slots_left(index) == 0 ? VIEW_OK : VIEW_BUSY;
+}
+
+static enum view_status try_open(struct index_view *view, uint64_t until_us) {
+    begin_turn(view);
+    enum view_status status = complete(view, until_us);
+    uint64_t parked_writes = atomic_load(&view->index->parked_writes);
+    end_turn(view);
+    if (status != VIEW_OK) return status;
+    if (!index_snapshot_open(&view->snapshot, view->index, until_us)) return VIEW_BUSY;
+    // A transaction that contains a query has published its first half, and may still be running.
+    if (view->snapshot.parked_writes != parked_writes) {
+        view_close(view);
+        return VIEW_CONFLICT;
+    }
+    return check_expiry(view, until_us);
+}
+
+enum view_status view_open(struct index_view *view, uint64_t until_us) {
+    enum view_status status;
+    do {
+        status = try_open(view, until_us);
+    } while (status == VIEW_CONFLICT && clock_monotonic_us() < until_us);
+    return status == VIEW_CONFLICT ? VIEW_BUSY : status;
+}
+
+void view_close(struct index_view *view) {
+    index_snapshot_close(&view->snapshot);
+}

@@ -1,0 +1,45 @@
+/* An index and its documents as one query sees them: complete, without what has expired, and as of one
+ * moment.
+ *
+ * The query first reads the contents, and then the values of some keys. A value may have changed in
+ * between. The view then shows its old value if writers were asked for those
+ * (indexer_demand_old_values), and otherwise reports a conflict.
+ */
+#pragma once
+
+#include "server/search/indexing/indexer.h"
+
+/* The thread that uses the view. */
+enum view_thread {
+    VIEW_ON_WORKER, /* It holds its turn, and waits only briefly. */
+    VIEW_ON_POOL,   /* It takes `turn` when it needs a key. */
+    VIEW_PARKED,    /* It has everything parked. */
+};
+
+enum view_status {
+    VIEW_OK,
+    VIEW_BUSY,     /* Try again later, and not on a worker. */
+    VIEW_CONFLICT, /* Try again with old values. */
+    VIEW_DROPPED,  /* The index has been dropped or replaced. */
+};
+
+struct index_view {
+    struct indexer *indexer;
+    struct live_index *index; /* The caller holds a reference, or its turn. */
+    enum view_thread thread;
+    struct turn *turn;
+    int64_t now_ms;
+    bool may_be_unbuilt;
+    struct index_snapshot snapshot; /* Set by view_open. */
+};
+
+/* Helps to build the index, and waits for its readers, until that monotonic time. After VIEW_OK the
+ * caller may read the index's contents, and must call view_close. */
+MUST_USE enum view_status view_open(struct index_view *view, uint64_t until_us);
+
+/* Shows the value of a document. The contents must not be read afterwards. */
+MUST_USE enum view_status view_read(struct index_view *view, struct bytes key,
+                                    void (*show)(void *arg, const struct record *record),
+                                    void *arg);
+
+void view_close(struct index_view *view);

@@ -1,0 +1,160 @@
+#include "server/search/pool.h"
+
+#include "server/base/clock.h"
+#include "server/base/fault_stack.h"
+#include "server/base/mem.h"
+#include "server/base/minmax.h"
+#include "server/base/thread.h"
+#include "server/structs/compressed.h"
+
+enum { OWED_US_MAX = 20000, IDLE_US = 100000 };
+
+struct pool_thread {
+    struct pool *pool;
+    pthread_t id;
+    struct turn turn;
+    /* Background work gets as much time as jobs. Unlinked vectors slow queries down, so a stream of
+     * queries could otherwise keep itself slow for good. */
+    uint64_t owed_us;
+};
+
+struct pool {
+    struct pool_setup setup;
+    pthread_mutex_t mutex; /* For the rest. */
+    pthread_cond_t woken;
+    struct pool_job *first;
+    struct pool_job **last_link;
+    uint32_t queued_count;
+    uint32_t idle_count;
+    bool has_work;
+    _Atomic bool is_stopping;
+    _Atomic uint32_t started_count;
+    struct pool_thread threads[];
+};
+
+struct pool *pool_create(const struct pool_setup *setup) {
+    struct pool *pool =
+        mem_alloc_zero(sizeof(*pool) + setup->thread_count * sizeof(struct pool_thread));
+    pool->setup = *setup;
+    pool->last_link = &pool->first;
+    pthread_mutex_init(&pool->mutex, NULL);
+    pthread_cond_init(&pool->woken, NULL);
+    for (uint32_t i = 0; i < setup->thread_count; i++) {
+        pool->threads[i].pool = pool;
+        exclusive_add_turn(setup->exclusive, &pool->threads[i].turn);
+    }
+    return pool;
+}
+
+static void enqueue(struct pool *pool, struct pool_job *job) {
+    job->next = NULL;
+    *pool->last_link = job;
+    pool->last_link = &job->next;
+    pool->queued_count++;
+}
+
+/* This and the next two functions begin and end with the mutex held. */
+static void run_job(struct pool *pool, struct pool_thread *thread) {
+    struct pool_job *job = pool->first;
+    pool->first = job->next;
+    if (--pool->queued_count == 0) pool->last_link = &pool->first;
+    pthread_mutex_unlock(&pool->mutex);
+    uint64_t began_us = clock_monotonic_us();
+    bool has_finished = job->run(job->arg, &thread->turn);
+    thread->owed_us = min_u64(clock_monotonic_us() - began_us, OWED_US_MAX);
+    pthread_mutex_lock(&pool->mutex);
+    if (!has_finished) enqueue(pool, job);
+}
+
+static void run_work(struct pool *pool, struct pool_thread *thread) {
+    pthread_mutex_unlock(&pool->mutex);
+    uint64_t began_us = clock_monotonic_us();
+    bool has_worked = pool->setup.work(pool->setup.arg, &thread->turn);
+    thread->owed_us = sub_or_zero(thread->owed_us, clock_monotonic_us() - began_us);
+    pthread_mutex_lock(&pool->mutex);
+    pool->has_work = has_worked;
+}
+
+static bool is_idle(const struct pool *pool) {
+    return pool->first == NULL && !pool->has_work && !pool->is_stopping;
+}
+
+static void rest(struct pool *pool) {
+    pool->idle_count++;
+    if (!thread_wait_until(&pool->woken, &pool->mutex, clock_monotonic_us() + IDLE_US)) {
+        compressed_free_buffers();
+        mem_give_back_cache();
+        if (is_idle(pool)) pthread_cond_wait(&pool->woken, &pool->mutex);
+    }
+    pool->idle_count--;
+}
+
+static void *serve(void *arg) {
+    struct pool_thread *thread = arg;
+    struct pool *pool = thread->pool;
+    pthread_setname_np(pthread_self(), "search");
+    fault_stack_use();
+    mem_count_thread();
+    pthread_mutex_lock(&pool->mutex);
+    while (pool->first != NULL || !pool->is_stopping) {
+        if (is_idle(pool)) {
+            rest(pool);
+        } else if (pool->has_work && (pool->first == NULL || thread->owed_us > 0)) {
+            run_work(pool, thread);
+        } else {
+            run_job(pool, thread);
+        }
+    }
+    pthread_mutex_unlock(&pool->mutex);
+    return NULL;
+}
+
+static bool start_thread(struct pool *pool) {
+    if (pool->is_stopping || pool->started_count == pool->setup.thread_count) return false;
+    struct pool_thread *thread = &pool->threads[pool->started_count];
+    if (!thread_start(&thread->id, "search", serve, thread)) return false;
+    pool->started_count++;
+    return true;
+}
+
+bool pool_submit(struct pool *pool, struct pool_job *job) {
+    pthread_mutex_lock(&pool->mutex);
+    if (pool->idle_count <= pool->queued_count) start_thread(pool);
+    bool can_run = pool->started_count > 0 && !pool->is_stopping;
+    if (can_run) enqueue(pool, job);
+    pthread_mutex_unlock(&pool->mutex);
+    pthread_cond_signal(&pool->woken);
+    return can_run;
+}
+
+void pool_announce_work(struct pool *pool) {
+    pthread_mutex_lock(&pool->mutex);
+    pool->has_work = true;
+    while (start_thread(pool)) {
+    }
+    pthread_mutex_unlock(&pool->mutex);
+    pthread_cond_broadcast(&pool->woken);
+}
+
+bool pool_is_stopping(const struct pool *pool) {
+    return pool->is_stopping;
+}
+
+uint32_t pool_thread_count(const struct pool *pool) {
+    return pool->started_count;
+}
+
+void pool_stop(struct pool *pool) {
+    pthread_mutex_lock(&pool->mutex);
+    pool->is_stopping = true;
+    pthread_mutex_unlock(&pool->mutex);
+    pthread_cond_broadcast(&pool->woken);
+    for (uint32_t i = 0; i < pool->started_count; i++)
+        pthread_join(pool->threads[i].id, NULL);
+}
+
+void pool_destroy(struct pool *pool) {
+    pthread_mutex_destroy(&pool->mutex);
+    pthread_cond_destroy(&pool->woken);
+    mem_free(pool);
+}

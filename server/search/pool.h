@@ -1,0 +1,40 @@
+/* The search threads. They run the queries that are too long for a worker, and background work.
+ *
+ * There are at most as many as workers. Each starts when it is first needed, so a server without
+ * indexes has none. Each has a turn, which it holds only while it touches keys.
+ */
+#pragma once
+
+#include "server/base/turn.h"
+
+struct pool;
+
+/* It is part of its owner's struct. */
+struct pool_job {
+    /* True: the job has finished, and the pool does not touch it again. False: it goes to the end of
+     * the queue. */
+    bool (*run)(void *arg, struct turn *turn);
+    void *arg;
+    struct pool_job *next;
+};
+
+struct pool_setup {
+    struct exclusive *exclusive;
+    uint32_t thread_count;
+    /* Does a little background work. False: there is none, until pool_announce_work. */
+    bool (*work)(void *arg, struct turn *turn);
+    void *arg;
+};
+
+struct pool *pool_create(const struct pool_setup *setup); /* Before the workers start. */
+
+/* Runs the queued jobs to their end, and then ends the threads. */
+void pool_stop(struct pool *pool);
+void pool_destroy(struct pool *pool); /* It has been stopped. */
+
+/* Any thread may call the rest. False: the pool has no thread, and can't start one. */
+MUST_USE bool pool_submit(struct pool *pool, struct pool_job *job);
+
+void pool_announce_work(struct pool *pool);
+bool pool_is_stopping(const struct pool *pool);
+uint32_t pool_thread_count(const struct pool *pool);
