@@ -7,6 +7,7 @@
  * A command supplies these three functions. They are blocking code, and run on any thread, one after
  * the other. This module supplies the rest: the index, the user's rights, the fan-out, the cluster's
  * statistics, the timeout, and a snapshot of each shard. A server without a cluster has one part.
+ * The functions run in the account LEDGER_CLIENTS.
  */
 #pragma once
 
@@ -21,13 +22,14 @@ struct search;
 struct search_query;
 struct search_shard;
 
-enum { REQUEST_QUERIES_MAX = 2 };
+enum { REQUEST_QUERIES_MAX = 2, REQUEST_DIALECT_MAX = 4 };
 
 /* All that it points to lives as long as it does. */
 struct search_request {
     struct search *search;
     const struct bytes *argv; /* The command's name, the index, and the rest. */
     uint32_t argc;
+    uint32_t db;
     const struct schema *schema;
     struct bytes user;
     unsigned dialect;  /* The coordinator's default, until DIALECT is parsed. */
@@ -41,12 +43,12 @@ struct search_request {
 /* Each function returns false if it has failed, with the reason in the request's `error`. */
 struct search_command {
     const char *name;
-    /* It uses no document, so it does not wait for an index that is being built, and `run` is called
-     * once for each part. */
-    bool needs_no_documents;
+    bool
+        is_about_index; /* And not about its documents, so it does not wait until they are indexed. */
 
-    bool (*parse)(struct search_request *request);
-    /* May fail, and be called again with an empty part. So it must leave the plan as it is. */
+    bool (*parse)(struct search_request *request); /* May be NULL. */
+    /* May fail, and be called again with an empty part. So it must leave the plan as it is.
+     * NULL: no shard is asked, and `merge` gets no parts. */
     bool (*run)(struct search_request *request, struct search_shard *shard, struct buffer *part);
     /* Called once. Parts come from other nodes, so it must check them. A failure discards the reply. */
     bool (*merge)(struct search_request *request, const struct bytes *parts, size_t count,
@@ -64,6 +66,12 @@ bool request_fail(struct search_request *request, const char *format, ...) PRINT
 /* For each round of a long loop, which is about to allocate `bytes`. False: the time is over or memory
  * is short, and the error is set. Some nanoseconds. */
 MUST_USE bool request_proceed(struct search_request *request, size_t bytes);
+
+/* The same before `len` bytes are appended to `out`, which is copied when it grows. */
+MUST_USE static inline bool request_proceed_writing(struct search_request *request,
+                                                    const struct buffer *out, size_t len) {
+    return request_proceed(request, len <= out->cap - out->len ? len : out->len + len);
+}
 
 /* -- in `parse` -- */
 

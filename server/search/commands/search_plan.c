@@ -1,0 +1,259 @@
+#include "server/search/commands/search_plan.h"
+
+#include <inttypes.h>
+
+#include "server/base/number.h"
+
+enum { DEFAULT_LIMIT = 10, FILTER_ARGUMENTS = 3, GEOFILTER_ARGUMENTS = 5 };
+
+struct parser {
+    struct search_request *request;
+    struct search_plan *plan;
+    uint32_t at;
+    const struct bytes *returned; /* The arguments of RETURN, or NULL. */
+    size_t returned_count;
+    struct bytes sort_name; /* Its data is NULL without SORTBY. */
+    struct query_filter *filters;
+};
+
+/* -- options -- */
+
+static bool is_at(const struct parser *parser, const char *keyword) {
+    return parser->at < parser->request->argc &&
+           bytes_equal_text_nocase(parser->request->argv[parser->at], keyword);
+}
+
+static bool take_keyword(struct parser *parser, const char *keyword) {
+    bool is_there = is_at(parser, keyword);
+    parser->at += is_there;
+    return is_there;
+}
+
+static bool parse_limit(struct parser *parser) {
+    struct search_request *request = parser->request;
+    struct search_plan *plan = parser->plan;
+    const struct bytes *numbers = request_take_arguments(request, &parser->at, 2);
+    if (numbers == NULL || !number_parse_u64(numbers[0], &plan->offset) ||
+        !number_parse_u64(numbers[1], &plan->limit))
+        return request_fail(request, "LIMIT needs two numeric arguments");
+    if (plan->limit == 0 && plan->offset != 0)
+        return request_fail(request, "The `offset` of the LIMIT must be 0 when `num` is 0");
+    if (plan->limit > request->rows_max || plan->offset > request->rows_max)
+        return request_fail(request, "%s exceeds maximum of %" PRIu64,
+                            plan->limit > request->rows_max ? "LIMIT" : "OFFSET",
+                            request->rows_max);
+    return true;
+}
+
+static bool parse_sortby(struct parser *parser) {
+    if (parser->sort_name.data != NULL)
+        return request_fail(parser->request, "Multiple SORTBY steps are not allowed");
+    const struct bytes *name = request_take_arguments(parser->request, &parser->at, 1);
+    if (name == NULL) return false;
+    parser->sort_name = bytes_from(*name, bytes_start_with(*name, "@"));
+    parser->plan->order.is_descending =
+        !take_keyword(parser, "ASC") && take_keyword(parser, "DESC");
+    return true;
+}
+
+static bool parse_filter(struct parser *parser, bool is_geo) {
+    struct search_request *request = parser->request;
+    struct query_source *source = &parsed_of(request)->source;
+    const struct bytes *argv = request_take_arguments(
+        request, &parser->at, is_geo ? GEOFILTER_ARGUMENTS : FILTER_ARGUMENTS);
+    if (argv == NULL) return false;
+    source->filters = parser->filters = arena_extend(
+        &request->arena, parser->filters, source->filter_count, sizeof(*parser->filters));
+    parser->filters[source->filter_count++] = (struct query_filter){is_geo, argv};
+    return true;
+}
+
+static bool parse_highlighted_fields(struct parser *parser) {
+    struct search_request *request = parser->request;
+    struct highlighting *highlighting = &parser->plan->highlighting;
+    if (!request_take_list(request, &parser->at, &highlighting->fields, &highlighting->field_count))
+        return false;
+    if (highlighting->field_count > SEARCH_RETURN_MAX)
+        return request_fail(request, "ERR HIGHLIGHT takes at most %d fields", SEARCH_RETURN_MAX);
+    for (size_t i = 0; i < highlighting->field_count; i++) {
+        if (schema_find_field(request->schema, highlighting->fields[i]) == NULL)
+            return request_fail(request, "Property `%.*s` is not in schema",
+                                QUOTED(highlighting->fields[i]));
+    }
+    return true;
+}
+
+static bool parse_highlight(struct parser *parser) {
+    struct highlighting *highlighting = &parser->plan->highlighting;
+    if (parser->request->schema->is_json)
+        return request_fail(parser->request, "HIGHLIGHT is not supported with JSON indexes");
+    *highlighting = (struct highlighting){
+        .is_on = true, .open = BYTES_LITERAL("<b>"), .close = BYTES_LITERAL("</b>")};
+    if (is_at(parser, "FIELDS") && !parse_highlighted_fields(parser)) return false;
+    if (!is_at(parser, "TAGS")) return true;
+    const struct bytes *tags = request_take_arguments(parser->request, &parser->at, 2);
+    if (tags == NULL) return false;
+    highlighting->open = tags[0];
+    highlighting->close = tags[1];
+    return true;
+}
+
+static bool parse_flag(struct parser *parser) {
+    struct search_plan *plan = parser->plan;
+    if (take_keyword(parser, "NOCONTENT")) {
+        plan->has_fields = false;
+    } else if (take_keyword(parser, "WITHSCORES")) {
+        plan->has_scores = true;
+    } else if (take_keyword(parser, "WITHPAYLOADS")) {
+        plan->has_payloads = true;
+    } else if (take_keyword(parser, "WITHSORTKEYS")) {
+        plan->has_sort_keys = true;
+    } else {
+        return false;
+    }
+    return true;
+}
+
+static bool parse_option(struct parser *parser) {
+    struct search_request *request = parser->request;
+    if (is_at(parser, "LIMIT")) return parse_limit(parser);
+    if (is_at(parser, "SORTBY")) return parse_sortby(parser);
+    if (is_at(parser, "RETURN"))
+        return request_take_list(request, &parser->at, &parser->returned, &parser->returned_count);
+    if (parse_flag(parser)) return true;
+    enum option_result result = request_take_option(request, &parser->at);
+    if (result != OPTION_IS_OTHER) return result == OPTION_IS_TAKEN;
+    if (is_at(parser, "FILTER")) return parse_filter(parser, false);
+    if (is_at(parser, "GEOFILTER")) return parse_filter(parser, true);
+    if (take_keyword(parser, "HIGHLIGHT")) return parse_highlight(parser);
+    return request_fail(request, "Unknown argument `%.*s` at position %u for <main>",
+                        QUOTED(request->argv[parser->at]), parser->at - 2);
+}
+
+/* -- what the options mean for the parsed query -- */
+
+static bool find_distance(const struct search_plan *plan, struct bytes name, size_t *out_position) {
+    for (size_t i = 0; i < search_query_distance_count(plan->query); i++) {
+        if (!bytes_equal(search_query_distance_name(plan->query, i), name)) continue;
+        *out_position = i;
+        return true;
+    }
+    return false;
+}
+
+static bool resolve_order(const struct parser *parser) {
+    struct search_request *request = parser->request;
+    struct search_plan *plan = parser->plan;
+    if (parser->sort_name.data == NULL) return true;
+    plan->order.by = RANK_BY_DISTANCE;
+    if (find_distance(plan, parser->sort_name, &plan->order.position)) return true;
+    const struct schema_field *field = schema_find_field(request->schema, parser->sort_name);
+    if (field == NULL)
+        return request_fail(request, "Property `%.*s` not loaded nor in schema",
+                            QUOTED(parser->sort_name));
+    plan->order.by = RANK_BY_VALUE;
+    plan->order.position = (size_t)(field - request->schema->fields);
+    if (!index_keeps_value(field))
+        plan->sort_column = request_add_column(request, field->name, true);
+    return true;
+}
+
+static size_t add_column(const struct parser *parser, struct bytes name) {
+    struct search_plan *plan = parser->plan;
+    plan->columns = arena_extend(&parser->request->arena, plan->columns, plan->column_count,
+                                 sizeof(struct search_column *));
+    plan->columns[plan->column_count] =
+        parsed_request_add_column(parsed_of(parser->request), name, COLUMN_FOR_REPLY);
+    return plan->column_count++;
+}
+
+/* Distances come first, and then the fields that HIGHLIGHT names. */
+static int precedence_of(const struct search_plan *plan, const struct output *output) {
+    if (output->is_distance) return 0;
+    return highlighting_names(&plan->highlighting, output->name) ? 1 : 2;
+}
+
+static void add_output(const struct parser *parser, struct bytes source, struct bytes name) {
+    struct search_plan *plan = parser->plan;
+    for (size_t i = 0; i < plan->output_count; i++) {
+        if (bytes_equal(plan->outputs[i].name, name)) return;
+    }
+    struct output output = {.name = name};
+    output.is_distance = find_distance(plan, source, &output.position);
+    if (!output.is_distance) output.position = add_column(parser, source);
+    output.precedence = precedence_of(plan, &output);
+    plan->outputs =
+        arena_extend(&parser->request->arena, plan->outputs, plan->output_count, sizeof(output));
+    size_t at = plan->output_count++;
+    for (; at > 0 && plan->outputs[at - 1].precedence > output.precedence; at--)
+        plan->outputs[at] = plan->outputs[at - 1];
+    plan->outputs[at] = output;
+}
+
+static bool add_returned_outputs(const struct parser *parser) {
+    const struct bytes *words = parser->returned;
+    for (size_t i = 0, fields = 0; i < parser->returned_count; i++) {
+        struct bytes source = words[i];
+        if (i + 1 < parser->returned_count && bytes_equal_text_nocase(words[i + 1], "AS")) i += 2;
+        if (i == parser->returned_count)
+            return request_fail(parser->request,
+                                "RETURN path AS name - must be accompanied with NAME");
+        if (++fields > SEARCH_RETURN_MAX)
+            return request_fail(parser->request, "ERR RETURN takes at most %d fields",
+                                SEARCH_RETURN_MAX);
+        add_output(parser, source, words[i]);
+    }
+    return true;
+}
+
+static void add_default_outputs(const struct parser *parser) {
+    struct search_plan *plan = parser->plan;
+    plan->has_whole_document = true;
+    for (size_t i = 0; i < search_query_distance_count(plan->query); i++) {
+        struct bytes name = search_query_distance_name(plan->query, i);
+        add_output(parser, name, name);
+    }
+    for (size_t i = 0; i < plan->highlighting.field_count; i++)
+        add_output(parser, plan->highlighting.fields[i], plan->highlighting.fields[i]);
+    if (plan->order.by == RANK_BY_VALUE) add_output(parser, parser->sort_name, parser->sort_name);
+}
+
+static bool resolve_outputs(const struct parser *parser) {
+    struct search_plan *plan = parser->plan;
+    const struct schema *schema = parser->request->schema;
+    if (plan->has_payloads && schema->payload_field.len > 0)
+        plan->payload_column = add_column(parser, schema->payload_field);
+    if (parser->returned != NULL && parser->returned_count == 0) plan->has_fields = false;
+    if (!plan->has_fields) return true;
+    if (plan->highlighting.is_on && schema->language_field.len > 0)
+        plan->language_column = add_column(parser, schema->language_field);
+    if (parser->returned != NULL) return add_returned_outputs(parser);
+    add_default_outputs(parser);
+    return true;
+}
+
+bool highlighting_names(const struct highlighting *highlighting, struct bytes name) {
+    for (size_t i = 0; i < highlighting->field_count; i++) {
+        if (bytes_equal(highlighting->fields[i], name)) return true;
+    }
+    return false;
+}
+
+bool search_plan_parse(struct search_request *request) {
+    if (request->argc < 3) return request_fail(request, "No query string provided");
+    struct search_plan *plan = request->plan = arena_alloc(&request->arena, sizeof(*plan));
+    *plan = (struct search_plan){
+        .limit = DEFAULT_LIMIT,
+        .order.by = RANK_BY_SCORE,
+        .has_fields = true,
+        .payload_column = NO_COLUMN,
+        .language_column = NO_COLUMN,
+    };
+    struct parser parser = {.request = request, .plan = plan, .at = 3};
+    while (parser.at < request->argc) {
+        if (!parse_option(&parser)) return false;
+    }
+    bool is_scored = plan->limit > 0 && (plan->has_scores || parser.sort_name.data == NULL);
+    plan->query = request_add_query(request, request->argv[2], is_scored);
+    return plan->query != NULL && resolve_order(&parser) && resolve_outputs(&parser);
+}

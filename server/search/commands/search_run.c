@@ -1,0 +1,192 @@
+/* FT.SEARCH on a shard: finds the best documents, and loads their fields. */
+#include <math.h>
+
+#include "server/base/minmax.h"
+#include "server/search/commands/search_plan.h"
+#include "server/search/query/shard.h"
+
+enum { HIGHLIGHT_GROWTH_MAX = 16 << 20 }; /* Of one field, by its tags. */
+
+struct row_builder {
+    struct search_request *request;
+    const struct search_plan *plan;
+    struct arena arena; /* For one row. */
+    unsigned language;
+    struct value *items;
+    size_t item_count;
+};
+
+/* -- fields -- */
+
+static struct value highlight(struct row_builder *builder, const struct schema_field *field,
+                              struct value value) {
+    struct search_request *request = builder->request;
+    const struct highlighting *highlighting = &builder->plan->highlighting;
+    if (!highlighting->is_on || field == NULL || field->type != FIELD_TEXT ||
+        value.kind != VALUE_TEXT ||
+        (highlighting->field_count > 0 && !highlighting_names(highlighting, field->name)))
+        return value;
+    const struct query_highlight options = {(size_t)(field - request->schema->fields),
+                                            builder->language, highlighting->open,
+                                            highlighting->close};
+    size_t tag_bytes = (value.len / 2 + 1) * (options.open.len + options.close.len);
+    size_t most = value.len + min_u64(tag_bytes, HIGHLIGHT_GROWTH_MAX);
+    struct buffer text = {0};
+    if (request_proceed(request, 2 * most) &&
+        !query_highlight(builder->plan->query->query, &options, search_analyzer(request->search),
+                         value_text(value), most, &text))
+        request_fail(request, "ERR the tags of HIGHLIGHT add more than 16 MB to a field");
+    value = value_of_text(arena_copy(&builder->arena, buffer_view(&text)));
+    buffer_deinit(&text);
+    return value;
+}
+
+static void add_field(struct row_builder *builder, struct bytes name, struct value value) {
+    if (value.kind == VALUE_MISSING) return;
+    builder->items[builder->item_count++] = value_of_text(name);
+    builder->items[builder->item_count++] = value;
+}
+
+static const struct schema_field *text_field_of(const struct schema *schema, struct bytes source) {
+    for (size_t i = 0; i < schema->field_count; i++) {
+        const struct schema_field *field = &schema->fields[i];
+        if (field->type == FIELD_TEXT && bytes_equal(field->source, source)) return field;
+    }
+    return NULL;
+}
+
+static bool is_hidden(const struct schema *schema, struct bytes name) {
+    return name.len > 0 &&
+           (bytes_equal(name, schema->score_field) || bytes_equal(name, schema->payload_field));
+}
+
+/* A field that is an output already keeps its place, and gets the value as it is stored. */
+static void add_document(struct row_builder *builder, struct value document) {
+    const struct schema *schema = builder->request->schema;
+    size_t output_items = builder->item_count;
+    for (size_t i = 0; i < document.len; i += 2) {
+        struct bytes name = value_text(document.items[i]);
+        struct value value = document.items[i + 1];
+        if (is_hidden(schema, name)) continue;
+        if (builder->plan->highlighting.is_on)
+            value = highlight(builder, text_field_of(schema, name), value);
+        size_t at = 0;
+        while (at < output_items && !bytes_equal(value_text(builder->items[at]), name))
+            at += 2;
+        if (at == output_items) {
+            add_field(builder, name, value);
+        } else if (builder->items[at + 1].kind != VALUE_NUMBER) { // Only distances are numbers.
+            builder->items[at + 1] = value;
+        }
+    }
+}
+
+static unsigned language_of(const struct row_builder *builder, const struct value *values) {
+    size_t column = builder->plan->language_column;
+    unsigned language;
+    bool has_own = column != NO_COLUMN && values[column].kind == VALUE_TEXT &&
+                   schema_find_language(value_text(values[column]), &language);
+    return has_own ? language : builder->request->schema->language;
+}
+
+static bool load_row(struct row_builder *builder, struct search_shard *shard,
+                     struct result_row *row) {
+    const struct search_plan *plan = builder->plan;
+    struct value *values = arena_alloc(&builder->arena, plan->column_count * sizeof(*values));
+    struct value document = value_of_list(NULL, 0);
+    if (!shard_load(shard, row->hit.key, plan->columns, plan->column_count, &builder->arena, values,
+                    plan->has_whole_document ? &document : NULL))
+        return false;
+    builder->language = language_of(builder, values);
+    builder->items =
+        arena_alloc(&builder->arena, (2 * plan->output_count + document.len) * sizeof(*values));
+    builder->item_count = 0;
+    for (size_t i = 0; i < plan->output_count; i++) {
+        const struct output *output = &plan->outputs[i];
+        size_t at = output->position;
+        if (!output->is_distance) {
+            add_field(builder, output->name,
+                      highlight(builder, plan->columns[at]->field, values[at]));
+        } else if (!isnan(row->hit.distances[at])) {
+            add_field(builder, output->name, value_of_number(row->hit.distances[at]));
+        }
+    }
+    add_document(builder, document);
+    if (plan->payload_column != NO_COLUMN) row->payload = values[plan->payload_column];
+    row->fields = value_of_list(builder->items, builder->item_count);
+    return true;
+}
+
+/* -- rows -- */
+
+static bool rank_by_loaded_values(struct row_builder *builder, struct search_shard *shard,
+                                  struct ranking *ranking, struct matcher_result *out) {
+    const struct search_plan *plan = builder->plan;
+    struct search_hits hits;
+    if (!shard_match(shard, plan->query, SIZE_MAX, &hits)) return false;
+    *out = (struct matcher_result){.total = hits.total};
+    for (size_t i = 0; i < hits.count; i++) {
+        const struct search_hit *found = &hits.items[i];
+        struct value value;
+        if (!shard_load(shard, found->key, &plan->sort_column, 1, &builder->arena, &value, NULL))
+            return false;
+        const struct hit hit = {
+            .key = found->key,
+            .score = found->score,
+            .value = sort_value_of(value),
+            .distances = found->distances,
+            .distance_count = search_query_distance_count(plan->query),
+        };
+        ranking_offer(ranking, &hit);
+        if (hit.score > out->best_score) out->best_score = hit.score;
+        arena_reset(&builder->arena);
+    }
+    return true;
+}
+
+/* In a cluster, the other shards decide which of this one's rows are on the page. They may even displace
+ * any of its nearest neighbours, unless the nearest come first. */
+static bool may_be_on_page(const struct row_builder *builder, size_t rank) {
+    const struct search_plan *plan = builder->plan;
+    const struct rank_order *order = &plan->order;
+    bool is_cluster = builder->request->search->modules->is_cluster;
+    if (rank < plan->offset + plan->limit) return is_cluster || rank >= plan->offset;
+    return is_cluster &&
+           (order->by != RANK_BY_DISTANCE || order->position != 0 || order->is_descending);
+}
+
+static bool write_rows(struct row_builder *builder, struct search_shard *shard,
+                       struct ranking *ranking, struct buffer *part) {
+    bool loads = builder->plan->has_fields || builder->plan->has_payloads;
+    for (size_t rank = 0, count = ranking_finish(ranking); rank < count; rank++) {
+        struct result_row row = {.hit = *ranking_at(ranking, rank),
+                                 .fields = value_of_list(NULL, 0)};
+        if (loads && may_be_on_page(builder, rank) && !load_row(builder, shard, &row)) return false;
+        if (!request_proceed_writing(builder->request, part,
+                                     row.hit.key.len + builder->arena.used_bytes))
+            return false;
+        result_row_write(&row, part);
+        arena_reset(&builder->arena);
+    }
+    return true;
+}
+
+bool search_plan_run(struct search_request *request, struct search_shard *shard,
+                     struct buffer *part) {
+    const struct search_plan *plan = request->plan;
+    struct row_builder builder = {.request = request, .plan = plan};
+    uint64_t wanted;
+    if (!search_query_is_knn(plan->query, &wanted)) wanted = plan->offset + plan->limit;
+    struct ranking *ranking =
+        plan->limit > 0 && wanted > 0 ? ranking_create(plan->order, wanted) : NULL;
+    struct matcher_result totals = {0};
+    bool is_fine = ranking != NULL && plan->sort_column != NULL
+                       ? rank_by_loaded_values(&builder, shard, ranking, &totals)
+                       : shard_rank(shard, plan->query, ranking, &totals);
+    value_write_count(part, totals.total);
+    value_write_number(part, totals.best_score);
+    if (is_fine && ranking != NULL) is_fine = write_rows(&builder, shard, ranking, part);
+    ranking_destroy(ranking);
+    arena_deinit(&builder.arena);
+    return is_fine;
+}

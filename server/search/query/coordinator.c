@@ -1,0 +1,396 @@
+#include "server/search/query/coordinator.h"
+
+#include "server/acl/acl.h"
+#include "server/base/clock.h"
+#include "server/base/ledger.h"
+#include "server/base/mem.h"
+#include "server/search/catalog/catalog.h"
+#include "server/search/pool.h"
+#include "server/search/query/shard.h"
+#include "server/search/query/task.h"
+
+enum {
+    WORKER_MERGE_BYTES = 64 << 10, /* Longer parts are merged on a search thread. */
+    REFRESHES_MAX = 16,
+};
+
+/* What the call has done when the fan-out continues it. */
+enum stage { STAGE_PARSED, STAGE_REFRESHED, STAGE_GATHERED, STAGE_RUN, STAGE_MERGED };
+
+struct call {
+    struct search *search;
+    const struct search_command *command;
+    struct task_message message; /* Its arguments lie in `arena`, unless they are the client's. */
+    struct arena arena;
+    bool is_profiled;
+    uint64_t began_us;
+
+    struct fanout_call *fanout;
+    enum stage stage;
+    unsigned refresh_count;
+    bool has_statistics;
+    bool is_denied;
+    struct parsed_request request; /* Its error is the call's. */
+
+    struct bytes *parts;
+    double *durations_ms;
+    size_t part_count;
+    struct pool_job job;
+    struct reply_writer writer; /* Into `reply`, which a failed merge discards. */
+    struct buffer reply;
+    bool is_answered;
+};
+
+static bool has_failed(const struct call *call) {
+    return call->request.base.error.len > 0;
+}
+
+/* -- parsing -- */
+
+static void parse(struct call *call, const struct command_context *context) {
+    struct task_message message = call->message;
+    if (message.argc == 0) {
+        message.argv = context->argv;
+        message.argc = context->argc;
+    }
+    struct search_request *request = &call->request.base;
+    const struct schema *schema =
+        catalog_find(call->search->modules->catalog, context->session->db, message.argv[1]);
+    call->has_statistics = false;
+    if (schema == NULL) {
+        // Libraries look for one text after FT.INFO, and for another after a query.
+        if (call->command->is_about_index) request_fail(request, CATALOG_UNKNOWN_INDEX);
+        request_fail(request, "%.*s: no such index", QUOTED(message.argv[1]));
+        return;
+    }
+    for (size_t i = 0; i < schema->prefix_count; i++)
+        call->is_denied |= !context_may_use_prefix(context, schema->prefixes[i], KEY_ACCESS);
+    if (call->is_denied) {
+        request_fail(request, SEARCH_DENIED_ERROR);
+    } else if (parsed_request_init(&call->request, call->search, call->command, schema, &message)) {
+        call->message.schema_digest = schema->digest;
+    }
+}
+
+static bool may_refresh(const struct call *call, const struct command_context *context) {
+    return !context->is_exclusive && !call->is_denied &&
+           catalog_may_be_behind(call->search->modules->catalog, context->session->db);
+}
+
+/* -- merging -- */
+
+static void reply_profile(const struct call *call, struct reply_writer *reply) {
+    struct buffer plan = {0};
+    for (size_t i = 0; i < call->request.query_count; i++)
+        query_explain(call->request.queries[i].query, &plan);
+    reply_map(reply, 2);
+    reply_simple(reply, "Shards");
+    reply_array(reply, call->part_count);
+    for (size_t i = 0; i < call->part_count; i++) {
+        reply_map(reply, 2);
+        reply_simple(reply, "Total profile time");
+        reply_double(reply, call->durations_ms[i]);
+        reply_simple(reply, "Result bytes");
+        reply_integer(reply, (int64_t)call->parts[i].len);
+    }
+    reply_simple(reply, "Coordinator");
+    reply_map(reply, 2);
+    reply_simple(reply, "Total Coordinator time");
+    reply_double(reply, (double)(clock_monotonic_us() - call->began_us) / 1000);
+    reply_simple(reply, "Query");
+    reply_bulk(reply, buffer_view(&plan));
+    buffer_deinit(&plan);
+}
+
+static void merge(struct call *call, struct request_bounds bounds) {
+    struct reply_writer *reply = &call->writer;
+    bool is_map = call->is_profiled && reply_is_resp3(reply);
+    parsed_request_bound(&call->request, bounds);
+    if (is_map) {
+        reply_map(reply, 2);
+        reply_simple(reply, "Results");
+    } else if (call->is_profiled) {
+        reply_array(reply, 2);
+    }
+    if (!call->command->merge(&call->request.base, call->parts, call->part_count, reply)) return;
+    if (is_map) reply_simple(reply, "Profile");
+    if (call->is_profiled) reply_profile(call, reply);
+}
+
+static bool is_cancelled(void *arg) {
+    const struct call *call = arg;
+    return fanout_call_is_cancelled(call->fanout) || pool_is_stopping(call->search->pool);
+}
+
+static bool run_merge_job(void *arg, struct turn *turn) {
+    (void)turn;
+    struct call *call = arg;
+    enum ledger_account account = ledger_enter(LEDGER_CLIENTS);
+    merge(call, (struct request_bounds){UINT64_MAX, is_cancelled, call});
+    ledger_leave(account);
+    fanout_call_wake(call->fanout);
+    return true;
+}
+
+/* False: a shard has another definition. */
+static bool take_parts(struct call *call, const struct fanout_part *parts, size_t count) {
+    call->parts = arena_alloc(&call->arena, count * sizeof(*call->parts));
+    call->durations_ms = arena_alloc(&call->arena, count * sizeof(*call->durations_ms));
+    call->part_count = count;
+    for (size_t i = 0; i < count; i++) {
+        call->parts[i] = parts[i].bytes;
+        if (!part_read_end(&call->parts[i], &call->durations_ms[i])) return false;
+    }
+    return true;
+}
+
+static enum fanout_progress begin_merge(struct call *call, const struct command_context *context) {
+    size_t bytes = 0;
+    for (size_t i = 0; i < call->part_count; i++)
+        bytes += call->parts[i].len;
+    call->stage = STAGE_MERGED;
+    call->job = (struct pool_job){.run = run_merge_job, .arg = call};
+    if (bytes > WORKER_MERGE_BYTES && !context->is_exclusive &&
+        pool_submit(call->search->pool, &call->job))
+        return FANOUT_LATER;
+    merge(call, parsed_request_timeout(&call->request));
+    return FANOUT_DONE;
+}
+
+static void send_reply(struct call *call, struct reply_writer *reply) {
+    call->is_answered = !has_failed(call);
+    if (has_failed(call)) {
+        reply_error_format(reply, "%.*s", BYTES_PRINTED(call->request.base.error));
+    } else {
+        reply_raw(reply, buffer_view(&call->reply));
+    }
+}
+
+/* -- rounds -- */
+
+static enum fanout_progress ask_shards(struct call *call, struct task_message *message,
+                                       enum stage stage) {
+    struct buffer encoded = {0};
+    message->gathers_statistics = stage == STAGE_GATHERED;
+    task_message_write(message, &encoded);
+    call->stage = stage;
+    const struct fanout_round round = {.service = &search_service,
+                                       .request = buffer_view(&encoded)};
+    enum ledger_account account = ledger_enter(LEDGER_DATA); // The fan-out keeps its own accounts.
+    enum fanout_progress progress = fanout_ask(call->fanout, &round);
+    ledger_leave(account);
+    buffer_deinit(&encoded);
+    return progress;
+}
+
+static bool lacks_statistics(const struct call *call) {
+    for (size_t i = 0; i < call->request.query_count && !call->has_statistics; i++) {
+        const struct search_query *query = &call->request.queries[i];
+        if (scorer_needs_statistics(query->scorer, query->query)) return true;
+    }
+    return false;
+}
+
+/* Adds up the next statistics of each part. */
+static struct bytes sum_statistics(struct call *call) {
+    struct statistics *sum = statistics_create();
+    for (size_t i = 0; i < call->part_count; i++) {
+        struct value_reader reader = {.rest = call->parts[i]};
+        if (!statistics_add_encoded(sum, value_read_bytes(&reader)))
+            request_fail(&call->request.base, SEARCH_MALFORMED_ERROR);
+        call->parts[i] = reader.rest;
+    }
+    struct buffer encoded = {0};
+    statistics_encode(sum, &encoded);
+    statistics_destroy(sum);
+    struct bytes copy = arena_copy(&call->arena, buffer_view(&encoded));
+    buffer_deinit(&encoded);
+    return copy;
+}
+
+static enum fanout_progress run_with_statistics(struct call *call) {
+    struct task_message message = call->message;
+    for (size_t i = 0; i < call->request.query_count; i++)
+        message.statistics[i] = sum_statistics(call);
+    call->has_statistics = true;
+    return has_failed(call) ? FANOUT_DONE : ask_shards(call, &message, STAGE_RUN);
+}
+
+static void on_refreshed(struct session *session, void *arg, const char *error) {
+    (void)session;
+    struct call *call = arg;
+    enum ledger_account account = ledger_enter(LEDGER_CLIENTS);
+    if (error != NULL) request_fail(&call->request.base, "%s", error);
+    ledger_leave(account);
+    fanout_call_wake(call->fanout);
+}
+
+static enum fanout_progress refresh(struct call *call, const struct command_context *context) {
+    parsed_request_deinit(&call->request);
+    call->stage = STAGE_REFRESHED;
+    if (++call->refresh_count > REFRESHES_MAX) {
+        request_fail(&call->request.base,
+                     "TRYAGAIN the shards have different definitions of the index");
+        return FANOUT_DONE;
+    }
+    if (!may_refresh(call, context)) return FANOUT_AGAIN;
+    enum ledger_account account = ledger_enter(LEDGER_DATA);
+    catalog_refresh(call->search->modules->catalog, context->session->db, context->session->id,
+                    on_refreshed, call);
+    ledger_leave(account);
+    return FANOUT_LATER;
+}
+
+static enum fanout_progress after_parse(struct call *call, const struct command_context *context) {
+    if (has_failed(call)) return call->refresh_count == 0 ? refresh(call, context) : FANOUT_DONE;
+    if (call->command->run == NULL) return begin_merge(call, context);
+    bool gathers = lacks_statistics(call) && !fanout_is_local(context);
+    return ask_shards(call, &call->message, gathers ? STAGE_GATHERED : STAGE_RUN);
+}
+
+static enum fanout_progress after_round(struct call *call, const struct command_context *context) {
+    if (!take_parts(call, call->fanout->parts, call->fanout->part_count))
+        return refresh(call, context);
+    if (call->stage == STAGE_GATHERED) return run_with_statistics(call);
+    // This node had all keys when the round began, and has lost some since.
+    if (call->part_count > 1 && lacks_statistics(call))
+        return ask_shards(call, &call->message, STAGE_GATHERED);
+    return begin_merge(call, context);
+}
+
+/* FANOUT_DONE: the reply or the error is ready. */
+static enum fanout_progress advance(struct call *call, const struct command_context *context) {
+    switch (call->stage) {
+    case STAGE_PARSED:
+        return after_parse(call, context);
+    case STAGE_REFRESHED:
+        if (!has_failed(call)) parse(call, context);
+        return after_parse(call, context);
+    case STAGE_GATHERED:
+    case STAGE_RUN:
+        return after_round(call, context);
+    case STAGE_MERGED:
+        break;
+    }
+    return FANOUT_DONE;
+}
+
+static enum fanout_progress continue_call(struct fanout_call *fanout,
+                                          struct command_context *context) {
+    struct call *call = fanout->state;
+    call->fanout = fanout;
+    enum ledger_account account = ledger_enter(LEDGER_CLIENTS);
+    enum fanout_progress progress = advance(call, context);
+    ledger_leave(account);
+    if (progress == FANOUT_DONE) send_reply(call, context->reply);
+    return progress;
+}
+
+/* -- life -- */
+
+static struct call *create_call(const struct command_context *context,
+                                const struct search_command *command, const struct bytes *argv,
+                                uint32_t argc) {
+    enum ledger_account account = ledger_enter(LEDGER_CLIENTS);
+    struct call *call = mem_alloc_zero(sizeof(*call));
+    call->search = context_modules(context)->search;
+    call->command = command;
+    call->began_us = clock_monotonic_us();
+    call->writer = (struct reply_writer){.out = &call->reply,
+                                         .resp = context->reply->resp,
+                                         .double_format = context->reply->double_format};
+    const struct search_options *options = call->search->options;
+    call->message = (struct task_message){
+        .command = bytes_of_text(command->name),
+        .db = context->session->db,
+        .user = arena_copy(&call->arena, acl_session_user_name(context->session)),
+        .defaults = {options->rows_max, options->dialect, options->scorer},
+    };
+    if (argv != context->argv) {
+        struct bytes *copies = arena_alloc(&call->arena, argc * sizeof(*copies));
+        for (uint32_t i = 0; i < argc; i++)
+            copies[i] = arena_copy(&call->arena, argv[i]);
+        call->message.argv = copies;
+        call->message.argc = argc;
+    }
+    ledger_leave(account);
+    return call;
+}
+
+static uint64_t timeout_ms_of(const struct call *call) {
+    return call->request.command != NULL ? call->request.timeout_ms
+                                         : call->search->options->timeout_ms;
+}
+
+static void destroy_call(void *arg) {
+    struct call *call = arg;
+    if (!call->is_answered) atomic_fetch_add(&call->search->failure_count, 1);
+    enum ledger_account account = ledger_enter(LEDGER_CLIENTS);
+    parsed_request_deinit(&call->request);
+    buffer_deinit(&call->reply);
+    arena_deinit(&call->arena);
+    mem_free(call);
+    ledger_leave(account);
+}
+
+/* A server without a cluster answers a short query within its handler, and parses it only once. */
+static bool answer_at_once(struct call *call, const struct command_context *context,
+                           struct live_index *index) {
+    struct search_shard shard = {
+        .request = &call->request, .view.indexer = call->search->indexer, .view.index = index};
+    struct buffer part = {0};
+    enum shard_outcome outcome = shard_run_on_worker(&shard, context, &part);
+    if (outcome == SHARD_ANSWERED &&
+        take_parts(call, &(struct fanout_part){.bytes = buffer_view(&part)}, 1))
+        merge(call, parsed_request_timeout(&call->request));
+    buffer_deinit(&part);
+    if (outcome == SHARD_ANSWERED || outcome == SHARD_FAILED) return true;
+    buffer_clear(&call->request.base.error);
+    return false;
+}
+
+/* True: the reply or the error is ready. */
+static bool begin(struct call *call, const struct command_context *context) {
+    struct search *search = call->search;
+    atomic_fetch_add(&search->query_count, 1);
+    parse(call, context);
+    if (has_failed(call)) return !may_refresh(call, context);
+    if (call->command->run == NULL || call->command->is_about_index) return false;
+    const struct search_request *request = &call->request.base;
+    struct live_index *index =
+        indexer_find(search->indexer, context->session->db, request->schema->name);
+    atomic_fetch_add(&index->dialect_uses[request->dialect - 1], 1);
+    return !search->modules->is_cluster && !context->in_transaction &&
+           answer_at_once(call, context, index);
+}
+
+static void execute(struct command_context *context, struct call *call) {
+    enum ledger_account account = ledger_enter(LEDGER_CLIENTS);
+    bool is_ready = begin(call, context);
+    ledger_leave(account);
+    if (is_ready) {
+        send_reply(call, context->reply);
+        destroy_call(call);
+        return;
+    }
+    const struct fanout_caller caller = {
+        .merge = continue_call,
+        .release = destroy_call,
+        .state = call,
+        .timeout_ms = timeout_ms_of(call),
+        .timeout_error = SEARCH_TIMEOUT_ERROR,
+    };
+    fanout_begin(context, &caller, NULL);
+}
+
+void search_execute(struct command_context *context, const struct search_command *command,
+                    const struct bytes *argv, uint32_t argc) {
+    execute(context, create_call(context, command, argv, argc));
+}
+
+void search_execute_profiled(struct command_context *context, const struct search_command *command,
+                             const struct bytes *argv, uint32_t argc) {
+    struct call *call = create_call(context, command, argv, argc);
+    call->is_profiled = true;
+    execute(context, call);
+}

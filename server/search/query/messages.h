@@ -1,0 +1,48 @@
+/* What a coordinator and its shards send each other. Decoders accept any bytes. Their results point into
+ * the input and the arena. */
+#pragma once
+
+#include "server/index/expression/value_codec.h"
+#include "server/index/match/ranking.h"
+#include "server/search/request.h"
+
+/* The coordinator's options hold on all shards, whatever these are configured with. */
+struct query_defaults {
+    uint64_t rows_max;
+    uint32_t dialect;
+    uint32_t scorer;
+};
+
+struct task_message {
+    struct bytes command;
+    uint32_t db; /* Not sent: the fan-out carries it. */
+    uint64_t schema_digest;
+    struct bytes user;
+    struct query_defaults defaults;
+    bool gathers_statistics; /* The part is then the statistics of each query, as bytes. */
+    struct bytes statistics[REQUEST_QUERIES_MAX]; /* The cluster's; empty: use the shard's own. */
+    const struct bytes *argv;
+    uint32_t argc; /* 0: the arguments are the client's, which the fan-out carries anyway. */
+};
+
+void task_message_write(const struct task_message *message, struct buffer *out);
+MUST_USE bool task_message_read(struct bytes bytes, struct arena *arena, struct task_message *out);
+
+/* A part ends with the milliseconds that the shard took. An empty one says that the shard has another
+ * definition of the index. */
+void part_write_end(struct buffer *part, double duration_ms);
+MUST_USE bool part_read_end(struct bytes *inout_part, double *out_duration_ms);
+
+/* A document in a part of FT.SEARCH. */
+struct result_row {
+    struct hit hit;
+    struct value payload;
+    struct value fields; /* A list of names and values in turn. */
+};
+
+void result_row_write(const struct result_row *row, struct buffer *out);
+struct result_row result_row_read(struct value_reader *reader, size_t distance_count,
+                                  struct arena *arena);
+
+/* Only numbers and texts can be sorted by. */
+struct index_value sort_value_of(struct value value);

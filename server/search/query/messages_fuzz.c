@@ -1,0 +1,31 @@
+/* What a decoder accepts must be accepted again after it was written. */
+#include "server/base/check.h"
+#include "server/search/query/messages.h"
+
+int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
+
+int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size) {
+    struct bytes input = bytes_of(data, size);
+    struct arena arena = {0};
+    struct buffer again = {0};
+    struct task_message message;
+    if (task_message_read(input, &arena, &message)) {
+        task_message_write(&message, &again);
+        ASSERT(task_message_read(buffer_view(&again), &arena, &message));
+    }
+    double duration_ms;
+    if (part_read_end(&input, &duration_ms)) {
+        struct value_reader reader = {.rest = input};
+        const struct result_row row = result_row_read(&reader, size % 3, &arena);
+        if (!reader.has_failed) {
+            buffer_clear(&again);
+            result_row_write(&row, &again);
+            reader.rest = buffer_view(&again);
+            ASSERT(bytes_equal(result_row_read(&reader, size % 3, &arena).hit.key, row.hit.key));
+            ASSERT(!reader.has_failed && reader.rest.len == 0);
+        }
+    }
+    buffer_deinit(&again);
+    arena_deinit(&arena);
+    return 0;
+}

@@ -1,0 +1,212 @@
+#include "server/search/query/shard.h"
+
+#include "server/base/clock.h"
+#include "server/dispatch/execution/command_room.h"
+
+enum {
+    WORKER_SLICE_US = 1000, /* The worker's other clients wait so long. */
+    WORKER_WAIT_US = 100,   /* The part of that for waiting and for expired documents. */
+    POOL_WAIT_US = 5000,
+    CONFLICTS_MAX = 16,
+};
+
+/* -- matching -- */
+
+static void demand_old_values(struct search_shard *shard, bool is_on) {
+    if (shard->demands_old_values == is_on) return;
+    shard->demands_old_values = is_on;
+    indexer_demand_old_values(shard->view.indexer, shard->view.index, is_on);
+}
+
+static bool should_stop(void *arg) {
+    struct search_shard *shard = arg;
+    return !parsed_request_check(shard->request, 0);
+}
+
+static struct matcher_options options_for(struct search_shard *shard,
+                                          const struct search_query *query) {
+    ASSERT(shard->view.snapshot.is_reading);
+    return (struct matcher_options){
+        .scope = shard->scope,
+        .scorer = query->scorer,
+        .statistics = query->statistics,
+        .should_stop = should_stop,
+        .arg = shard,
+    };
+}
+
+static bool end_match(struct search_shard *shard, enum matcher_state state) {
+    if (++shard->match_count == shard->request->query_count)
+        index_snapshot_stop_reading(&shard->view.snapshot);
+    if (state != MATCHER_TOO_MANY_EXPANSIONS) return state == MATCHER_DONE;
+    return request_fail(
+        &shard->request->base,
+        "ERR too many expansions: the query stands for more than %u terms, or needs "
+        "more than %u MB for them",
+        MATCHER_EXPANSIONS_MAX, MATCHER_SCRATCH_BYTES_MAX >> 20);
+}
+
+static bool match(struct search_shard *shard, const struct search_query *query,
+                  const struct matcher_options *options, struct matcher_result *out) {
+    return end_match(shard, index_match(shard->view.index->contents, query->query, options, out));
+}
+
+bool shard_rank(struct search_shard *shard, const struct search_query *query,
+                struct ranking *ranking, struct matcher_result *out) {
+    struct matcher_options options = options_for(shard, query);
+    options.ranking = ranking;
+    return match(shard, query, &options, out);
+}
+
+static bool append_hit(struct search_shard *shard, struct buffer *hits, const struct hit *hit) {
+    struct search_hit copy = {.score = hit->score};
+    if (!request_proceed_writing(&shard->request->base, hits, sizeof(copy) + hit->key.len))
+        return false;
+    copy.key = arena_copy(&shard->arena, hit->key);
+    if (hit->distance_count > 0) {
+        size_t bytes = hit->distance_count * sizeof(double);
+        copy.distances = memcpy(arena_alloc(&shard->arena, bytes), hit->distances, bytes);
+    }
+    buffer_append(hits, &copy, sizeof(copy));
+    return true;
+}
+
+static bool keep_hit(void *arg, const struct hit *hit) {
+    struct search_shard *shard = arg;
+    return append_hit(shard, &shard->hits[shard->match_count], hit);
+}
+
+bool shard_match(struct search_shard *shard, const struct search_query *query, size_t limit,
+                 struct search_hits *out) {
+    ASSERT(shard->match_count < REQUEST_QUERIES_MAX);
+    struct buffer *hits = &shard->hits[shard->match_count];
+    struct matcher_options options = options_for(shard, query);
+    if (limit == SIZE_MAX) {
+        options.visit = keep_hit;
+        // A long query that loads every match would hardly ever finish without a conflict.
+        if (shard->view.thread == VIEW_ON_POOL && shard->request->columns != NULL)
+            demand_old_values(shard, true);
+    } else if (limit > 0) {
+        options.ranking = ranking_create((struct rank_order){.by = RANK_BY_SCORE}, limit);
+    }
+    struct matcher_result totals = {0};
+    if (match(shard, query, &options, &totals) && options.ranking != NULL) {
+        for (size_t i = 0, count = ranking_finish(options.ranking); i < count; i++)
+            append_hit(shard, hits, ranking_at(options.ranking, i));
+    }
+    ranking_destroy(options.ranking);
+    *out = (struct search_hits){(struct search_hit *)hits->data,
+                                hits->len / sizeof(struct search_hit), totals.total};
+    return shard->request->base.error.len == 0;
+}
+
+static bool gather_statistics(struct search_shard *shard, struct buffer *part) {
+    bool is_fine = true;
+    for (size_t i = 0; i < shard->request->query_count && is_fine; i++) {
+        const struct search_query *query = &shard->request->queries[i];
+        struct statistics *statistics = statistics_create();
+        const struct matcher_options options = options_for(shard, query);
+        if (scorer_needs_statistics(query->scorer, query->query))
+            is_fine = end_match(shard, index_gather(shard->view.index->contents, query->query,
+                                                    &options, statistics));
+        struct buffer encoded = {0};
+        statistics_encode(statistics, &encoded);
+        value_write_bytes(part, buffer_view(&encoded));
+        buffer_deinit(&encoded);
+        statistics_destroy(statistics);
+    }
+    return is_fine;
+}
+
+/* -- attempts -- */
+
+static bool is_query(const struct search_shard *shard) {
+    return !shard->gathers_statistics && !shard->request->command->is_about_index;
+}
+
+static void forget_attempt(struct search_shard *shard) {
+    arena_deinit(&shard->arena);
+    for (size_t i = 0; i < REQUEST_QUERIES_MAX; i++)
+        buffer_deinit(&shard->hits[i]);
+    field_selector_destroy(shard->request->reader, shard->root);
+    shard->root = (struct field_selector){0};
+    shard->match_count = 0;
+}
+
+static enum shard_outcome after_conflict(struct search_shard *shard, bool has_overflowed) {
+    struct search_request *request = &shard->request->base;
+    atomic_fetch_add(&request->search->conflict_count, 1);
+    if (!has_overflowed && ++shard->conflict_count < CONFLICTS_MAX) return SHARD_UNFINISHED;
+    buffer_clear(&request->error);
+    request_fail(request, "OOM the documents that changed during the query do not fit into memory");
+    return SHARD_FAILED;
+}
+
+static enum shard_outcome attempt(struct search_shard *shard, uint64_t wait_us,
+                                  struct buffer *part) {
+    struct parsed_request *request = shard->request;
+    struct index_view *view = &shard->view;
+    view->may_be_unbuilt = request->command->is_about_index;
+    uint64_t began_us = clock_monotonic_us();
+    shard->status = view_open(view, began_us + wait_us);
+    if (shard->status != VIEW_OK)
+        return shard->status == VIEW_DROPPED ? SHARD_DROPPED : SHARD_UNFINISHED;
+    buffer_clear(part);
+    bool is_answered = shard->gathers_statistics
+                           ? gather_statistics(shard, part)
+                           : request->command->run(&request->base, shard, part);
+    view_close(view);
+    forget_attempt(shard);
+    if (shard->status == VIEW_CONFLICT)
+        return after_conflict(shard, view->snapshot.old_values.has_overflowed);
+    if (shard->status != VIEW_OK)
+        return shard->status == VIEW_DROPPED ? SHARD_DROPPED : SHARD_UNFINISHED;
+    if (!is_answered) return SHARD_FAILED;
+    uint64_t duration_us = clock_monotonic_us() - began_us;
+    if (view->thread == VIEW_ON_POOL && is_query(shard))
+        atomic_store(&view->index->was_slow, duration_us >= WORKER_SLICE_US);
+    part_write_end(part, (double)duration_us / 1000);
+    return SHARD_ANSWERED;
+}
+
+static enum shard_outcome run_parked(struct search_shard *shard, struct buffer *part) {
+    struct parsed_request *request = shard->request;
+    parsed_request_bound(request, parsed_request_timeout(request));
+    shard->view.thread = VIEW_PARKED;
+    for (;;) {
+        enum shard_outcome outcome = attempt(shard, POOL_WAIT_US, part);
+        if (outcome != SHARD_UNFINISHED) return outcome;
+        // No other thread can make room for the rest of the index.
+        if (!indexer_has_room()) request_fail(&request->base, NO_ROOM_ERROR);
+        if (!parsed_request_check(request, 0)) return SHARD_FAILED;
+    }
+}
+
+enum shard_outcome shard_run_on_worker(struct search_shard *shard,
+                                       const struct command_context *context, struct buffer *part) {
+    struct parsed_request *request = shard->request;
+    shard->view.now_ms = context->now_ms;
+    if (context->is_exclusive) return run_parked(shard, part);
+    // Queries of one index tend to be alike, and an attempt that is given up wastes its slice.
+    if (is_query(shard) && atomic_load(&shard->view.index->was_slow)) return SHARD_UNFINISHED;
+    uint64_t until_us = clock_monotonic_us() + WORKER_SLICE_US;
+    parsed_request_bound(request, (struct request_bounds){.until_us = until_us});
+    shard->view.thread = VIEW_ON_WORKER;
+    enum shard_outcome outcome = attempt(shard, WORKER_WAIT_US, part);
+    if (!request->is_out_of_time) return outcome;
+    atomic_store(&shard->view.index->was_slow, true);
+    return SHARD_UNFINISHED;
+}
+
+enum shard_outcome shard_run_on_pool(struct search_shard *shard, struct turn *turn,
+                                     struct request_bounds bounds, struct buffer *part) {
+    parsed_request_bound(shard->request, bounds);
+    shard->view.thread = VIEW_ON_POOL;
+    shard->view.turn = turn;
+    shard->view.now_ms = (int64_t)clock_wall_ms();
+    if (shard->conflict_count > 0) demand_old_values(shard, true);
+    enum shard_outcome outcome =
+        parsed_request_check(shard->request, 0) ? attempt(shard, POOL_WAIT_US, part) : SHARD_FAILED;
+    if (outcome != SHARD_UNFINISHED) demand_old_values(shard, false);
+    return outcome;
+}

@@ -1,0 +1,45 @@
+/* Runs a request on the documents of this node. */
+#pragma once
+
+#include "server/search/indexing/view.h"
+#include "server/search/query/parsed.h"
+
+/* The caller sets the first group of members and the view's index and indexer, and zeroes the rest. */
+struct search_shard {
+    struct parsed_request *request;
+    struct index_scope scope;
+    bool gathers_statistics;
+    struct index_view view;
+
+    bool demands_old_values;
+    unsigned conflict_count;
+
+    /* Of one attempt. */
+    enum view_status status; /* Of the last load. */
+    size_t match_count;
+    struct arena arena;
+    struct buffer hits[REQUEST_QUERIES_MAX];
+    struct field_selector root; /* Of a JSON document, once it is needed. */
+};
+
+enum shard_outcome {
+    SHARD_ANSWERED,
+    SHARD_FAILED,     /* The request has the error. */
+    SHARD_UNFINISHED, /* Continue with shard_run_on_pool. */
+    SHARD_DROPPED,    /* The index has been dropped or replaced. */
+};
+
+/* Fills the part. A worker gives up after about a millisecond, unless it has stopped the world. */
+enum shard_outcome shard_run_on_worker(struct search_shard *shard,
+                                       const struct command_context *context, struct buffer *part);
+
+/* The same on a search thread. It returns SHARD_UNFINISHED after it has waited for the index for some
+ * milliseconds, so that other jobs get the thread. */
+enum shard_outcome shard_run_on_pool(struct search_shard *shard, struct turn *turn,
+                                     struct request_bounds bounds, struct buffer *part);
+
+/* -- for `run`, beside the functions of request.h -- */
+
+/* Instead of shard_match. Without a ranking it only counts. */
+MUST_USE bool shard_rank(struct search_shard *shard, const struct search_query *query,
+                         struct ranking *ranking, struct matcher_result *out);

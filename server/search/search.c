@@ -1,0 +1,144 @@
+#include "server/search/search.h"
+
+#include "server/base/clock.h"
+#include "server/base/ledger.h"
+#include "server/base/mem.h"
+#include "server/search/aggregate/aggregate.h"
+#include "server/search/aggregate/cursors.h"
+#include "server/search/catalog/catalog.h"
+#include "server/search/commands/commands.h"
+#include "server/search/indexing/audit.h"
+#include "server/search/pool.h"
+#include "server/search/query/parsed.h"
+#include "server/search/query/task.h"
+#include "server/upkeep/defrag.h"
+#include "server/waiting/session_host.h"
+
+static const struct search_command *const shard_commands[] = {
+    &ft_search_command, &aggregate_command,  &hybrid_command,
+    &ft_info_command,   &ft_tagvals_command, NULL,
+};
+
+/* -- background work -- */
+
+static void look_for_work(struct search *search, uint64_t monotonic_ms) {
+    if (indexer_has_work(search->indexer)) pool_announce_work(search->pool);
+    enum ledger_account account = ledger_enter(LEDGER_CLIENTS);
+    cursors_tick(search->cursors, search->modules->catalog, monotonic_ms);
+    ledger_leave(account);
+}
+
+static void tick(struct command_modules *modules, uint64_t monotonic_ms) {
+    look_for_work(modules->search, monotonic_ms);
+}
+
+static bool work(void *indexer, struct turn *turn) {
+    return indexer_work(indexer, turn);
+}
+
+/* The indexes are walked whenever the keys have been, for whatever reason. */
+static bool is_defragmenting(struct search *search) {
+    if (search->defrag.is_walking) return true;
+    struct defrag_stats keys;
+    defrag_stats_read(search->modules->defrag, &keys);
+    uint64_t seen_blocks = keys.moved_blocks + keys.stayed_blocks;
+    if (seen_blocks == search->defrag.seen_blocks) return false;
+    search->defrag.seen_blocks = seen_blocks;
+    search->defrag.position = 0;
+    return mem_mover_init(&search->defrag.mover);
+}
+
+static uint64_t defragment(struct command_modules *modules) {
+    enum { STEPS_A_MILLISECOND = 2 };
+    struct search *search = modules->search;
+    if (!is_defragmenting(search)) return 0;
+    for (unsigned i = 0; i < STEPS_A_MILLISECOND; i++) {
+        struct live_index *index = indexer_at(search->indexer, search->defrag.position);
+        search->defrag.is_walking = index != NULL;
+        if (index == NULL) return 0;
+        mem_mover_begin_step(&search->defrag.mover);
+        if (live_index_compact(index, &search->defrag.mover)) search->defrag.position++;
+    }
+    return 1;
+}
+
+/* -- the catalog's listener -- */
+
+static void on_definitions_changed(void *state, bool is_load) {
+    struct search *search = state;
+    indexer_follow_catalog(search->indexer, is_load);
+    look_for_work(search, clock_monotonic_ms());
+}
+
+static void each_key(void *state, uint32_t db, const struct schema *schema,
+                     void (*visit)(void *arg, struct bytes key), void *arg) {
+    const struct search *search = state;
+    audit_each_key(search->indexer, db, schema, visit, arg);
+}
+
+/* -- life -- */
+
+static bool create(struct command_modules *modules, struct start_error *error) {
+    (void)error;
+    struct search *search = modules->search = mem_alloc_zero(sizeof(*search));
+    search->modules = modules;
+    search->options = modules->settings.search;
+    search->commands = shard_commands;
+    search->indexer = indexer_create(modules, audit_verify);
+    search->pool = pool_create(&(struct pool_setup){
+        .exclusive = modules->exclusive,
+        .thread_count = modules->host->worker_count,
+        .work = work,
+        .arg = search->indexer,
+    });
+    search->cursors = cursors_create(modules->fanout);
+    rng_fill_from_os(&search->process_id, sizeof(search->process_id));
+    int failure = pthread_key_create(&search->analyzer_key, search_analyzer_destroy);
+    ASSERT(failure == 0);
+    fanout_register(modules->fanout, &search_service, search);
+    catalog_listen(modules->catalog,
+                   &(struct catalog_listener){search, on_definitions_changed, each_key});
+    return true;
+}
+
+static bool start(struct command_modules *modules, struct start_error *error) {
+    (void)error;
+    indexer_start(modules->search->indexer);
+    return true;
+}
+
+static void stop(struct command_modules *modules) {
+    if (modules->search != NULL) pool_stop(modules->search->pool);
+}
+
+static void destroy(struct command_modules *modules) {
+    struct search *search = modules->search;
+    if (search == NULL) return;
+    cursors_destroy(search->cursors);
+    pool_destroy(search->pool);
+    indexer_destroy(search->indexer);
+    search_analyzer_destroy(pthread_getspecific(search->analyzer_key));
+    pthread_key_delete(search->analyzer_key);
+    mem_free(search);
+}
+
+static void reset_statistics(const struct command_modules *modules) {
+    struct search *search = modules->search;
+    search->query_count = search->failure_count = search->conflict_count = 0;
+}
+
+const struct module search_module = {
+    .name = "search",
+    .settings = MODULE_SETTINGS(search),
+    .settings_size = sizeof(struct search_options),
+    .options = search_option_groups,
+    .commands = (const struct command *const[]){search_command_rows, aggregate_commands, NULL},
+    .metrics = search_metrics,
+    .create = create,
+    .start = start,
+    .tick = tick,
+    .tasks = (const struct module_task[]){{.run = defragment}, {.run = NULL}},
+    .stop = stop,
+    .destroy = destroy,
+    .reset_statistics = reset_statistics,
+};

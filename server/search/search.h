@@ -1,0 +1,55 @@
+/* Search: indexes over hashes and JSON, and the commands that query them (docs/internals/search.md).
+ *
+ *     catalog/     the definitions of indexes, a module of its own
+ *     indexing/    keeps the contents of each index in step with the keys
+ *     query/       runs a command of request.h on all shards
+ *     commands/    FT.SEARCH, FT.INFO and the smaller commands
+ *     aggregate/   FT.AGGREGATE, FT.CURSOR and FT.HYBRID
+ */
+#pragma once
+
+#include <pthread.h>
+#include <stdatomic.h>
+
+#include "server/base/mem_mover.h"
+#include "server/dispatch/module.h"
+
+struct search_command;
+
+struct search_options {
+    uint64_t timeout_ms; /* 0: none. */
+    uint64_t rows_max;
+    uint32_t dialect;
+    uint32_t scorer; /* enum scorer */
+};
+
+struct search {
+    const struct command_modules *modules;
+    const struct search_options *options;
+    const struct search_command *const *commands; /* That shards run. Ends with NULL. */
+    struct indexer *indexer;
+    struct pool *pool;
+    struct cursors *cursors;
+    uint64_t process_id;        /* Random. It tells the parts of one node from those of another. */
+    pthread_key_t analyzer_key; /* Each thread's analyzer for queries. */
+
+    _Atomic uint64_t query_count;
+    _Atomic uint64_t failure_count;
+    _Atomic uint64_t conflict_count;
+
+    /* The defragmentation of indexes, on the node's thread. */
+    struct {
+        struct mem_mover mover;
+        uint64_t seen_blocks; /* By the defragmentation of keys, when this walk began. */
+        bool is_walking;
+        size_t position;
+    } defrag;
+};
+
+static inline struct cursors *search_cursors(const struct search *search) {
+    return search->cursors;
+}
+
+extern const struct module search_module;
+extern const struct module_options search_option_groups[];
+extern const struct module_metrics search_metrics[];

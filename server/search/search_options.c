@@ -1,0 +1,96 @@
+#include "server/index/match/matcher.h"
+#include "server/search/request.h"
+#include "server/search/search.h"
+
+static const struct option_choice scorers[] = {
+    {"BM25STD", SCORER_BM25STD},
+    {"BM25STD.NORM", SCORER_BM25STD_NORM},
+    {"BM25STD.TANH", SCORER_BM25STD_TANH},
+    {"TFIDF", SCORER_TFIDF},
+    {"TFIDF.DOCNORM", SCORER_TFIDF_DOCNORM},
+    {"BM25", SCORER_BM25},
+    {"DISMAX", SCORER_DISMAX},
+    {"DOCSCORE", SCORER_DOCSCORE},
+    {NULL, 0},
+};
+
+static const struct option rows[] = {
+    {
+        .name = "search-timeout",
+        .field = OPTION_MS(struct search_options, timeout_ms),
+        .range = {.initial = 10000, .max = INT32_MAX},
+        .live = true,
+        .doc =
+            "Milliseconds after which a query without TIMEOUT fails. That includes waiting for a "
+            "shard, or for an index that is being built. 0: no limit.",
+    },
+    {
+        .name = "search-default-dialect",
+        .field = OPTION_UINT(struct search_options, dialect),
+        .range = {.initial = 1, .min = 1, .max = REQUEST_DIALECT_MAX},
+        .live = true,
+        .doc = "The syntax of a query without DIALECT. Some libraries rely on 1.",
+    },
+    {
+        .name = "search-default-scorer",
+        .field = OPTION_ENUM(struct search_options, scorer),
+        .range = {.initial = SCORER_BM25STD},
+        .choices = scorers,
+        .live = true,
+        .doc = "How a query without SCORER ranks documents. Before version 8, Redis used TFIDF.",
+    },
+    {
+        .name = "search-max-search-results",
+        .field = OPTION_UINT(struct search_options, rows_max),
+        .range = {.initial = 1000000, .min = 1, .max = INT32_MAX},
+        .live = true,
+        .doc = "The greatest offset and the greatest count in the LIMIT of a query.",
+    },
+};
+static const uint32_t row_count = ARRAY_COUNT(rows);
+
+static const struct option unread_rows[] = {
+    {
+        .name = "search-on-timeout",
+        .effect = OPTION_IS_REFUSED,
+        .refusal = "A query that times out always fails, since a part of the answer would be wrong",
+        .field = OPTION_OWN(OPTION_KIND_ENUM),
+        .choices = (const struct option_choice[]){{"fail", 0}, {"return", 1}, {NULL, 0}},
+        .live = true,
+        .doc = "A query that times out always fails.",
+    },
+    {
+        .name = "search-min-prefix",
+        .effect = OPTION_IS_REFUSED,
+        .refusal = "A prefix in a query always needs two characters",
+        .field = OPTION_OWN(OPTION_KIND_UINT),
+        .range = {.initial = 2, .min = 1},
+        .live = true,
+        .doc = "A prefix in a query needs two characters.",
+    },
+    {
+        .name = "search-max-prefix-expansions",
+        .effect = OPTION_IS_KEPT,
+        .field = OPTION_OWN(OPTION_KIND_UINT),
+        .range = {.initial = MATCHER_EXPANSIONS_MAX, .min = 1},
+        .live = true,
+        .doc = "A prefix stands for all its terms, or the query fails.",
+    },
+    {
+        .name = "search-workers",
+        .effect = OPTION_IS_KEPT,
+        .field = OPTION_OWN(OPTION_KIND_UINT),
+        .live = true,
+        .doc = "There are as many search threads as worker-threads.",
+    },
+};
+static const uint32_t unread_row_count = ARRAY_COUNT(unread_rows);
+
+const struct module_options search_option_groups[] = {
+    {.title = "Search", .rows = rows, .count = &row_count, .settings = MODULE_SETTINGS(search)},
+    {.title = "Search options of other servers",
+     .rows = unread_rows,
+     .count = &unread_row_count,
+     .is_unread = true},
+    {.rows = NULL},
+};
