@@ -1,0 +1,129 @@
+"""Indexes follow their keys, are built in the background, and count as data."""
+import json
+import random
+
+import pytest
+
+from forwarding import pipeline
+from harness import wait_for
+from searching import DEBUG, as_dict, count, fill, found, info, meanwhile, metric, vector, verify
+
+SCHEMA = ('SCHEMA', 't', 'TEXT', 'g', 'TAG', 'n', 'NUMERIC')
+HNSW = ('VECTOR', 'HNSW', 6, 'TYPE', 'FLOAT32', 'DIM', 2, 'DISTANCE_METRIC', 'L2')
+
+
+def random_write(rng):
+    key, other = (rng.choice('dde') + str(rng.randrange(12)) for _ in range(2))
+    number, tag = rng.randrange(10), rng.choice('xyz')
+    usual = [
+        ('HSET', key, 'g', tag, 'n', number, 't', f'word{number}', 'v', vector(number, 1)), ('HSET', key, 'g', tag),
+        ('HINCRBY', key, 'n', number - 5), ('JSON.SET', key, '$', json.dumps({'g': [tag], 'n': number}))]
+    return rng.choice(usual * 4 + [
+        ('HSET', key, 'n', 'no number'), ('HDEL', key, 'g', 'n'), ('HGETDEL', key, 'FIELDS', 1, 'g'), ('DEL', key), ('UNLINK', key),
+        ('SET', key, 1), ('RENAME', key, other), ('COPY', key, other, 'REPLACE'), ('MOVE', key, rng.randrange(2)),
+        ('SELECT', rng.randrange(2)), ('SWAPDB', 0, 1), ('EXPIRE', key, rng.choice([-1, 9999])), ('PERSIST', key),
+        ('HEXPIRE', key, rng.choice([0, 9999]), 'FIELDS', 1, 'g'), ('JSON.DEL', key, '$.g'), ('JSON.NUMINCRBY', key, '$.n', 1),
+        ('EVAL', "redis.call('RESTORE', KEYS[2], 0, redis.call('DUMP', KEYS[1]), 'REPLACE')", 2, key, other)])
+
+
+@pytest.mark.parametrize('rounds', [40, pytest.param(2000, marks=pytest.mark.deep)])
+def test_an_index_equals_a_scan_after_any_writes(lab, workers, rounds):
+    node, rng = lab.node(DEBUG, workers=workers), random.Random(rounds)
+    with node.connect() as client:
+        for database in 0, 1:
+            client.call('SELECT', database)
+            client.call('FT.CREATE', 'i', 'PREFIX', 2, 'd', 'd1', 'FILTER', '@n > 2', *SCHEMA, 'v', *HNSW)
+            client.call('FT.CREATE', 'j', 'ON', 'JSON', 'SCHEMA', '$.g', 'AS', 'g', 'TAG', '$.n', 'AS', 'n', 'NUMERIC')
+        for _ in range(rounds):
+            writes = [random_write(rng) for _ in range(30)]
+            pipeline(client, [['MULTI'], *writes, ['EXEC']] if rng.random() < 0.3 else writes)
+            keys = [key.decode() for key in client.call('KEYS', '*')]
+            hashes = zip(keys, pipeline(client, [('HMGET', key, 'g', 'n') for key in keys]))
+            documents = zip(keys, pipeline(client, [('JSON.GET', key, '$.g') for key in keys]))
+            assert set(found(client, '@g:{x}')) == {
+                key for key, values in hashes
+                if key[0] == 'd' and isinstance(values, list) and values[0] == b'x' and (values[1] or b'').isdigit()
+                and int(values[1]) > 2}
+            assert set(found(client, '@g:{x}', index='j')) == {key for key, tags in documents if tags == b'[["x"]]'}
+            verify(node)
+
+
+def test_a_document_that_is_left_out_is_named(lab):
+    node = lab.node()
+    node.call('FT.CREATE', 'i', *SCHEMA)
+    node.call('HSET', 'd', 'n', 1)
+    node.call('HSET', 'd', 'n', 'one')
+    errors = as_dict(info(node)['Index Errors'])
+    assert (count(node), errors['indexing failures'], errors['last indexing error key']) == (0, 1, b'd')
+    assert b'numeric' in errors['last indexing error'].lower()
+    assert [field[5][1] for field in info(node)['field statistics']] == [0, 0, 1]
+
+
+def test_the_matches_of_a_path_have_a_limit(lab):
+    node = lab.node()
+    node.call('FT.CREATE', 'i', 'ON', 'JSON', 'SCHEMA', '$[*]', 'AS', 'n', 'NUMERIC')
+    node.call('JSON.SET', 'd', '$', json.dumps([1] * 100001))
+    assert b'too many matches' in as_dict(info(node)['Index Errors'])['last indexing error']
+
+
+def test_queries_wait_for_an_index_that_is_built_beside_writes(lab, workers):
+    node, total, rng = lab.node(DEBUG, workers=workers), 20000, random.Random(1)
+    fill(node, total)
+    assert metric(node, 'threads') == 0
+    with node.connect() as client, meanwhile(lambda: node.call('HINCRBY', f'd{rng.randrange(total)}', 'n', 1)):
+        early = as_dict(client.call_all([['MULTI'], ['FT.CREATE', 'i', *SCHEMA], ['FT.INFO', 'i'], ['EXEC']])[-1][1])
+        assert early['indexing'] == 1 and float(early['percent_indexed']) < 1
+        client.call('FT.CREATE', 'late', 'SCHEMA', 'n', 'NUMERIC')
+        assert count(client, 'common', 'TIMEOUT', 0) == total
+    wait_for(lambda: info(node, 'late')['percent_indexed'] == b'1', 'the other index is built without a query')
+    assert info(node, 'late')['num_docs'] == total
+    verify(node)
+
+
+@pytest.mark.parametrize('way', ['dump', 'append-only file', 'full synchronisation'])
+def test_the_first_answer_after_a_load_is_whole(lab, way):
+    node = lab.node({**DEBUG, 'appendonly': 'yes' if way == 'append-only file' else 'no', 'repl-diskless-sync-delay': 0}, workers=2)
+    node.call('FT.CREATE', 'i', 'SCHEMA', 'v', *HNSW[:2], 8, *HNSW[3:], 'EF_CONSTRUCTION', 20)
+    with node.connect() as client:
+        client.call_all(('HSET', number, 'v', vector(number % 50, number // 50)) for number in range(1500))
+    if way == 'full synchronisation':
+        primary, node = node, lab.node(DEBUG)
+        node.follow(primary)
+    else:
+        node.call('SAVE')
+        node.restart()
+    nearest = ('*=>[KNN 1 @v $q EF_RUNTIME 200]', 'PARAMS', 2, 'q', vector(7, 20), 'DIALECT', 2)
+    assert (count(node), found(node, *nearest)) == (1500, ['1007'])
+    wait_for(lambda: metric(node, 'unlinked_vectors') == 0, 'the graph is complete', timeout=60)
+    assert found(node, *nearest) == ['1007']
+    verify(node)
+
+
+def test_a_thousand_indexes_are_small(lab):
+    node = lab.node()
+    before = node.used_memory()
+    with node.connect() as client:
+        client.call_all(('FT.CREATE', number, 'PREFIX', 1, f'p{number}:', 'SCHEMA', 'v', *HNSW) for number in range(1000))
+    assert node.used_memory() - before < 1000 * 8192
+    node.call('HSET', 'p17:a', 'v', vector(1, 2))
+    assert metric(node, 'documents') == 1 and found(node, index=17) == ['p17:a']
+
+
+def test_a_full_cache_with_an_index_goes_on_serving(lab, workers):
+    node = lab.node({**DEBUG, 'maxmemory-policy': 'allkeys-lru'}, workers=workers)
+    empty = int(node.info('memory')['used_memory'])
+    node.call('CONFIG', 'SET', 'maxmemory', empty + (3 << 20))
+    node.call('FT.CREATE', 'i', *SCHEMA)
+
+    def search():
+        reply = node.call('FT.SEARCH', 'i', 'common', 'LIMIT', 0, 50)
+        assert all(b'd' + as_dict(fields)['n'] == key for key, fields in zip(reply[1::2], reply[2::2]))
+
+    with node.connect() as client, meanwhile(search):
+        client.call_all(('HSET', f'd{n}', 'n', n, 'g', f'{n:0200}', 't', f'common word{n}') for n in range(12000))
+    node.call('CONFIG', 'SET', 'maxmemory', 0)
+    assert 1000 < count(node) == node.call('DBSIZE') < 8000
+    verify(node)
+    full, index_bytes = node.used_memory(), metric(node, 'used_memory_indexes')
+    node.call('FT.DROPINDEX', 'i')
+    wait_for(lambda: node.used_memory() < full - index_bytes * 0.8, 'the memory of the index has returned')

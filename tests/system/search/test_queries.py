@@ -1,0 +1,171 @@
+"""FT.SEARCH and its neighbours on one server: what the recordings do not show."""
+import random
+
+import pytest
+
+from forwarding import error_of, pipeline
+from harness import wait_for
+from resp import ReplyError
+from searching import DEBUG, as_dict, count, fill, found, info, meanwhile, metric, vector, verify
+
+SCHEMA = ('SCHEMA', 't', 'TEXT', 'g', 'TAG', 'n', 'NUMERIC')
+ENDLESS = '|'.join(f'(-@g:{{x{number}}} "common common" %%%nothing{number}%%%)' for number in range(5000))
+
+
+@pytest.fixture(scope='module')
+def node(module_lab):
+    return module_lab.node(DEBUG, workers=2)
+
+
+@pytest.fixture
+def client(node):
+    with node.connect() as connection:
+        connection.call('FLUSHALL')
+        connection.call('FT.CREATE', 'i', 'PREFIX', 1, 'd', *SCHEMA)
+        yield connection
+        verify(node)
+
+
+def test_errors_that_libraries_match(client):
+    assert error_of(client, 'FT.INFO', 'x') == 'Unknown index name'
+    assert error_of(client, 'FT.SEARCH', 'x', '*') == 'x: no such index'
+
+
+def test_info_has_the_positions_that_clients_read(client):
+    fill(client, 3)
+    reply = client.call('FT.INFO', 'i')
+    assert reply[:10:2] == [b'index_name', b'index_options', b'index_definition', b'attributes', b'num_docs']
+    assert reply[9] == 3 and reply[46:48] == [b'hash_indexing_failures', 0] and None not in reply
+    client.call('HELLO', 3)
+    assert list(client.call('FT.INFO', 'i')) == reply[::2]
+
+
+@pytest.mark.parametrize('option', ['SUMMARIZE', 'EXPLAINSCORE', 'EXPANDER', 'FORMAT EXPAND', 'SCORER HAMMING', 'LANGUAGE chinese'])
+def test_what_is_not_built_is_refused_by_name(client, option):
+    assert error_of(client, 'FT.SEARCH', 'i', '*', *option.split()) == f'ERR {option} is not supported'
+
+
+def test_any_options_get_a_reply(client):
+    fill(client, 3)
+    rng = random.Random(1)
+    words = ('LIMIT SORTBY DESC RETURN AS PARAMS DIALECT TIMEOUT SCORER SLOP INKEYS INFIELDS FILTER GEOFILTER HIGHLIGHT FIELDS '
+             'TAGS WITHSCORES WITHSORTKEYS WITHPAYLOADS NOCONTENT 0 0 1 1 2 2 3 -1 18446744073709551615 t t g n __key $').split()
+    replies = pipeline(client, [('FT.SEARCH', 'i', 'common', *rng.choices([*words, ''], k=rng.randrange(1, 6))) for _ in range(3000)])
+    assert {type(reply) for reply in replies} == {list, ReplyError}
+
+
+def test_results_and_returned_fields_have_limits(client):
+    assert error_of(client, 'FT.SEARCH', 'i', '*', 'LIMIT', 0, 1000001) == 'LIMIT exceeds maximum of 1000000'
+    assert error_of(client, 'FT.SEARCH', 'i', '*', 'LIMIT', 1000001, 1) == 'OFFSET exceeds maximum of 1000000'
+    assert client.call('FT.SEARCH', 'i', '*', 'RETURN', 1024, *range(1024)) == [0]
+    assert 'at most 1024' in error_of(client, 'FT.SEARCH', 'i', '*', 'RETURN', 1025, *range(1025))
+    client.call('HSET', 'd', 't', 'word ' * 200)
+    assert '16 MB' in error_of(client, 'FT.SEARCH', 'i', 'word', 'HIGHLIGHT', 'TAGS', '<' * 100000, '>')
+
+
+def test_returned_numbers_keep_their_digits(client):
+    for stored, returned in (b'2.50', b'2.5'), (b'1700000000.123456',) * 2, (b'9007199254740993',) * 2:
+        client.call('HSET', 'd', 'n', stored)
+        assert client.call('FT.SEARCH', 'i', '*', 'RETURN', 1, 'n') == [1, b'd', [b'n', returned]]
+
+
+def test_explain_profile_and_config(client):
+    fill(client, 3)
+    tree = client.call('FT.EXPLAIN', 'i', 'common @g:{g1}')
+    assert b'common' in tree and client.call('FT.EXPLAINCLI', 'i', 'common @g:{g1}') == tree.splitlines()
+    results, profile = client.call('FT.PROFILE', 'i', 'SEARCH', 'LIMITED', 'QUERY', 'common @g:{g1}', 'NOCONTENT')
+    assert results == [1, b'd1'] and as_dict(as_dict(profile)['Coordinator'])['Query'] == tree
+    assert count(client, '@none:{x}') == 0
+    client.call('FT.CONFIG', 'SET', 'default_dialect', 2)
+    assert 'Unknown field' in error_of(client, 'FT.SEARCH', 'i', '@none:{x}')
+    client.call('CONFIG', 'SET', 'search-default-dialect', 1)
+    assert 'always fails' in error_of(client, 'FT.CONFIG', 'SET', 'ON_TIMEOUT', 'RETURN')
+
+
+def test_a_user_must_be_able_to_read_every_document(client):
+    fill(client, 3)
+    client.call('FT.CREATE', 'wide', 'PREFIX', 2, 'd', 'secret', *SCHEMA)
+    client.call('ACL', 'SETUSER', 'reader', 'reset', 'on', 'nopass', '+@search', '%R~d*', '%W~secret*', '~secret1')
+    client.call('AUTH', 'reader', '')
+    assert count(client) == 3
+    for name, *rest in ('FT.SEARCH', '*'), ('FT.AGGREGATE', '*'), ('FT.TAGVALS', 'g'), ('FT.INFO',), ('FT.EXPLAIN', '*'):
+        assert error_of(client, name, 'wide', *rest).startswith('NOPERM')
+
+
+def test_a_transaction_or_script_finds_its_own_writes(client):
+    fill(client, 3000)
+    replies = client.call_all([['MULTI'], ['FT.CREATE', 'new', *SCHEMA], ['DEL', 'd1'], ['FT.SEARCH', 'new', '*', 'LIMIT', 0, 0],
+                               ['HSET', 'dx', 'g', 'x'], ['FT.SEARCH', 'i', '@g:{x}'], ['EXEC']])[-1]
+    assert replies[2::2] == [[2999], [1, b'dx', [b'g', b'x']]]
+    script = "redis.call('HSET', KEYS[1], 'g', 'y') return redis.call('FT.SEARCH', 'i', '@g:{y}')"
+    assert client.call('EVAL', script, 1, 'dx') == [1, b'dx', [b'g', b'y']]
+
+
+def test_a_long_query_times_out_and_holds_up_no_other_client(lab):
+    node = lab.node()
+    node.call('FT.CREATE', 'i', *SCHEMA)
+    fill(node, 10000)
+    with node.connect() as slow:
+        assert error_of(slow, 'FT.SEARCH', 'i', ENDLESS, 'DIALECT', 2, 'TIMEOUT', 1) == 'Timeout limit was reached'
+        slow.send('FT.SEARCH', 'i', ENDLESS, 'DIALECT', 2, 'TIMEOUT', 0)
+        wait_for(lambda: node.call('HINCRBY', 'd1', 'n', -1) < 0 < metric(node, 'queued_changes'), 'a write passes the query')
+        assert node.call('DBSIZE') == 10000 and slow.is_silent(0.01)
+    assert found(node, '@n:[-inf (0]') == ['d1']
+
+
+@pytest.mark.deep
+def test_changes_behind_a_query_have_a_limit(lab):
+    node = lab.node(workers=2)
+    node.call('FT.CREATE', 'i', *SCHEMA, 'v', 'VECTOR', 'FLAT', 6, 'TYPE', 'FLOAT64', 'DIM', 32768, 'DISTANCE_METRIC', 'L2')
+    fill(node, 10000)
+    node.call('HSET', 'large', 'v', bytes(256 << 10))
+    with node.connect() as slow, node.connect() as writer:
+        slow.send('FT.SEARCH', 'i', ENDLESS, 'DIALECT', 2, 'TIMEOUT', 3000)
+        wait_for(lambda: writer.call('HINCRBY', 'large', 'n', 1) and metric(node, 'queued_changes'), 'the query runs')
+        writer.call_all([('HSET', 'large', 'n', -number) for number in range(1001)])
+    assert node.peak_rss_bytes() < 200 << 20 and found(node, '@n:[-1000 -1000]') == ['large']
+
+
+def test_a_query_sees_whole_transactions(node, client):
+    """Money and a token move between documents, and a document changes its name."""
+    total, rng = 500, random.Random(1)
+    client.call_all(('HSET', f'd{number}', 'n', 0, 'g', 'token' if number == 0 else '') for number in range(total))
+    names, holder = [f'd{number}' for number in range(total)], [0]
+
+    def move():
+        for _ in range(20):
+            giver, holder[0] = holder[0], (holder[0] + rng.randrange(1, total)) % total
+            old, names[giver] = names[giver], f'd{rng.random()}'
+            writer.call_all([['MULTI'], ['HINCRBY', old, 'n', -giver], ['HSET', old, 'g', ''], ['RENAME', old, names[giver]],
+                             ['HINCRBY', names[holder[0]], 'n', giver], ['HSET', names[holder[0]], 'g', 'token'], ['EXEC']])
+
+    def check():
+        reply = client.call('FT.SEARCH', 'i', '*', 'SORTBY', 'n', 'LIMIT', 0, total + 1, 'RETURN', 1, 'n')
+        balances = [int(fields[1]) for fields in reply[2::2]]
+        assert reply[0] == len(balances) == total and sum(balances) == 0 and balances == sorted(balances)
+        assert client.call('FT.SEARCH', 'i', '@g:{token}', 'RETURN', 1, 'g')[::2] == [1, [b'g', b'token']]
+        assert client.call('FT.AGGREGATE', 'i', '*', 'GROUPBY', 0, 'REDUCE', 'SUM', 1, 'n')[1][1] == b'0'
+        return metric(node, 'query_conflicts') >= 10
+
+    with node.connect() as writer, meanwhile(move):
+        assert any(check() for _ in range(5000)), 'no write has overtaken a query'
+
+
+def test_expired_keys_and_fields_are_not_found_before_they_are_deleted(lab):
+    primary, replica = lab.node({**DEBUG, 'repl-diskless-sync-delay': 0}), lab.node(DEBUG)
+    replica.follow(primary)
+    primary.call('DEBUG', 'SET-ACTIVE-EXPIRE', 0)
+    primary.call('FT.CREATE', 'i', *SCHEMA, 'v', 'VECTOR', 'HNSW', 6, 'TYPE', 'FLOAT32', 'DIM', 1, 'DISTANCE_METRIC', 'L2')
+    for number in range(5):
+        primary.call('HSET', f'd{number}', 'g', 'x', 'v', vector(number))
+    primary.call('HPEXPIRE', 'd1', 20, 'FIELDS', 2, 'g', 'v')
+    primary.call('HPEXPIRE', 'd2', 20, 'FIELDS', 1, 'g')
+    primary.call('PEXPIRE', 'd0', 20)
+    primary.wait_replicated(replica)
+    wait_for(lambda: not replica.call('EXISTS', 'd0'), 'the key has expired')
+    for node in replica, primary:
+        assert found(node, '@g:{x}') == ['d3', 'd4'] and info(node)['num_docs'] == 3
+        assert node.call('FT.SEARCH', 'i', '*=>[KNN 2 @v $q]', 'PARAMS', 2, 'q', vector(0), 'DIALECT', 2, 'RETURN', 1, 'g') == [
+            2, b'd2', [], b'd3', [b'g', b'x']]
+        assert node.call('DBSIZE') == 5
+        verify(node)
