@@ -191,31 +191,41 @@ def create(ports):
         time.sleep(0.1)
 
 
-def load(ports):
-    """Pipelines a SET a word to the owner of its slot, in batches, and reads the replies of each batch."""
+def read_words() -> list[str]:
     with open(WORDS, encoding='utf-8') as lines:
-        words = [line.strip() for line in lines if line.strip()]
+        return [line.strip() for line in lines if line.strip()]
+
+
+def send_all(port: int, commands: list[tuple[bytes, ...]], what: str) -> None:
+    """Pipelines each command to the owner of its key, in batches, and reads the replies of each batch."""
     owners = {}
-    for first, last, primary, *_ in call(ports[0], 'CLUSTER', 'SLOTS'):
+    for first, last, primary, *_ in call(port, 'CLUSTER', 'SLOTS'):
         owners.update(dict.fromkeys(range(first, last + 1), primary[1]))
-    batches = {port: [] for port in set(owners.values())}
-    for word in words:
-        key = b'word:' + word.encode()
-        batches[owners[binascii.crc_hqx(key, 0) & 16383]].append(encode(b'SET', key, b'%d' % len(word)))
+    requests: dict[int, list[bytes]] = {owner: [] for owner in set(owners.values())}
+    for command in commands:
+        requests[owners[binascii.crc_hqx(command[1], 0) & 16383]].append(encode(*command))
     started, done = time.monotonic(), 0
-    for port, commands in batches.items():
-        connection = Connection(port)
-        for at in range(0, len(commands), BATCH):
-            batch = commands[at:at + BATCH]
+    for owner, encoded in requests.items():
+        connection = Connection(owner)
+        for at in range(0, len(encoded), BATCH):
+            batch = encoded[at:at + BATCH]
             connection.socket.sendall(b''.join(batch))
             for _ in batch:
                 connection.read()
             done += len(batch)
             if sys.stdout.isatty():
-                print('\rloading words: %d of %d' % (done, len(words)), end='', flush=True)
+                print('\rloading: %d of %d' % (done, len(commands)), end='', flush=True)
         connection.close()
-    print('%sloaded %d words with their lengths in %.1f s' % (
-        '\r' if sys.stdout.isatty() else '', len(words), time.monotonic() - started))
+    print('%sloaded %d %s in %.1f s' % ('\r' if sys.stdout.isatty() else '', len(commands), what, time.monotonic() - started))
+
+
+def load(ports):
+    send_all(ports[0], [(b'SET', b'word:' + word.encode(), b'%d' % len(word)) for word in read_words()], 'words with their lengths')
+
+
+def load_documents(port: int) -> None:
+    send_all(port, [(b'HSET', b'entry:' + word.encode(), b'word', word.encode(), b'length', b'%d' % len(word))
+                    for word in read_words() if word.startswith('p') and word.isalpha()], 'words with "p" as hashes to search')
 
 
 def show(ports):
@@ -265,6 +275,7 @@ def start():
         wait_ready(port, processes.get(port))
     create(ports)
     load(ports)
+    load_documents(ports[0])
     show(ports)
 
 

@@ -21,7 +21,7 @@ def adjacent_ports(lab: Lab) -> int:
 
 
 def strings_of(client: Connection) -> dict[bytes, bytes]:
-    keys = client.call('KEYS', '*')
+    keys = client.call('KEYS', 'word:*')
     get_all = "local t = {} for i, key in ipairs(ARGV) do t[i] = redis.call('GET', key) end return t"
     return dict(zip(keys, client.call('EVAL', get_all, 0, *keys)))
 
@@ -37,6 +37,7 @@ def test_its_backup_restores_whole(lab: Lab) -> None:
     os.mkdir(backup)
     try:
         run(quickstart, env=env)
+        run(DUNLIN_CLI, '-p', port, 'FT.CREATE', 'words', 'SCHEMA', 'word', 'TEXT')
         run(DUNLIN_CLI, '--cluster', 'backup', f'127.0.0.1:{port}', backup)
     finally:
         run(quickstart, 'stop', env=env)
@@ -48,3 +49,5 @@ def test_its_backup_restores_whole(lab: Lab) -> None:
             restored |= strings_of(client)
     expected = {f'word:{word}'.encode(): str(len(word)).encode() for word in WORDS.read_text(encoding='utf-8').split()}
     assert len(expected) > 10000 and len(restored.items() ^ expected.items()) == 0
+    entries = target.nodes[0].call('FT.SEARCH', 'words', '*', 'NOCONTENT', 'LIMIT', 0, 100000)[1:]
+    assert set(entries) == {b'entry:' + key[5:] for key in expected if key.startswith(b'word:p') and key[5:].decode().isalpha()}
