@@ -69,6 +69,7 @@ TOOL_EXTRA = {
     ('tools/check', 'server/aof'): 'the checker reads logs with the decoder that loads them',
     ('tools/check', 'server/structs'): 'the decoder hands out listpacks',
     ('tools/check', 'server/types'): 'only its type can decode the value of a module',
+    ('tools/check', 'server/index'): 'the checker decodes the definitions of search indexes',
     ('tools/scan', 'server/rdb'): 'it has the list of the types of modules',
     ('tools/payload', 'server/rdb'): 'keys are restored from dump files, and values compared, with the decoder that loads them',
 }

@@ -7,8 +7,12 @@
 #include "server/base/ledger.h"
 #include "server/base/log.h"
 #include "server/base/mem.h"
+#include "server/base/number.h"
 #include "server/base/pressure/pressure.h"
+#include "server/index/schema/definitions_commands.h"
+#include "server/index/schema/definitions_rdb.h"
 #include "server/rdb/rdb_commands.h"
+#include "server/resp/request.h"
 
 enum { BETWEEN_BYTES_MAX = 4 << 20, UNASKED_BYTES = 2 << 20 };
 
@@ -116,13 +120,40 @@ static bool has_memory(size_t bytes) {
     return wanted < UNASKED_BYTES || pressure_fits(PRESSURE_RETAIN, wanted);
 }
 
+static void append_command(void *out, uint32_t db, const struct bytes *argv, uint32_t argc) {
+    char digits[NUMBER_TEXT_MAX];
+    const struct bytes select[] = {BYTES_LITERAL("SELECT"),
+                                   bytes_of(digits, number_format_u64(db, digits))};
+    request_append(out, select, ARRAY_COUNT(select));
+    request_append(out, argv, argc);
+}
+
+/* `written` has the search indexes of the earlier items. */
+static void convert_indexes(void *written, struct rdb_file *file, const struct rdb_item *item,
+                            struct buffer *out) {
+    struct definitions next = definitions_copy(written);
+    struct definitions_sink sink = {.write = append_command, .arg = out};
+    struct buffer refusals = {0}; // This server has written the file, so there are none.
+    definitions_load(&next, file, item, &refusals);
+    DEFINITIONS_EACH (definition, &next)
+        sink.wants_versions |= definition->version != 0;
+    definitions_write_commands(written, &next, &sink);
+    definitions_merge(written, &next);
+    definitions_deinit(&next);
+    buffer_deinit(&refusals);
+}
+
 enum status aof_conversion_run(struct aof_conversion *conversion) {
     enum ledger_account previous = ledger_enter(LEDGER_AOF);
     struct rdb_reader reader;
     rdb_reader_init(&reader, (struct rdb_source){fill, conversion});
     if (pressure_is_limited()) reader.has_memory = has_memory;
     enum status status = write_stamp(conversion);
-    if (status == STATUS_OK) status = rdb_write_as_commands(&reader, conversion->sink);
+    struct definitions indexes = {0};
+    if (status == STATUS_OK)
+        status = rdb_write_as_commands_with(&reader, conversion->sink,
+                                            (struct rdb_converter){convert_indexes, &indexes});
+    definitions_deinit(&indexes);
     // The sink has logged its own failures, and an aborted pass needs no line.
     if (status != STATUS_OK && reader.error.status == status && status != STATUS_CLOSED)
         log_warning("Can't write the data set as commands: %s", reader.error.reason);

@@ -250,6 +250,12 @@ static enum status judge_failure(struct load *load, const struct replay_failure 
     struct bytes error = worst_error(failure->error, row);
     if (bytes_equal_text(error, NO_ROOM_ERROR)) return refuse_size(load, memory_limit_usage());
     struct bytes text = log_error_text(error);
+    if (row != NULL && (row->categories & CATEGORY_SEARCH) != 0 &&
+        module_data_may_skip(load->aof->made_of.modules->snapshotter)) {
+        log_warning("Left out the command %s of a module: %.*s", name, BYTES_PRINTED(text));
+        load->aof->has_skipped = true;
+        return STATUS_OK;
+    }
     log_warning("== CRITICAL == This server is sending an error to its AOF-loading-client: '%.*s' "
                 "after processing the command '%s'",
                 (int)text.len, (const char *)text.data, name);

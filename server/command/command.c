@@ -250,10 +250,15 @@ const struct command *command_table_find_declared(const struct command_table *ta
     return entry == NULL ? NULL : entry->row;
 }
 
+/* Redis journals the commands of search with an underscore in front. */
+static struct bytes declared_name_of(struct bytes logged) {
+    return bytes_start_with(logged, "_FT.") ? bytes_from(logged, 1) : logged;
+}
+
 const struct command *command_table_find_logged(const struct command_table *table,
                                                 struct bytes name) {
     const struct command *row = command_table_find(table, name);
-    return row != NULL ? row : command_table_find_declared(table, name);
+    return row != NULL ? row : command_table_find_declared(table, declared_name_of(name));
 }
 
 const struct command *command_find_subcommand(const struct command *container, struct bytes name) {
@@ -301,7 +306,7 @@ const struct command_entry *
 command_table_resolve_logged(const struct command_table *table, const struct bytes *argv,
                              uint32_t argc, const struct command_entry **out_container) {
     const struct command_entry *entry = find_entry(table, argv[0]);
-    if (entry == NULL) entry = find_any(table->declared, argv[0]);
+    if (entry == NULL) entry = find_any(table->declared, declared_name_of(argv[0]));
     return resolve_subcommand(entry, argv, argc, out_container);
 }
 

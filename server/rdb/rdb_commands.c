@@ -385,13 +385,16 @@ static enum status write_key(struct rdb_commands *commands, const struct rdb_ite
     return STATUS_OK;
 }
 
-static enum status write_items(struct rdb_commands *commands, struct rdb_file *file) {
+static enum status write_items(struct rdb_commands *commands, struct rdb_file *file,
+                               struct rdb_converter converter) {
     uint64_t db = 0;
     uint64_t selected = UINT64_MAX;
     while (commands->status == STATUS_OK) {
         struct rdb_item item;
         enum status status = rdb_file_next(file, &item);
         if (status == STATUS_OK && item.kind == RDB_ITEM_END) return STATUS_OK;
+        if (status == STATUS_OK && selected == UINT64_MAX && converter.convert != NULL)
+            converter.convert(converter.arg, file, &item, &commands->out);
         if (status == STATUS_OK && item.kind == RDB_ITEM_SELECT_DB) db = item.db;
         if (status == STATUS_OK && item.kind == RDB_ITEM_FUNCTION)
             write_function(commands, item.value);
@@ -411,10 +414,17 @@ static enum status write_items(struct rdb_commands *commands, struct rdb_file *f
 }
 
 enum status rdb_write_as_commands(struct rdb_reader *reader, struct rdb_sink sink) {
+    return rdb_write_as_commands_with(reader, sink, (struct rdb_converter){0});
+}
+
+enum status rdb_write_as_commands_with(struct rdb_reader *reader, struct rdb_sink sink,
+                                       struct rdb_converter converter) {
     struct rdb_commands commands = {.reader = reader, .sink = sink};
     struct rdb_file file;
-    rdb_file_init(&file, reader, &(struct rdb_file_options){.loads_module_values = true});
-    enum status status = write_items(&commands, &file);
+    rdb_file_init(&file, reader,
+                  &(struct rdb_file_options){.loads_module_values = true,
+                                             .is_skipping_modules = converter.convert != NULL});
+    enum status status = write_items(&commands, &file, converter);
     if (status == STATUS_OK) flush(&commands);
     if (status == STATUS_OK) status = commands.status;
     rdb_file_deinit(&file);

@@ -20,9 +20,20 @@
 
 #include "server/base/compiler.h"
 #include "server/base/status.h"
+#include "server/rdb/rdb_file.h"
 #include "server/rdb/rdb_reader.h"
 #include "server/rdb/rdb_writer.h"
 
 /* Reads the file to its end and passes the commands to the sink. The reason of a failure of the
  * input is in the reader's `error`; any other status is the sink's. */
 MUST_USE enum status rdb_write_as_commands(struct rdb_reader *reader, struct rdb_sink sink);
+
+/* For data that a higher layer understands. `convert` sees each item that precedes the first key. It may
+ * append commands, which leave any database selected, or fail the file's reader. */
+struct rdb_converter {
+    void (*convert)(void *arg, struct rdb_file *file, const struct rdb_item *item,
+                    struct buffer *out);
+    void *arg;
+};
+MUST_USE enum status rdb_write_as_commands_with(struct rdb_reader *reader, struct rdb_sink sink,
+                                                struct rdb_converter converter);

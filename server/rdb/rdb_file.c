@@ -96,7 +96,7 @@ static enum status read_aux(struct rdb_file *file, struct rdb_item *out) {
 }
 
 static enum status read_module_aux(struct rdb_file *file, struct rdb_item *out) {
-    enum { MODULE_UINT = 2 };
+    enum { MODULE_UINT = 2, MODULE_VERSIONS = 1024 };
     uint64_t id = 0;
     file->stage = RDB_STAGE_MODULE_AUX;
     enum status status = rdb_read_length(file->reader, &id);
@@ -117,6 +117,7 @@ static enum status read_module_aux(struct rdb_file *file, struct rdb_item *out) 
     if (status != STATUS_OK) return status;
     file->has_module_data = true;
     out->kind = RDB_ITEM_MODULE_AUX;
+    out->type = (unsigned)(id % MODULE_VERSIONS);
     buffer_clear(&file->name);
     buffer_append_text(&file->name, name);
     out->name = buffer_view(&file->name);

@@ -60,7 +60,7 @@ enum rdb_item_kind {
     RDB_ITEM_SELECT_DB,  /* db */
     RDB_ITEM_RESIZE_DB,  /* key_count, expiry_count: claims of the file; don't allocate by them */
     RDB_ITEM_FUNCTION,   /* value: the library's source */
-    RDB_ITEM_MODULE_AUX, /* name: the module; the next rdb_file_next skips its data */
+    RDB_ITEM_MODULE_AUX, /* name: the module; type: the version of its encoding */
     RDB_ITEM_KEY,        /* type, name, attributes */
     RDB_ITEM_END,        /* checksum */
 };
@@ -100,7 +100,8 @@ struct rdb_file {
     struct buffer value;
     struct rdb_item attributes; /* Attributes of the next key, whatever items come before it. */
     bool is_open;
-    bool has_module_data; /* The reader is at a module's data. */
+    /* The next rdb_file_next skips the rest of RDB_ITEM_MODULE_AUX. A caller that has read it clears this. */
+    bool has_module_data;
     enum rdb_stage stage;
     unsigned key_type;
     unsigned version;

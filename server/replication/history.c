@@ -3,6 +3,7 @@
 
 #include "server/base/crc.h"
 #include "server/base/log.h"
+#include "server/dispatch/catalog_hooks.h"
 #include "server/dispatch/replay/origin.h"
 #include "server/replication/replication_internal.h"
 #include "server/script/library_sharing.h"
@@ -143,8 +144,11 @@ void replication_begin_history_at(struct replication *replication, uint64_t offs
 
 bool replication_has_data(const struct replication *replication) {
     ASSERT_PARKED();
-    const struct scripts *scripts = replication->modules->scripts;
-    return !databases_are_empty(replication->modules->databases) ||
+    const struct command_modules *modules = replication->modules;
+    const struct scripts *scripts = modules->scripts;
+    // In a cluster, the other primaries have the same search indexes.
+    return !databases_are_empty(modules->databases) ||
+           (!modules->is_cluster && modules->catalog_hooks->has_indexes(modules->catalog)) ||
            (libraries_count(scripts_libraries(scripts)) > 0 &&
             !scripts_have_shared_libraries(scripts));
 }

@@ -12,6 +12,7 @@
 #include "server/base/page_cache.h"
 #include "server/base/slot_set.h"
 #include "server/base/temp_file.h"
+#include "server/index/schema/definitions_rdb.h"
 #include "server/snapshot/dump_origin.h"
 #include "server/snapshot/snapshot_internal.h"
 
@@ -272,6 +273,7 @@ static enum status write_all(struct snapshotter *snapshotter, bool is_log_base,
     struct mem_stats memory;
     mem_stats_read(&memory);
     snapshot_write_head(snapshotter, &save.writer, is_log_base, memory.allocated_bytes);
+    definitions_save(snapshot_indexes_view(snapshotter), &save.writer);
     snapshot_write_libraries(snapshotter, &save.writer);
     DATABASES_EACH (databases, db) {
         struct keyspace *keyspace = databases_whole_if_any(databases, db);

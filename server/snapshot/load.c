@@ -18,8 +18,10 @@
 #include "server/base/page_cache.h"
 #include "server/base/pressure/pressure.h"
 #include "server/config/redis_version.h"
+#include "server/dispatch/catalog_hooks.h"
 #include "server/dispatch/replay/origin.h"
 #include "server/image/loader.h"
+#include "server/index/schema/definitions.h"
 #include "server/keyspace/access.h"
 #include "server/keyspace/key.h"
 #include "server/keyspace/labels.h"
@@ -68,20 +70,37 @@ void snapshot_data_init(const struct snapshotter *snapshotter, struct snapshot_d
     data->databases = databases_create_sibling(snapshotter->options.databases);
     data->is_aof_base = false;
     data->skipped_keys = skipped_keys_create();
+    data->indexes = mem_alloc_zero(sizeof(*data->indexes));
     data->libraries = libraries_create(snapshotter->options.modules->scripts);
 }
 
 void snapshot_data_deinit(struct snapshot_data *data) {
     if (data->databases != NULL) databases_destroy(data->databases);
     libraries_destroy(data->libraries);
+    if (data->indexes != NULL) definitions_deinit(data->indexes);
+    mem_free(data->indexes);
     skipped_keys_destroy(data->skipped_keys);
     *data = (struct snapshot_data){0};
+}
+
+const struct definitions *snapshot_indexes_view(const struct snapshotter *snapshotter) {
+    static const struct definitions none;
+    const struct command_modules *modules = snapshotter->options.modules;
+    return modules->catalog != NULL ? modules->catalog_hooks->view(modules->catalog) : &none;
+}
+
+void snapshot_adopt_indexes(const struct snapshotter *snapshotter, struct definitions *loaded) {
+    const struct command_modules *modules = snapshotter->options.modules;
+    if (modules->catalog != NULL) modules->catalog_hooks->adopt_take(modules->catalog, loaded);
+    definitions_deinit(loaded);
 }
 
 void snapshot_data_adopt(const struct snapshotter *snapshotter, struct snapshot_data *data) {
     ASSERT_PARKED();
     databases_adopt(snapshotter->options.databases, data->databases);
     scripts_adopt_libraries(snapshotter->options.modules->scripts, data->libraries);
+    snapshot_adopt_indexes(snapshotter, data->indexes);
+    mem_free(data->indexes);
     skipped_keys_adopt_take(snapshotter, data->skipped_keys);
     replay_origin_set(snapshotter->options.modules->dispatcher,
                       atomic_load(&snapshotter->loaded_origin));
@@ -327,7 +346,7 @@ static enum status load_items(struct load *load) {
         hand_over_left(load);
         bool is_taken = false;
         if (status == STATUS_OK)
-            status = module_data_take(&load->modules, &load->reader, &item, &is_taken);
+            status = module_data_take(&load->modules, &load->file, &item, &is_taken);
         hand_over_left(load);
         if (status == STATUS_OK && !is_taken) status = take_item(load, &item);
     }
@@ -423,6 +442,7 @@ enum status snapshot_load(struct snapshotter *snapshotter, const struct snapshot
     load->may_skip_modules = module_data_may_skip(snapshotter);
     load->modules = (struct module_data){.logs_keys = load->may_skip_modules,
                                          .skipped_keys = into->skipped_keys,
+                                         .indexes = into->indexes,
                                          .lock = PTHREAD_MUTEX_INITIALIZER};
     load->gaps = (struct load_gaps){.lock = PTHREAD_MUTEX_INITIALIZER};
     load->context = (struct load_context){
@@ -488,7 +508,7 @@ enum status snapshot_examine(struct snapshotter *snapshotter, const struct snaps
     while (status == STATUS_OK && is_whole && item.kind != RDB_ITEM_END) {
         bool is_taken = false;
         out->keys += item.kind == RDB_ITEM_KEY;
-        status = module_data_take(&modules, &reader, &item, &is_taken);
+        status = module_data_take(&modules, &file, &item, &is_taken);
         if (status == STATUS_OK && item.kind == RDB_ITEM_KEY && !is_taken)
             status = item.type == RDB_TYPE_MODULE
                          ? module_data_examine_value(&modules, snapshotter, &reader, item.name)

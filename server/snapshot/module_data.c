@@ -11,6 +11,7 @@
 #include "server/base/mem.h"
 #include "server/base/words.h"
 #include "server/image/loader.h"
+#include "server/index/schema/definitions_rdb.h"
 #include "server/keyspace/keyspace.h"
 #include "server/snapshot/skipped_keys.h"
 #include "server/snapshot/snapshot_internal.h"
@@ -44,11 +45,31 @@ static void count_key(struct module_data *data, unsigned db, struct bytes name, 
     pthread_mutex_unlock(&data->lock);
 }
 
-static void count_aux(struct module_data *data, const char *type) {
+static void count_aux(struct module_data *data, const char *type, struct bytes refusals) {
+    if (data->logs_keys && refusals.len > 0) log_warning("Left out: %.*s", BYTES_PRINTED(refusals));
     pthread_mutex_lock(&data->lock);
+    if (refusals.len > 0 && data->first_refusal.status == STATUS_OK) {
+        data->first_refusal.status = STATUS_UNSUPPORTED;
+        bytes_to_text(refusals, data->first_refusal.reason, sizeof(data->first_refusal.reason));
+    }
     rdb_module_tally_add(&data->tally, type, false);
     atomic_store(&data->has_types, true);
     pthread_mutex_unlock(&data->lock);
+}
+
+/* Of the auxiliary data of modules, only the definitions of search indexes can be loaded. */
+static enum status take_aux(struct module_data *data, struct rdb_file *file,
+                            const struct rdb_item *item) {
+    struct definitions unwanted = {0};
+    struct buffer refusals = {0};
+    char type[RDB_MODULE_NAME_SIZE];
+    bool is_loaded =
+        definitions_load(data->indexes != NULL ? data->indexes : &unwanted, file, item, &refusals);
+    if (!is_loaded && item->kind == RDB_ITEM_MODULE_AUX)
+        count_aux(data, bytes_to_text(item->name, type, sizeof(type)), buffer_view(&refusals));
+    buffer_deinit(&refusals);
+    definitions_deinit(&unwanted);
+    return file->reader->error.status;
 }
 
 static enum status skip_key(struct module_data *data, struct rdb_reader *reader,
@@ -63,14 +84,13 @@ static enum status skip_key(struct module_data *data, struct rdb_reader *reader,
     return status;
 }
 
-enum status module_data_take(struct module_data *data, struct rdb_reader *reader,
+enum status module_data_take(struct module_data *data, struct rdb_file *file,
                              const struct rdb_item *item, bool *out_is_taken) {
+    struct rdb_reader *reader = file->reader;
     char type[RDB_MODULE_NAME_SIZE];
     *out_is_taken = false;
     if (item->kind == RDB_ITEM_SELECT_DB) data->db = item->db;
-    if (item->kind == RDB_ITEM_MODULE_AUX)
-        count_aux(data, bytes_to_text(item->name, type, sizeof(type)));
-    if (item->kind != RDB_ITEM_KEY) return STATUS_OK;
+    if (item->kind != RDB_ITEM_KEY) return take_aux(data, file, item);
     if (UNLIKELY(item->metadata.is_present)) {
         data->metadata_keys++;
         rdb_module_tally_add_metadata(&data->tally, &item->metadata);

@@ -19,10 +19,11 @@ struct skipped_keys;
 struct snapshot_loaded;
 struct snapshotter;
 
-/* What the reading of one RDB file has met. The caller sets the first three members. */
+/* What the reading of one RDB file has met. The caller sets the first four members. */
 struct module_data {
     bool logs_keys;
     struct skipped_keys *skipped_keys; /* Gets the keys of built-in types; may be NULL. */
+    struct definitions *indexes;       /* Gets the search indexes; may be NULL. */
     pthread_mutex_t
         lock; /* For those, the tally's types and `first_refusal`: several threads load. */
     uint64_t db;
@@ -34,7 +35,7 @@ struct module_data {
 
 /* Looks at each item of the file. If it is a module's key, counts it, reads past it and sets
  * `*out_is_taken`. */
-MUST_USE enum status module_data_take(struct module_data *data, struct rdb_reader *reader,
+MUST_USE enum status module_data_take(struct module_data *data, struct rdb_file *file,
                                       const struct rdb_item *item, bool *out_is_taken);
 
 /* Call when the loader of `type` has failed: counts the key, and reads past the rest of its value. False:

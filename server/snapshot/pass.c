@@ -12,7 +12,9 @@
 #include "server/base/syscall_filter.h"
 #include "server/base/thread.h"
 #include "server/base/version.h"
+#include "server/dispatch/catalog_hooks.h"
 #include "server/dispatch/replay/origin.h"
+#include "server/index/schema/definitions_rdb.h"
 #include "server/keyspace/access.h"
 #include "server/keyspace/labels.h"
 #include "server/keyspace/passes.h"
@@ -82,7 +84,10 @@ void snapshot_write_head(const struct snapshotter *snapshotter, struct rdb_write
 
 unsigned snapshot_features(const struct snapshotter *snapshotter) {
     const struct databases *databases = snapshotter->options.databases;
-    return databases_rdb_features(databases) |
+    const struct command_modules *modules = snapshotter->options.modules;
+    bool has_indexes =
+        modules->catalog != NULL && modules->catalog_hooks->has_indexes(modules->catalog);
+    return databases_rdb_features(databases) | (has_indexes ? RDB_FEATURE_SEARCH : 0) |
            (databases_have_timed_parts(databases) ? RDB_FEATURE_FIELD_DEADLINES : 0);
 }
 
@@ -358,6 +363,7 @@ static struct snapshot_pass *begin(struct snapshotter *snapshotter,
         rdb_write_aux(&pass->main.writer, SNAPSHOT_SLOTS_RDB_FIELD, buffer_view(&text));
         buffer_deinit(&text);
     }
+    definitions_save(snapshot_indexes_view(snapshotter), &pass->main.writer);
     snapshot_write_libraries(snapshotter, &pass->main.writer);
     ASSERT(databases_attach_pass(databases, &pass->base));
     uint64_t keys = 0;

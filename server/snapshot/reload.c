@@ -4,6 +4,7 @@
 
 #include "server/base/log.h"
 #include "server/base/mem.h"
+#include "server/index/schema/definitions.h"
 #include "server/keyspace/key.h"
 #include "server/snapshot/snapshot_internal.h"
 
@@ -128,6 +129,9 @@ static bool add_loaded(const struct snapshotter *snapshotter, struct snapshot_da
                      databases_whole(databases, db));
     scripts_adopt_libraries(snapshotter->options.modules->scripts, loaded->libraries);
     loaded->libraries = NULL;
+    DEFINITIONS_EACH (served, snapshot_indexes_view(snapshotter))
+        definitions_put(loaded->indexes, *served);
+    snapshot_adopt_indexes(snapshotter, loaded->indexes);
     return true;
 }
 

@@ -194,6 +194,7 @@ void snapshot_tick(struct snapshotter *snapshotter);
 struct snapshot_data {
     struct databases *databases;
     struct libraries *libraries;
+    struct definitions *indexes;
     struct skipped_keys *skipped_keys;
     /* Commands follow the snapshot, so the databases keep its list of unsharded ones. */
     bool is_aof_base;

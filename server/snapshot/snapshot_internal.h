@@ -159,6 +159,10 @@ struct snapshotter {
 
 /* Writes the header of a file and the libraries. The writer's sink is set. */
 void snapshot_write_libraries(const struct snapshotter *snapshotter, struct rdb_writer *writer);
+
+/* The definitions of the search indexes that are served. Everything is parked for these two. */
+const struct definitions *snapshot_indexes_view(const struct snapshotter *snapshotter);
+void snapshot_adopt_indexes(const struct snapshotter *snapshotter, struct definitions *loaded);
 void snapshot_write_head(const struct snapshotter *snapshotter, struct rdb_writer *writer,
                          bool is_log_base, uint64_t used_bytes);
 /* Writes a key with its attributes: deadline, and idle time or counter where the eviction policy

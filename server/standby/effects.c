@@ -3,9 +3,11 @@
 #include "server/base/number.h"
 #include "server/command/entry.h"
 #include "server/config/redis_version.h"
+#include "server/dispatch/catalog_hooks.h"
 #include "server/dispatch/execution/batch.h"
 #include "server/dispatch/execution/foreign_effect.h"
 #include "server/dispatch/replay/origin.h"
+#include "server/index/schema/definitions_commands.h"
 #include "server/standby/standby_internal.h"
 #include "server/upkeep/deletion.h"
 
@@ -15,6 +17,8 @@ static const struct request_limits limits = {UINT64_MAX / 4, true};
 static unsigned find_slot(const struct command_context *context, uint32_t db,
                           const struct command_request *effect) {
     enum { FEW = 8 };
+    if (UNLIKELY(!effect->entry->has_keys) && definitions_is_command(effect->argv[0]))
+        return DEFINITIONS_SLOT;
     uint32_t few[FEW];
     int count = command_keys(effect->entry->row, effect->argv, effect->argc, few, NULL, FEW);
     uint32_t *keys = count > FEW ? mem_alloc((size_t)count * sizeof(*keys)) : few;
@@ -74,6 +78,9 @@ static bool is_too_long(const struct command_context *context, const struct slot
 
 static void run_flush(struct command_context *context, const struct slot_set *slots,
                       struct session *session, const struct command_request *flush) {
+    if (slot_set_has(slots, DEFINITIONS_SLOT))
+        context_modules(context)->catalog_hooks->source_flushed(
+            context, flushes_all(flush) ? CATALOG_ALL_DATABASES : session->db);
     SLOT_SET_FOR_EACH (slot, slots) {
         if (databases_slot_keys(context->databases, (uint16_t)slot) == 0) continue;
         if (flushes_all(flush)) {

@@ -4,7 +4,9 @@
 #include "server/base/ledger.h"
 #include "server/base/minmax.h"
 #include "server/base/number.h"
+#include "server/dispatch/catalog_hooks.h"
 #include "server/dispatch/module.h"
+#include "server/index/schema/definitions.h"
 #include "server/replication/replication.h"
 #include "server/sharing/sharing.h"
 #include "server/standby/standby.h"
@@ -94,6 +96,9 @@ static void status(struct command_context *context) {
     append_number(&text, "followers", replication_follower_count(modules->replication));
     append_memory(&modules->settings.types->memory, &text);
     append_number(&text, "functions", digest_functions(modules));
+    append_number(
+        &text, "indexes",
+        definitions_summarize(modules->catalog_hooks->view(modules->catalog)).index_digest);
     append_number(&text, "shares_state", sharing_is_on(modules->cluster->sharing));
     buffer_append_format(&text, "cluster_unsharded_databases:%s\r\nown:",
                          unsharded_format(databases_unsharded(context->databases)).text);

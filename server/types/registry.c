@@ -26,6 +26,7 @@ struct module_command registry_find_module_command(struct bytes name) {
 
 const char *registry_module_of(const struct command *row) {
     if ((row->flags & COMMAND_MODULE) == 0) return NULL;
+    if ((row->categories & CATEGORY_SEARCH) != 0) return "search";
     const char *name = row->container != NULL ? row->container : row->name;
     const struct data_type *type = registry_find_module_command(bytes_of_text(name)).type;
     return type != NULL ? type->module : NULL;

@@ -6,6 +6,7 @@
 
 #include "server/base/clock.h"
 #include "server/base/mem.h"
+#include "server/index/schema/definitions_rdb.h"
 #include "server/rdb/rdb_check.h"
 #include "server/rdb/rdb_format.h"
 #include "server/rdb/rdb_unreadable.h"
@@ -260,10 +261,23 @@ static void take_database(struct check *check, uint64_t db) {
     end_line(check);
 }
 
-static void take_module_aux(struct check *check, const struct rdb_item *item) {
+/* Decodes the item's search indexes. Any other auxiliary data of a module can't be loaded. */
+static enum status check_indexes(struct check *check, const struct rdb_item *item) {
+    struct definitions indexes = {0};
+    struct buffer refusals = {0};
     char type[RDB_MODULE_NAME_SIZE];
-    rdb_module_tally_add(&check->report->modules, bytes_to_text(item->name, type, sizeof(type)),
-                         false);
+    if (!definitions_load(&indexes, &check->file, item, &refusals) &&
+        item->kind == RDB_ITEM_MODULE_AUX)
+        rdb_module_tally_add(&check->report->modules, bytes_to_text(item->name, type, sizeof(type)),
+                             false);
+    buffer_append_u8(&refusals, '\0');
+    if (refusals.len > 1) write_line(check, (const char *)refusals.data);
+    buffer_deinit(&refusals);
+    definitions_deinit(&indexes);
+    return check->reader.error.status;
+}
+
+static void take_module_aux(struct check *check, const struct rdb_item *item) {
     check->report->module_aux++;
     begin_line(check, rdb_reader_offset(&check->reader));
     buffer_append_text(&check->line, "MODULE AUX for: ");
@@ -325,13 +339,13 @@ static enum status take_item(struct check *check, const struct rdb_item *item) {
     switch (item->kind) {
     case RDB_ITEM_AUX:
         take_aux(check, item);
-        return STATUS_OK;
+        return check_indexes(check, item);
     case RDB_ITEM_SELECT_DB:
         take_database(check, item->db);
         return STATUS_OK;
     case RDB_ITEM_MODULE_AUX:
         take_module_aux(check, item);
-        return STATUS_OK;
+        return check_indexes(check, item);
     case RDB_ITEM_FUNCTION:
         check->report->functions++;
         return STATUS_OK;

@@ -1,6 +1,6 @@
 check_rdb_lib = static_library(
   'check_rdb', 'check_guard.c', 'check_rdb.c', 'check_rdb_program.c', 'check_rdb_report.c', 'check_text.c',
-  dependencies: [base_dep, commit_dep, rdb_dep, jsonc_dep, types_dep])
+  dependencies: [base_dep, commit_dep, rdb_dep, schema_dep, jsonc_dep, types_dep])
 check_rdb_dep = declare_dependency(
   link_with: check_rdb_lib, dependencies: [base_dep, rdb_dep, jsonc_dep])
 

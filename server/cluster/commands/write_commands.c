@@ -4,6 +4,7 @@
 #include "server/base/number.h"
 #include "server/cluster/answers.h"
 #include "server/cluster/node.h"
+#include "server/dispatch/catalog_hooks.h"
 #include "server/dispatch/session/transaction.h"
 #include "server/replication/replication.h"
 
@@ -136,6 +137,7 @@ void cluster_command_reset(struct command_context *context) {
     if (cluster_run_command(context, &command) && !is_repeated) {
         routes_take_former(cluster, others);
         cluster_apply(cluster, context->worker);
+        context_modules(context)->catalog_hooks->reset(context);
     } else {
         applied_view_deinit(&others);
     }

@@ -189,6 +189,9 @@ static bool check(const struct schema *head, size_t bytes, struct buffer *error)
     if (bytes > SCHEMA_BYTES_MAX)
         buffer_append_format(error, "ERR The definition of an index is limited to %u bytes",
                              SCHEMA_BYTES_MAX);
+    else if (head->name.len > SCHEMA_NAME_MAX)
+        buffer_append_format(error, "ERR The name of an index is limited to %u bytes",
+                             SCHEMA_NAME_MAX);
     else if (head->field_count == 0)
         buffer_append_text(error, "ERR Fields arguments are missing");
     else if (head->field_count > SCHEMA_FIELDS_MAX)
@@ -278,6 +281,10 @@ const struct schema *draft_finish(struct draft *draft, struct buffer *error) {
     const struct schema *schema = is_sound ? pack(draft, bytes) : NULL;
     draft_deinit(draft);
     return schema;
+}
+
+const struct schema *schema_create_tombstone(struct bytes name) {
+    return pack(&(struct draft){.head.name = name}, sizeof(struct block) + name.len);
 }
 
 /* -- references -- */

@@ -13,6 +13,7 @@
 #include "server/base/buffer.h"
 #include "server/base/bytes.h"
 
+#define SCHEMA_NAME_MAX 1024u /* Bytes of an index's name. */
 #define SCHEMA_FIELDS_MAX 1024u
 #define SCHEMA_TEXT_FIELDS_MAX 128u
 #define SCHEMA_DIMENSIONS_MAX 32768u

@@ -32,6 +32,9 @@ struct bytes draft_keep_lower(struct draft *draft, struct bytes text);
 /* Ends the draft. NULL: `error` has the text for a client. */
 const struct schema *draft_finish(struct draft *draft, struct buffer *error);
 
+/* A schema with a name and no fields. */
+const struct schema *schema_create_tombstone(struct bytes name);
+
 uint64_t schema_compute_digest(const struct schema *schema);
 uint64_t schema_compute_contents_digest(const struct schema *schema);
 int schema_compare_texts(const void *a, const void *b); /* For qsort and bsearch. */

@@ -3,6 +3,7 @@
 
 #include "server/base/crc.h"
 #include "server/base/log.h"
+#include "server/index/schema/definitions_commands.h"
 #include "server/rdb/rdb_dialect.h"
 #include "server/rdb/rdb_module.h"
 #include "server/replication/primary/primary_internal.h"
@@ -142,6 +143,8 @@ void replica_confirm_version(const struct replica *replica) {
 /* A type's commands without COMMAND_MODULE are Dunlin's own. A replica with only some of the modules is
  * an earlier Dunlin. */
 static const char *find_lacking(struct bytes name, unsigned features) {
+    if (definitions_is_command(name))
+        return (features & RDB_FEATURE_SEARCH) != 0 ? NULL : "a change of a search index";
     struct module_command found = registry_find_module_command(name);
     if (found.type == NULL) return NULL;
     bool has_module = (rdb_module_feature(bytes_of_text(found.type->name)) & features) != 0;

@@ -1,6 +1,7 @@
 /* Whole databases: counting, emptying, exchanging. */
 #include <limits.h>
 
+#include "server/dispatch/catalog_hooks.h"
 #include "server/dispatch/modules.h"
 #include "server/dispatch/session/blocking.h"
 #include "server/dispatch/session/tracking.h"
@@ -31,11 +32,13 @@ static bool parse_flush_mode(struct command_context *context, bool *out_lazy) {
 
 /* Propagated even when the databases were empty: a replica may have keys that the primary does not
  * have. */
-static void finish_flush(struct command_context *context) {
+static void finish_flush(struct command_context *context, uint32_t db) {
+    const struct catalog_hooks *catalog = context_modules(context)->catalog_hooks;
     blocking_note_all(context->worker);
     tracking_flush(context_modules(context)->dispatcher);
     context->changes++;
     context->keyspace = databases_whole(context->databases, context->session->db);
+    if (catalog != NULL) catalog->flushed(context, db);
     reply_ok(context->reply);
 }
 
@@ -45,7 +48,7 @@ void generic_flushdb(struct command_context *context) {
     watches_touch_databases(context->databases, context->session->db, context->session->db);
     recent_changes_forget(transaction_recent_changes(context_modules(context)->dispatcher));
     context->changes += databases_flush(context->databases, context->session->db, is_lazy);
-    finish_flush(context);
+    finish_flush(context, context->session->db);
 }
 
 void generic_flushall(struct command_context *context) {
@@ -55,7 +58,7 @@ void generic_flushall(struct command_context *context) {
     recent_changes_forget(transaction_recent_changes(context_modules(context)->dispatcher));
     DATABASES_EACH (context->databases, db)
         context->changes += databases_flush(context->databases, db, is_lazy);
-    finish_flush(context);
+    finish_flush(context, CATALOG_ALL_DATABASES);
     dispatcher_note_flushed(context_modules(context)->dispatcher, context);
 }
 

@@ -1,0 +1,22 @@
+/* What lower layers ask of the catalog of search indexes (server/search/catalog/). Everything is parked,
+ * except for `view` and `has_indexes`, which need only a turn. */
+#pragma once
+
+#include "server/dispatch/modules.h"
+
+struct definitions;
+
+struct catalog_hooks {
+    const struct definitions *(*view)(const struct catalog *catalog);
+    bool (*has_indexes)(const struct catalog *catalog);
+    /* A loaded data set replaces the served one. Leaves `loaded` empty. */
+    void (*adopt_take)(struct catalog *catalog, struct definitions *loaded);
+    /* The command has emptied a database, or with CATALOG_ALL_DATABASES all of them. */
+    void (*flushed)(struct command_context *context, uint32_t db);
+    /* The same has happened at the source of this standby. */
+    void (*source_flushed)(struct command_context *context, uint32_t db);
+    /* The command has taken this node out of its cluster. */
+    void (*reset)(struct command_context *context);
+};
+
+#define CATALOG_ALL_DATABASES UINT32_MAX

@@ -1,0 +1,178 @@
+#include "server/index/schema/definitions_rdb.h"
+
+#include "server/index/schema/schema_internal.h"
+#include "server/index/schema/schema_rdb.h"
+
+#define INDEX_TYPE "ft_index0"
+#define WORD_LIST_TYPE "scdtype00"
+#define OWN_FIELD "dunlin-indexes"
+
+enum { BEFORE_KEYS = 1, REFUSALS_LEN_MAX = 4096 };
+
+/* -- the whole table -- */
+
+void definitions_encode(const struct definitions *table, struct buffer *out) {
+    struct rdb_writer writer;
+    rdb_writer_init(&writer, &(struct rdb_writer_options){0});
+    rdb_write_length(&writer, SCHEMA_RDB_EPSILON);
+    rdb_write_length(&writer, table->count);
+    DEFINITIONS_EACH (item, table) {
+        rdb_write_length(&writer, item->db);
+        rdb_write_length(&writer, item->version);
+        rdb_write_length(&writer, definition_is_live(item));
+        if (definition_is_live(item))
+            schema_write(item->schema, SCHEMA_RDB_EPSILON, &writer);
+        else
+            rdb_write_string(&writer, item->schema->name);
+    }
+    buffer_append_bytes(out, buffer_view(&writer.buffer));
+    rdb_writer_deinit(&writer);
+}
+
+static bool read_up_to(struct rdb_reader *reader, uint64_t max, uint64_t *out) {
+    return rdb_read_length(reader, out) == STATUS_OK && *out <= max;
+}
+
+static bool decode_definition(struct definitions *table, struct rdb_reader *reader,
+                              unsigned encoding) {
+    struct definition definition = {0};
+    struct buffer refusal = {0};
+    struct bytes name;
+    uint64_t db;
+    uint64_t is_live;
+    if (!read_up_to(reader, DEFINITIONS_DATABASE_COUNT - 1, &db) ||
+        !read_up_to(reader, DEFINITIONS_VERSION_MAX, &definition.version) ||
+        !read_up_to(reader, 1, &is_live))
+        return false;
+    definition.db = (uint32_t)db;
+    if (is_live)
+        definition.schema = schema_read(reader, encoding, &refusal);
+    else if (rdb_read_view(reader, &name) == STATUS_OK && name.len <= SCHEMA_NAME_MAX &&
+             definition.version > 0)
+        definition.schema = schema_create_tombstone(name);
+    buffer_deinit(&refusal);
+    if (definition.schema == NULL) return false;
+    definitions_put(table, definition);
+    schema_unref(definition.schema);
+    return true;
+}
+
+bool definitions_decode(struct definitions *table, struct bytes encoded) {
+    struct definitions decoded = {0};
+    struct rdb_reader reader;
+    uint64_t encoding = 0;
+    uint64_t count = 0;
+    if (encoded.len == 0) return false;
+    rdb_reader_init_memory(&reader, encoded);
+    bool is_sound = read_up_to(&reader, SCHEMA_RDB_NEWEST, &encoding) &&
+                    encoding >= SCHEMA_RDB_OLDEST && read_up_to(&reader, encoded.len, &count);
+    for (uint64_t i = 0; is_sound && i < count; i++)
+        is_sound = decode_definition(&decoded, &reader, (unsigned)encoding);
+    is_sound = is_sound && rdb_reader_offset(&reader) == encoded.len;
+    if (is_sound) definitions_merge(table, &decoded);
+    definitions_deinit(&decoded);
+    rdb_reader_deinit(&reader);
+    return is_sound;
+}
+
+/* -- dump files -- */
+
+static bool suits_redis(const struct definition *definition) {
+    return definition->db == 0 && definition_is_live(definition);
+}
+
+static void save_for_redis(const struct definitions *table, struct rdb_writer *writer) {
+    unsigned encoding = 0;
+    size_t count = 0;
+    DEFINITIONS_EACH (item, table) {
+        if (!suits_redis(item)) continue;
+        count++;
+        if (schema_rdb_version(item->schema) > encoding)
+            encoding = schema_rdb_version(item->schema);
+    }
+    if (count == 0) return;
+    rdb_write_u8(writer, RDB_OPCODE_MODULE_AUX);
+    rdb_write_module_begin(writer, INDEX_TYPE, encoding);
+    rdb_write_module_number(writer, BEFORE_KEYS);
+    rdb_write_module_number(writer, count);
+    DEFINITIONS_EACH (item, table)
+        if (suits_redis(item)) schema_write(item->schema, encoding, writer);
+    rdb_write_module_end(writer);
+}
+
+void definitions_save(const struct definitions *table, struct rdb_writer *writer) {
+    bool needs_own_field = false;
+    DEFINITIONS_EACH (item, table)
+        needs_own_field |= !suits_redis(item) || item->version != 0;
+    if (needs_own_field) {
+        struct buffer encoded = {0};
+        definitions_encode(table, &encoded);
+        rdb_write_aux(writer, OWN_FIELD, buffer_view(&encoded));
+        buffer_deinit(&encoded);
+    }
+    save_for_redis(table, writer);
+}
+
+static void add_refusal(struct buffer *refusals, struct bytes text) {
+    if (refusals->len > REFUSALS_LEN_MAX) return;
+    if (refusals->len > 0) buffer_append_text(refusals, "; ");
+    for (size_t i = 0; i < text.len; i++) // An index's name must not break a line of the log.
+        buffer_append_u8(refusals, text.data[i] < ' ' ? '?' : text.data[i]);
+}
+
+static bool load_from_redis(struct definitions *table, struct rdb_reader *reader, unsigned encoding,
+                            struct buffer *refusals) {
+    struct definitions loaded = {0};
+    uint64_t count = 0;
+    bool is_whole = rdb_read_module_number(reader, &count) == STATUS_OK;
+    for (uint64_t i = 0; i < count && reader->error.status == STATUS_OK; i++) {
+        struct buffer refusal = {0};
+        const struct schema *schema = schema_read(reader, encoding, &refusal);
+        if (schema != NULL) definitions_put(&loaded, (struct definition){.schema = schema});
+        if (refusal.len > 0) add_refusal(refusals, buffer_view(&refusal));
+        is_whole &= schema != NULL;
+        schema_unref(schema);
+        buffer_deinit(&refusal);
+    }
+    definitions_merge(table, &loaded);
+    definitions_deinit(&loaded);
+    return is_whole;
+}
+
+/* A record that does not follow the format is still framed, so it can be left out like any module's. */
+static bool end_record(struct rdb_file *file, struct buffer *refusals) {
+    struct rdb_error error;
+    file->has_module_data = false;
+    if (rdb_read_module_end(file->reader) == STATUS_OK) return true;
+    if (rdb_skip_refused_module_value(file->reader, &error))
+        add_refusal(refusals, bytes_of_text(error.reason));
+    return false;
+}
+
+/* Redis Stack writes this record even if it has no word list. */
+static bool has_no_word_lists(struct rdb_file *file, struct buffer *refusals) {
+    uint64_t count = 0;
+    if (rdb_read_module_number(file->reader, &count) != STATUS_OK || count == 0)
+        return end_record(file, refusals);
+    add_refusal(refusals, BYTES_LITERAL("the word lists of FT.DICTADD are not supported"));
+    return false;
+}
+
+bool definitions_load(struct definitions *table, struct rdb_file *file, const struct rdb_item *item,
+                      struct buffer *refusals) {
+    if (item->kind == RDB_ITEM_AUX && bytes_equal_text(item->name, OWN_FIELD)) {
+        if (definitions_decode(table, item->value)) return true;
+        rdb_reader_fail(file->reader, STATUS_BAD_FORMAT,
+                        "the definitions of search indexes are damaged");
+    }
+    if (item->kind != RDB_ITEM_MODULE_AUX) return false;
+    if (bytes_equal_text(item->name, WORD_LIST_TYPE)) return has_no_word_lists(file, refusals);
+    if (!bytes_equal_text(item->name, INDEX_TYPE)) return false;
+    if (item->type < SCHEMA_RDB_OLDEST || item->type > SCHEMA_RDB_NEWEST) {
+        add_refusal(refusals,
+                    BYTES_LITERAL("the search indexes have an unknown version of their encoding"));
+        return false;
+    }
+    bool is_whole = load_from_redis(table, file->reader, item->type, refusals);
+    return end_record(file, refusals) && is_whole;
+}

@@ -1,0 +1,155 @@
+/* The definitions of this node. Each change installs a new table, and journals the difference. */
+#include "server/base/clock.h"
+#include "server/cluster/routing/owners.h"
+#include "server/dispatch/catalog_hooks.h"
+#include "server/dispatch/dispatch.h"
+#include "server/index/schema/definitions_commands.h"
+#include "server/search/catalog/catalog_internal.h"
+
+_Static_assert(DEFINITIONS_DATABASE_COUNT == DATABASE_MAX, "a decoded definition names a database");
+
+const struct schema *catalog_find(const struct catalog *catalog, uint32_t db, struct bytes name) {
+    const struct definition *found = definitions_resolve(&catalog->table, db, name);
+    return found != NULL ? found->schema : NULL;
+}
+
+void catalog_each(const struct catalog *catalog,
+                  void (*visit)(void *arg, uint32_t db, const struct schema *schema), void *arg) {
+    DEFINITIONS_EACH (item, &catalog->table)
+        if (definition_is_live(item)) visit(arg, item->db, item->schema);
+}
+
+void catalog_listen(struct catalog *catalog, const struct catalog_listener *listener) {
+    catalog->listener = *listener;
+}
+
+bool catalog_is_on_replica(const struct catalog *catalog) {
+    return (dispatcher_admission(catalog->modules->dispatcher) & ADMISSION_REPLICA) != 0;
+}
+
+static bool is_unsharded(const struct catalog *catalog, uint32_t db) {
+    return unsharded_has(databases_unsharded(catalog->modules->databases), db);
+}
+
+bool catalog_may_be_behind(const struct catalog *catalog, uint32_t db) {
+    uint32_t slot = is_unsharded(catalog, db) ? slot_of_database(db) : SLOT_COUNT;
+    return catalog->modules->is_cluster && (catalog_is_on_replica(catalog) ||
+                                            !cluster_has_all_keys(catalog->modules->cluster, slot));
+}
+
+/* -- changes -- */
+
+static void trim(const struct catalog *catalog, struct definitions *table) {
+    if (catalog->modules->is_cluster)
+        definitions_prune(table, CATALOG_TOMBSTONES_MAX);
+    else
+        definitions_strip(table);
+}
+
+static void install_take(struct catalog *catalog, struct definitions *next, bool is_load) {
+    ASSERT_PARKED();
+    struct definitions old = catalog->table;
+    bool had_indexes = catalog->summary.index_count > 0;
+    catalog->table = *next;
+    catalog->summary = definitions_summarize(next);
+    *next = (struct definitions){0};
+    if (catalog->listener.changed != NULL && (had_indexes || catalog->summary.index_count > 0))
+        catalog->listener.changed(catalog->listener.state, is_load);
+    definitions_deinit(&old);
+}
+
+static void add_effect(void *unit, uint32_t db, const struct bytes *argv, uint32_t argc) {
+    journal_unit_add(unit, db, argv, argc);
+}
+
+/* `replayed` is the table that a reader of the journal has at this point. */
+static void commit_from_take(struct command_context *context, const struct definitions *replayed,
+                             struct definitions *next) {
+    struct catalog *catalog = context_modules(context)->catalog;
+    const struct definitions_sink sink = {add_effect, context->unit, catalog->modules->is_cluster};
+    trim(catalog, next);
+    context_propagate_nothing(context);
+    if (context->is_journaled) definitions_write_commands(replayed, next, &sink);
+    uint64_t old_digest = catalog->summary.digest;
+    install_take(catalog, next, false);
+    context->changes += catalog->summary.digest != old_digest;
+}
+
+void catalog_commit_take(struct command_context *context, struct definitions *next) {
+    commit_from_take(context, &context_modules(context)->catalog->table, next);
+}
+
+/* -- flushes -- */
+
+static bool escapes_flush(const void *db, const struct definition *definition) {
+    uint32_t flushed = *(const uint32_t *)db;
+    return !definition_is_live(definition) ||
+           (flushed != CATALOG_ALL_DATABASES && flushed != definition->db);
+}
+
+/* Invariant 8. Emptying a spare node must not cost the cluster its indexes. Nor may a script drop them,
+ * since a forwarded one can be undone. */
+static bool flush_drops(const struct command_context *context, uint32_t db) {
+    const struct command_modules *modules = context_modules(context);
+    struct cluster_peer me;
+    if (context->in_script || catalog_is_on_replica(modules->catalog)) return false;
+    if (is_unsharded(modules->catalog, db))
+        return cluster_owns_slot(modules->cluster, slot_of_database(db));
+    return cluster_peer_at(modules->cluster, 0, &me) && me.has_slots;
+}
+
+/* A replayed flush can't tell which slots its node had, so it always removes the indexes. A node of a
+ * cluster follows it with effects that bring back the tombstones, or the indexes that stay. */
+static void flushed(struct command_context *context, uint32_t db) {
+    struct catalog *catalog = context_modules(context)->catalog;
+    if (catalog->summary.index_count == 0) return;
+    struct definitions replayed = definitions_copy(&catalog->table);
+    definitions_filter(&replayed, escapes_flush, &db);
+    if (!catalog->modules->is_cluster || context->is_from_primary)
+        return install_take(catalog, &replayed, false);
+    struct definitions next = definitions_copy(&catalog->table);
+    DEFINITIONS_EACH (item, &catalog->table)
+        if (!escapes_flush(&db, item) && flush_drops(context, item->db))
+            definitions_drop(&next, item->db, item->schema->name, clock_wall_us());
+    context_propagate(context, context->argv, context->argc);
+    commit_from_take(context, &replayed, &next);
+    definitions_deinit(&replayed);
+}
+
+static void source_flushed(struct command_context *context, uint32_t db) {
+    const struct definitions *table = &context_modules(context)->catalog->table;
+    struct definitions next = definitions_copy(table);
+    DEFINITIONS_EACH (item, table)
+        if (!escapes_flush(&db, item))
+            definitions_drop(&next, item->db, item->schema->name, clock_wall_us());
+    catalog_commit_take(context, &next);
+}
+
+/* -- the other hooks -- */
+
+/* Invariant 9. No tombstone may stay, since it would drop an index of the next cluster. */
+static void reset(struct command_context *context) {
+    catalog_commit_take(context, &(struct definitions){0});
+}
+
+static void adopt_take(struct catalog *catalog, struct definitions *loaded) {
+    trim(catalog, loaded);
+    install_take(catalog, loaded, true);
+}
+
+static const struct definitions *view(const struct catalog *catalog) {
+    return &catalog->table;
+}
+
+static bool has_indexes(const struct catalog *catalog) {
+    return catalog->summary.index_count > 0;
+}
+
+const struct catalog_hooks catalog_hooks = {
+    .view = view,
+    .has_indexes = has_indexes,
+    .adopt_take = adopt_take,
+    .flushed = flushed,
+    .source_flushed = source_flushed,
+    .reset = reset,
+};

@@ -1,0 +1,86 @@
+/* What the files of the catalog share.
+ *
+ *     catalog.c           the table of this node, and what flushes and loads do to it
+ *     catalog_commands.c  runs a command here, or hands it to the coordinator
+ *     coordinator.c       asks the other nodes, in rounds of the fan-out
+ *     participant.c       answers them
+ *     purge.c             deletes an index's documents
+ */
+#pragma once
+
+#include <pthread.h>
+
+#include "server/fanout/fanout.h"
+#include "server/search/catalog/catalog.h"
+#include "server/search/catalog/edit.h"
+#include "server/search/catalog/survey.h"
+
+struct catalog {
+    struct command_modules *modules;
+    struct catalog_listener listener;
+
+    /* These two change while everything is parked. */
+    struct definitions table;
+    struct definitions_summary summary;
+
+    pthread_mutex_t mutex;
+    struct catalog_lock lock; /* Under `mutex`. */
+
+    /* The comparison with the other primaries in the background. */
+    uint64_t compared_digest; /* Of the table and the peers; only the node's thread uses it. */
+    _Atomic uint64_t compare_at_ms; /* When the next one is due; UINT64_MAX while one runs. */
+};
+
+/* -- catalog.c -- */
+
+extern const struct catalog_hooks catalog_hooks;
+
+bool catalog_is_on_replica(const struct catalog *catalog);
+
+/* Replaces the table, as an effect of the command. Everything is parked. */
+void catalog_commit_take(struct command_context *context, struct definitions *next);
+
+/* -- catalog_commands.c -- */
+
+extern const struct command catalog_commands[];
+
+/* What a command does with the newest definitions. It has one of the two functions. */
+struct operation {
+    edit_function *edit;
+    void (*reply)(struct command_context *context, const struct definitions *table);
+    bool is_lenient;
+    bool only_drops; /* It is allowed beside nodes that can't search. */
+};
+
+/* -- coordinator.c -- */
+
+/* Takes over the reply of a client's command in a cluster. */
+void coordinator_run(struct command_context *context, struct operation operation);
+void coordinator_tick(struct command_modules *modules, uint64_t monotonic_ms);
+
+/* -- participant.c -- */
+
+/* The request of all three services. */
+struct catalog_request {
+    struct node_id sender;
+    uint64_t token;    /* The writer's; 0: no lock is taken or released. */
+    uint64_t digest;   /* For a read: the sender has a table with this digest. */
+    struct bytes news; /* For a write: an encoded table. */
+};
+void catalog_request_encode(const struct catalog_request *request, struct buffer *out);
+
+/* The first byte of a read's part. The node's encoded table follows, unless it has the request's digest. */
+enum { PART_OF_REPLICA = 'r', PART_WITHOUT_LOCK = 'p', PART_WITH_LOCK = 'l' };
+
+extern const struct fanout_service catalog_read_service;  /* Also tries the lock. */
+extern const struct fanout_service catalog_write_service; /* Also releases it. */
+extern const struct fanout_service catalog_unlock_service;
+
+/* -- purge.c -- */
+
+/* Deletes this node's documents of an index. False: it has replied with an error, and deleted none. */
+MUST_USE bool purge_now(struct command_context *context, const struct schema *schema);
+
+/* The same for a task's slots, in steps. */
+extern const struct fanout_service purge_service;
+void purge_encode_request(const struct schema *schema, struct buffer *out);

@@ -1,0 +1,34 @@
+#include "server/base/mem.h"
+#include "server/search/catalog/catalog_internal.h"
+
+/* The hooks exist before any module that calls them is created. */
+static void prepare(struct command_modules *modules) {
+    modules->catalog = mem_alloc(sizeof(*modules->catalog));
+    *modules->catalog = (struct catalog){.modules = modules, .mutex = PTHREAD_MUTEX_INITIALIZER};
+    modules->catalog_hooks = &catalog_hooks;
+}
+
+static bool create(struct command_modules *modules, struct start_error *error) {
+    (void)error; // Nothing here can fail.
+    if (!modules->is_cluster) return true;
+    fanout_register(modules->fanout, &catalog_read_service, modules->catalog);
+    fanout_register(modules->fanout, &catalog_write_service, modules->catalog);
+    fanout_register(modules->fanout, &catalog_unlock_service, modules->catalog);
+    fanout_register(modules->fanout, &purge_service, modules->catalog);
+    return true;
+}
+
+static void release(struct command_modules *modules) {
+    if (modules->catalog == NULL) return;
+    definitions_deinit(&modules->catalog->table);
+    mem_free(modules->catalog);
+}
+
+const struct module catalog_module = {
+    .name = "catalog",
+    .commands = (const struct command *const[]){catalog_commands, NULL},
+    .prepare = prepare,
+    .create = create,
+    .release = release,
+    .tick = coordinator_tick,
+};

@@ -1,0 +1,102 @@
+/* A node's answers to a coordinator. A request is:
+ *
+ *     sender (40 bytes) | token (8) | digest (8) | news
+ */
+#include <endian.h>
+
+#include "server/base/clock.h"
+#include "server/cluster/routing/owners.h"
+#include "server/index/schema/definitions_rdb.h"
+#include "server/search/catalog/catalog_internal.h"
+
+struct head {
+    struct node_id sender;
+    uint64_t token; /* Both are little-endian. */
+    uint64_t digest;
+};
+
+void catalog_request_encode(const struct catalog_request *request, struct buffer *out) {
+    const struct head head = {request->sender, htole64(request->token), htole64(request->digest)};
+    buffer_append(out, &head, sizeof(head));
+    buffer_append_bytes(out, request->news);
+}
+
+/* Invariant 9. Nodes that were reset or forgotten are still known to the other side for a while. False
+ * after an error reply. */
+static bool admit(const struct fanout_task *task, struct command_context *context,
+                  struct catalog_request *out) {
+    const struct command_modules *modules = context_modules(context);
+    struct cluster_peer sender;
+    struct head head;
+    if (task->request.len < sizeof(head)) {
+        reply_error(context->reply, "ERR The request for index definitions is damaged");
+        return false;
+    }
+    memcpy(&head, task->request.data, sizeof(head));
+    *out = (struct catalog_request){head.sender, le64toh(head.token), le64toh(head.digest),
+                                    bytes_from(task->request, sizeof(head))};
+    if (!cluster_is_removed(modules->cluster) &&
+        cluster_find_peer(modules->cluster, &head.sender, &sender))
+        return true;
+    reply_error(context->reply, "TRYAGAIN The two nodes are not members of one cluster");
+    return false;
+}
+
+static bool try_lock(struct catalog *catalog, uint64_t token) {
+    pthread_mutex_lock(&catalog->mutex);
+    bool is_granted = token != 0 && catalog_lock_try(&catalog->lock, token, clock_monotonic_ms());
+    pthread_mutex_unlock(&catalog->mutex);
+    return is_granted;
+}
+
+static void unlock(struct catalog *catalog, uint64_t token) {
+    pthread_mutex_lock(&catalog->mutex);
+    catalog_lock_release(&catalog->lock, token);
+    pthread_mutex_unlock(&catalog->mutex);
+}
+
+static enum fanout_progress serve_read(struct fanout_task *task, struct command_context *context) {
+    struct catalog *catalog = task->service_state;
+    struct catalog_request request;
+    if (!admit(task, context, &request)) return FANOUT_DONE;
+    if (catalog_is_on_replica(catalog)) {
+        buffer_append_u8(&task->part, PART_OF_REPLICA);
+        return FANOUT_DONE;
+    }
+    buffer_append_u8(&task->part,
+                     try_lock(catalog, request.token) ? PART_WITH_LOCK : PART_WITHOUT_LOCK);
+    if (request.digest != catalog->summary.digest) definitions_encode(&catalog->table, &task->part);
+    return FANOUT_DONE;
+}
+
+/* The lock is released in the same step, so its next holder reads the change. */
+static enum fanout_progress serve_write(struct fanout_task *task, struct command_context *context) {
+    struct catalog *catalog = task->service_state;
+    struct catalog_request request;
+    if (!admit(task, context, &request)) return FANOUT_DONE;
+    if (catalog_is_on_replica(catalog)) { // Invariant 7, also for a replica that accepts writes.
+        reply_error(context->reply, "READONLY You can't write against a read only replica.");
+        return FANOUT_DONE;
+    }
+    struct definitions next = definitions_copy(&catalog->table);
+    if (definitions_decode(&next, request.news))
+        catalog_commit_take(context, &next);
+    else
+        reply_error(context->reply, "ERR The index definitions of another node are damaged");
+    definitions_deinit(&next);
+    unlock(catalog, request.token);
+    return FANOUT_DONE;
+}
+
+static enum fanout_progress serve_unlock(struct fanout_task *task,
+                                         struct command_context *context) {
+    struct catalog_request request;
+    if (admit(task, context, &request)) unlock(task->service_state, request.token);
+    return FANOUT_DONE;
+}
+
+const struct fanout_service catalog_read_service = {.name = "catalog-read", .step = serve_read};
+const struct fanout_service catalog_write_service = {
+    .name = "catalog-write", .is_write = true, .step = serve_write};
+const struct fanout_service catalog_unlock_service = {.name = "catalog-unlock",
+                                                      .step = serve_unlock};

@@ -1,0 +1,54 @@
+#include "server/search/catalog/survey.h"
+
+bool catalog_lock_try(struct catalog_lock *lock, uint64_t token, uint64_t now_ms) {
+    if (lock->token != token && now_ms < lock->until_ms) return false;
+    *lock = (struct catalog_lock){token, now_ms + CATALOG_LOCK_MS};
+    return true;
+}
+
+void catalog_lock_release(struct catalog_lock *lock, uint64_t token) {
+    if (lock->token == token) *lock = (struct catalog_lock){0};
+}
+
+static bool is_in(const void *table, const struct definition *definition) {
+    return definition_compare_age(
+               definition, definitions_find(table, definition->db, definition->schema->name)) == 0;
+}
+
+static bool is_not_in(const void *table, const struct definition *definition) {
+    return !is_in(table, definition);
+}
+
+void survey_add(struct survey *survey, const struct definitions *table, bool is_voter,
+                bool has_granted_lock) {
+    definitions_merge(&survey->newest, table);
+    if (survey->answer_count++ == 0)
+        survey->common = definitions_copy(table);
+    else
+        definitions_filter(&survey->common, is_in, table);
+    if (!is_voter) return;
+    if (survey->vote_count++ == 0) survey->has_first_lock = has_granted_lock;
+    survey->lock_count += has_granted_lock;
+}
+
+void survey_deinit(struct survey *survey) {
+    definitions_deinit(&survey->newest);
+    definitions_deinit(&survey->common);
+    *survey = (struct survey){0};
+}
+
+bool survey_is_majority(const struct survey *survey, size_t count) {
+    return count > survey->voter_count / 2;
+}
+
+enum survey_verdict survey_judge(const struct survey *survey) {
+    if (!survey_is_majority(survey, survey->vote_count)) return SURVEY_INCOMPLETE;
+    if (survey_is_majority(survey, survey->lock_count)) return SURVEY_LOCKED;
+    return survey->has_first_lock ? SURVEY_INSIST : SURVEY_YIELD;
+}
+
+struct definitions survey_news(const struct survey *survey) {
+    struct definitions news = definitions_copy(&survey->newest);
+    definitions_filter(&news, is_not_in, &survey->common);
+    return news;
+}
