@@ -61,8 +61,8 @@ unsigned rdb_dialect_features(enum rdb_dialect dialect) {
 enum rdb_dialect rdb_dialect_choose(unsigned features, enum rdb_dialect preferred,
                                     unsigned unreadable) {
     // Valkey could not load these in any dialect.
-    if ((features & (RDB_FEATURE_VECTOR_SETS | RDB_FEATURE_SKETCHES | RDB_FEATURE_TIME_SERIES)) !=
-        0)
+    if ((features & (RDB_FEATURE_VECTOR_SETS | RDB_FEATURE_SKETCHES | RDB_FEATURE_TIME_SERIES |
+                     RDB_FEATURE_SEARCH)) != 0)
         preferred = RDB_DIALECT_REDIS;
     enum rdb_dialect best = RDB_DIALECT_COMMON;
     for (unsigned i = 0; i < RDB_DIALECT_COUNT; i++) {

@@ -209,7 +209,7 @@ static const struct {
     {"TSDB-TYPE", "RedisTimeSeries", 0},
     {"ft_index0", "RediSearch", 0},
     {"scdtype00", "RediSearch", 0},
-    {"trietype0", "RediSearch", 0},
+    {"trietype0", "RediSearch", RDB_FEATURE_SEARCH},
     {"Vk-Search", "valkey-search", 0},
     {"graphdata", "RedisGraph", 0},
 };

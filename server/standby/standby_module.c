@@ -98,7 +98,8 @@ static void status(struct command_context *context) {
     append_number(&text, "functions", digest_functions(modules));
     append_number(
         &text, "indexes",
-        definitions_summarize(modules->catalog_hooks->view(modules->catalog)).index_digest);
+        definitions_summarize(modules->catalog_hooks->view(modules->catalog)).index_digest &
+            INT64_MAX);
     append_number(&text, "shares_state", sharing_is_on(modules->cluster->sharing));
     buffer_append_format(&text, "cluster_unsharded_databases:%s\r\nown:",
                          unsharded_format(databases_unsharded(context->databases)).text);

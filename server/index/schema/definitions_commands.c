@@ -164,8 +164,7 @@ static void write_synonyms(struct line *line, const struct schema *old, const st
     buffer_deinit(&list);
 }
 
-/* Whether FT.ALTER, FT.SYNUPDATE and changes of aliases lead from one definition to the other. */
-static bool can_grow_into(const struct definition *old, const struct definition *next) {
+bool definition_can_grow_into(const struct definition *old, const struct definition *next) {
     if (!definition_is_live(old) || !definition_is_live(next)) return false;
     if (old->schema->field_count > next->schema->field_count) return false;
     for (size_t i = 0; i < old->schema->synonym_count; i++)
@@ -180,7 +179,7 @@ static bool can_grow_into(const struct definition *old, const struct definition 
 static void write_removals(struct line *line, const struct definition *old,
                            const struct definition *next, const struct definitions *to) {
     if (!definition_is_live(old)) return;
-    if (!can_grow_into(old, next)) {
+    if (!definition_can_grow_into(old, next)) {
         begin_line(line, "FT._DROPINDEXIFX", old->schema->name);
         add_word(line, "_FORCEKEEPDOCS");
         return;
@@ -194,7 +193,7 @@ static void write_additions(struct line *line, const struct definition *old,
                             const struct definition *next) {
     static const struct schema nothing;
     if (!definition_is_live(next)) return;
-    const struct schema *kept = can_grow_into(old, next) ? old->schema : &nothing;
+    const struct schema *kept = definition_can_grow_into(old, next) ? old->schema : &nothing;
     write_fields(line, next->schema, kept->field_count);
     write_synonyms(line, kept, next->schema);
     for (size_t i = 0; i < next->schema->alias_count; i++) {

@@ -13,6 +13,9 @@ struct definitions_sink {
 void definitions_write_commands(const struct definitions *from, const struct definitions *to,
                                 const struct definitions_sink *sink);
 
+/* Whether FT.ALTER, FT.SYNUPDATE and changes of aliases lead from one index to the other. */
+bool definition_can_grow_into(const struct definition *old, const struct definition *next);
+
 /* Redis has no command for a version. So one travels as FT._ALIASDELIFX of the alias
  * "dunlin-version:VERSION:NAME", which no index may have, and Redis does nothing. */
 #define DEFINITIONS_VERSION_PREFIX "dunlin-version:"

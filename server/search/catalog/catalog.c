@@ -4,6 +4,7 @@
 #include "server/dispatch/catalog_hooks.h"
 #include "server/dispatch/dispatch.h"
 #include "server/index/schema/definitions_commands.h"
+#include "server/keyspace/positions.h"
 #include "server/search/catalog/catalog_internal.h"
 
 _Static_assert(DEFINITIONS_DATABASE_COUNT == DATABASE_MAX, "a decoded definition names a database");
@@ -64,19 +65,24 @@ static void add_effect(void *unit, uint32_t db, const struct bytes *argv, uint32
 
 /* `replayed` is the table that a reader of the journal has at this point. */
 static void commit_from_take(struct command_context *context, const struct definitions *replayed,
-                             struct definitions *next) {
+                             struct definitions *next, bool is_late) {
     struct catalog *catalog = context_modules(context)->catalog;
     const struct definitions_sink sink = {add_effect, context->unit, catalog->modules->is_cluster};
     trim(catalog, next);
     context_propagate_nothing(context);
     if (context->is_journaled) definitions_write_commands(replayed, next, &sink);
     uint64_t old_digest = catalog->summary.digest;
-    install_take(catalog, next, false);
+    // On a standby, the keys of one shard may be ahead of the definitions from another.
+    install_take(catalog, next, is_late || databases_are_standby(context->databases));
     context->changes += catalog->summary.digest != old_digest;
 }
 
 void catalog_commit_take(struct command_context *context, struct definitions *next) {
-    commit_from_take(context, &context_modules(context)->catalog->table, next);
+    commit_from_take(context, &context_modules(context)->catalog->table, next, false);
+}
+
+void catalog_catch_up_take(struct command_context *context, struct definitions *next) {
+    commit_from_take(context, &context_modules(context)->catalog->table, next, true);
 }
 
 /* -- flushes -- */
@@ -112,7 +118,7 @@ static void flushed(struct command_context *context, uint32_t db) {
         if (!escapes_flush(&db, item) && flush_drops(context, item->db))
             definitions_drop(&next, item->db, item->schema->name, clock_wall_us());
     context_propagate(context, context->argv, context->argc);
-    commit_from_take(context, &replayed, &next);
+    commit_from_take(context, &replayed, &next, false);
     definitions_deinit(&replayed);
 }
 

@@ -34,7 +34,7 @@ void catalog_each(const struct catalog *catalog,
 /* The module that keeps the contents of the indexes. Everything is parked during these calls. */
 struct catalog_listener {
     void *state;
-    /* Definitions have changed. `is_load`: they came with a data set, whose keys are all indexed in
+    /* Definitions have changed. `is_load`: they came with a data set, or late, so all keys are indexed in
      * spite of SKIPINITIALSCAN. */
     void (*changed)(void *state, bool is_load);
     /* Visits the key of each document on this node, also while the index is being built. `visit`

@@ -40,6 +40,10 @@ bool catalog_is_on_replica(const struct catalog *catalog);
 /* Replaces the table, as an effect of the command. Everything is parked. */
 void catalog_commit_take(struct command_context *context, struct definitions *next);
 
+/* The same for changes that this node has missed. Its keys may be newer than those, so SKIPINITIALSCAN
+ * does not count. */
+void catalog_catch_up_take(struct command_context *context, struct definitions *next);
+
 /* -- catalog_commands.c -- */
 
 extern const struct command catalog_commands[];

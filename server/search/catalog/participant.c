@@ -79,10 +79,12 @@ static enum fanout_progress serve_write(struct fanout_task *task, struct command
         return FANOUT_DONE;
     }
     struct definitions next = definitions_copy(&catalog->table);
-    if (definitions_decode(&next, request.news))
+    if (!definitions_decode(&next, request.news))
+        reply_error(context->reply, "ERR The index definitions of another node are damaged");
+    else if (request.token != 0)
         catalog_commit_take(context, &next);
     else
-        reply_error(context->reply, "ERR The index definitions of another node are damaged");
+        catalog_catch_up_take(context, &next);
     definitions_deinit(&next);
     unlock(catalog, request.token);
     return FANOUT_DONE;
