@@ -259,9 +259,27 @@ static bool hash_vectors(struct rdb_reader *reader, struct fingerprint *out) {
     return rdb_read_module_end(reader) == STATUS_OK;
 }
 
+/* Servers differ in the version, in the order of the texts, and in the last byte of a payload. */
+static bool hash_suggestions(struct rdb_reader *reader, struct fingerprint *out) {
+    enum { VERSION_WITH_COUNTERS = 2 };
+    unsigned version = 0;
+    if (rdb_read_module_begin(reader, "trietype0", VERSION_WITH_COUNTERS, &version) != STATUS_OK)
+        return false;
+    for (uint64_t left = next_number(reader); left > 0; left--) {
+        uint64_t item = hash(0, next_string(reader));
+        double score = 0;
+        if (rdb_read_module_double(reader, &score) != STATUS_OK) return false;
+        struct bytes payload = next_string(reader);
+        out->hash +=
+            hash(hash_double(item, score), bytes_of(payload.data, payload.len - (payload.len > 0)));
+        if (version == VERSION_WITH_COUNTERS) next_number(reader);
+    }
+    return rdb_read_module_end(reader) == STATUS_OK;
+}
+
 static bool hash_module_value(struct bytes payload, struct fingerprint *out) {
-    static bool (*const known[])(struct rdb_reader *, struct fingerprint *) = {hash_document,
-                                                                               hash_vectors};
+    static bool (*const known[])(struct rdb_reader *, struct fingerprint *) = {
+        hash_document, hash_suggestions, hash_vectors};
     struct rdb_writer plain;
     rdb_writer_init(&plain, &(struct rdb_writer_options){0});
     bool is_module = payload_copy_module_value(payload, &plain);

@@ -1,7 +1,7 @@
 payload_lib = static_library(
   'payload', 'fingerprint.c', 'payload.c', 'rdb_keys.c',
-  dependencies: [base_dep, rdb_dep, resp_reader_dep, resp_dep, jsonc_dep, m_dep, xxhash_dep])
-payload_dep = declare_dependency(link_with: payload_lib, dependencies: [base_dep, rdb_dep, resp_reader_dep])
+  dependencies: [base_dep, rdb_dep, resp_reader_dep, schema_dep, resp_dep, jsonc_dep, m_dep, xxhash_dep])
+payload_dep = declare_dependency(link_with: payload_lib, dependencies: [base_dep, rdb_dep, schema_dep, resp_reader_dep])
 
 if get_option('fuzzers')
   executable('fingerprint_fuzz', 'fingerprint_fuzz.c', dependencies: payload_dep,

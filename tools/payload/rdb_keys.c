@@ -11,6 +11,7 @@
 #include "server/base/mem.h"
 #include "server/base/standby.h"
 #include "server/base/unsharded.h"
+#include "server/index/schema/definitions_rdb.h"
 #include "server/rdb/rdb_blob.h"
 #include "server/rdb/rdb_file.h"
 #include "server/rdb/rdb_format.h"
@@ -26,6 +27,8 @@ struct rdb_keys {
     uint64_t db;
     struct unsharded unsharded;
     struct slot_set slots;
+    struct definitions indexes;
+    struct buffer refused_indexes;
     bool has_slots;
     bool has_checksum;
     char replication_id[REPLICATION_ID_LEN + 1];
@@ -65,6 +68,8 @@ enum status rdb_keys_open(const char *path, struct rdb_keys **out, struct buffer
 
 void rdb_keys_close(struct rdb_keys *keys) {
     if (keys == NULL) return;
+    definitions_deinit(&keys->indexes);
+    buffer_deinit(&keys->refused_indexes);
     rdb_file_deinit(&keys->file);
     rdb_reader_deinit(&keys->reader);
     munmap((void *)(uintptr_t)keys->bytes.data, keys->bytes.len);
@@ -97,6 +102,9 @@ enum status rdb_keys_next(struct rdb_keys *keys, struct rdb_keys_item *out, stru
         struct rdb_item item;
         enum status status = rdb_file_next(&keys->file, &item);
         if (status == STATUS_OK && item.kind == RDB_ITEM_KEY) status = take_key(keys, &item, out);
+        if (status == STATUS_OK &&
+            !definitions_load(&keys->indexes, &keys->file, &item, &keys->refused_indexes))
+            status = keys->reader.error.status;
         if (status == STATUS_OK && item.kind == RDB_ITEM_AUX &&
             bytes_equal_text(item.name, UNSHARDED_RDB_FIELD) &&
             !unsharded_add_text(&keys->unsharded, item.value))
@@ -145,6 +153,14 @@ const char *rdb_keys_replication_id(const struct rdb_keys *keys) {
 
 const struct slot_set *rdb_keys_slots(const struct rdb_keys *keys) {
     return keys->has_slots ? &keys->slots : NULL;
+}
+
+const struct definitions *rdb_keys_indexes(const struct rdb_keys *keys) {
+    return &keys->indexes;
+}
+
+struct bytes rdb_keys_refused_indexes(const struct rdb_keys *keys) {
+    return buffer_view(&keys->refused_indexes);
 }
 
 bool rdb_keys_has_checksum(const struct rdb_keys *keys) {

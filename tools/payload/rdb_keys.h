@@ -57,6 +57,10 @@ const char *rdb_keys_replication_id(const struct rdb_keys *keys);
 /* Likewise: the slots to which the server has limited the file. NULL: it names none. */
 const struct slot_set *rdb_keys_slots(const struct rdb_keys *keys);
 
+/* Likewise: the file's search indexes, and a text about those that Dunlin can't have. */
+const struct definitions *rdb_keys_indexes(const struct rdb_keys *keys);
+struct bytes rdb_keys_refused_indexes(const struct rdb_keys *keys);
+
 /* After RDB_KEYS_END: false if the file was saved without a checksum. */
 bool rdb_keys_has_checksum(const struct rdb_keys *keys);
 

@@ -17,7 +17,7 @@ cluster_executor_lib = static_library(
   # Checks a configuration before nodes get it.
   'rollout/config_lines.c', 'rollout/preflight.c', 'rollout/trial_start.c',
   # Puts keys and functions into a cluster.
-  'keys/functions.c', 'keys/key_files.c', 'keys/key_sender.c', 'keys/size_limits.c',
+  'keys/functions.c', 'keys/indexes.c', 'keys/key_files.c', 'keys/key_sender.c', 'keys/size_limits.c',
   # Writes and reads backups.
   'backup/backup_fetch.c', 'backup/backup_folder.c', 'backup/backup_set.c', 'backup/shared_backup.c',
   'backup/shared_restore.c',

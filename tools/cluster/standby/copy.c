@@ -7,6 +7,8 @@
 #include "server/base/mem.h"
 #include "server/base/minmax.h"
 #include "server/base/number.h"
+#include "server/index/schema/definitions_commands.h"
+#include "server/index/schema/definitions_rdb.h"
 #include "tools/client/rdb_transfer.h"
 #include "tools/cluster/standby/link.h"
 #include "tools/payload/payload.h"
@@ -216,6 +218,23 @@ static size_t append_keys(const struct buffer *keys, size_t at, size_t max_len, 
     return at;
 }
 
+/* Without an index on either side nothing is sent, so the standby may be too old for search. */
+static void append_indexes(const struct copy *copy, struct buffer *out) {
+    const struct site *standby = copy->link->standby;
+    const struct definitions *indexes = rdb_keys_indexes(copy->snapshot);
+    struct bytes refused = rdb_keys_refused_indexes(copy->snapshot);
+    struct buffer encoded = {0};
+    if (refused.len > 0)
+        link_say(copy->link, LINK_WARNING, "Left out: %.*s", BYTES_PRINTED(refused));
+    if (definitions_summarize(indexes).index_count == 0 &&
+        standby->nodes[standby->owners[DEFINITIONS_SLOT]].indexes == 0)
+        return;
+    definitions_encode(indexes, &encoded);
+    request_append(out, (const struct bytes[]){BYTES_LITERAL("FT._REPLACE"), buffer_view(&encoded)},
+                   2);
+    buffer_deinit(&encoded);
+}
+
 static void end_upload(struct upload *upload) {
     buffer_deinit(&upload->text);
     *upload = (struct upload){0};
@@ -231,6 +250,8 @@ static void send_part(struct copy *copy, struct slot_set *left) {
         // A standby that lacks this database refuses the copy before it deletes the old keys.
         if (upload->sent == 0)
             effects_select(&upload->text, &upload->db, copy->highest_dbs[upload->slot]);
+        if (upload->sent == 0 && upload->slot == DEFINITIONS_SLOT)
+            append_indexes(copy, &upload->text);
         upload->key_at = append_keys(keys, upload->key_at, BATCH_BYTES, &upload->text, &upload->db);
     }
     struct batch batch = {
@@ -267,6 +288,7 @@ static void send_batch(struct copy *copy, struct slot_set *left) {
     batch = (struct batch){.expected = batch.expected, .next = copy->position, .replaces = true};
     SLOT_SET_FOR_EACH (slot, &alike) {
         if (copy->sizes[slot] > BATCH_BYTES) break;
+        if (slot == DEFINITIONS_SLOT) append_indexes(copy, &text);
         append_keys(&copy->keys[slot], 0, SIZE_MAX, &text, &db);
         slot_set_add(&batch.slots, slot);
         slot_set_remove(left, slot);

@@ -1,7 +1,7 @@
 standby_core_lib = static_library(
   'standby_core', 'core/batches.c', 'core/descent.c', 'core/effects.c', 'core/patches.c',
   'core/roles.c', 'core/stale_keys.c', 'core/streams.c',
-  dependencies: [base_dep, client_dep, cluster_plan_dep, resp_dep])
+  dependencies: [base_dep, client_dep, cluster_plan_dep, resp_dep, schema_dep])
 standby_core_dep = declare_dependency(
   link_with: standby_core_lib, dependencies: [base_dep, client_dep, cluster_plan_dep, resp_dep])
 

@@ -199,6 +199,18 @@ static bool would_lose_functions(const struct link *link, struct buffer *out) {
     return problem != NULL;
 }
 
+/* Indexes follow with slot 0, and spread within each cluster a moment later. */
+static bool would_lose_indexes(const struct link *link, struct buffer *out) {
+    const struct site *sites[] = {link->source, link->standby};
+    bool do_differ = false;
+    for (size_t side = 0; side < ARRAY_COUNT(sites); side++)
+        for (unsigned i = 0; i < sites[side]->node_count; i++)
+            do_differ |= sites[side]->nodes[i].indexes != link->source->nodes[0].indexes;
+    if (do_differ)
+        buffer_append_text(out, "the primaries of the two clusters have different search indexes");
+    return do_differ;
+}
+
 /* Users that don't follow may have other passwords on each side, so only their names must match. */
 static const struct reply *find_lost_user(struct link *link, const struct reply *wanted,
                                           const struct reply *present) {
@@ -238,5 +250,6 @@ static bool would_lose_users(struct link *link, struct buffer *out) {
 }
 
 bool link_would_lose_shared_state(struct link *link, struct buffer *out) {
-    return would_lose_functions(link, out) || would_lose_users(link, out);
+    return would_lose_functions(link, out) || would_lose_indexes(link, out) ||
+           would_lose_users(link, out);
 }

@@ -208,6 +208,7 @@ static bool take_status(struct site *site, struct bytes text) {
         .acknowledged = info_number(text, "acknowledged"),
         .data_bytes = info_number(text, "data_bytes"),
         .maxmemory = info_number(text, "maxmemory"),
+        .indexes = info_number(text, "indexes"),
         .evicts = info_number(text, "evicts") != 0,
         .is_followed = info_number(text, "followers") != 0,
     };

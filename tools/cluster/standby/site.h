@@ -15,6 +15,7 @@ struct site_node {
     struct position own;
     uint64_t acknowledged; /* By all its replicas. */
     uint64_t functions;    /* A digest. */
+    uint64_t indexes;      /* The same of the search indexes; 0: it has none. */
     uint64_t data_bytes;   /* What counts for maxmemory. */
     uint64_t maxmemory;    /* 0: none, or the node does not say. */
     bool evicts;

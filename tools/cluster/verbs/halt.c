@@ -1,6 +1,8 @@
 /* accept-loss and copy-back: the ways out of a halt that keep the link (docs/reference/standby.md). */
 #include "server/base/number.h"
+#include "server/index/schema/definitions_commands.h"
 #include "tools/client/interrupt.h"
+#include "tools/cluster/executor/keys/indexes.h"
 #include "tools/cluster/executor/keys/key_files.h"
 #include "tools/cluster/executor/nodes/connection.h"
 #include "tools/cluster/executor/nodes/entry.h"
@@ -215,6 +217,32 @@ static bool send_functions(struct halt *halt) {
     return is_sent;
 }
 
+/* -- the standby's search indexes -- */
+
+static struct address find_writable_source(const struct halt *halt) {
+    for (size_t i = 0; halt->source->kind == SITE_CLUSTER && i < halt->loaded.nodes.count; i++)
+        if (slot_set_has(&halt->loaded.nodes.items[i]->slots, DEFINITIONS_SLOT))
+            return site_address_of(halt->loaded.nodes.items[i], &halt->source->primary);
+    return halt->source->primary;
+}
+
+static bool send_indexes(struct halt *halt) {
+    struct client *standby = site_route(halt->standby, DEFINITIONS_SLOT);
+    struct definitions indexes = {0};
+    if (!slot_set_has(&halt->slots, DEFINITIONS_SLOT) || standby == NULL ||
+        !executor_read_indexes(standby, &indexes) || indexes.count == 0)
+        return true;
+    const struct address address = find_writable_source(halt);
+    struct client *source = site_dial(halt->source, &address, &halt->source->error);
+    bool is_sent =
+        source != NULL
+            ? executor_write_indexes(halt->executor, source, &indexes, halt->on_conflict, false)
+            : fail(halt, "Can't copy the search indexes back: ", halt->source);
+    client_destroy(source);
+    definitions_deinit(&indexes);
+    return is_sent;
+}
+
 /* -- the verbs -- */
 
 static bool reach_source(struct halt *halt) {
@@ -246,7 +274,7 @@ static bool copy_back(struct halt *halt) {
         ((only_plans || halt->on_conflict == SENDER_FAIL) && !look(halt)))
         return false;
     if (only_plans) return true;
-    if (!send_functions(halt) || !send_keys(halt, false)) return false;
+    if (!send_functions(halt) || !send_indexes(halt) || !send_keys(halt, false)) return false;
     const struct key_sender_counts counts = key_sender_counts(halt->sender);
     report_plain(
         &halt->executor->report, "%llu keys copied back, %llu left as the source has them.\n",

@@ -16,6 +16,7 @@
 #include "tools/client/interrupt.h"
 #include "tools/cluster/executor/executor.h"
 #include "tools/cluster/executor/keys/functions.h"
+#include "tools/cluster/executor/keys/indexes.h"
 #include "tools/cluster/executor/keys/key_files.h"
 #include "tools/cluster/executor/keys/key_sender.h"
 #include "tools/cluster/executor/nodes/connect.h"
@@ -620,6 +621,16 @@ static bool import_functions(struct import *import) {
     return true;
 }
 
+static bool import_indexes(struct import *import) {
+    struct definitions indexes = {0};
+    enum sender_conflict on_conflict;
+    executor_gather_indexes(&import->source, &indexes);
+    bool is_done = executor_conflict_policy(import->executor, &on_conflict) &&
+                   executor_restore_indexes(import->executor, &indexes, on_conflict, false);
+    definitions_deinit(&indexes);
+    return is_done;
+}
+
 static int run(struct import *import, const struct address *cluster) {
     struct executor *executor = import->executor;
     report_info(&executor->report, ">>> Importing data from %s:%d to cluster %s:%d\n",
@@ -633,7 +644,7 @@ static int run(struct import *import, const struct address *cluster) {
     if (executor->context->options.only_plans) return look(import);
     executor_wait_for_writes(executor);
     import->evictions = executor_count_evictions(executor);
-    if (!import_functions(import)) return CLUSTER_FAILED;
+    if (!import_functions(import) || !import_indexes(import)) return CLUSTER_FAILED;
     if (executor->context->options.copies) return copy_all(import) ? CLUSTER_DONE : CLUSTER_FAILED;
     import->locations = mem_alloc_zero(executor->nodes.count * sizeof(*import->locations));
     for (size_t i = 0; i < executor->nodes.count; i++) {

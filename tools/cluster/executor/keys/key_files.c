@@ -9,6 +9,7 @@
 #include "server/base/mem.h"
 #include "tools/client/interrupt.h"
 #include "tools/cluster/executor/keys/functions.h"
+#include "tools/cluster/executor/keys/indexes.h"
 #include "tools/cluster/executor/keys/key_sender.h"
 #include "tools/cluster/executor/nodes/connection.h"
 #include "tools/cluster/executor/nodes/facts.h"
@@ -337,6 +338,27 @@ static void tell_counts(struct reading *reading, const struct key_sender_counts 
     if (json != NULL) executor_event_end(reading->executor);
 }
 
+/* Each shard's file has all definitions, and the newest count. The pass reports a file that can't be read. */
+static struct definitions read_indexes(const struct reading *reading) {
+    struct definitions indexes = {0};
+    struct buffer error = {0};
+    for (size_t i = 0; i < reading->count; i++) {
+        struct rdb_keys *keys = NULL;
+        struct rdb_keys_item item;
+        if (rdb_keys_open(reading->files[i].path, &keys, &error) == STATUS_OK &&
+            rdb_keys_next(keys, &item, &error) == STATUS_OK) {
+            struct bytes refused = rdb_keys_refused_indexes(keys);
+            definitions_merge(&indexes, rdb_keys_indexes(keys));
+            if (refused.len > 0)
+                fprintf(reading->executor->context->err, "*** Left out: %.*s\n",
+                        BYTES_PRINTED(refused));
+        }
+        rdb_keys_close(keys);
+    }
+    buffer_deinit(&error);
+    return indexes;
+}
+
 bool executor_restore_files(struct executor *executor, size_t count, const struct key_file *files,
                             bool changes_limits, bool (*prepare)(void *context), void *context) {
     struct reading reading = {.executor = executor, .files = files, .count = count};
@@ -347,9 +369,15 @@ bool executor_restore_files(struct executor *executor, size_t count, const struc
     /* A conflict shall be found before the first key is written. */
     bool must_look =
         only_plans || (reading.on_conflict == SENDER_FAIL && !is_cluster_empty(executor));
-    bool is_done = !must_look || run_pass(&reading, PASS_COMPARE, &counts);
+    struct definitions indexes = read_indexes(&reading);
+    bool is_done = executor_restore_indexes(executor, &indexes, reading.on_conflict, true) &&
+                   (!must_look || run_pass(&reading, PASS_COMPARE, &counts));
     bool must_write = !must_look || counts.missing > 0 || reading.has_libraries;
     if (is_done && !only_plans && prepare != NULL) is_done = prepare(context);
+    // The indexes come first, so that no client finds a restored key without its index.
+    if (is_done && !only_plans)
+        is_done = executor_restore_indexes(executor, &indexes, reading.on_conflict, false);
+    definitions_deinit(&indexes);
     if (is_done && !only_plans && must_write) is_done = write_and_count(&reading, &counts);
     if (is_done && only_plans) {
         report_plain(&executor->report, "No conflicts. Nothing was changed.\n");

@@ -4,6 +4,7 @@
 
 #include "server/base/number.h"
 #include "server/base/slot_label.h"
+#include "server/index/schema/definitions_commands.h"
 #include "tools/cluster/plan/slot_set.h"
 
 static const struct request_limits limits = {UINT64_MAX / 4, true};
@@ -107,6 +108,8 @@ static void add_flush(const struct line *line) {
     effects->has_flush |= !has_one_slot;
     effects->db = is_all ? 0 : db;
     add_instead(line, has_one_slot ? slot_of_database(db) : EFFECT_ALL_SLOTS, &name, 1);
+    if (has_one_slot)
+        add_instead(line, DEFINITIONS_SLOT, &name, 1); // That drops the search indexes.
     effects->db = db;
 }
 
@@ -187,6 +190,9 @@ static void read_keyless(struct line *line) {
         doubt_moved(line, &slots);
     } else if (is(line, 0, "FLUSHDB") || is(line, 0, "FLUSHALL")) {
         add_flush(line);
+    } else if (definitions_is_command(line->argv[0])) {
+        line->slot = DEFINITIONS_SLOT;
+        add(line);
     } else if (!is(line, 0, "PING") && !is(line, 0, "PUBLISH") && !is(line, 0, "FUNCTION") &&
                !is(line, 0, "SCRIPT") && !is(line, 0, "STANDBY")) {
         slot_set_fill(&effects->doubtful); // SWAPDB, or a command that the standby lacks.
