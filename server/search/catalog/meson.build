@@ -1,0 +1,10 @@
+catalog_deps = [cluster_dep, dispatch_dep, expression_dep, fanout_dep, json_dep, schema_dep, snapshot_dep]
+catalog_lib = static_library(
+  'catalog', 'catalog.c', 'catalog_commands.c', 'catalog_module.c', 'coordinator.c', 'edit.c', 'participant.c',
+  'purge.c', 'survey.c', dependencies: catalog_deps)
+catalog_dep = declare_dependency(link_with: catalog_lib, dependencies: catalog_deps)
+
+if criterion_dep.found()
+  unit = executable('survey_test', 'survey_test.c', 'survey.c', dependencies: [schema_dep, criterion_dep])
+  test('survey', unit, suite: ['unit', 'index'])
+endif
