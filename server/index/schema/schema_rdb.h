@@ -1,4 +1,4 @@
-/* A schema in the encoding of Redis's dump files (docs/internals/spec/rdb.md). */
+/* A schema in the encoding of Redis's dump files (docs/internals/spec/index-formats.md). */
 #pragma once
 
 #include "server/index/schema/schema.h"

@@ -2,16 +2,17 @@
 import json
 import pathlib
 import shutil
-import sys
 
 import pytest
 
+import replay
 from fake_primary import FakePrimary
 from harness import StartFailed, built, run, wait_for
 from index_definitions import CREATE, ITEMS, create, define, found, outcome, table
 from recorded import data_path, open_text
 from resp import encode
 from tls_mode import PLAIN
+from typed_reply import matches
 
 VECTOR = 'SCHEMA v VECTOR HNSW 8 TYPE FLOAT32 DISTANCE_METRIC L2'
 
@@ -116,7 +117,7 @@ def test_a_file_of_redis_gives_its_answers(lab, name):
         node.start()
         session = replay.Session('127.0.0.1', node.port, 2, 30)
         for step in steps:
-            assert matches(step, step['expect'], replay.run_step(session, step)), step
+            assert matches(step, step['expect'], replay.run_step(session, step), False), step
         session.close()
         node.call('SAVE')
         node.stop()
