@@ -73,7 +73,8 @@ struct catalog_request {
 };
 void catalog_request_encode(const struct catalog_request *request, struct buffer *out);
 
-/* The first byte of a read's part. The node's encoded table follows, unless it has the request's digest. */
+/* The first byte of a part. In a read the node's encoded table follows, unless
+ * it has the request's digest. */
 enum { PART_OF_REPLICA = 'r', PART_WITHOUT_LOCK = 'p', PART_WITH_LOCK = 'l' };
 
 extern const struct fanout_service catalog_read_service;  /* Also tries the lock. */

@@ -184,7 +184,9 @@ static enum fanout_progress end_change(struct job *job) {
     struct buffer cause = {0};
     size_t stored_count = 0;
     for (uint32_t i = 0; i < job->member_count; i++) {
-        stored_count += job->members[i].is_voter && job->call->parts[i].outcome == FANOUT_ANSWERED;
+        const struct fanout_part *part = &job->call->parts[i];
+        stored_count += job->members[i].is_voter && part->outcome == FANOUT_ANSWERED &&
+                        part->bytes.len > 0 && part->bytes.data[0] == PART_WITH_LOCK;
         blame(job, i, &cause);
     }
     if (!survey_is_majority(&job->survey, stored_count)) // Invariant 5.

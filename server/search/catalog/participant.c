@@ -49,10 +49,11 @@ static bool try_lock(struct catalog *catalog, uint64_t token) {
     return is_granted;
 }
 
-static void unlock(struct catalog *catalog, uint64_t token) {
+static bool unlock(struct catalog *catalog, uint64_t token) {
     pthread_mutex_lock(&catalog->mutex);
-    catalog_lock_release(&catalog->lock, token);
+    bool was_held = catalog_lock_release(&catalog->lock, token);
     pthread_mutex_unlock(&catalog->mutex);
+    return was_held;
 }
 
 static enum fanout_progress serve_read(struct fanout_task *task, struct command_context *context) {
@@ -86,7 +87,8 @@ static enum fanout_progress serve_write(struct fanout_task *task, struct command
     else
         catalog_catch_up_take(context, &next);
     definitions_deinit(&next);
-    unlock(catalog, request.token);
+    buffer_append_u8(&task->part,
+                     unlock(catalog, request.token) ? PART_WITH_LOCK : PART_WITHOUT_LOCK);
     return FANOUT_DONE;
 }
 

@@ -6,8 +6,10 @@ bool catalog_lock_try(struct catalog_lock *lock, uint64_t token, uint64_t now_ms
     return true;
 }
 
-void catalog_lock_release(struct catalog_lock *lock, uint64_t token) {
-    if (lock->token == token) *lock = (struct catalog_lock){0};
+bool catalog_lock_release(struct catalog_lock *lock, uint64_t token) {
+    if (lock->token != token) return false;
+    *lock = (struct catalog_lock){0};
+    return true;
 }
 
 static bool is_in(const void *table, const struct definition *definition) {

@@ -3,7 +3,7 @@
  *
  * The *voters* of a database are the primaries that own its slots. A node *surveys* the primaries: it
  * merges their tables, and finds what some of them lack. To make a change it also needs the locks of
- * most voters, and most voters must store the result.
+ * most voters, and most voters must store the result while it holds their lock.
  */
 #pragma once
 
@@ -20,8 +20,8 @@ struct catalog_lock {
 
 /* The holder may take it again, which renews it. */
 bool catalog_lock_try(struct catalog_lock *lock, uint64_t token, uint64_t now_ms);
-void catalog_lock_release(struct catalog_lock *lock,
-                          uint64_t token); /* Only the holder's counts. */
+/* False: the writer does not hold it, so another one may have read this node in the meantime. */
+bool catalog_lock_release(struct catalog_lock *lock, uint64_t token);
 
 /* Begins all-zero, but for `voter_count`. */
 struct survey {

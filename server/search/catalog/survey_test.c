@@ -85,7 +85,7 @@ static void advance(struct world *world, uint64_t token) {
             struct definitions news = survey_news(&writer->survey);
             definitions_merge(&node->table, &news);
             definitions_deinit(&news);
-            writer->stored_count++;
+            writer->stored_count += catalog_lock_release(&node->lock, token);
         }
         catalog_lock_release(&node->lock, token);
     }
