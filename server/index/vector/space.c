@@ -4,6 +4,7 @@
 #include <math.h>
 
 #include "server/base/mem.h"
+#include "server/base/mem_mover.h"
 
 enum { QUANTISED_DIM_MIN = 32, QUANTISED_BLOCK = 32 };
 
@@ -21,8 +22,32 @@ static struct header header_of(const uint8_t *stored) {
     return header;
 }
 
+void *space_block(const struct space *space, const uint8_t *stored) {
+    void *block = NULL;
+    if (space->quantised_bytes > 0)
+        memcpy(&block, stored + space->shape.bytes - sizeof(block), sizeof(block));
+    return block;
+}
+
+static void set_block(const struct space *space, uint8_t *stored, const void *block) {
+    memcpy(stored + space->shape.bytes - sizeof(block), &block, sizeof(block));
+}
+
+void space_own_elements(const struct space *space, uint8_t *stored) {
+    const void *lent = space_block(space, stored);
+    if (lent != NULL)
+        set_block(space, stored,
+                  memcpy(mem_alloc(space->element_bytes), lent, space->element_bytes));
+}
+
+void space_compact_block(const struct space *space, uint8_t *stored, struct mem_mover *mover) {
+    void *block = space_block(space, stored);
+    if (block != NULL) set_block(space, stored, mem_mover_compact(mover, block));
+}
+
 struct bytes space_elements_view(const struct space *space, const uint8_t *stored) {
-    return bytes_of(stored + sizeof(struct header) + space->quantised_bytes, space->element_bytes);
+    const void *block = space_block(space, stored);
+    return bytes_of(block != NULL ? block : stored + sizeof(struct header), space->element_bytes);
 }
 
 static double dot_of_copies(const struct space *space, const uint8_t *a, const uint8_t *b) {
@@ -68,13 +93,16 @@ static void quantise(const struct space *space, uint8_t *stored, struct header *
 }
 
 uint8_t *space_encode(const struct space *space, const uint8_t *elements) {
-    uint8_t *stored = mem_alloc(space->shape.bytes);
+    uint8_t *stored = mem_alloc_zero(space->shape.bytes);
     struct header header = {
         .squared_norm = space->kernels->dot(elements, elements, space->spec.dimensions),
         .error = INFINITY,
     };
-    memset(stored + sizeof(header), 0, space->quantised_bytes);
-    memcpy(stored + sizeof(header) + space->quantised_bytes, elements, space->element_bytes);
+    if (space->quantised_bytes > 0) {
+        set_block(space, stored, elements);
+    } else {
+        memcpy(stored + sizeof(header), elements, space->element_bytes);
+    }
     // Near the ends of a float's range, underflow and overflow would break the bound on the error.
     bool is_ordinary = header.squared_norm > 1e-20 && header.squared_norm < 1e30;
     if (space->quantised_bytes > 0 && is_ordinary) quantise(space, stored, &header);
@@ -88,14 +116,15 @@ double space_round(const struct space *space, double distance) {
     return space->spec.element == SCHEMA_FLOAT64 ? distance : (float)distance;
 }
 
-static double exact_distance(const struct space *space, const uint8_t *a, const uint8_t *b) {
+static double exact_distance(const struct space *space, enum schema_metric metric, const uint8_t *a,
+                             const uint8_t *b) {
     const uint8_t *left = space_elements_view(space, a).data;
     const uint8_t *right = space_elements_view(space, b).data;
     size_t dim = space->spec.dimensions;
     double distance;
-    if (space->spec.metric == SCHEMA_L2) {
+    if (metric == SCHEMA_L2) {
         distance = space->kernels->squared_distance(left, right, dim);
-    } else if (space->spec.metric == SCHEMA_IP) {
+    } else if (metric == SCHEMA_IP) {
         distance = 1 - space->kernels->dot(left, right, dim);
     } else {
         double norms = sqrt(header_of(a).squared_norm * header_of(b).squared_norm);
@@ -112,15 +141,15 @@ struct estimate {
     double error; /* A bound: for IP on the distance, and otherwise on its square root. */
 };
 
-static ALWAYS_INLINE bool estimate(const struct space *space, const uint8_t *a, const uint8_t *b,
-                                   struct estimate *out) {
+static ALWAYS_INLINE bool estimate(const struct space *space, enum schema_metric metric,
+                                   const uint8_t *a, const uint8_t *b, struct estimate *out) {
     struct header left = header_of(a);
     struct header right = header_of(b);
     out->error = left.error + right.error;
     if (out->error == INFINITY) return false;
     double dot = dot_of_copies(space, a, b) * ((double)left.scale * right.scale);
     out->norms = left.copy_norm * right.copy_norm;
-    if (space->spec.metric == SCHEMA_IP) {
+    if (metric == SCHEMA_IP) {
         out->distance = 1 - dot;
         out->error = left.error * (right.copy_norm + right.error) + right.error * left.copy_norm;
     } else {
@@ -130,38 +159,54 @@ static ALWAYS_INLINE bool estimate(const struct space *space, const uint8_t *a, 
     return true;
 }
 
-static double lower_bound(const struct space *space, const struct estimate *guess) {
+static double lower_bound(enum schema_metric metric, const struct estimate *guess) {
     const double rounding = 2e-4; // Above what the sums of floats in exact_distance can lose.
-    if (space->spec.metric == SCHEMA_IP)
-        return guess->distance - guess->error - rounding * (1 + guess->norms);
+    if (metric == SCHEMA_IP) return guess->distance - guess->error - rounding * (1 + guess->norms);
     if (guess->distance <= guess->error * guess->error) return 0;
     double root = sqrt(guess->distance) - guess->error;
-    return space->spec.metric == SCHEMA_L2 ? root * root * (1 - rounding) : root * root - rounding;
+    return metric == SCHEMA_L2 ? root * root * (1 - rounding) : root * root - rounding;
 }
 
 double space_distance(const struct space *space, const uint8_t *a, const uint8_t *b, double limit) {
+    enum schema_metric metric = space->spec.metric;
     struct estimate guess;
-    if (limit < INFINITY && estimate(space, a, b, &guess) && lower_bound(space, &guess) > limit)
+    if (limit < INFINITY && estimate(space, metric, a, b, &guess) &&
+        lower_bound(metric, &guess) > limit)
         return INFINITY;
-    return exact_distance(space, a, b);
+    return exact_distance(space, metric, a, b);
 }
 
 /* Whether the vectors lie much farther apart than their copies are wrong. For IP that concerns their
  * directions. In a tight cluster far from the origin they don't, and the copies would mislead a search. */
-static bool is_reliable(const struct space *space, const struct estimate *guess) {
+static bool is_reliable(enum schema_metric metric, const struct estimate *guess) {
     double margin = 8 * guess->error;
-    double squared_gap = space->spec.metric == SCHEMA_IP
+    double squared_gap = metric == SCHEMA_IP
                              ? 2 * guess->norms * (guess->norms + guess->distance - 1)
                              : guess->distance;
     return squared_gap > margin * margin;
 }
 
+static ALWAYS_INLINE double approximate(const struct space *space, enum schema_metric metric,
+                                        const uint8_t *a, const uint8_t *b) {
+    struct estimate guess;
+    if (estimate(space, metric, a, b, &guess) && is_reliable(metric, &guess)) return guess.distance;
+    return exact_distance(space, metric, a, b);
+}
+
+static float finite_float(double distance) {
+    return distance < -FLT_MAX ? -FLT_MAX : distance < FLT_MAX ? (float)distance : FLT_MAX;
+}
+
 static float measure(const void *arg, const uint8_t *a, const uint8_t *b) {
     const struct space *space = arg;
-    struct estimate guess;
-    if (estimate(space, a, b, &guess) && is_reliable(space, &guess)) return (float)guess.distance;
-    double distance = exact_distance(space, a, b);
-    return (float)(fabs(distance) < FLT_MAX ? distance : copysign(FLT_MAX, distance));
+    return finite_float(approximate(space, space->spec.metric, a, b));
+}
+
+/* By IP the longest vectors are everybody's nearest, and have no room for so many links. So nodes are
+ * linked by L2 after an inversion in the unit sphere, which brings the long ones together. */
+static float measure_inverted(const void *arg, const uint8_t *a, const uint8_t *b) {
+    return finite_float(approximate(arg, SCHEMA_L2, a, b) /
+                        (header_of(a).squared_norm * header_of(b).squared_norm));
 }
 
 void space_init(struct space *space, const struct schema_vector *spec) {
@@ -174,7 +219,11 @@ void space_init(struct space *space, const struct schema_vector *spec) {
     if (spec->dimensions >= QUANTISED_DIM_MIN && space->element_bytes > spec->dimensions)
         space->quantised_bytes =
             (spec->dimensions + QUANTISED_BLOCK - 1) / QUANTISED_BLOCK * QUANTISED_BLOCK;
-    space->shape.bytes = sizeof(struct header) + space->quantised_bytes + space->element_bytes;
+    space->shape.bytes = sizeof(struct header) + (space->quantised_bytes > 0
+                                                      ? space->quantised_bytes + sizeof(void *)
+                                                      : space->element_bytes);
     space->shape.measure = measure;
     space->shape.measure_arg = space;
+    space->search_shape = space->shape;
+    if (spec->metric == SCHEMA_IP) space->shape.measure = measure_inverted;
 }

@@ -18,8 +18,12 @@ struct vector_index *vector_index_create(const struct schema_vector *spec) {
 
 void vector_index_destroy(struct vector_index *index) {
     if (index == NULL) return;
-    graph_deinit(&index->graphs[UNLINKED]);
-    graph_deinit(&index->graphs[LINKED]);
+    for (enum vector_state state = UNLINKED; state <= LINKED; state++) {
+        struct graph *graph = &index->graphs[state];
+        for (uint32_t i = 0; i < graph->count; i++)
+            mem_free(space_block(&index->space, graph->nodes[i]->data));
+        graph_deinit(graph);
+    }
     mem_free(index->first_handles);
     mem_free(index);
 }
@@ -60,7 +64,7 @@ static void redirect(struct vector_index *index, uint32_t document, uint32_t fro
     *link = to;
 }
 
-/* Frees a node, and continues its list with `successor`. */
+/* Frees a node but not its block of elements, and continues its list with `successor`. */
 static void drop_node(struct vector_index *index, uint32_t handle, uint32_t successor) {
     struct graph *graph = &index->graphs[handle_state(handle)];
     redirect(index, node_at(index, handle)->document, handle, successor);
@@ -71,8 +75,11 @@ static void drop_node(struct vector_index *index, uint32_t handle, uint32_t succ
 }
 
 void vector_index_remove(struct vector_index *index, uint32_t document) {
-    for (uint32_t handle; (handle = first_handle(index, document)) != NO_HANDLE;)
+    for (uint32_t handle; (handle = first_handle(index, document)) != NO_HANDLE;) {
+        void *elements = space_block(&index->space, node_at(index, handle)->data);
         drop_node(index, handle, node_at(index, handle)->next_of_document);
+        mem_free(elements);
+    }
     if (vector_index_count(index) > 0) return;
     mem_free(index->first_handles);
     index->first_handles = NULL;
@@ -98,6 +105,7 @@ void vector_index_set(struct vector_index *index, uint32_t document, struct byte
     struct graph *graph = &index->graphs[UNLINKED];
     for (size_t end = vectors.len; end > 0; end -= size) {
         uint8_t *stored = space_encode(&index->space, vectors.data + end - size);
+        space_own_elements(&index->space, stored);
         uint32_t node = graph_append(graph, &(struct vector){.data = stored}, NULL, 0);
         mem_free(stored);
         graph->nodes[node]->document = document;
@@ -123,7 +131,7 @@ enum { PLAN_VECTORS_MAX = 8 };
 
 struct planned_vector {
     uint32_t document;
-    uint8_t *stored; /* A copy, by which the vector is recognised later. */
+    uint8_t *stored; /* A copy, by which the vector is recognised later. Its pointer may dangle. */
     struct graph_plan *neighbours;
 };
 
@@ -221,19 +229,21 @@ static size_t estimate_bytes(const struct graph *graph) {
 }
 
 size_t vector_index_bytes(const struct vector_index *index) {
-    return sizeof(*index) + index->document_cap * sizeof(uint32_t) +
-           estimate_bytes(&index->graphs[UNLINKED]) + estimate_bytes(&index->graphs[LINKED]);
+    const struct space *space = &index->space;
+    size_t block_bytes = space->quantised_bytes > 0 ? mem_good_size(space->element_bytes) : 0;
+    return sizeof(*index) + vector_index_count(index) * block_bytes +
+           index->document_cap * sizeof(uint32_t) + estimate_bytes(&index->graphs[UNLINKED]) +
+           estimate_bytes(&index->graphs[LINKED]);
 }
 
 uint32_t vector_index_compact(struct vector_index *index, uint32_t cursor,
                               struct mem_mover *mover) {
     struct graph *linked = &index->graphs[LINKED];
     while (cursor < vector_index_count(index)) {
-        if (cursor < linked->count) {
-            graph_compact_node(linked, cursor, mover);
-        } else {
-            graph_compact_node(&index->graphs[UNLINKED], cursor - linked->count, mover);
-        }
+        struct graph *graph = cursor < linked->count ? linked : &index->graphs[UNLINKED];
+        uint32_t node = graph == linked ? cursor : cursor - linked->count;
+        graph_compact_node(graph, node, mover);
+        space_compact_block(&index->space, graph->nodes[node]->data, mover);
         cursor++;
         if (mem_mover_is_spent(mover)) return cursor;
     }

@@ -109,11 +109,15 @@ static uint32_t document_at(const struct vector_query *query, size_t position) {
     return query->has_filter ? query->documents[position] : (uint32_t)position;
 }
 
+/* The processor's own prefetcher takes over in a longer run. */
+static void prefetch(struct bytes run) {
+    for (size_t at = 0; at < run.len && at < 1024; at += CACHE_LINE)
+        PREFETCH(run.data + at);
+}
+
 static void prefetch_document(const struct vector_index *index, uint32_t document) {
-    uintptr_t node = (uintptr_t)node_at(index, first_handle(index, document));
-    size_t bytes = min_u64(CACHE_LINE + index->space.spec.dimensions, 1024);
-    for (size_t at = 0; node != 0 && at < bytes; at += CACHE_LINE)
-        PREFETCH((const void *)(node + at));
+    const struct graph_node *node = node_at(index, first_handle(index, document));
+    if (node != NULL) prefetch(bytes_of(node, sizeof(*node) + index->space.shape.bytes));
 }
 
 static void scan(struct lookup *lookup) {
@@ -198,6 +202,7 @@ static bool try_graph(struct lookup *lookup, uint32_t ef) {
     bool is_selective = lookup->allowed != NULL || lookup->query->is_visible != NULL;
     const struct graph_query query = {
         .target = {.data = lookup->target},
+        .shape = &lookup->index->space.search_shape,
         .count = ef,
         .ef = ef,
         .accepts = is_selective ? accepts_node : NULL,
@@ -209,6 +214,9 @@ static bool try_graph(struct lookup *lookup, uint32_t ef) {
     bool is_enough = graph_search(graph, &query, candidates) == ef && lookup->steps_left > 0 &&
                      is_convincing(lookup, candidates, ef);
     for (uint32_t i = 0; is_enough && i < ef; i++) {
+        if (i + 1 < lookup->k && i + 1 < ef)
+            prefetch(space_elements_view(&lookup->index->space,
+                                         graph->nodes[candidates[i + 1].node]->data));
         if (i == lookup->k) trim(lookup); // With a limit, most others need no exact distance.
         consider(lookup, graph->nodes[candidates[i].node]->document);
     }

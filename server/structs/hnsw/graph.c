@@ -228,6 +228,7 @@ static struct near heap_pop(struct near *heap, uint32_t *count) {
 struct search {
     const struct graph *graph;
     const struct graph_query *query;
+    const struct vector_shape *shape;
     uint64_t *seen; /* A bit for each node that was there at the beginning. */
     size_t seen_bytes;
     struct near *found; /* A heap with the farthest at the top: distances are negative. */
@@ -244,6 +245,7 @@ struct search {
 static void search_init(struct search *search, const struct graph *graph,
                         const struct graph_query *query, uint32_t found_max) {
     *search = (struct search){.graph = graph, .query = query, .open_cap = 256};
+    search->shape = query->shape != NULL ? query->shape : &graph->shape;
     search->found_max = found_max < graph->count ? found_max : graph->count;
     search->found_cap = search->found_max;
     search->seen_bytes = ((size_t)graph->count + 63) / 64 * sizeof(uint64_t);
@@ -260,7 +262,7 @@ static void search_deinit(struct search *search) {
 
 static float distance_to(const struct search *search, uint32_t node) {
     struct vector vector = graph_vector(search->graph, node);
-    return vector_distance(&search->graph->shape, &search->query->target, &vector);
+    return vector_distance(search->shape, &search->query->target, &vector);
 }
 
 /* True while a node at this distance would be among the nearest. */
@@ -308,12 +310,20 @@ static bool note_seen(struct search *search, uint32_t node) {
     return is_new;
 }
 
-enum { BATCH = 32, PREFETCH_BYTES = 256 };
+enum { BATCH = 32, PREFETCH_BYTES = 256, PREFETCH_REST_BYTES = 2048 };
 
 static void prefetch_node(const struct graph *graph, uint32_t node) {
     size_t bytes = offsetof(struct graph_node, data) + graph->shape.bytes;
     const uint8_t *line = (const uint8_t *)graph->nodes[node];
     for (size_t at = 0; at < bytes && at < PREFETCH_BYTES; at += CACHE_LINE)
+        PREFETCH(line + at);
+}
+
+/* Only for the next node: whole vectors of a batch would be more than the processor can have under way. */
+static void prefetch_rest(const struct graph *graph, uint32_t node) {
+    size_t bytes = node_bytes(graph, 0);
+    const uint8_t *line = (const uint8_t *)graph->nodes[node];
+    for (size_t at = PREFETCH_BYTES; at < bytes && at < PREFETCH_REST_BYTES; at += CACHE_LINE)
         PREFETCH(line + at);
 }
 
@@ -343,8 +353,10 @@ static void search_level(struct search *search, uint32_t level) {
         const struct graph_links *links = graph_links_of(search->graph, nearest.node, level);
         for (uint32_t at = 0; at < links->count;) {
             uint32_t count = gather(search, links, &at, batch);
-            for (uint32_t i = 0; i < count; i++)
+            for (uint32_t i = 0; i < count; i++) {
+                if (i + 1 < count) prefetch_rest(search->graph, batch[i + 1]);
                 look_at(search, batch[i]);
+            }
         }
     }
 }
@@ -361,29 +373,32 @@ static uint32_t take_found(struct search *search, struct near *out, uint32_t max
     return count;
 }
 
-/* The node of this level that is nearest to the target, as far as one leads to the other. */
-static uint32_t descend(const struct search *search, uint32_t from, uint32_t level) {
-    float nearest = distance_to(search, from);
-    for (bool has_moved = true; has_moved;) {
-        has_moved = false;
+/* The node of this level that is nearest to the target, as far as one leads to the other. A node that
+ * was seen before was no nearer then, so it is not measured again. */
+static struct near descend(struct search *search, struct near nearest, uint32_t level) {
+    uint32_t batch[BATCH];
+    for (uint32_t from = NO_NODE; from != nearest.node;) {
+        from = nearest.node;
         const struct graph_links *links = graph_links_of(search->graph, from, level);
-        for (uint32_t i = 0; i < links->count; i++) {
-            float distance = distance_to(search, links->nodes[i]);
-            if (distance >= nearest) continue;
-            nearest = distance;
-            from = links->nodes[i];
-            has_moved = true;
+        for (uint32_t at = 0; at < links->count;) {
+            uint32_t count = gather(search, links, &at, batch);
+            for (uint32_t i = 0; i < count; i++) {
+                if (i + 1 < count) prefetch_rest(search->graph, batch[i + 1]);
+                struct near near = {distance_to(search, batch[i]), batch[i]};
+                if (near.distance < nearest.distance) nearest = near;
+            }
         }
     }
-    return from;
+    return nearest;
 }
 
 /* From the entry down to the level above `level`. */
-static uint32_t descend_to(const struct search *search, uint32_t level) {
-    uint32_t node = search->graph->entry;
-    for (uint32_t at = search->graph->nodes[node]->level; at > level; at--)
-        node = descend(search, node, at);
-    return node;
+static uint32_t descend_to(struct search *search, uint32_t level) {
+    uint32_t entry = search->graph->entry;
+    struct near nearest = {distance_to(search, entry), entry};
+    for (uint32_t at = search->graph->nodes[entry]->level; at > level; at--)
+        nearest = descend(search, nearest, at);
+    return nearest.node;
 }
 
 uint32_t graph_search(const struct graph *graph, const struct graph_query *query,
@@ -392,13 +407,15 @@ uint32_t graph_search(const struct graph *graph, const struct graph_query *query
     struct search search;
     search_init(&search, graph, query, query->ef);
     uint32_t from = descend_to(&search, 0);
+    memset(search.seen, 0, search.seen_bytes);
     note_seen(&search, from);
     look_at(&search, from);
     search_level(&search, 0);
     uint32_t count = take_found(&search, out, query->count);
     search_deinit(&search);
     // Too few were found only if the search has ended on an island.
-    bool is_short = query->accepts == NULL && count < query->count && count < graph->count;
+    bool is_short = query->accepts == NULL && query->should_stop == NULL && count < query->count &&
+                    count < graph->count;
     return is_short ? graph_scan(graph, query, out) : count;
 }
 

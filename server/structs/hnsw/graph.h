@@ -97,8 +97,9 @@ void graph_remove(struct graph *graph, uint32_t node);
 
 struct graph_query {
     struct vector target;
-    uint32_t count; /* How many nodes are wanted, and */
-    uint32_t ef;    /* how many the search keeps in view; at least `count`. */
+    const struct vector_shape *shape; /* Measures the distances from it; NULL: the graph's. */
+    uint32_t count;                   /* How many nodes are wanted, and */
+    uint32_t ef;                      /* how many the search keeps in view; at least `count`. */
     /* Which nodes count as found; NULL: all do. The neighbours of `steps_max` nodes are looked at. */
     bool (*accepts)(void *arg, uint32_t node);
     void *arg;
