@@ -70,8 +70,9 @@ static struct reduction *find_group(struct stage *stage, const struct value *key
 }
 
 static bool reduce(struct stage *stage, const struct value *row, const struct value *keys) {
-    if (!workspace_admits(stage->workspace, row_size(keys, stage->plan->key_count))) return workspace_proceed(stage->workspace);
-struct reduction *states = find_group(stage, keys);
+    if (!workspace_admits(stage->workspace, row_size(keys, stage->plan->key_count)))
+        return workspace_proceed(stage->workspace);
+    struct reduction *states = find_group(stage, keys);
     for (size_t i = 0; i < stage->plan->reducer_count; i++) {
         if (i > 0 && !workspace_proceed(stage->workspace)) return false;
         reduction_add(&states[i], &stage->plan->reducers[i], stage->workspace, row);

@@ -34,7 +34,7 @@ static void trial_init(struct trial *trial, const char *steps) {
     *trial = (struct trial){.workspace = {.error = &trial->text, .proceed = proceed}};
     const struct plan_input inputs[] = {{.name = BYTES_LITERAL("k")}, {.name = BYTES_LITERAL("n")}};
     const struct schema schema = {0};
-struct plan_spec spec = {
+    struct plan_spec spec = {
         .schema = &schema, .inputs = inputs, .input_count = 2, .row_limit = UINT64_MAX};
     cr_assert_eq(words_split(&trial->words, bytes_of_text(steps), 256), STATUS_OK);
     struct clause_reader reader = {trial->words.items, (uint32_t)trial->words.count,

@@ -4,12 +4,12 @@
 #include "server/index/expression/value_codec.h"
 
 static size_t held_bytes(const struct workspace *workspace) {
-return workspace->arena.used_bytes + workspace->row_bytes + workspace->part_bytes;
+    return workspace->arena.used_bytes + workspace->row_bytes + workspace->part_bytes;
 }
 
 bool workspace_admits(struct workspace *workspace, size_t bytes) {
-if (held_bytes(workspace) + bytes > AGGREGATE_BYTES_MAX) workspace->is_full = true;
-return !workspace->is_full;
+    if (held_bytes(workspace) + bytes > AGGREGATE_BYTES_MAX) workspace->is_full = true;
+    return !workspace->is_full;
 }
 
 bool workspace_proceed(struct workspace *workspace) {

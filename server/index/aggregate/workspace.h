@@ -21,7 +21,7 @@ struct workspace {
     size_t part_bytes;
     size_t reported_bytes;
     uint64_t sampled_count;
-bool is_full;
+    bool is_full;
 };
 
 /* Checks the limit on memory, and asks `proceed`. */
