@@ -116,6 +116,7 @@ static enum status read_module_aux(struct rdb_file *file, struct rdb_item *out) 
     if (status == STATUS_OK) status = rdb_read_length(file->reader, &when);
     if (status != STATUS_OK) return status;
     file->has_module_data = true;
+    file->reader->module_next = rdb_reader_offset(file->reader);
     out->kind = RDB_ITEM_MODULE_AUX;
     out->type = (unsigned)(id % MODULE_VERSIONS);
     buffer_clear(&file->name);

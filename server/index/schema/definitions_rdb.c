@@ -149,10 +149,19 @@ static bool end_record(struct rdb_file *file, struct buffer *refusals) {
     return false;
 }
 
-/* Redis Stack writes this record even if it has no word list. */
+static bool is_at_end_mark(struct rdb_reader *reader) {
+    uint8_t next = 0;
+    rdb_reader_hold(reader);
+    bool is_at_end = rdb_read_u8(reader, &next) == STATUS_OK && next == 0;
+    rdb_reader_go_back(reader);
+    return is_at_end;
+}
+
+/* Redis Stack writes this record even without a word list, and one without a count before the keys. */
 static bool has_no_word_lists(struct rdb_file *file, struct buffer *refusals) {
     uint64_t count = 0;
-    if (rdb_read_module_number(file->reader, &count) != STATUS_OK || count == 0)
+    if (is_at_end_mark(file->reader) || rdb_read_module_number(file->reader, &count) != STATUS_OK ||
+        count == 0)
         return end_record(file, refusals);
     add_refusal(refusals, BYTES_LITERAL("the word lists of FT.DICTADD are not supported"));
     return false;
@@ -168,6 +177,7 @@ bool definitions_load(struct definitions *table, struct rdb_file *file, const st
     if (item->kind != RDB_ITEM_MODULE_AUX) return false;
     if (bytes_equal_text(item->name, WORD_LIST_TYPE)) return has_no_word_lists(file, refusals);
     if (!bytes_equal_text(item->name, INDEX_TYPE)) return false;
+    if (is_at_end_mark(file->reader)) return true;
     if (item->type < SCHEMA_RDB_OLDEST || item->type > SCHEMA_RDB_NEWEST) {
         add_refusal(refusals,
                     BYTES_LITERAL("the search indexes have an unknown version of their encoding"));
