@@ -138,8 +138,8 @@ enum { DATA_TYPE_PREFETCH_STEPS = 3, DATA_TYPE_EXPIRE_MAX = 64, DATA_TYPE_FEATUR
 /* For a type whose values name other keys (dispatch/execution/linked_keys.h). */
 struct data_type_links {
     void (*add_all)(struct link_search *search);
-    /* Before RENAME, when `to` is free: makes the linked values name `to` instead of `from`. */
-    void (*rename)(struct command_context *context, const struct key *from, const struct key *to);
+    /* Before RENAME: makes the linked values name `to` instead of `from`. False after an error reply. */
+    bool (*rename)(struct command_context *context, const struct key *from, const struct key *to);
     /* Removes the links of a value that COPY has made, and that is in no keyspace yet. */
     void (*drop)(struct record *record);
 };

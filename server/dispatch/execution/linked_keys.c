@@ -19,7 +19,7 @@ bool linked_key(const struct command_context *context, const struct key *from, s
 bool linked_key_may_be_away(const struct command_context *context, uint16_t slot) {
     const struct dispatcher *dispatcher = context->worker->dispatcher;
     return dispatcher->hooks.is_open != NULL && !context->is_from_primary &&
-           context->session->kind == SESSION_NORMAL &&
+           context->session->kind != SESSION_IMPORTER &&
            dispatcher->hooks.is_open(dispatcher->modules->cluster, slot);
 }
 

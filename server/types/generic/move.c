@@ -32,9 +32,6 @@ static void rename_record(struct command_context *context, const struct key *sou
     bool was_there = context_find_for_write(context, target, &entry);
     unsigned old_type = was_there ? record_type(entry.record) : 0;
     if (was_there) generic_delete(context, target, &entry, context->types->lazy_server_del);
-    const struct data_type *type =
-        databases_type(context->databases, context_peek(context, source));
-    if (type->links != NULL) type->links->rename(context, source, target);
     bool is_there = context_find_for_write(context, source, &entry);
     ASSERT(is_there);
     struct record *record = context_detach(context, source, &entry);
@@ -58,6 +55,9 @@ static void rename_key(struct command_context *context, bool only_if_absent) {
         reply_integer(context->reply, 0);
         return;
     }
+    const struct data_type_links *links =
+        databases_type(context->databases, context_peek(context, &source))->links;
+    if (!is_same && links != NULL && !links->rename(context, &source, &target)) return;
     if (!is_same) rename_record(context, &source, &target);
     if (only_if_absent)
         reply_integer(context->reply, 1);
