@@ -74,6 +74,7 @@ TOOL_EXTRA = {
     ('tools/cluster/executor', 'server/index'): 'a restore creates the search indexes of its files',
     ('tools/cluster/standby', 'server/index'): 'a follower copies the search indexes',
     ('tools/cluster/verbs', 'server/index'): 'search indexes are copied back after a halt',
+    ('tools/payload', 'server/types'): 'equal time series may have different chunks, so it decodes them',
     ('tools/scan', 'server/rdb'): 'it has the list of the types of modules',
     ('tools/payload', 'server/rdb'): 'keys are restored from dump files, and values compared, with the decoder that loads them',
 }

@@ -122,13 +122,15 @@ static bool parse_module(void *out, const struct option_input *input, struct buf
         start--;
     struct bytes file = bytes_from(path, start);
     if (bytes_start_with(file, "lib")) file = bytes_from(file, 3);
-    if (!bytes_equal_text(file, "rejson.so") && !bytes_equal_text(file, "redisbloom.so")) {
+    if (!bytes_equal_text(file, "rejson.so") && !bytes_equal_text(file, "redisbloom.so") &&
+        !bytes_equal_text(file, "redistimeseries.so")) {
         buffer_append_text(error, "Dunlin loads no modules: their commands would be missing");
         return false;
     }
     if (input->word_count == 1) return true;
     buffer_append_text(
-        error, "This module is built in and takes no arguments: use the options bf-* and cf-*");
+        error,
+        "This module is built in and takes no arguments: use the options bf-*, cf-* and ts-*");
     return false;
 }
 
@@ -192,6 +194,11 @@ const struct option foreign_option_rows[] = {
     KEPT_NUMBER("lookahead", 16, 1, INT32_MAX, "Workers fetch ahead as they see fit."),
     KEPT_SWITCH("vset-force-single-threaded-execution", false, true,
                 "A command on a vector set runs on one worker."),
+    KEPT_NUMBER("ts-num-threads", 3, 1, INT32_MAX, "Queries of time series run on the workers."),
+    KEPT_TEXT("ts-libmr-protocol",
+              "Nodes ask each other for time series in a protocol of their own."),
+    KEPT_SWITCH("ts-topology-events", true, true,
+                "Queries of time series always follow the cluster."),
 
     // Connections.
     KEPT_NUMBER("max-new-connections-per-cycle", 10, 1, 1000, "Accepting never holds up a worker."),
@@ -296,8 +303,8 @@ const struct option foreign_option_rows[] = {
             "Scripts never get getfenv, setfenv and newproxy: only no is possible",
             "Functions of Lua that can break the sandbox.", .live = true, .hidden = true),
     KEPT("loadmodule", OPTION_KIND_SPECIAL,
-         "The commands of rejson.so and redisbloom.so are built in. Arguments and other modules "
-         "are refused.",
+         "The commands of rejson.so, redisbloom.so and redistimeseries.so are built in. Arguments "
+         "and other modules are refused.",
          .ops = &module_ops, .file_only = true, .multi_word = true),
 };
 const uint32_t foreign_option_count = ARRAY_COUNT(foreign_option_rows);

@@ -96,10 +96,11 @@ static bool take_slots(struct routing *routing) {
 
 static bool may_block(const struct command_request *request) {
     const struct command *row = request->entry->row;
-    if (row->group != GROUP_STREAM) return true;
+    if (row->group != GROUP_STREAM && row->group != GROUP_MODULE) return true;
     // XREAD has its options first, XREADGROUP after the names of the group and the consumer.
     for (uint32_t i = (row->flags & COMMAND_WRITE) != 0 ? 4 : 1; i < request->argc; i++) {
-        if (bytes_equal_text_nocase(request->argv[i], "STREAMS")) break;
+        if (row->group == GROUP_STREAM && bytes_equal_text_nocase(request->argv[i], "STREAMS"))
+            break;
         if (bytes_equal_text_nocase(request->argv[i], "BLOCK")) return true;
     }
     return false;

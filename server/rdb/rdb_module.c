@@ -206,7 +206,7 @@ static const struct {
     {"TopK-TYPE", "RedisBloom", RDB_FEATURE_SKETCHES},
     {"TDIS-TYPE", "RedisBloom", RDB_FEATURE_SKETCHES},
     {"bloomfltr", "valkey-bloom", 0},
-    {"TSDB-TYPE", "RedisTimeSeries", 0},
+    {"TSDB-TYPE", "RedisTimeSeries", RDB_FEATURE_TIME_SERIES},
     {"ft_index0", "RediSearch", 0},
     {"scdtype00", "RediSearch", 0},
     {"trietype0", "RediSearch", RDB_FEATURE_SEARCH},

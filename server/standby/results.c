@@ -133,7 +133,7 @@ static bool append_result(struct result *result, const struct command *row) {
 
 /* The follower splits some commands by itself. Outside a cluster the keys have no slots yet. */
 static bool may_need_result(const struct command_context *context) {
-    static const char *const split[] = {"del", "unlink", "mset", "msetnx", "smove"};
+    static const char *const split[] = {"del", "unlink", "mset", "msetnx", "smove", "ts.madd"};
     const char *name = context->command->name;
     for (size_t i = 0; i < ARRAY_COUNT(split); i++)
         if (strcmp(name, split[i]) == 0) return false;

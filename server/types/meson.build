@@ -16,7 +16,7 @@ filters_lib = static_library('filters', 'filter_chain.c', 'filter_commands.c', d
 filters_dep = declare_dependency(link_with: filters_lib, dependencies: sketch_bytes_dep)
 
 # A new type is its folder and its name here: `name.h` declares name_type and name_commands, and its code is RECORD_NAME.
-types = ['hash', 'list', 'set', 'zset', 'stream', 'vectorset', 'array', 'json', 'bloom', 'cuckoo', 'cms', 'topk', 'tdigest',
+types = ['hash', 'list', 'set', 'zset', 'stream', 'vectorset', 'array', 'json', 'bloom', 'cuckoo', 'cms', 'topk', 'tdigest', 'timeseries',
          'suggestions']
 # Folders that bring commands alone.
 families = ['sort', 'bitmap', 'hyperloglog', 'geo']

@@ -8,6 +8,7 @@
 #include "server/base/number.h"
 #include "server/rdb/rdb_dump.h"
 #include "server/resp/reply_reader.h"
+#include "server/types/timeseries/core/series_rdb.h"
 #include "tools/payload/payload_internal.h"
 
 static uint64_t hash(uint64_t seed, struct bytes bytes) {
@@ -277,9 +278,28 @@ static bool hash_suggestions(struct rdb_reader *reader, struct fingerprint *out)
     return rdb_read_module_end(reader) == STATUS_OK;
 }
 
+/* Rules don't count, since Redis leaves them out of a payload. Their results are keys of their own. */
+static bool hash_series(struct rdb_reader *reader, struct fingerprint *out) {
+    struct series *series = NULL;
+    if (series_load(reader, false, &series) != STATUS_OK) return false;
+    const struct series_settings *settings = &series->settings;
+    out->hash = hash_number(settings->retention_ms, settings->duplicate_policy);
+    out->hash =
+        hash_double(hash_number(out->hash, settings->ignore_time_ms), settings->ignore_value);
+    out->hash = hash(out->hash, labels_view(series->labels));
+    struct samples_cursor cursor;
+    samples_cursor_init(&cursor, &series->samples, series_horizon(series), TIME_MAX);
+    while (samples_cursor_next(&cursor)) {
+        for (uint32_t i = 0; i < cursor.count; i++)
+            out->hash = hash(out->hash, bytes_of(&cursor.run[i], sizeof(struct sample)));
+    }
+    series_destroy(series);
+    return true;
+}
+
 static bool hash_module_value(struct bytes payload, struct fingerprint *out) {
     static bool (*const known[])(struct rdb_reader *, struct fingerprint *) = {
-        hash_document, hash_suggestions, hash_vectors};
+        hash_document, hash_series, hash_suggestions, hash_vectors};
     struct rdb_writer plain;
     rdb_writer_init(&plain, &(struct rdb_writer_options){0});
     bool is_module = payload_copy_module_value(payload, &plain);

@@ -124,6 +124,14 @@ static bool split(const struct line *line) {
                     (struct bytes[]){BYTES_LITERAL("SADD"), argv[2], argv[3]}, 3);
         return true;
     }
+    if (is(line, 0, "TS.MADD")) {
+        for (uint32_t i = 1; i + 3 <= line->argc; i += 3) {
+            const struct bytes *triple = line->argv + i;
+            add_instead(line, slot_at(line, i),
+                        (struct bytes[]){line->argv[0], triple[0], triple[1], triple[2]}, 4);
+        }
+        return true;
+    }
     uint32_t step = is(line, 0, "DEL") || is(line, 0, "UNLINK")    ? 1
                     : is(line, 0, "MSET") || is(line, 0, "MSETNX") ? 2
                                                                    : 0;
