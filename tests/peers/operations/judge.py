@@ -11,11 +11,13 @@ import files
 import values
 from cluster import NO_ANSWER, wait_for
 from ledger import Ledger
+from processes import TERMINATE
 from voters import Voters
 
 SETTLE_S = 10  # Some states never settle, such as a replica whose data is too old for an election.
 NO_MAJORITY = 'accepted: the metadata log has no majority'
 SLOW_RESTART = 'ended early: a restart took a node timeout, and a replica was elected'
+FAILED_HAND_OVER = "ended early: Valkey's hand-over got no majority, and Dunlin's did"
 
 
 class Incomparable(Exception):
@@ -93,6 +95,8 @@ class Judge:
         except AssertionError as error:
             if any(cluster.was_slow and cluster.has_new_primary() for cluster in (self.valkey, self.dunlin)):
                 raise Incomparable(SLOW_RESTART) from error
+            if holds_within(0, lambda: self.has_only_dunlin_handed_over(step)):
+                raise Incomparable(FAILED_HAND_OVER) from error
             raise
         self.counts.update(remarks)
         for side, slot in sorted(theirs.keys() & ours.keys()):
@@ -110,6 +114,16 @@ class Judge:
         self.wait_for_voters()
         ended = [node.name for node in self.dunlin.nodes if node.process and not node.is_running()]
         assert not ended, '%s ended without being told to' % ended
+
+    def has_only_dunlin_handed_over(self, step):
+        """Valkey's primaries exit before the election, so it may fail if half of them stop together. Restored data files
+        must win after a hand-over too, so they excuse nothing."""
+        stopped = [(theirs, ours) for theirs, ours in zip(self.valkey.nodes, self.dunlin.nodes)
+                   if theirs.had_slots and theirs.last_stop == TERMINATE and theirs.is_running()]
+        if 2 * len(stopped) < len(self.layout.shards) or TERMINATE not in step.arguments or 'data' in step.arguments:
+            return False
+        successors = {ours.row().primary for theirs, ours in stopped if theirs.row().slots}
+        return any(step.effect == 'restore' or not node.is_running() for node in self.dunlin.nodes if node.last_id in successors)
 
     def write(self, side, slot, theirs, ours):
         def write_to(served):
