@@ -152,3 +152,14 @@ def test_the_lag_is_true_through_a_chain(lab):
         assert float(second.standby.nodes[0].info('replication')['standby_lag_seconds']) > 1.4
         first.follow()
         second.wait_current()
+
+
+def test_a_shutdown_of_redis_does_not_wait_for_the_follower(lab):
+    server = Server(lab, {'shutdown-timeout': 600}, REDIS_SERVER)
+    with Pair(lab, server, make_cluster(lab, 1, 0, PATIENT)) as pair:
+        pair.follow()
+        pair.wait_current()
+        server.nodes[0].call('SET', 'last', 1)
+        with pytest.raises((Closed, ConnectionError)):
+            server.nodes[0].call('SHUTDOWN')
+        wait_for(lambda: pair.standby.nodes[0].call('GET', 'last'), 'the standby has the last write')

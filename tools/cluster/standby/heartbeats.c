@@ -126,8 +126,10 @@ static struct heartbeat read_heartbeat(const struct watcher *watcher, struct rep
     beat.history = read_id(info, "master_replid", history);
     struct bytes server = replies[SERVER]->text;
     struct bytes version;
-    if (!info_find(server, "dunlin_version", &version) &&
-        !info_find(server, "valkey_version", &version) &&
+    struct bytes left_ms;
+    if (info_find(server, "dunlin_version", &version)) return beat;
+    beat.awaits_replicas = info_find(server, "shutdown_in_milliseconds", &left_ms);
+    if (!info_find(server, "valkey_version", &version) &&
         info_find(server, "redis_version", &version))
         bytes_to_text(version, beat.redis_version, sizeof(beat.redis_version));
     return beat;

@@ -86,6 +86,12 @@ static void keep(struct reader *reader, struct stream *stream, uint8_t *data, si
 
 /* -- the connection -- */
 
+/* Redis and Valkey take the follower for a replica that never catches up. Their shutdown would wait for
+ * it with paused writes, so the reader stays away once it has the last write. */
+static bool would_delay_shutdown(const struct stream *stream) {
+    return stream->beat.awaits_replicas && stream->end >= stream->beat.offset;
+}
+
 /* False: the connection is to end. Heartbeats tell a stalled one from an idle one. */
 static bool is_wanted(struct connection *connection) {
     struct link *link = connection->reader->link;
@@ -94,7 +100,7 @@ static bool is_wanted(struct connection *connection) {
     if (stream->is_open && stream->end >= stream->beat.offset)
         connection->progress_ms = link->follower.now_ms;
     bool goes_on = stream->generation == connection->generation &&
-                   !slot_set_is_empty(&stream->beat.owned) &&
+                   !slot_set_is_empty(&stream->beat.owned) && !would_delay_shutdown(stream) &&
                    link->follower.now_ms < connection->progress_ms + STALL_MS;
     link_unlock(link);
     return goes_on && !link->is_ending;
@@ -179,9 +185,9 @@ static void *run(void *arg) {
                                         link->follower.now_ms};
         const struct reader now = *reader;
         uint64_t offset = stream->end;
-        bool is_live = stream_is_live(&link->follower, stream);
+        bool is_due = stream_is_live(&link->follower, stream) && !would_delay_shutdown(stream);
         link_unlock(link);
-        if (is_live) connection.client = site_dial(link->source, &now.address, &error);
+        if (is_due) connection.client = site_dial(link->source, &now.address, &error);
         if (connection.client != NULL && ask(&connection, now.history, offset)) {
             set_open(&connection, true);
             receive(&connection, data);

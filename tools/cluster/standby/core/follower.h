@@ -45,6 +45,7 @@ struct heartbeat {
     char redis_version[16]; /* Empty for another server. */
     uint64_t config_epoch;
     bool is_ok;               /* The node serves requests. */
+    bool awaits_replicas;     /* Its shutdown has paused the writes until all readers have them. */
     struct slot_set owned;    /* Empty on a replica. */
     struct slot_set stable;   /* Those that are not open. */
     struct slot_set assigned; /* Those that it has got without their keys, if it tells. */
