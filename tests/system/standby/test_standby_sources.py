@@ -6,7 +6,7 @@ import time
 import pytest
 
 from harness import REDIS_SERVER, wait_for
-from resp import Closed, ReplyError
+from resp import Closed, ReplyError, slot_of
 from standby_pair import Pair, make_cluster
 from standby_sources import GROUP, Group, Server
 from test_standby import PATIENT, make_pair, write
@@ -163,3 +163,19 @@ def test_a_shutdown_of_redis_does_not_wait_for_the_follower(lab):
         with pytest.raises((Closed, ConnectionError)):
             server.nodes[0].call('SHUTDOWN')
         wait_for(lambda: pair.standby.nodes[0].call('GET', 'last'), 'the standby has the last write')
+
+
+@pytest.mark.deep
+def test_a_frozen_primary_does_not_hold_up_the_other_shards(lab):
+    with make_pair(lab, (2, 0)) as pair:
+        frozen, healthy = pair.source.owner_of(0), pair.source.owner_of(slot_of('a'))
+        for node in frozen, healthy:
+            node.call('ACL', 'SETUSER', 'follower', 'on', '>secret', '+@all', '~*')
+        pair.follow('--cluster-from-user', 'follower', '--cluster-from-pass', 'secret')
+        pair.wait_current()
+        frozen.pause()
+        # The follower asks that node for its functions once a second.
+        for count in range(1, 30):
+            healthy.call('INCR', 'a')
+            wait_for(lambda: pair.standby.nodes[0].call('GET', 'a') == b'%d' % count, 'the write has arrived', 8)
+        frozen.resume()

@@ -118,6 +118,7 @@ struct cluster_context {
     enum client_family family;
     const struct client_tls *tls; /* For every connection; NULL: plain. */
     uint32_t connect_timeout_ms;
+    uint32_t reply_timeout_ms; /* Of a new connection, from its login on; 0: the default. */
     bool has_color;
     bool is_json;     /* Standard output is for programs: an object on each line. */
     bool quotes_json; /* Texts that servers replied are quoted: ASCII, any bytes. */

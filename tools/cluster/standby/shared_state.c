@@ -161,7 +161,8 @@ void link_follow_shared_state(struct link *link) {
     struct reader reader;
     struct bytes value;
     if (link->standby->entry == NULL || !find_source(link, &reader)) return;
-    struct client *source = site_dial(link->source, &reader.address, &link->source->error);
+    struct client *source =
+        site_dial_impatiently(link->source, &reader.address, &link->source->error);
     struct reply *history = ask(link, source, "INFO replication", REPLY_BULK);
     bool is_same = history != NULL && info_find(history->text, "master_replid", &value) &&
                    bytes_equal_text(value, reader.history);

@@ -21,6 +21,7 @@ struct site *site_create(const struct executor *executor, const struct address *
     site->given_digest = site_digest_address(address);
     site->context = *executor->context;
     site->context.connect_timeout_ms = CONNECT_MS;
+    site->context.reply_timeout_ms = SILENCE_MS;
     site->executor.context = &site->context;
     site->executor.address_map = executor->address_map;
     site->is_direct = is_source;
@@ -64,13 +65,21 @@ struct client *site_dial(const struct site *site, const struct address *address,
     return site_dial_as(&site->executor, address, error);
 }
 
+struct client *site_dial_impatiently(const struct site *site, const struct address *address,
+                                     struct buffer *error) {
+    struct cluster_context context = site->context;
+    const struct executor executor = {.context = &context,
+                                      .address_map = site->executor.address_map};
+    context.reply_timeout_ms = CONNECT_MS;
+    return site_dial_as(&executor, address, error);
+}
+
 struct client *site_dial_as(const struct executor *executor, const struct address *address,
                             struct buffer *error) {
     const struct timeval limit = {.tv_sec = SILENCE_MS / 1000};
     buffer_clear(error);
     struct client *client = executor_try_connect(executor, address, error);
     if (client == NULL) return NULL;
-    client_set_io_timeout(client, SILENCE_MS);
     setsockopt(client_socket(client), SOL_SOCKET, SO_SNDTIMEO, &limit, sizeof(limit));
     return client;
 }

@@ -72,6 +72,9 @@ site_digest_address(const struct address *address); /* Stands for a server witho
 /* A connection that gives up on a silent peer. Any thread. */
 struct client *site_dial(const struct site *site, const struct address *address,
                          struct buffer *error);
+/* Gives up much sooner: for a question that is repeated anyway, and during which no slot advances. */
+struct client *site_dial_impatiently(const struct site *site, const struct address *address,
+                                     struct buffer *error);
 struct client *site_dial_as(const struct executor *executor, const struct address *address,
                             struct buffer *error);
 struct address site_address_of(const struct cluster_node *node, const struct address *asked);

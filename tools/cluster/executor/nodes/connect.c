@@ -97,7 +97,8 @@ static struct client *dial(const struct executor *executor, const struct address
         .family = context->family,
         .tls = context->tls,
         .connect_timeout_ms = context->connect_timeout_ms,
-        .io_timeout_ms = CONTROL_TIMEOUT_MS,
+        .io_timeout_ms =
+            context->reply_timeout_ms != 0 ? context->reply_timeout_ms : CONTROL_TIMEOUT_MS,
         .outlasts_signals = true, /* A running operation is finished after a signal. */
     };
     if (client_connect(client, &target) != STATUS_OK) {
