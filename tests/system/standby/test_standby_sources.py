@@ -2,6 +2,7 @@
 import contextlib
 import re
 import time
+from datetime import datetime
 
 import pytest
 
@@ -179,3 +180,17 @@ def test_a_frozen_primary_does_not_hold_up_the_other_shards(lab):
             healthy.call('INCR', 'a')
             wait_for(lambda: pair.standby.nodes[0].call('GET', 'a') == b'%d' % count, 'the write has arrived', 8)
         frozen.resume()
+
+
+@pytest.mark.deep
+def test_a_copy_that_the_standby_refuses_is_repeated_less_and_less_often(lab):
+    with Pair(lab, Server(lab, binary=REDIS_SERVER), make_cluster(lab, 1, 0, DATABASES)) as pair:
+        pair.follow()
+        pair.wait_current()
+        with pair.source.nodes[0].connect() as client:
+            client.call_all([['SET', 'a', 1], ['SELECT', 9], ['SET', 'a', 1]])
+            wait_for(lambda: 'begins in 8 seconds' in pair.log.read_text(), 'the third copy has failed', 60)
+            client.call('FLUSHDB')
+        pair.assert_equal()
+        times = [datetime.fromisoformat(text) for text in re.findall(r'(\S+)Z >>> Copying', pair.log.read_text())]
+        assert (times[-1] - times[-2]).total_seconds() >= 8

@@ -19,6 +19,7 @@ enum {
     BATCH_KEYS = 8192, /* Old ones, which a batch deletes. */
     SNAPSHOT_SILENCE_MS = 60000,
     RETRY_MS = 2000,
+    BACKOFF_MAX_MS = 300000,
 };
 
 /* The key's name follows this struct. */
@@ -358,6 +359,34 @@ static void size_buffer(const struct follower *follower, struct stream *stream,
     stream->spare = 0;
 }
 
+/* Whether the source has made a snapshot that could not be read, or that the standby has refused. */
+static bool was_wasted(const struct copy *copy) {
+    if (copy->has_failed) return copy->counted_bytes > 0;
+    SLOT_SET_FOR_EACH (slot, &copy->slots) {
+        const struct followed_slot *followed = &copy->link->follower.slots[slot];
+        if (followed->held_until_ms > copy->began_ms &&
+            (!position_is_complete(&followed->position, copy->position.link) ||
+             followed->position.time_ms < copy->position.time_ms))
+            return true;
+    }
+    return false;
+}
+
+/* The cause of a wasted snapshot usually lasts until an operator acts, and each one burdens the source. */
+static void back_off(struct reader *reader) {
+    reader->backoff_ms = was_wasted(reader->copy)
+                             ? min_u64(max_u64(2 * reader->backoff_ms, RETRY_MS), BACKOFF_MAX_MS)
+                             : 0;
+    reader->next_copy_ms =
+        max_u64(reader->next_copy_ms, reader->link->follower.now_ms + reader->backoff_ms);
+    if (reader->backoff_ms > RETRY_MS)
+        link_say(reader->link, LINK_WARNING,
+                 "The copy from %s:%d has failed again. The next one begins in %u seconds, or when "
+                 "the follower is restarted.",
+                 reader->address.host, reader->address.port,
+                 (unsigned)((reader->next_copy_ms - reader->link->follower.now_ms) / 1000));
+}
+
 void copy_advance(struct reader *reader) {
     struct link *link = reader->link;
     struct follower *follower = &link->follower;
@@ -380,6 +409,7 @@ void copy_advance(struct reader *reader) {
                               : min_u64(follower->now_ms - copy->began_ms, SNAPSHOT_SILENCE_MS));
     } else if (copy->has_failed || slot_set_is_empty(&stream->copying) ||
                (stream->beat_count >= copy->valid_from && !choose_slots(copy, stream, slots))) {
+        back_off(reader);
         copy_destroy(copy);
         reader->copy = NULL;
         stream->copying = (struct slot_set){0};

@@ -24,8 +24,9 @@ struct reader {
     struct buffer blocks; /* A uint64_t for each block of the stream: its place in the file. */
     struct buffer free_blocks;
     uint64_t first_block;
-    struct copy *copy; /* The main thread's, like the next. */
+    struct copy *copy; /* The main thread's, like the next two. */
     uint64_t next_copy_ms;
+    uint64_t backoff_ms; /* After the last copy; 0: its snapshot was of use. */
 };
 
 struct link {
