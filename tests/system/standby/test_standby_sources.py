@@ -194,3 +194,9 @@ def test_a_copy_that_the_standby_refuses_is_repeated_less_and_less_often(lab):
         pair.assert_equal()
         times = [datetime.fromisoformat(text) for text in re.findall(r'(\S+)Z >>> Copying', pair.log.read_text())]
         assert (times[-1] - times[-2]).total_seconds() >= 8
+
+
+def test_a_source_without_psync_is_refused_before_the_target_changes(lab):
+    with Pair(lab, Server(lab, {'rename-command': 'PSYNC hidden'}, REDIS_SERVER), make_cluster(lab, 1, 0, PATIENT)) as pair:
+        assert pair.follow().wait(30) == 1 and 'has no PSYNC' in pair.log.read_text()
+        assert pair.standby.nodes[0].call('INCR', 'a') == 1

@@ -154,6 +154,11 @@ static void begin(struct link *link, bool may_replace) {
     if (!unsharded_equal(&standby->unsharded, &link->follower.effects.unsharded))
         return link_say(link, LINK_FAILURE,
                         "The two clusters differ in cluster-unsharded-databases.");
+    if (epoch.role == STANDBY_ACTIVE && link->is_as_given && source_lacks_psync(link->source))
+        return link_say(
+            link, LINK_FAILURE,
+            "The source has no PSYNC, so it can't be followed. Have that command enabled, or stop "
+            "the writers and use --cluster import with --cluster-copy.");
     if (!check_databases(link)) return;
     if (has_halted(standby) && objection != NULL && !may_replace)
         return link_say(link, LINK_FAILURE, "The source has lost data. " LINK_HALT_ADVICE);

@@ -198,6 +198,16 @@ bool source_identify(struct site *site) {
     return false;
 }
 
+/* Without its arguments the command begins no synchronisation. */
+bool source_lacks_psync(struct site *site) {
+    struct client *client = site_dial(site, &site->primary, &site->error);
+    struct reply *reply = client == NULL ? NULL : executor_ask(client, "PSYNC");
+    bool is_unknown = executor_is_error(reply, "unknown command");
+    reply_destroy(reply);
+    client_destroy(client);
+    return is_unknown;
+}
+
 /* -- one server -- */
 
 static uint64_t digest_field(struct bytes info, const char *name) {

@@ -8,6 +8,8 @@ struct site *source_create(const struct executor *executor);
 /* Asks the first of those addresses that answers, or else a member of the site's view, and sets `kind`.
  * Of a source that is no cluster it also sets `primary`. */
 bool source_identify(struct site *site);
+/* Whether the node at `primary` says that it has no PSYNC, as most hosted services do. */
+bool source_lacks_psync(struct site *site);
 
 /* What the primary of a source that is no cluster says at the follower's start. */
 struct server_facts {
