@@ -97,11 +97,17 @@ static uint64_t hash_items(uint64_t seed, const struct shape *shape, const struc
     return sum;
 }
 
-static void add_command(struct walk *walk, struct bytes name, const struct reply *words,
-                        size_t count) {
+static void add_command(struct walk *walk, const struct reply *command) {
+    struct bytes name = command->items[0].text;
+    const struct reply *words = command->items + 2;
+    size_t count = command->count - 2;
     uint64_t seed = hash(0, name);
     int64_t deadline_ms;
     double score;
+    // A claim that gets no entry creates its consumer only on the primary.
+    if (bytes_equal_text(name, "XGROUP") &&
+        bytes_equal_text(command->items[1].text, "CREATECONSUMER"))
+        return;
     if (bytes_equal_text(name, "SET")) walk->sum = hash_string(seed, words[0].text);
     for (size_t i = 0; bytes_equal_text(name, "RPUSH") && i < count; i++)
         walk->sum = hash(walk->sum ^ seed, words[i].text);
@@ -123,8 +129,7 @@ static enum status add_commands(void *arg, struct bytes text) {
     enum status status;
     reply_reader_feed(walk->reader, text);
     while ((status = reply_reader_next(walk->reader, &command)) == STATUS_OK) {
-        if (command->count > 2)
-            add_command(walk, command->items[0].text, command->items + 2, command->count - 2);
+        if (command->count > 2) add_command(walk, command);
         reply_destroy(command);
     }
     return status == STATUS_AGAIN ? STATUS_OK : status;

@@ -4,7 +4,8 @@
  * and the order of members, it leaves out what differs between a server and its faithful copy:
  *
  *     HyperLogLog  sparse or dense, and the cached count
- *     stream       times and counts of deliveries, the counters of Redis 7, and idempotency records
+ *     stream       times and counts of deliveries, consumers without pending entries, the counters of
+ *                  Redis 7, and idempotency records
  *     JSON         the spelling of numbers and strings, and the order of an object's members
  *     vector set   the graph, and the last bits of the vectors
  */

@@ -49,6 +49,7 @@ def test_encodings_are_no_difference_and_each_change_is_one(lab):
                                                for key, at, dump in zip(keys, deadlines, dumps))])
     send(target, 'DEL hll:small', 'PFADD hll:small c b a', 'DEL scores', 'ZADD scores 0 c 1e22 b 0.1 a', 'DEL set:small',
          'SADD set:small 3 b a', 'XREADGROUP GROUP readers one STREAMS stream 0')
+    send(source, 'XGROUP CREATECONSUMER stream readers idle')
     verdicts, result = compare(target, source)
     assert not verdicts and result['keys'] == source.call('DBSIZE') + 100
 
