@@ -136,3 +136,9 @@ def test_the_rate_is_kept_and_odd_keys_are_printed_safely(lab):
     done = run(DUNLIN_CLI, '--cluster', 'compare', target.address, '--cluster-from', source.address, check=False)
     assert done.returncode == 1
     assert done.stdout == 'db 0 "a\\n\\x1b[2J\\xff\\"" is missing at the target\n[ERR] 1 keys differ. The source has 301.\n'
+
+
+def test_a_cluster_is_not_compared_with_itself(lab):
+    one, other = make_cluster(lab, 2, 0, PATIENT).nodes
+    done = run(DUNLIN_CLI, '--cluster', 'compare', one.address, '--cluster-from', other.address, check=False)
+    assert done.returncode == 1 and 'the same servers' in done.stdout

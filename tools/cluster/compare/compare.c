@@ -101,6 +101,17 @@ static struct census take_census(struct comparison *comparison, enum side side, 
     return census;
 }
 
+/* A name that already leads to the new deployment would make every comparison succeed. */
+static void refuse_same_data(struct comparison *comparison) {
+    uint64_t source = take_census(comparison, SIDE_SOURCE, 0).processes;
+    uint64_t target = take_census(comparison, SIDE_TARGET, 0).processes;
+    if (source == 0 || source != target || comparison->executor->context->options.from_db > 0)
+        return;
+    report_error(&comparison->executor->report,
+                 "[ERR] The source and the target are the same servers.\n");
+    comparison->has_failed = true;
+}
+
 /* -- looks -- */
 
 /* Keeps the rate, and fits the next batch to it and to the size of the values. */
@@ -348,6 +359,7 @@ int compare_run(struct executor *executor, struct site *source, struct site *tar
     comparison->sides[SIDE_TARGET].site = target;
     for (unsigned side = 0; side < SIDE_COUNT; side++) // A wrong address fails without a wait.
         if (!deployment_connect(&comparison->sides[side])) fail(comparison, side);
+    refuse_same_data(comparison);
     if (goes_on(comparison)) scan_databases(comparison);
     int status = report_result(comparison);
     executor_flush(executor);

@@ -136,6 +136,8 @@ bool deployment_census(struct deployment *deployment, uint32_t from_db, uint32_t
         struct reply *info = receive(deployment, &deployment->primaries[i]);
         if (info == NULL) return false;
         bool is_loading = info_number(info->text, "loading") != 0;
+        struct bytes run_id;
+        if (info_find(info->text, "run_id", &run_id)) out->processes += crc64(0, run_id);
         count_keys(info, from_db, to_db, out);
         out->lag_ms = max_u64(out->lag_ms, info_number(info->text, "standby_lag_seconds") * 1000);
         reply_destroy(info);

@@ -30,9 +30,10 @@ MUST_USE bool deployment_connect(struct deployment *deployment);
 void deployment_disconnect(struct deployment *deployment);
 
 struct census {
-    uint64_t keys;    /* In the databases from the one that was asked for on. */
-    uint32_t next_db; /* The first of those with keys, or UINT32_MAX. */
-    uint64_t lag_ms;  /* If the deployment is a standby. */
+    uint64_t keys;      /* In the databases from the one that was asked for on. */
+    uint32_t next_db;   /* The first of those with keys, or UINT32_MAX. */
+    uint64_t lag_ms;    /* If the deployment is a standby. */
+    uint64_t processes; /* A digest of the run ids of its primaries; 0: they tell none. */
 };
 MUST_USE bool deployment_census(struct deployment *deployment, uint32_t from_db, uint32_t to_db,
                                 struct census *out);
