@@ -124,6 +124,7 @@ def test_a_standby_that_is_too_small_does_not_take_over(lab):
             pair.standby.nodes[1].call('CONFIG', 'SET', 'maxmemory', '1mb', 'maxmemory-policy', policy)
             done = pair.run('switchover', *more, check=False)
             assert done.returncode == 1 and 'too small' in done.stdout and not has_stopped_writes(pair.source)
+            assert 'too small' in pair.run('promote', '--plan').stdout
         pair.run('switchover', '--cluster-ignore-memory')
 
 

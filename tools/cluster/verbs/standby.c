@@ -89,25 +89,33 @@ int executor_follow(struct executor *executor, size_t count, const struct bytes 
 /* -- switchover -- */
 
 /* A standby evicts nothing, so its data may exceed maxmemory. A cache is always near that limit. */
-static bool has_room(struct executor *executor, const struct site *site) {
+static bool is_too_small(const struct site *site, struct buffer *out) {
     enum { CACHE_PERCENT = 105 };
     for (unsigned i = 0; i < site->node_count; i++) {
         const struct site_node *node = &site->nodes[i];
         uint64_t limit = node->evicts ? node->maxmemory / 100 * CACHE_PERCENT : node->maxmemory;
         if (node->maxmemory == 0 || node->data_bytes <= limit) continue;
-        struct buffer sizes = {0};
-        figures_append_size(node->data_bytes, &sizes);
-        buffer_append_text(&sizes, " of data, and a maxmemory of ");
-        figures_append_size(node->maxmemory, &sizes);
-        report_error(&executor->report,
-                     "[ERR] The standby is too small: the owner of slot %u has %.*s. It would %s. "
-                     "Raise maxmemory, or add --cluster-ignore-memory. Nothing has changed.\n",
-                     node->slot, BYTES_PRINTED(buffer_view(&sizes)),
-                     node->evicts ? "evict keys" : "refuse writes");
-        buffer_deinit(&sizes);
-        return false;
+        buffer_append_format(out, "The standby is too small: the owner of slot %u has ",
+                             node->slot);
+        figures_append_size(node->data_bytes, out);
+        buffer_append_text(out, " of data, and a maxmemory of ");
+        figures_append_size(node->maxmemory, out);
+        buffer_append_format(out, ". It would %s.", node->evicts ? "evict keys" : "refuse writes");
+        return true;
     }
-    return true;
+    return false;
+}
+
+static bool has_room(struct executor *executor, const struct site *site) {
+    struct buffer reason = {0};
+    bool fits = !is_too_small(site, &reason);
+    if (!fits)
+        report_error(
+            &executor->report,
+            "[ERR] %.*s Raise maxmemory, or add --cluster-ignore-memory. Nothing has changed.\n",
+            BYTES_PRINTED(buffer_view(&reason)));
+    buffer_deinit(&reason);
+    return fits;
 }
 
 /* The follower measures the lag of a real switchover itself. A plan has only the clocks for that. */
@@ -270,6 +278,15 @@ int executor_switchover(struct executor *executor, size_t count, const struct by
 
 /* -- promote -- */
 
+/* This is no reason to refuse: after a disaster there may be nothing else to serve from. */
+static void warn_of_size(struct executor *executor, const struct site *site) {
+    struct buffer reason = {0};
+    if (is_too_small(site, &reason))
+        report_warning(&executor->report, "*** %.*s Raise maxmemory.\n",
+                       BYTES_PRINTED(buffer_view(&reason)));
+    buffer_deinit(&reason);
+}
+
 /* Says what the standby has, and calls its data complete only if all slots are. */
 static void report_data(struct executor *executor, const struct survey *survey) {
     struct buffer slots = {0};
@@ -375,6 +392,7 @@ static int promote(struct executor *executor, struct site *site) {
                      slot_set_count(&survey.incomplete));
         return report_promotion(executor, CLUSTER_FAILED, &survey);
     }
+    if (epoch.role != STANDBY_ACTIVE) warn_of_size(executor, site);
     if (options->only_plans) return plan_promotion(executor, site);
     if (standby_epoch_of(site->epoch).role != STANDBY_ACTIVE) return take_writes(executor, site);
     report_ok(&executor->report,
