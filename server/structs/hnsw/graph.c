@@ -6,6 +6,7 @@
 
 #include "server/base/check.h"
 #include "server/base/mem.h"
+#include "server/base/minmax.h"
 #include "server/structs/cow.h"
 
 #define NO_NODE UINT32_MAX
@@ -392,8 +393,36 @@ static struct near descend(struct search *search, struct near nearest, uint32_t 
     return nearest;
 }
 
+/* The nodes found on one level are where the search of the next one begins. */
+static void search_from(struct search *search, const struct near *from, uint32_t count,
+                        uint32_t level) {
+    memset(search->seen, 0, search->seen_bytes);
+    search->open_count = search->found_count = 0;
+    for (uint32_t i = 0; i < count; i++) {
+        note_seen(search, from[i].node);
+        look_at(search, from[i].node);
+    }
+    search_level(search, level);
+}
+
+static uint32_t descend_widely(const struct search *outer, uint32_t level, uint32_t width) {
+    const struct graph *graph = outer->graph;
+    const struct graph_query query = {.target = outer->query->target, .shape = outer->shape};
+    struct search search;
+    search_init(&search, graph, &query, width);
+    struct near nearest = {0, graph->entry};
+    for (uint32_t at = graph->nodes[graph->entry]->level; at > level; at--) {
+        search_from(&search, &nearest, 1, at);
+        take_found(&search, &nearest, 1);
+    }
+    search_deinit(&search);
+    return nearest.node;
+}
+
 /* From the entry down to the level above `level`. */
 static uint32_t descend_to(struct search *search, uint32_t level) {
+    uint32_t width = (uint32_t)min_u64(search->query->ef / 8, search->graph->descent_width_max);
+    if (width > 2) return descend_widely(search, level, width);
     uint32_t entry = search->graph->entry;
     struct near nearest = {distance_to(search, entry), entry};
     for (uint32_t at = search->graph->nodes[entry]->level; at > level; at--)
@@ -611,18 +640,6 @@ static uint32_t random_level(const struct graph *graph, struct rng *rng) {
     while (level < GRAPH_LEVEL_MAX / 2 && rng_below(rng, graph->links) == 0)
         level++;
     return level;
-}
-
-/* The nodes found on one level are where the search of the next one begins. */
-static void search_from(struct search *search, const struct near *from, uint32_t count,
-                        uint32_t level) {
-    memset(search->seen, 0, search->seen_bytes);
-    search->open_count = search->found_count = 0;
-    for (uint32_t i = 0; i < count; i++) {
-        note_seen(search, from[i].node);
-        look_at(search, from[i].node);
-    }
-    search_level(search, level);
 }
 
 struct graph_plan {

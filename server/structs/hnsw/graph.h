@@ -56,6 +56,9 @@ struct graph {
     uint32_t links; /* How many a new node gets on each level; twice as many is the limit on 0. */
     /* A new node gets so many even if some lead in the same direction. At first it equals `links`. */
     uint32_t links_min;
+    /* On the way down, a search keeps an eighth of its `ef` in view, up to so many nodes. With 0 it keeps
+     * one, and may end in the wrong cluster. */
+    uint32_t descent_width_max;
     uint32_t removal_count;     /* Tells a plan whether its numbers still hold. */
     struct cow_reader *readers; /* Each node is a part (structs/cow.h). */
 };
