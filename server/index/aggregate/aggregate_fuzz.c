@@ -21,14 +21,14 @@ static bool load(void *arg, struct value *row, UNUSED struct arena *arena) {
 static bool run_shard(struct aggregate_plan *plan, struct workspace *workspace,
                       struct buffer *part) {
     const struct row_loader loader = {load, plan};
-    struct pipeline *shard = pipeline_create(plan, workspace);
+    struct aggregation *shard = aggregation_create(plan, workspace);
     bool is_good = true;
     for (unsigned i = 0; i < 5 && is_good; i++) {
         const struct value inputs[] = {value_of_text(bytes_of("1,b,c", i)), value_of_number(i % 3)};
-        is_good = pipeline_add(shard, inputs, ARRAY_COUNT(inputs), &loader);
+        is_good = aggregation_add(shard, inputs, ARRAY_COUNT(inputs), &loader);
     }
-    is_good = is_good && pipeline_write(shard, &loader, part);
-    pipeline_destroy(shard);
+    is_good = is_good && aggregation_write(shard, &loader, part);
+    aggregation_destroy(shard);
     return is_good;
 }
 
@@ -38,20 +38,20 @@ static void run(struct aggregate_plan *plan, struct bytes foreign, struct buffer
     const struct fusion_spec spec = {
         .windows = {3, 2}, .normalizes_text = true, .width = plan->stages[0].top.width};
     struct fusion fusion = {.spec = &spec, .workspace = &workspace};
-    struct pipeline *pipeline = pipeline_create(plan, &workspace);
+    struct aggregation *aggregation = aggregation_create(plan, &workspace);
     struct buffer part = {0};
     if (run_shard(plan, &workspace, &part))
-        ASSERT(pipeline_merge(pipeline, buffer_view(&part)) || calls_left <= 0);
+        ASSERT(aggregation_merge(aggregation, buffer_view(&part)) || calls_left <= 0);
     bool is_merged = fusion_merge(&fusion, foreign)
-                         ? fusion_finish(&fusion, pipeline)
-                         : foreign.len == 0 || pipeline_merge(pipeline, foreign);
-    struct pipeline_result result;
-    if (is_merged && pipeline_finish(pipeline, &result)) {
+                         ? fusion_finish(&fusion, aggregation)
+                         : foreign.len == 0 || aggregation_merge(aggregation, foreign);
+    struct aggregation_result result;
+    if (is_merged && aggregation_finish(aggregation, &result)) {
         for (size_t i = 0; i < result.row_count; i++)
-            value_write(&part, pipeline_row(pipeline, i));
+            value_write(&part, aggregation_row(aggregation, i));
     }
     buffer_deinit(&part);
-    pipeline_destroy(pipeline);
+    aggregation_destroy(aggregation);
     fusion_deinit(&fusion);
     workspace_deinit(&workspace);
 }

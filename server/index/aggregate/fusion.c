@@ -75,7 +75,7 @@ static void fuse_side(struct fusion *fusion, enum fusion_side side, struct value
     }
 }
 
-bool fusion_finish(struct fusion *fusion, struct pipeline *pipeline) {
+bool fusion_finish(struct fusion *fusion, struct aggregation *aggregation) {
     size_t most = fusion->sides[SIDE_TEXT].count + fusion->sides[SIDE_VECTOR].count;
     struct value **fused =
         arena_alloc_zero(&fusion->workspace->arena, most * sizeof(struct value *));
@@ -83,6 +83,6 @@ bool fusion_finish(struct fusion *fusion, struct pipeline *pipeline) {
     fuse_side(fusion, SIDE_TEXT, &keys, fused);
     fuse_side(fusion, SIDE_VECTOR, &keys, fused);
     for (uint32_t i = 0; i < keys.count; i++)
-        if (!pipeline_add(pipeline, fused[i], fusion->spec->width, NULL)) return false;
+        if (!aggregation_add(aggregation, fused[i], fusion->spec->width, NULL)) return false;
     return true;
 }

@@ -1,9 +1,9 @@
 /* FT.HYBRID's ranking: the best matches of a text query and the nearest vectors become one set of rows
  * with a common score. Ranks are those of the whole cluster, so each shard sends its best rows of both
- * sides, and the coordinator fuses them and runs the whole pipeline. Failures are as in pipeline.h. */
+ * sides, and the coordinator fuses them and runs the whole aggregation. Failures are as in aggregation.h. */
 #pragma once
 
-#include "server/index/aggregate/pipeline.h"
+#include "server/index/aggregate/aggregation.h"
 
 enum fusion_side { SIDE_TEXT, SIDE_VECTOR, SIDE_COUNT };
 
@@ -40,6 +40,6 @@ MUST_USE bool fusion_add(struct fusion *fusion, enum fusion_side side, struct by
 MUST_USE bool fusion_write(struct fusion *fusion, const struct row_loader *loader,
                            struct buffer *part);
 
-/* On the coordinator. fusion_finish adds the fused rows to the pipeline. */
+/* On the coordinator. fusion_finish adds the fused rows to the aggregation. */
 MUST_USE bool fusion_merge(struct fusion *fusion, struct bytes part);
-MUST_USE bool fusion_finish(struct fusion *fusion, struct pipeline *pipeline);
+MUST_USE bool fusion_finish(struct fusion *fusion, struct aggregation *aggregation);

@@ -1,10 +1,10 @@
 aggregate_sources = files(
-  'clauses.c', 'exact_sum.c', 'fusion.c', 'pipeline.c', 'plan.c', 'reducers.c', 'top_rows.c', 'value_set.c', 'workspace.c')
+  'clauses.c', 'exact_sum.c', 'fusion.c', 'aggregation.c', 'plan.c', 'reducers.c', 'top_rows.c', 'value_set.c', 'workspace.c')
 aggregate_lib = static_library('aggregate', aggregate_sources, dependencies: [expression_dep, schema_dep])
 aggregate_dep = declare_dependency(link_with: aggregate_lib, dependencies: [expression_dep, schema_dep])
 
 if criterion_dep.found()
-  unit = executable('pipeline_test', 'pipeline_test.c', dependencies: [aggregate_dep, criterion_dep])
+  unit = executable('aggregation_test', 'aggregation_test.c', dependencies: [aggregate_dep, criterion_dep])
   test('aggregate', unit, suite: ['unit', 'index'])
 endif
 

@@ -98,16 +98,16 @@ static bool run(struct search_request *request, struct search_shard *shard, stru
     const struct row_loader early = {steps_load, &(struct loading){shard, &aggregate->steps.early}};
     const struct row_loader late = {steps_load, &(struct loading){shard, &aggregate->steps.late}};
     struct workspace workspace = steps_workspace(request);
-    struct pipeline *pipeline = pipeline_create(&aggregate->steps.plan, &workspace);
+    struct aggregation *aggregation = aggregation_create(&aggregate->steps.plan, &workspace);
     size_t input_count = COLUMN_FIRST_DISTANCE + search_query_distance_count(aggregate->query);
     struct value *inputs = arena_alloc(&workspace.arena, input_count * sizeof(*inputs));
     bool is_good = true;
     for (size_t i = 0; i < hits.count && is_good; i++) {
         fill_inputs(&hits.items[i], inputs, input_count);
-        is_good = pipeline_add(pipeline, inputs, input_count, &early);
+        is_good = aggregation_add(aggregation, inputs, input_count, &early);
     }
-    is_good = is_good && pipeline_write(pipeline, &late, part);
-    pipeline_destroy(pipeline);
+    is_good = is_good && aggregation_write(aggregation, &late, part);
+    aggregation_destroy(aggregation);
     workspace_deinit(&workspace);
     return is_good;
 }
@@ -115,8 +115,8 @@ static bool run(struct search_request *request, struct search_shard *shard, stru
 /* -- on the coordinator -- */
 
 /* Keeps the rows after the first page. Returns the cursor's id, or 0 on failure. */
-static uint64_t open_cursor(struct search_request *request, struct pipeline *pipeline,
-                            struct pipeline_result result) {
+static uint64_t open_cursor(struct search_request *request, struct aggregation *aggregation,
+                            struct aggregation_result result) {
     const struct aggregate *aggregate = request->plan;
     struct cursor_spec spec = {
         .db = request->db,
@@ -129,7 +129,7 @@ static uint64_t open_cursor(struct search_request *request, struct pipeline *pip
     };
     for (size_t i = aggregate->page_rows;
          i < result.row_count && spec.rows.len <= CURSORS_BYTES_MAX; i++) {
-        struct value row = pipeline_row(pipeline, i);
+        struct value row = aggregation_row(aggregation, i);
         if (!request_proceed_writing(request, &spec.rows, row_size(row.items, row.len))) {
             buffer_deinit(&spec.rows);
             return 0;
@@ -140,18 +140,19 @@ static uint64_t open_cursor(struct search_request *request, struct pipeline *pip
                         &request->error);
 }
 
-static bool answer(struct search_request *request, struct pipeline *pipeline,
+static bool answer(struct search_request *request, struct aggregation *aggregation,
                    struct reply_writer *reply) {
     const struct aggregate *aggregate = request->plan;
-    struct pipeline_result result;
-    if (!pipeline_finish(pipeline, &result)) return false;
+    struct aggregation_result result;
+    if (!aggregation_finish(aggregation, &result)) return false;
     bool has_more = aggregate->has_cursor && result.row_count > aggregate->page_rows;
     size_t count = has_more ? aggregate->page_rows : result.row_count;
     if (aggregate->has_cursor) reply_array(reply, 2);
     aggregate_reply_head(reply, result.total, count);
-    if (!aggregate_reply_rows(request, pipeline, count, reply, aggregate_reply_row)) return false;
+    if (!aggregate_reply_rows(request, aggregation, count, reply, aggregate_reply_row))
+        return false;
     aggregate_reply_tail(reply, result.total);
-    uint64_t id = has_more ? open_cursor(request, pipeline, result) : 0;
+    uint64_t id = has_more ? open_cursor(request, aggregation, result) : 0;
     if (aggregate->has_cursor) reply_integer(reply, (int64_t)id);
     return !has_more || id != 0;
 }
@@ -160,12 +161,12 @@ static bool merge(struct search_request *request, const struct bytes *parts, siz
                   struct reply_writer *reply) {
     const struct aggregate *aggregate = request->plan;
     struct workspace workspace = steps_workspace(request);
-    struct pipeline *pipeline = pipeline_create(&aggregate->steps.plan, &workspace);
+    struct aggregation *aggregation = aggregation_create(&aggregate->steps.plan, &workspace);
     bool is_good = true;
     for (size_t i = 0; i < count && is_good; i++)
-        is_good = pipeline_merge(pipeline, parts[i]);
-    is_good = is_good && answer(request, pipeline, reply);
-    pipeline_destroy(pipeline);
+        is_good = aggregation_merge(aggregation, parts[i]);
+    is_good = is_good && answer(request, aggregation, reply);
+    aggregation_destroy(aggregation);
     workspace_deinit(&workspace);
     return is_good;
 }

@@ -1,7 +1,7 @@
 /* What the commands of aggregate.h share. */
 #pragma once
 
-#include "server/index/aggregate/pipeline.h"
+#include "server/index/aggregate/aggregation.h"
 #include "server/search/aggregate/aggregate.h"
 
 /* -- steps.c -- */
@@ -49,8 +49,8 @@ void aggregate_reply_tail(struct reply_writer *reply, uint64_t total);
 
 void aggregate_reply_pairs(struct reply_writer *reply, struct value row); /* As a plain map. */
 
-/* Writes the first rows of a finished pipeline, within the request's limits. */
-MUST_USE bool aggregate_reply_rows(struct search_request *request, struct pipeline *pipeline,
+/* Writes the first rows of a finished aggregation, within the request's limits. */
+MUST_USE bool aggregate_reply_rows(struct search_request *request, struct aggregation *aggregation,
                                    size_t count, struct reply_writer *reply,
                                    void (*reply_row)(struct reply_writer *reply, struct value row));
 

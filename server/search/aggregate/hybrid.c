@@ -321,17 +321,17 @@ static bool run(struct search_request *request, struct search_shard *shard, stru
     return is_good;
 }
 
-static bool answer(struct search_request *request, struct pipeline *pipeline,
+static bool answer(struct search_request *request, struct aggregation *aggregation,
                    struct reply_writer *reply) {
     const struct hybrid *hybrid = request->plan;
-    struct pipeline_result result;
-    if (!pipeline_finish(pipeline, &result)) return false;
+    struct aggregation_result result;
+    if (!aggregation_finish(aggregation, &result)) return false;
     reply_map(reply, 4);
     reply_simple(reply, "total_results");
     reply_integer(reply, (int64_t)result.total);
     reply_simple(reply, "results");
     reply_array(reply, result.row_count);
-    if (!aggregate_reply_rows(request, pipeline, result.row_count, reply, aggregate_reply_pairs))
+    if (!aggregate_reply_rows(request, aggregation, result.row_count, reply, aggregate_reply_pairs))
         return false;
     reply_simple(reply, "warnings");
     reply_empty_array(reply);
@@ -345,12 +345,12 @@ static bool merge(struct search_request *request, const struct bytes *parts, siz
     const struct hybrid *hybrid = request->plan;
     struct workspace workspace = steps_workspace(request);
     struct fusion fusion = {.spec = &hybrid->fusion, .workspace = &workspace};
-    struct pipeline *pipeline = pipeline_create(&hybrid->steps.plan, &workspace);
+    struct aggregation *aggregation = aggregation_create(&hybrid->steps.plan, &workspace);
     bool is_good = true;
     for (size_t i = 0; i < count && is_good; i++)
         is_good = fusion_merge(&fusion, parts[i]);
-    is_good = is_good && fusion_finish(&fusion, pipeline) && answer(request, pipeline, reply);
-    pipeline_destroy(pipeline);
+    is_good = is_good && fusion_finish(&fusion, aggregation) && answer(request, aggregation, reply);
+    aggregation_destroy(aggregation);
     fusion_deinit(&fusion);
     workspace_deinit(&workspace);
     return is_good;

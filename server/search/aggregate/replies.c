@@ -59,15 +59,15 @@ void aggregate_reply_tail(struct reply_writer *reply, uint64_t total) {
     reply_empty_array(reply);
 }
 
-bool aggregate_reply_rows(struct search_request *request, struct pipeline *pipeline, size_t count,
-                          struct reply_writer *reply,
+bool aggregate_reply_rows(struct search_request *request, struct aggregation *aggregation,
+                          size_t count, struct reply_writer *reply,
                           void (*reply_row)(struct reply_writer *reply, struct value row)) {
     if (count > request->rows_max)
         return request_fail(
             request, "The reply would have more than %" PRIu64 " rows (search-max-search-results)",
             request->rows_max);
     for (size_t i = 0; i < count; i++) {
-        struct value row = pipeline_row(pipeline, i);
+        struct value row = aggregation_row(aggregation, i);
         if (!request_proceed_writing(request, reply->out, row_size(row.items, row.len)))
             return false;
         reply_row(reply, row);

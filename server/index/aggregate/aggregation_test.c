@@ -6,7 +6,7 @@
 #include "server/base/mem.h"
 #include "server/base/rng.h"
 #include "server/base/words.h"
-#include "server/index/aggregate/pipeline.h"
+#include "server/index/aggregate/aggregation.h"
 
 enum { ROW_COUNT = 300 };
 
@@ -53,18 +53,18 @@ static void trial_deinit(struct trial *trial) {
 }
 
 static struct buffer run_shard(struct trial *trial, unsigned shard, unsigned shard_count) {
-    struct pipeline *pipeline = pipeline_create(&trial->plan, &trial->workspace);
+    struct aggregation *aggregation = aggregation_create(&trial->plan, &trial->workspace);
     for (unsigned i = shard; i < ROW_COUNT; i += shard_count) {
         unsigned n = i * 113 % ROW_COUNT;
         char key[8];
         snprintf(key, sizeof(key), "k%03u", n);
         const struct value row[] = {value_of_text(bytes_of_text(key)), value_of_number(n)};
-        if (!pipeline_add(pipeline, row, 2, NULL))
+        if (!aggregation_add(aggregation, row, 2, NULL))
             cr_assert_fail("%.*s", BYTES_PRINTED(trial->text));
     }
     struct buffer part = {0};
-    cr_assert(pipeline_write(pipeline, &(struct row_loader){count_load, trial}, &part));
-    pipeline_destroy(pipeline);
+    cr_assert(aggregation_write(aggregation, &(struct row_loader){count_load, trial}, &part));
+    aggregation_destroy(aggregation);
     return part;
 }
 
@@ -77,25 +77,25 @@ static void print(struct buffer *out, struct value value) {
 }
 
 static void run(struct trial *trial, unsigned shard_count) {
-    struct pipeline *pipeline = pipeline_create(&trial->plan, &trial->workspace);
+    struct aggregation *aggregation = aggregation_create(&trial->plan, &trial->workspace);
     for (unsigned shard = 0; shard < shard_count; shard++) {
         struct buffer part = run_shard(trial, shard, shard_count);
-        cr_assert(pipeline_merge(pipeline, buffer_view(&part)));
+        cr_assert(aggregation_merge(aggregation, buffer_view(&part)));
         trial->sent_bytes += part.len;
         buffer_deinit(&part);
     }
-    struct pipeline_result result;
-    cr_assert(pipeline_finish(pipeline, &result));
+    struct aggregation_result result;
+    cr_assert(aggregation_finish(aggregation, &result));
     buffer_append_i64(&trial->text, (int64_t)result.total);
     for (size_t i = 0; i < result.row_count; i++) {
         buffer_append_u8(&trial->text, ';');
-        print(&trial->text, pipeline_row(pipeline, i));
+        print(&trial->text, aggregation_row(aggregation, i));
     }
-    pipeline_destroy(pipeline);
+    aggregation_destroy(aggregation);
     cr_assert_eq(trial->workspace.row_bytes, 0);
 }
 
-Test(pipeline, any_number_of_shards_gives_the_same_result) {
+Test(aggregation, any_number_of_shards_gives_the_same_result) {
     static const char *const cases[][2] = {
         {"LOAD 1 @k LIMIT 5 2", "300; k k005; k k006"},
         {"LIMIT 0 0", "300"},
@@ -129,7 +129,7 @@ Test(pipeline, any_number_of_shards_gives_the_same_result) {
     }
 }
 
-Test(pipeline, a_shard_loads_and_sends_only_the_rows_that_it_keeps) {
+Test(aggregation, a_shard_loads_and_sends_only_the_rows_that_it_keeps) {
     struct trial trial;
     trial_init(&trial, "LOAD 2 a b SORTBY 1 @b MAX 2");
     run(&trial, 3);
@@ -139,31 +139,31 @@ Test(pipeline, a_shard_loads_and_sends_only_the_rows_that_it_keeps) {
     trial_deinit(&trial);
 }
 
-Test(pipeline, a_truncated_part_is_refused) {
+Test(aggregation, a_truncated_part_is_refused) {
     struct trial trial;
     trial_init(
         &trial,
         "FILTER @n<2 GROUPBY 1 @k REDUCE STDDEV 1 n REDUCE TOLIST 1 k REDUCE FIRST_VALUE 1 k");
     struct buffer part = run_shard(&trial, 0, 1);
     for (size_t len = 0; len <= part.len; len++) {
-        struct pipeline *pipeline = pipeline_create(&trial.plan, &trial.workspace);
-        cr_assert_eq(pipeline_merge(pipeline, bytes_of(part.data, len)), len == part.len);
-        pipeline_destroy(pipeline);
+        struct aggregation *aggregation = aggregation_create(&trial.plan, &trial.workspace);
+        cr_assert_eq(aggregation_merge(aggregation, bytes_of(part.data, len)), len == part.len);
+        aggregation_destroy(aggregation);
     }
     buffer_deinit(&part);
     trial_deinit(&trial);
 }
 
-Test(pipeline, rows_beyond_the_limit_on_memory_are_an_error) {
+Test(aggregation, rows_beyond_the_limit_on_memory_are_an_error) {
     struct trial trial;
     trial_init(&trial, "APPLY @k AS a APPLY @k AS b APPLY @k AS c");
     uint8_t *text = mem_alloc(AGGREGATE_BYTES_MAX / 4); // It is never touched.
     struct value key = value_of_text(bytes_of(text, AGGREGATE_BYTES_MAX / 4));
-    struct pipeline *pipeline = pipeline_create(&trial.plan, &trial.workspace);
-    cr_assert_not(pipeline_add(pipeline, &key, 1, NULL));
+    struct aggregation *aggregation = aggregation_create(&trial.plan, &trial.workspace);
+    cr_assert_not(aggregation_add(aggregation, &key, 1, NULL));
     cr_assert(
         bytes_start_with(buffer_view(&trial.text), "The rows and groups of the query exceed"));
-    pipeline_destroy(pipeline);
+    aggregation_destroy(aggregation);
     mem_free(text);
     trial_deinit(&trial);
 }

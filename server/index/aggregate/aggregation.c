@@ -1,4 +1,4 @@
-#include "server/index/aggregate/pipeline.h"
+#include "server/index/aggregate/aggregation.h"
 
 #include "server/base/mem.h"
 #include "server/base/minmax.h"
@@ -13,19 +13,20 @@ struct stage {
     struct reduction **reductions; /* By group, and then by reducer. */
 };
 
-struct pipeline {
+struct aggregation {
     const struct aggregate_plan *plan;
     struct workspace *workspace;
     struct stage stages[];
 };
 
-struct pipeline *pipeline_create(const struct aggregate_plan *plan, struct workspace *workspace) {
-    struct pipeline *pipeline =
-        mem_alloc(sizeof(*pipeline) + plan->stage_count * sizeof(struct stage));
-    *pipeline = (struct pipeline){.plan = plan, .workspace = workspace};
+struct aggregation *aggregation_create(const struct aggregate_plan *plan,
+                                       struct workspace *workspace) {
+    struct aggregation *aggregation =
+        mem_alloc(sizeof(*aggregation) + plan->stage_count * sizeof(struct stage));
+    *aggregation = (struct aggregation){.plan = plan, .workspace = workspace};
     for (size_t i = 0; i < plan->stage_count; i++)
-        pipeline->stages[i] = (struct stage){.plan = &plan->stages[i], .workspace = workspace};
-    return pipeline;
+        aggregation->stages[i] = (struct stage){.plan = &plan->stages[i], .workspace = workspace};
+    return aggregation;
 }
 
 static void clear_stage(struct stage *stage) {
@@ -37,10 +38,10 @@ static void clear_stage(struct stage *stage) {
     stage->groups = (struct value_set){0};
 }
 
-void pipeline_destroy(struct pipeline *pipeline) {
-    for (size_t i = 0; i < pipeline->plan->stage_count; i++)
-        clear_stage(&pipeline->stages[i]);
-    mem_free(pipeline);
+void aggregation_destroy(struct aggregation *aggregation) {
+    for (size_t i = 0; i < aggregation->plan->stage_count; i++)
+        clear_stage(&aggregation->stages[i]);
+    mem_free(aggregation);
 }
 
 /* -- one row -- */
@@ -126,11 +127,11 @@ static bool run_row(struct stage *stage, struct value *row) {
     return workspace_proceed(stage->workspace);
 }
 
-bool pipeline_add(struct pipeline *pipeline, const struct value *values, size_t count,
-                  const struct row_loader *early) {
-    struct stage *stage = &pipeline->stages[0];
-    struct value *row = begin_row(pipeline->workspace, stage->plan->top.width, values, count);
-    return (early == NULL || early->load(early->arg, row, &pipeline->workspace->scratch)) &&
+bool aggregation_add(struct aggregation *aggregation, const struct value *values, size_t count,
+                     const struct row_loader *early) {
+    struct stage *stage = &aggregation->stages[0];
+    struct value *row = begin_row(aggregation->workspace, stage->plan->top.width, values, count);
+    return (early == NULL || early->load(early->arg, row, &aggregation->workspace->scratch)) &&
            run_row(stage, row);
 }
 
@@ -163,8 +164,9 @@ static bool write_groups(const struct stage *stage, struct buffer *part) {
     return true;
 }
 
-bool pipeline_write(struct pipeline *pipeline, const struct row_loader *late, struct buffer *part) {
-    const struct stage *stage = &pipeline->stages[0];
+bool aggregation_write(struct aggregation *aggregation, const struct row_loader *late,
+                       struct buffer *part) {
+    const struct stage *stage = &aggregation->stages[0];
     value_write_count(part, stage->passed_count);
     if (stage->plan->is_grouping) return write_groups(stage, part);
     return rows_load_and_write(&stage->top, stage->plan->top.width, stage->workspace, late, part);
@@ -188,8 +190,8 @@ static bool merge_groups(struct stage *stage, struct value_reader *reader) {
     return true;
 }
 
-bool pipeline_merge(struct pipeline *pipeline, struct bytes part) {
-    struct stage *stage = &pipeline->stages[0];
+bool aggregation_merge(struct aggregation *aggregation, struct bytes part) {
+    struct stage *stage = &aggregation->stages[0];
     struct value_reader reader = {.rest = part};
     stage->passed_count += value_read_count(&reader);
     bool is_merged = stage->plan->is_grouping ? merge_groups(stage, &reader)
@@ -224,20 +226,20 @@ static bool pass_rows_on(struct stage *stage, struct stage *next) {
     return true;
 }
 
-static struct stage *last_stage(struct pipeline *pipeline) {
-    return &pipeline->stages[pipeline->plan->stage_count - 1];
+static struct stage *last_stage(struct aggregation *aggregation) {
+    return &aggregation->stages[aggregation->plan->stage_count - 1];
 }
 
-bool pipeline_finish(struct pipeline *pipeline, struct pipeline_result *out) {
-    struct stage *last = last_stage(pipeline);
-    for (struct stage *stage = pipeline->stages; stage < last; stage++) {
+bool aggregation_finish(struct aggregation *aggregation, struct aggregation_result *out) {
+    struct stage *last = last_stage(aggregation);
+    for (struct stage *stage = aggregation->stages; stage < last; stage++) {
         if (!(stage->plan->is_grouping ? pass_groups_on(stage, stage + 1)
                                        : pass_rows_on(stage, stage + 1)))
             return false;
         clear_stage(stage);
     }
     top_rows_sort(&last->top, &last->plan->top);
-    out->total = pipeline->stages[pipeline->plan->counted_stage].passed_count;
+    out->total = aggregation->stages[aggregation->plan->counted_stage].passed_count;
     out->row_count = sub_or_zero(last->top.count, last->plan->offset);
     return true;
 }
@@ -248,16 +250,16 @@ static bool has_name(const struct value *pairs, size_t len, struct value name) {
     return false;
 }
 
-struct value pipeline_row(struct pipeline *pipeline, size_t index) {
-    const struct aggregate_plan *plan = pipeline->plan;
-    const struct stage *last = last_stage(pipeline);
+struct value aggregation_row(struct aggregation *aggregation, size_t index) {
+    const struct aggregate_plan *plan = aggregation->plan;
+    const struct stage *last = last_stage(aggregation);
     const struct value *row = last->top.rows[last->plan->offset + index];
     struct value document = {0};
     if (plan->shows_document && row[plan->document_column].kind == VALUE_LIST)
         document = row[plan->document_column];
 
     struct value *pairs =
-        begin_row(pipeline->workspace, 2 * plan->shown_count + document.len, NULL, 0);
+        begin_row(aggregation->workspace, 2 * plan->shown_count + document.len, NULL, 0);
     size_t len = 0;
     for (size_t i = 0; i < plan->shown_count; i++) {
         if (row[plan->shown[i].column].kind == VALUE_MISSING) continue;

@@ -1,15 +1,15 @@
 /* One run of an aggregation's plan.
  *
- *     on a shard           pipeline_add for each match, then pipeline_write
- *     on the coordinator   pipeline_merge for each shard's part, then pipeline_finish
+ *     on a shard           aggregation_add for each match, then aggregation_write
+ *     on the coordinator   aggregation_merge for each shard's part, then aggregation_finish
  *
- * A function that returns false has set the workspace's error, and only pipeline_destroy may follow.
+ * A function that returns false has set the workspace's error, and only aggregation_destroy may follow.
  */
 #pragma once
 
 #include "server/index/aggregate/plan.h"
 
-struct pipeline;
+struct aggregation;
 
 /* Fills some columns of a row from the document that its key names. Texts go into `arena`. */
 struct row_loader {
@@ -17,17 +17,18 @@ struct row_loader {
     void *arg;
 };
 
-struct pipeline *pipeline_create(const struct aggregate_plan *plan, struct workspace *workspace);
-void pipeline_destroy(struct pipeline *pipeline);
+struct aggregation *aggregation_create(const struct aggregate_plan *plan,
+                                       struct workspace *workspace);
+void aggregation_destroy(struct aggregation *aggregation);
 
 /* Runs a row through the first stage. `values` are its first columns. `early` does the plan's early
  * loads, and is NULL if the values include them. */
-MUST_USE bool pipeline_add(struct pipeline *pipeline, const struct value *values, size_t count,
-                           const struct row_loader *early);
+MUST_USE bool aggregation_add(struct aggregation *aggregation, const struct value *values,
+                              size_t count, const struct row_loader *early);
 
 /* Appends what the first stage has gathered. `late` does the other loads, and that of the document. */
-MUST_USE bool pipeline_write(struct pipeline *pipeline, const struct row_loader *late,
-                             struct buffer *part);
+MUST_USE bool aggregation_write(struct aggregation *aggregation, const struct row_loader *late,
+                                struct buffer *part);
 
 /* Appends rows as top_rows_write does, each after the loader has completed it. */
 MUST_USE bool rows_load_and_write(const struct top_rows *top, size_t width,
@@ -35,14 +36,14 @@ MUST_USE bool rows_load_and_write(const struct top_rows *top, size_t width,
                                   struct buffer *part);
 
 /* Copies what it needs of the part, which may be any bytes. */
-MUST_USE bool pipeline_merge(struct pipeline *pipeline, struct bytes part);
+MUST_USE bool aggregation_merge(struct aggregation *aggregation, struct bytes part);
 
-struct pipeline_result {
+struct aggregation_result {
     uint64_t total; /* The rows before the last cuts of SORTBY and LIMIT. */
     size_t row_count;
 };
 
-MUST_USE bool pipeline_finish(struct pipeline *pipeline, struct pipeline_result *out);
+MUST_USE bool aggregation_finish(struct aggregation *aggregation, struct aggregation_result *out);
 
 /* A row of the result, as a list of names and values in turn. Valid until the next call. */
-struct value pipeline_row(struct pipeline *pipeline, size_t index);
+struct value aggregation_row(struct aggregation *aggregation, size_t index);
