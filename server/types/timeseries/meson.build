@@ -16,3 +16,17 @@ timeseries_lib = static_library(
   'commands/module.c', 'commands/policy.c', 'commands/range.c', 'commands/command_rows.c', 'commands/settings.c', 'commands/shard.c',
   'commands/type.c', 'commands/write.c', dependencies: timeseries_deps, c_args: series_args)
 timeseries_dep = declare_dependency(link_with: timeseries_lib, dependencies: timeseries_deps)
+
+if criterion_dep.found()
+  unit = executable('samples_test', 'core/samples_test.c', dependencies: [series_core_dep, criterion_dep])
+  test('samples', unit, suite: ['unit', 'types'])
+endif
+
+if get_option('fuzzers')
+  executable(
+    'series_load_fuzz', 'core/series_load_fuzz.c', dependencies: series_core_dep, c_args: '-fsanitize=fuzzer',
+    link_args: '-fsanitize=fuzzer')
+  executable(
+    'series_query_fuzz', 'query/series_query_fuzz.c', dependencies: [timeseries_dep, resp_reader_dep], c_args: '-fsanitize=fuzzer',
+    link_args: '-fsanitize=fuzzer')
+endif
