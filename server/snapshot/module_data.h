@@ -53,7 +53,7 @@ MUST_USE enum status module_data_examine_value(struct module_data *data,
 MUST_USE enum status module_data_conclude(const struct module_data *data, bool may_skip,
                                           struct snapshot_loaded *out);
 
-/* Whether a command that this server does not know looks like a module's, as TS.ADD does. */
+/* Whether a command that this server does not know looks like a module's, as GRAPH.QUERY does. */
 bool module_data_is_command(struct bytes name);
 /* Whether the writer of the session's stream or file meant a module that Dunlin lacks, whose command has
  * the same name as `row`. */

@@ -166,6 +166,12 @@ static const struct kind {
               "[[COMPRESSION]], 1000") "TDIGEST.ADD K # # # # # #.# #.# #.# #.# #.#",
      {0},
      {"TDIGEST.ADD K #.#", "TDIGEST.ADD K 59#", "TDIGEST.ADD K 590.# 580.#"}},
+    {900,
+     CREATING(
+         "TS.CREATE",
+         "[[DUPLICATE_POLICY]], [[SUM]]") "TS.MADD K @1 #.# K @2 # K @3 # K @4 # K @5 # K @6 #",
+     {0},
+     {"TS.ADD K #3 #.#", "TS.ADD K +9 #", "TS.DEL K #0 =9", "TS.ALTER K RETENTION 8#0 LABELS k $"}},
     {700,
      "JSON.MERGE K . '{\"o\":{\"m@\":[#,\"$$\",{\"n\":null}],\"n@\":\"$\"}}'",
      {"JSON.SET K s '\"\"'", "JSON.SET K l [[]]",

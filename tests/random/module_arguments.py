@@ -14,6 +14,11 @@ VALUES = {prefix: {name: [str(value).encode() for value in values] for name, val
     'cms': {'error': SHARES, 'probability': SHARES, 'width': [20, 9000], 'depth': [3]},
     'topk': {'decay': ['0.9', '1'], 'width': [4, 9000], 'depth': [3]},
     'tdigest': {'quantile': SHARES, 'low': [0, 0.1], 'high': [0.9, 1]},
+    'ts': {'timestamp': [1, 7, 25, 90, 4000, 9000, '*'], 'from': ['-', 0, 7, 3000], 'to': [9, 90, 5000], 'value': [1, 2.5, 'nan'],
+           'aggregator': ['sum', 'min', 'twa', 'var.s', 'last', 'countnan'], 'duration': [10, 1000], 'alignment': [0, 3],
+           'retention': [0, 50, 6000], 'size': [48, 4096], 'label': ['k', 'n'], 'filter': ['k=1', 'k=(1,2.5)', 'n='],
+           'reducer': ['sum', 'max'], 'position': ['-', '~'], 'milliseconds': [1, 3], 'min-count': [1, 2], 'max-count': [9],
+           'max-time-diff': [0, 9]},
 }.items()}
 
 
@@ -26,4 +31,7 @@ def opening(prefix, key, is_large):
         'cms': [['CMS.INITBYDIM', key, 9000 if is_large else 20, 3], ['CMS.INCRBY', key, 'a', 2]],
         'topk': [['TOPK.RESERVE', key, 3, 9000 if is_large else 4, 3, '0.9'], ['TOPK.ADD', key, 'a', 'b']],
         'tdigest': [['TDIGEST.CREATE', key, 'COMPRESSION', 1000 if is_large else 5], ['TDIGEST.ADD', key, *range(30)]],
+        'ts': [['TS.CREATE', key, 'LABELS', 'k', 1],
+               *(['TS.MADD', *(word for at in range(first, first + 30) for word in (key, at, at % 7))]
+                 for first in range(0, 4500 if is_large and prefix == 'ts' else 30, 30))],
     }[prefix]

@@ -68,7 +68,8 @@ class Checks:
                         self.unchecked.append(link)
 
     def peers_for(self, version):
-        of_modules = {'vector sets', 'JSON and sketches'} & set(self.plan.features)  # Any version can hold them.
+        # Any version can hold them.
+        of_modules = {'vector sets', 'JSON and sketches', 'time series'} & set(self.plan.features)
         return [peer for peer in PEERS if version in peer.rdb_versions and of_modules <= set(peer.features)]
 
     def load_dump(self, path):

@@ -56,6 +56,8 @@ def feature_of(command, words):
         return 'newer streams'
     if command.name in ('xadd', 'xtrim') and b'ACKED' in words:  # With gaps it is logged with that option.
         return 'newer streams'
+    if command.group in ('ts', 'timeseries'):
+        return 'time series'
     if command.group in module_arguments.VALUES:
         return 'JSON and sketches'
     return {'array': 'arrays', 'module': 'vector sets'}.get(command.group)
@@ -110,7 +112,8 @@ class Batches(grammar.Maker):
                     ['XREADGROUP', 'GROUP', 'g', 'c', 'COUNT', 4, 'STREAMS', key, '>']]
         if self.group == 'hash' and 'field expiry' in self.plan.features and rng.random() < 0.3:
             return [['HSETEX', key, 'PX', rng.randrange(1, 400), 'FIELDS', 1, field, self.element()] for field in range(40)]
-        if self.group in module_arguments.VALUES and 'JSON and sketches' in self.plan.features and rng.random() < 0.4:
+        feature = 'time series' if self.group == 'ts' else 'JSON and sketches'
+        if self.group in module_arguments.VALUES and feature in self.plan.features and rng.random() < 0.4:
             return module_arguments.opening(self.group, key, rng.random() < 0.3)
         return []
 

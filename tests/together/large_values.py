@@ -9,7 +9,7 @@ from resp import ReplyError
 # Lua that adds the element `v` with the number `n`.
 ADDITIONS = {
     'string': "'APPEND', k, v", 'bitmap': "'APPEND', k, v", 'list': "'RPUSH', k, v", 'set': "'SADD', k, v",
-    'hash': "'HSET', k, n, v",
+    'hash': "'HSET', k, n, v", 'ts': "'TS.ADD', k, n, math.sin(n), 'LABELS', 'k', 1",
     'sorted-set': "'ZADD', k, n % 9, v", 'geo': "'GEOADD', k, 1 + n % 997 / 1e5, 1, v", 'stream': "'XADD', k, n .. '-1', 'f', v",
     'array': "'ARSET', k, n, v", 'json': """'JSON.ARRAPPEND', k, '$', '{"a":"' .. v .. '","n":1,"b":[1],"t":true}'""",
     'module': """'VADD', k, 'VALUES', 3, n % 7, n % 11, n, n, 'EF', 10, 'SETATTR', '{"a":"' .. v .. '"}'""",

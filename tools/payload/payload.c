@@ -13,6 +13,7 @@
 #include "server/rdb/rdb_module.h"
 #include "server/resp/reply_reader.h"
 #include "server/resp/request.h"
+#include "server/types/timeseries/core/series_rdb.h"
 #include "tools/payload/payload_internal.h"
 
 /* ---- the frame ---- */
@@ -192,13 +193,32 @@ bool payload_copy_module_value(struct bytes payload, struct rdb_writer *out) {
     return status == STATUS_OK;
 }
 
+/* Equal time series may have different chunks. Those of a series that was loaded without samples beyond
+ * its retention depend on the samples alone; the first round removes such samples. */
+static void normalize_series(struct rdb_writer *value) {
+    for (int round = 0; round < 2; round++) {
+        struct rdb_reader reader;
+        struct series *series = NULL;
+        rdb_reader_init_memory(&reader, buffer_view(&value->buffer));
+        enum status status = series_load(&reader, false, &series);
+        rdb_reader_deinit(&reader);
+        if (status != STATUS_OK) return;
+        buffer_clear(&value->buffer);
+        series_save(series, BYTES_LITERAL(""), value);
+        series_destroy(series);
+    }
+}
+
 static bool is_same_module_value(struct bytes a, struct bytes b) {
     struct rdb_writer copies[2];
     rdb_writer_init(&copies[0], &(struct rdb_writer_options){0});
     rdb_writer_init(&copies[1], &(struct rdb_writer_options){0});
-    bool is_same = payload_copy_module_value(a, &copies[0]) &&
-                   payload_copy_module_value(b, &copies[1]) &&
-                   bytes_equal(buffer_view(&copies[0].buffer), buffer_view(&copies[1].buffer));
+    bool is_same =
+        payload_copy_module_value(a, &copies[0]) && payload_copy_module_value(b, &copies[1]);
+    for (size_t i = 0; is_same && i < ARRAY_COUNT(copies); i++)
+        normalize_series(&copies[i]);
+    is_same =
+        is_same && bytes_equal(buffer_view(&copies[0].buffer), buffer_view(&copies[1].buffer));
     rdb_writer_deinit(&copies[0]);
     rdb_writer_deinit(&copies[1]);
     return is_same;

@@ -14,7 +14,7 @@ from resp import ReplyError, encode
 
 CHECK_RDB = built('tools/check/dunlin-check-rdb')
 LETTERS = string.ascii_uppercase + string.ascii_lowercase + string.digits + '-_'
-FOUND = ["2 keys of type 'TSDB-TYPE' (module RedisTimeSeries)", "1 key of type 'bloomfltr' (module valkey-bloom)",
+FOUND = ["2 keys of type 'graphdata' (module RedisGraph)", "1 key of type 'bloomfltr' (module valkey-bloom)",
          "0 keys and auxiliary data of type 'home-made'"]
 SKIP = {'skip-module-data': 'yes'}
 
@@ -53,10 +53,10 @@ def payload_of(value, version):
 
 # The expiry time belongs to the module's key. The large value spans several of the loader's batches.
 DUMP = (b'REDIS0011' + b'\xf7' + module_id('home-made') + b'\x02\x01' + b'\x02\x00\x00' + b'\xfe\x00' + plain_key(b'first')
-        + b'\xfc' + (1).to_bytes(8, 'little') + module_key(b'doc', 'TSDB-TYPE') + plain_key(b'second')
-        + module_key(b'large', 'TSDB-TYPE', b'x' * 700_000) + plain_key(b'third')
+        + b'\xfc' + (1).to_bytes(8, 'little') + module_key(b'doc', 'graphdata') + plain_key(b'second')
+        + module_key(b'large', 'graphdata', b'x' * 700_000) + plain_key(b'third')
         + b'\xfe\x02' + module_key(b'seen\n', 'bloomfltr') + b'\xff' + bytes(8))
-COMMANDS = b''.join(encode(*command.split()) for command in ('SELECT 0', 'MULTI', 'TS.ADD late 1 1', 'SET fourth 1', 'EXEC'))
+COMMANDS = b''.join(encode(*command.split()) for command in ('SELECT 0', 'MULTI', 'GRAPH.QUERY late 1 1', 'SET fourth 1', 'EXEC'))
 
 
 def prepare(lab, files, options):
@@ -81,7 +81,7 @@ def assert_refused(node):
 def assert_loaded(node, *more):
     assert sorted(node.keys()) == sorted([b'first', b'second', b'third', *more])
     assert node.call('TTL', 'second') == -1
-    for part in (*FOUND, '"doc" of type \'TSDB-TYPE\' in database 0', '"seen\\n" of type \'bloomfltr\' in database 2'):
+    for part in (*FOUND, '"doc" of type \'graphdata\' in database 0', '"seen\\n" of type \'bloomfltr\' in database 2'):
         assert part in node.log_text()
 
 
@@ -115,7 +115,7 @@ def test_the_append_only_files_outlast_writes_and_rewrites(lab):
     files = log_files(DUMP, COMMANDS + replaced)
     node = prepare(lab, files, {**SKIP, 'appendonly': 'yes'}).start()
     assert_loaded(node, b'fourth')
-    assert 'TS.ADD "late"' in node.log_text()
+    assert 'GRAPH.QUERY "late"' in node.log_text()
     node.call('SET', 'fifth', 1)
     assert node.stop() == 0
     assert kept(node, 'appendonlydir.with-modules-*/*') == sorted(files.values())
@@ -135,7 +135,7 @@ def test_a_replica_follows_a_primary_with_modules(lab, load):
     node.call('REPLICAOF', '127.0.0.1', primary.port)
     wait_for(lambda: node.info('keyspace').get('db0', '').startswith('keys=4,'), 'the stream is applied')
     assert_loaded(node, b'fourth')
-    assert 'TS.ADD' in node.log_text() and primary.tries == 1
+    assert 'GRAPH.QUERY' in node.log_text() and primary.tries == 1
     primary.close()
 
 
@@ -143,8 +143,8 @@ def test_the_checker_counts_and_lists_them(tmp_path):
     path = tmp_path / 'dump.rdb'
     path.write_bytes(DUMP)
     shown = run(CHECK_RDB, path, '--module-keys').stdout
-    assert all(part in shown for part in (*FOUND, 'skip-module-data', "MODULE KEY of type TSDB-TYPE in DB 0: 'large'"))
-    assert json.loads(run(CHECK_RDB, '--json', path).stdout)['module_keys'] == {'home-made': 0, 'TSDB-TYPE': 2, 'bloomfltr': 1}
+    assert all(part in shown for part in (*FOUND, 'skip-module-data', "MODULE KEY of type graphdata in DB 0: 'large'"))
+    assert json.loads(run(CHECK_RDB, '--json', path).stdout)['module_keys'] == {'home-made': 0, 'graphdata': 2, 'bloomfltr': 1}
 
     shown = run(CHECK_RDB, path, '--stats', '--format', 'info').stdout.splitlines()
     assert {'[info] db.0.type.string.keys.size:16', '[info] db.2.type.module.keys.total:1'} <= set(shown)
@@ -198,7 +198,7 @@ def test_writes_to_keys_that_were_left_out_are_left_out(lab, source):
                        'CMS.INCRBY cms a 1; SELECT 1; BF.ADD bloom a; SELECT 0; EXEC; RENAME cms name; CMS.INCRBY name a 1;'
                        'DEL text; JSON.SET text $ 1; SET old 1')
               + encode('RESTORE', 'old', 0, payload_of(b'\x07' + module_id('MBbloom--', 9) + b'\x00', 10), 'REPLACE')
-              + encode('RESTORE', 'series', 0, payload_of(b'\x07' + module_id('TSDB-TYPE') + b'\x00', 10))
+              + encode('RESTORE', 'series', 0, payload_of(b'\x07' + module_id('graphdata') + b'\x00', 10))
               + commands('BF.ADD old a; SET last 1'))
     options = {**SKIP, 'appendonly': 'yes', 'worker-threads': 2}
     if source == 'file':

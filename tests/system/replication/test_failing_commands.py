@@ -169,7 +169,7 @@ def test_what_cannot_be_loaded_is_not_worth_the_old_dump(lab):
 
 def test_a_command_of_a_module_costs_no_data(lab, snapshot):
     """What it leaves at the primary can't be loaded here, and is found to be so before the old data go."""
-    primary = FakePrimary(snapshot, SELECT + encode('SET', 'before', 1) + encode('TS.ADD', 'j', 1, 1))
+    primary = FakePrimary(snapshot, SELECT + encode('SET', 'before', 1) + encode('GRAPH.QUERY', 'j', 1, 1))
     node = follow(lab, primary)
     wait_for(lambda: link(node) == 'up' or primary.tries > 1, 'the first snapshot is loaded')
     primary.snapshot = snapshot[:-9] + b'\x07\x01j\x81' + bytes(8) + b'\x00\xff' + bytes(8)

@@ -51,7 +51,7 @@ def test_arguments_out_of_range_are_refused(node):
             assert error_of(connection, *command.split()) == 'ERR timeout is out of range'
     assert 'out of range' in error_of(node, 'LPOS', 'list', 'a', 'RANK', -HUGE - 1)
     assert error_of(node, 'SCAN', 0, 'TYPE', 'strnig') == "ERR unknown type name 'strnig'"
-    assert node.call('SCAN', 0, 'TYPE', 'TSDB-TYPE', 'COUNT', 100_000) == [b'0', []]
+    assert node.call('SCAN', 0, 'TYPE', 'graphdata', 'COUNT', 100_000) == [b'0', []]
 
 
 def test_an_expiry_time_in_the_past_expires_the_key(node):

@@ -70,14 +70,14 @@ def test_the_types_that_redis_7_lacks(lab):
         send(node, *[f'VADD vectors VALUES 2 {n} 1 e{n}' for n in range(50)[::order]], 'ARSET array 5 a b',
              f'VADD floats VALUES 2 {1 + order * 1e-7} 3 a NOQUANT', 'VADD bytes VALUES 2 1 3 a',
              'VADD long VALUES 2 1 3 a BIN',
-             'BF.ADD bloom a',
+             'BF.ADD bloom a', *[f'TS.ADD series {n} {n}' for n in range(99)[::order]],
              'CF.ADD cuckoo a', 'CMS.INITBYDIM cms 99 2', 'TOPK.RESERVE topk 3', 'TDIGEST.CREATE digest',
              'TDIGEST.ADD digest 1 2', 'HSET hash a 1 b 2', f'HPEXPIREAT hash {LATER_MS} FIELDS 1 a', 'JSON.SET number $ 1',
              ['JSON.SET', 'json', '$', json.dumps(dict([('a', [1, 2.5, None]), ('b', {'c': 'ä'})][::order]))])
     send(source, 'TDIGEST.QUANTILE digest 0.5')
     assert not compare(target, source)[0]
     send(target, 'VSETATTR vectors e1 {}', 'ARSET array 9 c', 'BF.ADD bloom b', 'CF.ADD cuckoo b', 'CMS.INCRBY cms a 1',
-         'TOPK.ADD topk a',
+         'TOPK.ADD topk a', 'TS.DEL series 5 5',
          'TDIGEST.ADD digest 3', 'HPERSIST hash FIELDS 1 a', 'JSON.SET number $ 2', 'JSON.SET json $.a [2.5,1,null]')
     send(target, 'VADD floats VALUES 2 1.01 3 a NOQUANT', 'VADD bytes VALUES 2 3 1 a', 'VADD long VALUES 2 2 6 a BIN')
     assert compare(target, source)[0] == {(0, key.decode()): 'value' for key in source.call('KEYS', '*')}

@@ -18,18 +18,19 @@ def node(module_lab):
 
 
 def test_clients_find_the_modules(node):
-    listed = [[b'name', name, b'ver', 80800, b'path', b'', b'args', []] for name in (b'ReJSON', b'bf')]
+    listed = [[b'name', name, b'ver', 80800, b'path', b'', b'args', []] for name in (b'ReJSON', b'bf', b'timeseries', b'search')]
     assert node.call('MODULE', 'LIST') == listed
     assert b'\nmodule:name=bf,ver=80800,api=1,filters=0,usedby=[],using=[],options=[]\r' in node.call('INFO', 'modules')
-    assert [module['name'] for module in node.client().info()['modules']] == ['ReJSON', 'bf']
-    for module, prefixes in (('ReJSON', {b'json'}), ('bf', {b'bf', b'cf', b'cms', b'topk', b'tdigest'}), ('search', set())):
+    assert [module['name'] for module in node.client().info()['modules']] == ['ReJSON', 'bf', 'timeseries', 'search']
+    for module, prefixes in (('ReJSON', {b'json'}), ('bf', {b'bf', b'cf', b'cms', b'topk', b'tdigest'}),
+                             ('timeseries', {b'ts', b'timeseries'}), ('graph', set())):
         assert {name.split(b'.')[0] for name in node.call('COMMAND', 'LIST', 'FILTERBY', 'MODULE', module)} == prefixes
     assert b'cms.loadchunk' not in node.call('COMMAND', 'LIST', 'FILTERBY', 'MODULE', 'bf'), 'Redis lacks it'
     assert b'ReJSON' in node.call('COMMAND', 'DOCS', 'JSON.GET')[1]
 
 
 def test_a_configuration_may_ask_for_them(lab):
-    for line in ('/usr/lib/redis/modules/rejson.so', './redisbloom.so'):
+    for line in ('/usr/lib/redis/modules/rejson.so', './redisbloom.so', 'redistimeseries.so'):
         assert lab.node({'loadmodule': line}).call('PING') == b'PONG'
     for line, reason in (('redisbloom.so ERROR_RATE 0.1', 'takes no arguments'), ('/usr/lib/libjson.so', 'loads no modules')):
         with pytest.raises(StartFailed, match=reason):
