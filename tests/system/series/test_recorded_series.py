@@ -81,6 +81,7 @@ def test_a_dump_goes_into_a_cluster_and_through_a_backup(lab, tmp_path):
     (tmp_path / 'dump.rdb').write_bytes(sample('series.rdb'))
     for _ in range(2):  # Equal series are no conflict, although their chunks differ.
         run(DUNLIN_CLI, '--cluster', 'import', node.address, '--cluster-from', tmp_path / 'dump.rdb')
+    (tmp_path / 'backup').mkdir()
     run(DUNLIN_CLI, '--cluster', 'backup', node.address, tmp_path / 'backup')
     for each in cluster.nodes:
         each.call('FLUSHALL')

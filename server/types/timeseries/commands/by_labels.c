@@ -5,7 +5,7 @@
 #include "server/types/timeseries/query/merge.h"
 
 struct label_call {
-    struct query query;
+    struct series_query query;
     bool has_asked;
     struct item_merge *merge;
 };
@@ -13,13 +13,13 @@ struct label_call {
 static void release(void *state) {
     struct label_call *own = state;
     item_merge_destroy(own->merge);
-    query_deinit(&own->query);
+    series_query_deinit(&own->query);
     mem_free(own);
 }
 
 static enum fanout_progress ask_shards(struct fanout_call *call, struct command_context *context) {
     struct label_call *own = call->state;
-    if (series_refuse(context, query_parse(&own->query, context->argv, context->argc)))
+    if (series_refuse(context, series_query_parse(&own->query, context->argv, context->argc)))
         return FANOUT_DONE;
     const struct label_request request = {(uint8_t)own->query.kind, own->query.range.is_reversed};
     own->has_asked = true;
@@ -48,7 +48,7 @@ static enum fanout_progress merge(struct fanout_call *call, struct command_conte
 
 static void begin(struct command_context *context, enum query_kind kind, bool is_reversed) {
     struct label_call *own = mem_alloc_zero(sizeof(*own));
-    query_init(&own->query, kind, is_reversed);
+    series_query_init(&own->query, kind, is_reversed);
     fanout_begin(context, &(struct fanout_caller){.merge = merge, .release = release, .state = own},
                  NULL);
 }

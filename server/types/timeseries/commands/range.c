@@ -25,7 +25,7 @@ struct input {
 enum job_phase { JOB_SCANS, JOB_COUNTS, JOB_IS_READY, JOB_REPLIES, JOB_IS_DONE };
 
 struct range_job {
-    struct query query; /* Only its kind and range outlive the handler. */
+    struct series_query query; /* Only its kind and range outlive the handler. */
     enum job_phase phase;
     struct scan *scan;
     struct input *scanned;
@@ -42,7 +42,7 @@ static void job_destroy(void *state) {
         rows_reader_deinit(&input->reader);
         buffer_deinit(&input->rows);
     }
-    query_deinit(&job->query);
+    series_query_deinit(&job->query);
     mem_free(job->scan);
     mem_free(job);
 }
@@ -166,7 +166,7 @@ static void run_job(struct range_job *job, struct command_context *context) {
 /* -- handlers -- */
 
 /* Takes the query. */
-static struct range_job *job_create(const struct query *query) {
+static struct range_job *job_create(const struct series_query *query) {
     struct range_job *job = mem_alloc(sizeof(*job) + query->key_count * sizeof(struct input));
     *job = (struct range_job){.query = *query};
     return job;
@@ -174,7 +174,7 @@ static struct range_job *job_create(const struct query *query) {
 
 static void add_input(struct range_job *job, struct command_context *context,
                       const struct series *series) {
-    const struct query *query = &job->query;
+    const struct series_query *query = &job->query;
     uint32_t index = job->input_count++;
     const struct key key = context_key(context, index);
     struct input *input = &job->inputs[index];
@@ -189,13 +189,13 @@ static void add_input(struct range_job *job, struct command_context *context,
 
 static void read_range(struct command_context *context, enum query_kind kind, bool is_reversed) {
     const size_t column_bytes = SAMPLES_TAIL_MAX * sizeof(struct sample);
-    struct query query;
-    query_init(&query, kind, is_reversed);
-    if (series_refuse(context, query_parse(&query, context->argv, context->argc)) ||
+    struct series_query query;
+    series_query_init(&query, kind, is_reversed);
+    if (series_refuse(context, series_query_parse(&query, context->argv, context->argc)) ||
         !command_room_require(context,
                               query.key_count * column_bytes *
                                   (query.aggregators.count == 0 ? 2 : 1 + ROWS_COLUMNS_MAX)))
-        return query_deinit(&query);
+        return series_query_deinit(&query);
     struct range_job *job = job_create(&query);
     for (uint32_t i = 0; i < query.key_count; i++) {
         const struct key key = context_key(context, i);
@@ -294,9 +294,9 @@ void ts_read_command(struct command_context *context) {
     const struct record *record = context_find(context, &key);
     const struct series *series = series_of(record);
     if (series == NULL && context->waiter != NULL) return reply_empty_array(context->reply);
-    struct query query;
+    struct series_query query;
     struct read_wait wait = {0};
-    query_init(&query, QUERY_RANGE, false);
+    series_query_init(&query, QUERY_RANGE, false);
     if (series_refuse(context, parse_read_start(context, series, &query.range.from)) ||
         series_refuse(context, parse_read_options(context, &query.range, &wait)) ||
         (record != NULL && series_require(context, record) == NULL) ||

@@ -30,16 +30,16 @@ enum verdict { GOES_ON, MUST_PAUSE, MUST_REPEAT, HAS_ENDED };
 
 struct shard_query {
     struct fanout_task *task;
-    struct query query;
+    struct series_query query;
     enum phase phase;
     struct label_search search;
     struct heap matches;
     struct match *current;
     struct series_snapshot snapshot;
     struct scan *scan;
-    size_t item_offset;          /* In the part: of the last item, */
-    size_t rows_offset;          /* and of its rows. */
-    struct reduction *reduction; /* NULL without GROUPBY. */
+    size_t item_offset;         /* In the part: of the last item, */
+    size_t rows_offset;         /* and of its rows. */
+    struct group_by *reduction; /* NULL without GROUPBY. */
     struct buffer member_rows;
     struct buffer member_keys; /* Of the current group. */
     struct name_set listed;    /* TS.QUERYLABELS: the texts so far, */
@@ -98,7 +98,7 @@ static void step_next(struct shard_query *shard) {
         shard->rows_offset =
             item_begin(&shard->task->part, shard->current->group, buffer_view(&shard->member_keys));
         buffer_clear(&shard->member_keys);
-        reduction_begin(shard->reduction, &shard->task->part);
+        group_by_begin(shard->reduction, &shard->task->part);
         shard->phase = PHASE_REDUCE;
     } else if (next == NULL) {
         shard->phase = PHASE_LIST;
@@ -194,7 +194,7 @@ static void write_newest(const struct shard_query *shard, const struct fetched *
 }
 
 static void read_series(struct shard_query *shard, const struct fetched *fetched) {
-    const struct query *query = &shard->query;
+    const struct series_query *query = &shard->query;
     const struct bytes labels = labels_view(fetched->series->labels);
     struct buffer *out = shard->reduction == NULL ? &shard->task->part : &shard->member_rows;
     if (query->kind == QUERY_LABELS) return list_labels(shard, labels);
@@ -238,8 +238,8 @@ static enum verdict step_fetch(struct shard_query *shard, struct command_context
 static void add_member(struct shard_query *shard) {
     struct buffer *rows = &shard->member_rows;
     if (rows->len > 0) buffer_set_cap(rows, rows->len);
-    reduction_add(shard->reduction, (struct rows){buffer_view(rows), shard->scan->rows.count, 1},
-                  rows->data);
+    group_by_add(shard->reduction, (struct rows){buffer_view(rows), shard->scan->rows.count, 1},
+                 rows->data);
     *rows = (struct buffer){0};
     varint_append_text(&shard->member_keys, shard->current->name);
 }
@@ -264,8 +264,8 @@ static enum verdict step_scan(struct shard_query *shard, const struct command_co
 }
 
 static void step_reduce(struct shard_query *shard) {
-    if (!reduction_step(shard->reduction)) return;
-    item_end(&shard->task->part, shard->rows_offset, reduction_row_count(shard->reduction));
+    if (!group_by_step(shard->reduction)) return;
+    item_end(&shard->task->part, shard->rows_offset, group_by_row_count(shard->reduction));
     shard->phase = PHASE_NEXT;
 }
 
@@ -309,16 +309,16 @@ static const char *begin(struct fanout_task *task, const struct command_context 
     struct shard_query *shard = task->state = mem_alloc(sizeof(*shard));
     *shard = (struct shard_query){
         .task = task, .matches.is_before = is_before, .listing.is_before = is_before};
-    struct query *query = &shard->query;
-    query_init(query, request.kind, request.is_reversed != 0);
-    const char *error = query_parse(query, context->argv, context->argc);
+    struct series_query *query = &shard->query;
+    series_query_init(query, request.kind, request.is_reversed != 0);
+    const char *error = series_query_parse(query, context->argv, context->argc);
     shard->search = (struct label_search){.filters = query->filters,
                                           .filter_count = query->filter_count,
                                           .visit = add_match,
                                           .arg = shard};
     shard->scan = scan_create(&query->range);
     if (query->reducer != AGGREGATOR_NONE)
-        shard->reduction = reduction_create(query->reducer, REDUCE_MEMBERS);
+        shard->reduction = group_by_create(query->reducer, REDUCE_MEMBERS);
     return error;
 }
 
@@ -348,10 +348,10 @@ static void release(void *state) {
     match_destroy(shard->current);
     name_set_clear(&shard->listed);
     samples_deinit(&shard->snapshot.samples);
-    reduction_destroy(shard->reduction);
+    group_by_destroy(shard->reduction);
     buffer_deinit(&shard->member_rows);
     buffer_deinit(&shard->member_keys);
-    query_deinit(&shard->query);
+    series_query_deinit(&shard->query);
     mem_free(shard->scan);
     mem_free(shard);
 }

@@ -16,7 +16,7 @@ struct source {
 enum phase { PHASE_BEGIN, PHASE_COUNT, PHASE_REDUCE, PHASE_REPLY };
 
 struct item_merge {
-    const struct query *query;
+    const struct series_query *query;
     enum phase phase;
     struct source *sources;
     uint32_t source_count;
@@ -24,11 +24,11 @@ struct item_merge {
     uint32_t column_count;
     uint64_t item_count;
     bool has_met_damage;
-    struct reduction *reduction; /* NULL without GROUPBY. */
-    struct buffer groups;        /* The reduced ones, as items. */
-    size_t rows_offset;          /* Of the last of them. */
-    struct rows_reader reader;   /* Of the item that is being written, */
-    uint64_t rows_left;          /* and how many of its rows follow. */
+    struct group_by *reduction; /* NULL without GROUPBY. */
+    struct buffer groups;       /* The reduced ones, as items. */
+    size_t rows_offset;         /* Of the last of them. */
+    struct rows_reader reader;  /* Of the item that is being written, */
+    uint64_t rows_left;         /* and how many of its rows follow. */
 };
 
 static bool is_before(const void *left, const void *right) {
@@ -36,14 +36,14 @@ static bool is_before(const void *left, const void *right) {
                          ((const struct source *)right)->item.name) < 0;
 }
 
-struct item_merge *item_merge_create(const struct query *query) {
+struct item_merge *item_merge_create(const struct series_query *query) {
     struct item_merge *merge = mem_alloc(sizeof(*merge));
     *merge = (struct item_merge){.query = query,
                                  .pending.is_before = is_before,
                                  .column_count = aggregators_column_count(&query->aggregators)};
     if (query->reducer != AGGREGATOR_NONE) {
-        merge->reduction = reduction_create(query->reducer, REDUCE_PARTIALS);
-        merge->column_count = reduction_column_count(query->reducer);
+        merge->reduction = group_by_create(query->reducer, REDUCE_PARTIALS);
+        merge->column_count = group_by_column_count(query->reducer);
     }
     return merge;
 }
@@ -51,7 +51,7 @@ struct item_merge *item_merge_create(const struct query *query) {
 void item_merge_destroy(struct item_merge *merge) {
     if (merge == NULL) return;
     rows_reader_deinit(&merge->reader);
-    reduction_destroy(merge->reduction);
+    group_by_destroy(merge->reduction);
     buffer_deinit(&merge->groups);
     buffer_deinit(&merge->pending.items);
     mem_free(merge->sources);
@@ -119,10 +119,10 @@ static void merge_keys(struct buffer *keys, struct bytes others) {
 static void begin_group(struct item_merge *merge, struct item item) {
     const struct bytes name = item.name;
     struct buffer keys = {0};
-    reduction_begin(merge->reduction, &merge->groups);
+    group_by_begin(merge->reduction, &merge->groups);
     do {
         merge_keys(&keys, item.details);
-        reduction_add(merge->reduction, item.rows, NULL);
+        group_by_add(merge->reduction, item.rows, NULL);
     } while (take_item(merge, &name, &item));
     merge->rows_offset = item_begin(&merge->groups, name, buffer_view(&keys));
     merge->phase = PHASE_REDUCE;
@@ -130,15 +130,15 @@ static void begin_group(struct item_merge *merge, struct item item) {
 }
 
 static void reduce_group(struct item_merge *merge) {
-    if (!reduction_step(merge->reduction)) return;
-    item_end(&merge->groups, merge->rows_offset, reduction_row_count(merge->reduction));
-    merge->has_met_damage |= reduction_has_met_damage(merge->reduction);
+    if (!group_by_step(merge->reduction)) return;
+    item_end(&merge->groups, merge->rows_offset, group_by_row_count(merge->reduction));
+    merge->has_met_damage |= group_by_has_met_damage(merge->reduction);
     merge->phase = PHASE_COUNT;
 }
 
 /* -- the reply -- */
 
-static void write_labels(struct reply_writer *reply, const struct query *query,
+static void write_labels(struct reply_writer *reply, const struct series_query *query,
                          struct bytes labels) {
     if (query->shows_labels) return render_labels(reply, labels);
     render_labels_head(reply, query->selected_count);
@@ -162,7 +162,7 @@ static void begin_property(struct reply_writer *reply, const char *name, size_t 
     reply_array(reply, count);
 }
 
-static void write_series_head(struct reply_writer *reply, const struct query *query,
+static void write_series_head(struct reply_writer *reply, const struct series_query *query,
                               const struct item *item) {
     write_name(reply, item->name, query->kind == QUERY_NEWEST ? 2 : 3);
     write_labels(reply, query, item->details);
@@ -172,7 +172,7 @@ static void write_series_head(struct reply_writer *reply, const struct query *qu
         reply_bulk_text(reply, aggregator_name(query->aggregators.list[i]));
 }
 
-static void write_group_labels(struct reply_writer *reply, const struct query *query,
+static void write_group_labels(struct reply_writer *reply, const struct series_query *query,
                                const struct item *item) {
     struct buffer labels = {0};
     struct buffer keys = {0};
@@ -191,7 +191,7 @@ static void write_group_labels(struct reply_writer *reply, const struct query *q
     buffer_deinit(&labels);
 }
 
-static void write_group_head(struct reply_writer *reply, const struct query *query,
+static void write_group_head(struct reply_writer *reply, const struct series_query *query,
                              const struct item *item) {
     struct buffer name = {0};
     buffer_append_bytes(&name, *query->label);
@@ -213,7 +213,7 @@ static void write_group_head(struct reply_writer *reply, const struct query *que
 
 static void begin_item(struct item_merge *merge, const struct item *item,
                        struct reply_writer *reply) {
-    const struct query *query = merge->query;
+    const struct series_query *query = merge->query;
     if (query->kind >= QUERY_KEYS) return reply_bulk(reply, item->name);
     if (merge->reduction != NULL) {
         write_group_head(reply, query, item);

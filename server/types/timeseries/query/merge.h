@@ -7,7 +7,7 @@
 struct item_merge;
 
 /* Borrows the query. */
-struct item_merge *item_merge_create(const struct query *query);
+struct item_merge *item_merge_create(const struct series_query *query);
 void item_merge_destroy(struct item_merge *merge); /* NULL is fine. */
 
 /* Before the first step. The bytes are borrowed, and may come from anywhere. */

@@ -6,22 +6,22 @@
 #include "server/base/number.h"
 
 struct parser {
-    struct query *query;
+    struct series_query *query;
     const struct bytes *at;
     const struct bytes *end;
     const struct bytes *bounds;
     const struct bytes *alignment; /* NULL: there is no ALIGN. */
 };
 
-void query_init(struct query *query, enum query_kind kind, bool is_reversed) {
-    *query = (struct query){
+void series_query_init(struct series_query *query, enum query_kind kind, bool is_reversed) {
+    *query = (struct series_query){
         .kind = kind,
         .range = {.to = TIME_MAX, .limit = UINT64_MAX, .is_reversed = is_reversed, .grid = {1, 0}},
         .key_count = 1,
     };
 }
 
-void query_deinit(struct query *query) {
+void series_query_deinit(struct series_query *query) {
     mem_free(query->range.times);
     mem_free(query->filters);
 }
@@ -143,7 +143,7 @@ static bool has_list_for_each_key(const struct parser *parser) {
 }
 
 static const char *parse_aggregation(struct parser *parser) {
-    struct query *query = parser->query;
+    struct series_query *query = parser->query;
     if (query->kind == QUERY_JOIN && !has_list_for_each_key(parser))
         return TSDB_ERROR("the number of AGGREGATION arguments must be equal to numkeys");
     if (left(parser) <= query->key_count) return TSDB_ERROR("Couldn't parse AGGREGATION");
@@ -211,7 +211,7 @@ static bool ends_selection(const struct parser *parser) {
 }
 
 static const char *parse_selection(struct parser *parser) {
-    struct query *query = parser->query;
+    struct series_query *query = parser->query;
     query->selected = parser->at;
     for (query->selected_count = 0; !ends_selection(parser); parser->at++)
         query->selected_count++;
@@ -222,7 +222,7 @@ static const char *parse_selection(struct parser *parser) {
 }
 
 static const char *parse_groups(struct parser *parser) {
-    struct query *query = parser->query;
+    struct series_query *query = parser->query;
     if (left(parser) != 3) return QUERY_ARITY_ERROR;
     query->label = parser->at++;
     if (!take(parser, "REDUCE")) return QUERY_ARITY_ERROR;
@@ -237,7 +237,7 @@ static const char *parse_groups(struct parser *parser) {
 
 /* Reads all that is left. */
 static const char *parse_filters(struct parser *parser) {
-    struct query *query = parser->query;
+    struct series_query *query = parser->query;
     bool has_matcher = false;
     query->filters =
         mem_alloc(min_u64(left(parser) + 1, QUERY_FILTERS_MAX) * sizeof(struct filter));
@@ -256,7 +256,7 @@ static const char *parse_filters(struct parser *parser) {
 /* -- commands -- */
 
 static const char *parse_option(struct parser *parser) {
-    struct query *query = parser->query;
+    struct series_query *query = parser->query;
     bool is_by_labels = query->kind >= QUERY_RANGES;
     if (take(parser, "LATEST")) {
         query->range.wants_latest = true;
@@ -279,7 +279,7 @@ static const char *parse_option(struct parser *parser) {
 }
 
 static const char *parse_options(struct parser *parser) {
-    const struct query *query = parser->query;
+    const struct series_query *query = parser->query;
     while (left(parser) > 0) {
         const char *error = parse_option(parser);
         if (error != NULL) return error;
@@ -313,7 +313,8 @@ static const char *parse_label_listing(struct parser *parser) {
     return take(parser, "FILTER") ? parse_filters(parser) : TSDB_ERROR("missing FILTER argument");
 }
 
-const char *query_parse(struct query *query, const struct bytes *argv, uint32_t argc) {
+const char *series_query_parse(struct series_query *query, const struct bytes *argv,
+                               uint32_t argc) {
     struct parser parser = {.query = query, .at = argv + 1, .end = argv + argc};
     uint64_t key_count = query->kind == QUERY_RANGE;
     if (query->kind == QUERY_NEWEST) return parse_options(&parser);

@@ -49,7 +49,7 @@ struct range {
     uint64_t time_offset; /* BUCKETTIMESTAMP */
 };
 
-struct query {
+struct series_query {
     enum query_kind kind;
     struct range range;
     struct aggregators aggregators;
@@ -67,12 +67,12 @@ struct query {
 };
 
 /* A query for all samples. */
-void query_init(struct query *query, enum query_kind kind, bool is_reversed);
-void query_deinit(struct query *query);
+void series_query_init(struct series_query *query, enum query_kind kind, bool is_reversed);
+void series_query_deinit(struct series_query *query);
 
 /* The parsers return NULL, or the text of an error. This one takes a command's whole line, which has
  * at least the length that its arity demands. */
-const char *query_parse(struct query *query, const struct bytes *argv, uint32_t argc);
+const char *series_query_parse(struct series_query *query, const struct bytes *argv, uint32_t argc);
 const char *query_parse_bounds(const struct bytes words[2], uint64_t *out_from, uint64_t *out_to);
 const char *query_parse_aggregators(struct bytes list, struct aggregators *out);
 const char *query_parse_duration(struct bytes text, uint64_t *out);

@@ -14,7 +14,7 @@ struct member {
     void *owned;
 };
 
-struct reduction {
+struct group_by {
     enum aggregator reducer;
     enum reduction_stage stage;
     uint32_t column_count;
@@ -26,7 +26,7 @@ struct reduction {
     struct rows_writer rows;
 };
 
-uint32_t reduction_column_count(enum aggregator reducer) {
+uint32_t group_by_column_count(enum aggregator reducer) {
     if (aggregator_is_in(reducer, AGGREGATORS_OF_COUNT)) return MIN;
     if (aggregator_is_in(reducer, AGGREGATORS_OF_EXTREMES)) return SUM;
     return aggregator_is_in(reducer, AGGREGATORS_OF_SPREAD) ? COLUMNS : SQUARES;
@@ -42,7 +42,7 @@ static void add_exactly(double sum[2], double high, double low) {
     sum[0] = total;
 }
 
-static void add_value(const struct reduction *reduction, double *partial, double value) {
+static void add_value(const struct group_by *reduction, double *partial, double value) {
     if (!aggregators_take(1u << reduction->reducer, value)) return;
     partial[COUNT]++;
     partial[MIN] = value < partial[MIN] ? value : partial[MIN];
@@ -100,11 +100,11 @@ static bool is_before(const void *left, const void *right) {
            ((const struct member *)right)->reader.row->time;
 }
 
-struct reduction *reduction_create(enum aggregator reducer, enum reduction_stage stage) {
-    struct reduction *reduction = mem_alloc_zero(sizeof(*reduction));
+struct group_by *group_by_create(enum aggregator reducer, enum reduction_stage stage) {
+    struct group_by *reduction = mem_alloc_zero(sizeof(*reduction));
     reduction->reducer = reducer;
     reduction->stage = stage;
-    reduction->column_count = reduction_column_count(reducer);
+    reduction->column_count = group_by_column_count(reducer);
     reduction->members.is_before = is_before;
     return reduction;
 }
@@ -115,7 +115,7 @@ static void member_destroy(struct member *member) {
     mem_free(member);
 }
 
-void reduction_destroy(struct reduction *reduction) {
+void group_by_destroy(struct group_by *reduction) {
     if (reduction == NULL) return;
     while (heap_first(&reduction->members) != NULL)
         member_destroy(heap_pop(&reduction->members));
@@ -123,18 +123,18 @@ void reduction_destroy(struct reduction *reduction) {
     mem_free(reduction);
 }
 
-void reduction_begin(struct reduction *reduction, struct buffer *out) {
+void group_by_begin(struct group_by *reduction, struct buffer *out) {
     rows_writer_init(&reduction->rows, out,
                      reduction->stage == REDUCE_MEMBERS ? reduction->column_count : 1);
 }
 
-static void queue_member(struct reduction *reduction, struct member *member) {
+static void queue_member(struct group_by *reduction, struct member *member) {
     if (member->reader.row != NULL) return heap_push(&reduction->members, member);
     reduction->has_met_damage |= member->reader.left > 0;
     member_destroy(member);
 }
 
-void reduction_add(struct reduction *reduction, struct rows rows, void *owned) {
+void group_by_add(struct group_by *reduction, struct rows rows, void *owned) {
     struct member *member = mem_alloc(sizeof(*member));
     member->owned = owned;
     rows_reader_init(&member->reader, rows, false);
@@ -142,11 +142,11 @@ void reduction_add(struct reduction *reduction, struct rows rows, void *owned) {
     queue_member(reduction, member);
 }
 
-static bool is_in_window(const struct reduction *reduction, const struct rows_reader *reader) {
+static bool is_in_window(const struct group_by *reduction, const struct rows_reader *reader) {
     return reader->row != NULL && reader->row->time - reduction->first < WINDOW;
 }
 
-static void read_window(struct reduction *reduction, struct rows_reader *reader) {
+static void read_window(struct group_by *reduction, struct rows_reader *reader) {
     static const double nothing[COLUMNS] = {[MIN] = INFINITY, [MAX] = -INFINITY};
     for (; is_in_window(reduction, reader); rows_reader_next(reader)) {
         uint64_t at = reader->row->time - reduction->first;
@@ -161,7 +161,7 @@ static void read_window(struct reduction *reduction, struct rows_reader *reader)
     }
 }
 
-static void write_window(struct reduction *reduction) {
+static void write_window(struct group_by *reduction) {
     for (; reduction->used != 0; reduction->used &= reduction->used - 1) {
         unsigned at = (unsigned)__builtin_ctzll(reduction->used);
         double *row = reduction->window[at];
@@ -170,7 +170,7 @@ static void write_window(struct reduction *reduction) {
     }
 }
 
-bool reduction_step(struct reduction *reduction) {
+bool group_by_step(struct group_by *reduction) {
     struct member *member = heap_pop(&reduction->members);
     if (member == NULL) {
         write_window(reduction);
@@ -186,10 +186,10 @@ bool reduction_step(struct reduction *reduction) {
     return false;
 }
 
-uint64_t reduction_row_count(const struct reduction *reduction) {
+uint64_t group_by_row_count(const struct group_by *reduction) {
     return reduction->rows.count;
 }
 
-bool reduction_has_met_damage(const struct reduction *reduction) {
+bool group_by_has_met_damage(const struct group_by *reduction) {
     return reduction->has_met_damage;
 }

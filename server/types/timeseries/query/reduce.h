@@ -11,21 +11,21 @@
 
 enum reduction_stage { REDUCE_MEMBERS, REDUCE_PARTIALS };
 
-struct reduction;
+struct group_by;
 
 /* The columns of a partial result. */
-uint32_t reduction_column_count(enum aggregator reducer);
+uint32_t group_by_column_count(enum aggregator reducer);
 
 /* One serves all groups of a command. */
-struct reduction *reduction_create(enum aggregator reducer, enum reduction_stage stage);
-void reduction_destroy(struct reduction *reduction); /* NULL is fine. */
+struct group_by *group_by_create(enum aggregator reducer, enum reduction_stage stage);
+void group_by_destroy(struct group_by *reduction); /* NULL is fine. */
 
 /* Begins a group, whose rows are appended to `out` from the first step on. */
-void reduction_begin(struct reduction *reduction, struct buffer *out);
+void group_by_begin(struct group_by *reduction, struct buffer *out);
 /* Before the first step. `owned` is freed when the rows have been read; it may be NULL. */
-void reduction_add(struct reduction *reduction, struct rows rows, void *owned);
+void group_by_add(struct group_by *reduction, struct rows rows, void *owned);
 /* True at the end of the group. */
-bool reduction_step(struct reduction *reduction);
+bool group_by_step(struct group_by *reduction);
 
-uint64_t reduction_row_count(const struct reduction *reduction);
-bool reduction_has_met_damage(const struct reduction *reduction);
+uint64_t group_by_row_count(const struct group_by *reduction);
+bool group_by_has_met_damage(const struct group_by *reduction);

@@ -13,7 +13,7 @@
 enum { WORDS_MAX = 64, SAMPLES = 100, ROWS_MAX = 200 };
 #define LABELS BYTES_LITERAL("\1k\1v")
 
-static uint64_t scan_samples(const struct query *query, struct buffer *out) {
+static uint64_t scan_samples(const struct series_query *query, struct buffer *out) {
     struct series_snapshot series = {0};
     for (uint64_t i = 0; i < SAMPLES; i++)
         samples_put(&series.samples, (struct sample){i * i * i, i % 9 == 0 ? NAN : (double)i / 4});
@@ -29,19 +29,19 @@ static uint64_t scan_samples(const struct query *query, struct buffer *out) {
     return count;
 }
 
-static void answer(const struct query *query, struct buffer *part) {
+static void answer(const struct series_query *query, struct buffer *part) {
     size_t offset = item_begin(part, BYTES_LITERAL("name"), LABELS);
     if (query->reducer == AGGREGATOR_NONE) return item_end(part, offset, scan_samples(query, part));
     struct buffer rows = {0};
     uint64_t count = scan_samples(query, &rows);
-    struct reduction *reduction = reduction_create(query->reducer, REDUCE_MEMBERS);
-    reduction_begin(reduction, part);
-    reduction_add(reduction, (struct rows){buffer_view(&rows), count, 1}, rows.data);
-    while (!reduction_step(reduction))
+    struct group_by *reduction = group_by_create(query->reducer, REDUCE_MEMBERS);
+    group_by_begin(reduction, part);
+    group_by_add(reduction, (struct rows){buffer_view(&rows), count, 1}, rows.data);
+    while (!group_by_step(reduction))
         continue;
-    ASSERT(reduction_row_count(reduction) == count);
+    ASSERT(group_by_row_count(reduction) == count);
     item_end(part, offset, count);
-    reduction_destroy(reduction);
+    group_by_destroy(reduction);
 }
 
 static void check_reply(struct bytes text) {
@@ -54,7 +54,7 @@ static void check_reply(struct bytes text) {
     reply_reader_destroy(reader);
 }
 
-static void run(const struct query *query, struct bytes damage) {
+static void run(const struct series_query *query, struct bytes damage) {
     struct buffer part = {0};
     struct buffer out = {0};
     struct reply_writer reply = {.out = &out, .resp = damage.len % 2 == 0 ? 2 : 3};
@@ -86,14 +86,14 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size) {
         begin = i + 1;
     }
     if (argc < 2) return 0;
-    struct query query;
-    query_init(&query, data[0] % (QUERY_LABELS + 1), data[0] > '5');
-    if (query_parse(&query, argv, argc) == NULL) {
+    struct series_query query;
+    series_query_init(&query, data[0] % (QUERY_LABELS + 1), data[0] > '5');
+    if (series_query_parse(&query, argv, argc) == NULL) {
         for (uint32_t i = 0; i < query.filter_count; i++)
             filter_passes(&query.filters[i], LABELS);
         query.range.limit = min_u64(query.range.limit, ROWS_MAX);
         run(&query, bytes_of(data + begin, size - begin));
     }
-    query_deinit(&query);
+    series_query_deinit(&query);
     return 0;
 }
