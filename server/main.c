@@ -34,6 +34,7 @@
 #include "server/replication/replication.h"
 #include "server/script/script.h"
 #include "server/search/catalog/catalog.h"
+#include "server/search/search.h"
 #include "server/sentinel/sentinel_node.h"
 #include "server/snapshot/snapshot.h"
 #include "server/standby/standby.h"
@@ -49,31 +50,19 @@ enum { STOP_GRACE_MS = 1000 };
 /* A server that holds data: alone, or as a node of a cluster. The modules are created in this
  * order, and dunlin.conf lists their options in it. */
 static const struct module *const data_node[] = {
-    &network_module,
-    &lifecycle_module,
-    &dispatch_module,
-    &acl_module,
-    &pubsub_module,
-    &upkeep_module,
-    &fanout_module,
-    &types_module,
-    &timeseries_module,
-    &script_module,
-    &snapshot_module,
-    &aof_module,
-    &replication_module,
-    &cluster_module,
-    &migration_module,
-    &standby_module,
-    &forward_module,
-    &catalog_module,
-    &observe_module,
-    &admin_module,
-    &http_module,
-    &stored_data_module,
-    &compression_module,
-    &no_sentinel_module,
-    NULL,
+    &network_module,     &lifecycle_module,
+    &dispatch_module,    &acl_module,
+    &pubsub_module,      &upkeep_module,
+    &fanout_module,      &types_module,
+    &timeseries_module,  &script_module,
+    &snapshot_module,    &aof_module,
+    &replication_module, &cluster_module,
+    &migration_module,   &standby_module,
+    &forward_module,     &catalog_module,
+    &search_module,      &observe_module,
+    &admin_module,       &http_module,
+    &stored_data_module, &compression_module,
+    &no_sentinel_module, NULL,
 };
 
 /* A sentinel, which watches other servers. It has the keyspace's modules only because dispatch
