@@ -15,14 +15,14 @@ static bool link_has_id(const void *item, const void *key) {
 }
 
 struct link *link_find(const struct bus *bus, uint64_t id) {
-    return index_find(&bus->gossip->links.by_id, link_hash(id), &id, link_has_id);
+    return node_index_find(&bus->gossip->links.by_id, link_hash(id), &id, link_has_id);
 }
 
 static struct link *link_create(struct bus *bus, uint64_t id) {
     struct link *link = mem_alloc_zero(sizeof(*link));
     link->id = id;
     link->created_ms = bus->now_ms;
-    index_add(&bus->gossip->links.by_id, link_hash(id), link);
+    node_index_add(&bus->gossip->links.by_id, link_hash(id), link);
     return link;
 }
 
@@ -121,7 +121,7 @@ void link_end(struct bus *bus, struct link *link, bool is_told) {
     }
     if (node != NULL && node->in_link == link) node->in_link = NULL;
     bus->gossip->links.stranger_count -= is_stranger(link);
-    index_remove(&bus->gossip->links.by_id, link_hash(link->id), link);
+    node_index_remove(&bus->gossip->links.by_id, link_hash(link->id), link);
     link->node = NULL;
     link->is_closed = true;
     /* The code that handles a packet of this link may still use it. */

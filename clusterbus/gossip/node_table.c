@@ -9,8 +9,8 @@
 
 /* ---- Pointers by hash ---- */
 
-void *index_find(const struct pointer_table *table, uint64_t hash, const void *key,
-                 bool (*matches)(const void *item, const void *key)) {
+void *node_index_find(const struct pointer_table *table, uint64_t hash, const void *key,
+                      bool (*matches)(const void *item, const void *key)) {
     if (table->cap == 0) return NULL;
     uint32_t mask = table->cap - 1;
     for (uint32_t i = (uint32_t)hash & mask; table->items[i] != NULL; i = (i + 1) & mask)
@@ -27,7 +27,7 @@ static void table_put(struct pointer_table *table, uint64_t hash, void *item) {
     table->items[i] = item;
 }
 
-void index_add(struct pointer_table *table, uint64_t hash, void *item) {
+void node_index_add(struct pointer_table *table, uint64_t hash, void *item) {
     if ((table->count + 1) * 2 > table->cap) {
         struct pointer_table bigger = {.cap = table->cap == 0 ? 16 : table->cap * 2};
         bigger.hashes = mem_alloc(bigger.cap * sizeof(*bigger.hashes));
@@ -43,7 +43,7 @@ void index_add(struct pointer_table *table, uint64_t hash, void *item) {
 }
 
 /* Later entries move up into the hole, so that no search stops too early. */
-void index_remove(struct pointer_table *table, uint64_t hash, const void *item) {
+void node_index_remove(struct pointer_table *table, uint64_t hash, const void *item) {
     uint32_t mask = table->cap - 1;
     uint32_t hole = (uint32_t)hash & mask;
     while (table->items[hole] != item) {
@@ -86,7 +86,7 @@ static bool node_has_id(const void *item, const void *key) {
 }
 
 struct node *node_find(const struct bus *bus, const struct node_id *id) {
-    return index_find(&bus->table->by_id, node_id_hash(id), id, node_has_id);
+    return node_index_find(&bus->table->by_id, node_id_hash(id), id, node_has_id);
 }
 
 static bool is_any_node(const void *item, const void *key) {
@@ -96,7 +96,7 @@ static bool is_any_node(const void *item, const void *key) {
 }
 
 struct node *node_find_by_hash(const struct bus *bus, uint64_t hash) {
-    return index_find(&bus->table->by_id, hash, NULL, is_any_node);
+    return node_index_find(&bus->table->by_id, hash, NULL, is_any_node);
 }
 
 struct node *node_of_member(const struct bus *bus, uint16_t member) {
@@ -137,7 +137,7 @@ struct node *node_create(struct bus *bus, const struct node_id *id, uint16_t fla
     node->member = take_member_number(bus, node);
     node->index = bus->table->count;
     bus->table->nodes[bus->table->count++] = node;
-    index_add(&bus->table->by_id, node_id_hash(&node->id), node);
+    node_index_add(&bus->table->by_id, node_id_hash(&node->id), node);
     node_changed(bus, node);
     return node;
 }
@@ -169,7 +169,7 @@ void node_remove(struct bus *bus, struct node *node) {
 
     slot_map_release(bus->slots, node->member);
     bus->table->by_member[node->member] = NULL;
-    index_remove(&bus->table->by_id, node_id_hash(&node->id), node);
+    node_index_remove(&bus->table->by_id, node_id_hash(&node->id), node);
     struct node *last = bus->table->nodes[--bus->table->count];
     bus->table->nodes[node->index] = last;
     last->index = node->index;
@@ -180,9 +180,9 @@ void node_remove(struct bus *bus, struct node *node) {
 
 void node_rename(struct bus *bus, struct node *node, const struct node_id *id) {
     node_changed(bus, node);
-    index_remove(&bus->table->by_id, node_id_hash(&node->id), node);
+    node_index_remove(&bus->table->by_id, node_id_hash(&node->id), node);
     node->id = *id;
-    index_add(&bus->table->by_id, node_id_hash(&node->id), node);
+    node_index_add(&bus->table->by_id, node_id_hash(&node->id), node);
     node_changed(bus, node);
 }
 

@@ -200,10 +200,10 @@ void blacklist_remove(struct bus *bus, const struct node_id *id);
 bool blacklist_has(struct bus *bus, const struct node_id *id);
 void blacklist_purge(struct bus *bus);
 
-void *index_find(const struct pointer_table *table, uint64_t hash, const void *key,
-                 bool (*matches)(const void *item, const void *key));
-void index_add(struct pointer_table *table, uint64_t hash, void *item);
-void index_remove(struct pointer_table *table, uint64_t hash, const void *item);
+void *node_index_find(const struct pointer_table *table, uint64_t hash, const void *key,
+                      bool (*matches)(const void *item, const void *key));
+void node_index_add(struct pointer_table *table, uint64_t hash, void *item);
+void node_index_remove(struct pointer_table *table, uint64_t hash, const void *item);
 void index_deinit(struct pointer_table *table);
 
 /* The reporter has sent gossip since, and does not suspect the node any more. */
