@@ -107,7 +107,7 @@ static void apply(struct live_index *index, const struct change *change) {
         mem_free((void *)change->key.data);
         break;
     case CHANGE_OLD_VALUE:
-        old_value_unref(change->old_value);
+        kept_value_unref(change->old_value);
         mem_free((void *)change->key.data);
         return;
     case CHANGE_LINK:
@@ -157,7 +157,7 @@ static void tell_snapshots(struct live_index *index, const struct change *change
     bool is_put = change->kind == CHANGE_PUT;
     struct bytes key = is_put ? index_document_key(change->document) : change->key;
     for (struct index_snapshot *each = index->admitted; each != NULL; each = each->next) {
-        old_values_add(&each->old_values, key, is_put ? NULL : change->old_value);
+        changed_keys_add(&each->changed_keys, key, is_put ? NULL : change->old_value);
         atomic_store(&each->has_changes, true);
     }
 }
@@ -231,7 +231,7 @@ static void unlink_snapshot(struct index_snapshot **list, const struct index_sna
 bool index_snapshot_open(struct index_snapshot *snapshot, struct live_index *index,
                          uint64_t until_us) {
     *snapshot = (struct index_snapshot){.index = index,
-                                        .old_values.hasher = databases_hasher(index->databases)};
+                                        .changed_keys.hasher = databases_hasher(index->databases)};
     lock(index);
     snapshot->next = index->waiting;
     index->waiting = snapshot;
@@ -268,7 +268,7 @@ enum key_history index_snapshot_find(struct index_snapshot *snapshot, struct byt
     // A writer of this key has published before it unlocked the slot.
     if (!atomic_load(&snapshot->has_changes)) return KEY_IS_UNCHANGED;
     lock(snapshot->index);
-    enum key_history history = old_values_find(&snapshot->old_values, key, out_record);
+    enum key_history history = changed_keys_find(&snapshot->changed_keys, key, out_record);
     unlock(snapshot->index);
     return history;
 }
@@ -278,7 +278,7 @@ void index_snapshot_close(struct index_snapshot *snapshot) {
     unlink_snapshot(&snapshot->index->admitted, snapshot);
     unlock(snapshot->index);
     index_snapshot_stop_reading(snapshot);
-    old_values_deinit(&snapshot->old_values);
+    changed_keys_deinit(&snapshot->changed_keys);
 }
 
 struct field_failures live_index_failures(struct live_index *index, size_t field) {

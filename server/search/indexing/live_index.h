@@ -11,8 +11,8 @@
 #include <pthread.h>
 
 #include "server/index/index.h"
+#include "server/search/indexing/changed_keys.h"
 #include "server/search/indexing/extractor.h"
-#include "server/search/indexing/old_values.h"
 
 struct scan;
 struct vector_plan;
@@ -33,7 +33,7 @@ struct change {
         struct index_document *document;
         struct {
             struct bytes key;
-            struct old_value *old_value;
+            struct kept_value *old_value;
         };
         struct {
             struct vector_index *vectors; /* Borrowed. */
@@ -49,7 +49,7 @@ struct index_snapshot {
     bool is_reading; /* The contents stand still for it. */
     uint64_t parked_writes;
     _Atomic bool has_changes;
-    struct old_values old_values;
+    struct changed_keys changed_keys;
 };
 
 enum { FAILURE_KEY_MAX = 256 };
@@ -127,7 +127,7 @@ MUST_USE bool index_snapshot_open(struct index_snapshot *snapshot, struct live_i
 /* Lets the contents change again. The last reader applies the queue. It may be called twice. */
 void index_snapshot_stop_reading(struct index_snapshot *snapshot);
 
-/* As old_values_find. The key's slot is locked. */
+/* As changed_keys_find. The key's slot is locked. */
 enum key_history index_snapshot_find(struct index_snapshot *snapshot, struct bytes key,
                                      const struct record **out_record);
 

@@ -1,8 +1,7 @@
-#include "server/search/indexing/prefix_map.h"
-
 #include <criterion/criterion.h>
 
 #include "server/base/rng.h"
+#include "server/search/indexing/prefix_map.h"
 
 enum { OWNERS = 20, PREFIXES = 60, TEXT_MAX = 6 };
 

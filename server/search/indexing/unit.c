@@ -71,7 +71,7 @@ void index_unit_keep(struct index_unit *unit, struct live_index *index, struct b
     struct change *change = add_change(unit, index);
     set_key(change, CHANGE_OLD_VALUE, key);
     change->is_write = true;
-    change->old_value = old_value_create(type, record);
+    change->old_value = kept_value_create(type, record);
     ledger_leave(account);
 }
 

@@ -158,7 +158,7 @@ static enum shard_outcome attempt(struct search_shard *shard, uint64_t wait_us,
     view_close(view);
     forget_attempt(shard);
     if (shard->status == VIEW_CONFLICT)
-        return after_conflict(shard, view->snapshot.old_values.has_overflowed);
+        return after_conflict(shard, view->snapshot.changed_keys.has_overflowed);
     if (shard->status != VIEW_OK)
         return shard->status == VIEW_DROPPED ? SHARD_DROPPED : SHARD_UNFINISHED;
     if (!is_answered) return SHARD_FAILED;

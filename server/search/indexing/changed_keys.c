@@ -1,4 +1,4 @@
-#include "server/search/indexing/old_values.h"
+#include "server/search/indexing/changed_keys.h"
 
 #include "server/base/ledger.h"
 #include "server/base/mem.h"
@@ -10,12 +10,12 @@ enum {
     SIZE_SAMPLES = 5,
 };
 
-struct old_value *old_value_create(const struct data_type *type, const struct record *record) {
+struct kept_value *kept_value_create(const struct data_type *type, const struct record *record) {
     size_t estimate = type->memory_used(record, SIZE_SAMPLES);
     if (estimate > UNASKED_BYTES && !pressure_fits(PRESSURE_RETAIN, estimate)) return NULL;
     // The copy may share parts with keys, so it is allocated and freed as data, and only moved.
     enum ledger_account account = ledger_enter(LEDGER_DATA);
-    struct old_value *value = mem_alloc(sizeof(*value));
+    struct kept_value *value = mem_alloc(sizeof(*value));
     value->references = 1;
     value->type = type;
     value->record = type->copy(record, BYTES_LITERAL(""));
@@ -25,7 +25,7 @@ struct old_value *old_value_create(const struct data_type *type, const struct re
     return value;
 }
 
-void old_value_unref(struct old_value *value) {
+void kept_value_unref(struct kept_value *value) {
     if (value == NULL || atomic_fetch_sub(&value->references, 1) > 1) return;
     enum ledger_account account = ledger_enter(LEDGER_DATA);
     ledger_move(LEDGER_CLIENTS, LEDGER_DATA, value->bytes);
@@ -35,27 +35,28 @@ void old_value_unref(struct old_value *value) {
     ledger_leave(account);
 }
 
-static uint64_t order_of(const struct old_values *values, struct bytes key) {
-    return values->hasher->order(values->hasher->state, key);
+static uint64_t order_of(const struct changed_keys *changed, struct bytes key) {
+    return changed->hasher->order(changed->hasher->state, key);
 }
 
-void old_values_add(struct old_values *values, struct bytes key, struct old_value *value) {
-    uint64_t order = order_of(values, key);
-    if (values->has_overflowed || table_find(&values->keys, key, order) != NULL) return;
+void changed_keys_add(struct changed_keys *changed, struct bytes key, struct kept_value *value) {
+    uint64_t order = order_of(changed, key);
+    if (changed->has_overflowed || table_find(&changed->keys, key, order) != NULL) return;
     enum ledger_account account = ledger_enter(LEDGER_CLIENTS);
     struct record *entry = record_create_pointer(&(struct record_spec){.key = key}, value);
-    table_insert_take(&values->keys, entry, order, values->hasher);
+    table_insert_take(&changed->keys, entry, order, changed->hasher);
     ledger_leave(account);
     if (value != NULL) atomic_fetch_add(&value->references, 1);
-    values->bytes += record_memory_used(entry) + (value != NULL ? value->bytes : 0);
-    values->has_overflowed = values->bytes > pressure_cap(SHARE_HEAVY_CLIENT, OLD_VALUES_BYTES_MAX);
+    changed->bytes += record_memory_used(entry) + (value != NULL ? value->bytes : 0);
+    changed->has_overflowed =
+        changed->bytes > pressure_cap(SHARE_HEAVY_CLIENT, OLD_VALUES_BYTES_MAX);
 }
 
-enum key_history old_values_find(const struct old_values *values, struct bytes key,
-                                 const struct record **out_record) {
-    const struct record *entry = table_find(&values->keys, key, order_of(values, key));
-    if (entry == NULL) return values->has_overflowed ? KEY_LACKS_OLD_VALUE : KEY_IS_UNCHANGED;
-    const struct old_value *value = record_pointer(entry);
+enum key_history changed_keys_find(const struct changed_keys *changed, struct bytes key,
+                                   const struct record **out_record) {
+    const struct record *entry = table_find(&changed->keys, key, order_of(changed, key));
+    if (entry == NULL) return changed->has_overflowed ? KEY_LACKS_OLD_VALUE : KEY_IS_UNCHANGED;
+    const struct kept_value *value = record_pointer(entry);
     if (value == NULL) return KEY_LACKS_OLD_VALUE;
     *out_record = value->record;
     return KEY_HAS_OLD_VALUE;
@@ -63,14 +64,14 @@ enum key_history old_values_find(const struct old_values *values, struct bytes k
 
 static void free_entry(void *arg, struct record *entry) {
     (void)arg;
-    old_value_unref(record_pointer(entry));
+    kept_value_unref(record_pointer(entry));
     record_free(entry);
 }
 
-void old_values_deinit(struct old_values *values) {
-    if (values->keys.count == 0) return;
+void changed_keys_deinit(struct changed_keys *changed) {
+    if (changed->keys.count == 0) return;
     enum ledger_account account = ledger_enter(LEDGER_CLIENTS);
-    table_walk(&values->keys, 0, 0, values->hasher, free_entry, NULL);
-    table_deinit(&values->keys);
+    table_walk(&changed->keys, 0, 0, changed->hasher, free_entry, NULL);
+    table_deinit(&changed->keys);
     ledger_leave(account);
 }

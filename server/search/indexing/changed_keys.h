@@ -8,7 +8,7 @@
 #include "server/structs/table.h"
 
 /* A copy of a record, which snapshots share. */
-struct old_value {
+struct kept_value {
     _Atomic uint32_t references;
     const struct data_type *type;
     struct record *record;
@@ -16,11 +16,11 @@ struct old_value {
 };
 
 /* NULL if the copy is too large to keep. The record's slot is locked. */
-struct old_value *old_value_create(const struct data_type *type, const struct record *record);
-void old_value_unref(struct old_value *value); /* NULL is fine. */
+struct kept_value *kept_value_create(const struct data_type *type, const struct record *record);
+void kept_value_unref(struct kept_value *value); /* NULL is fine. */
 
 /* All zero but the hasher: empty. It has no lock. */
-struct old_values {
+struct changed_keys {
     const struct table_hasher *hasher;
     struct table keys;
     size_t bytes;
@@ -28,12 +28,12 @@ struct old_values {
 };
 
 /* Notes that the key has changed, unless that is known. `value` is NULL if no copy was made. */
-void old_values_add(struct old_values *values, struct bytes key, struct old_value *value);
+void changed_keys_add(struct changed_keys *changed, struct bytes key, struct kept_value *value);
 
 enum key_history { KEY_IS_UNCHANGED, KEY_HAS_OLD_VALUE, KEY_LACKS_OLD_VALUE };
 
-/* Sets `*out_record` for KEY_HAS_OLD_VALUE. It is valid until old_values_deinit. */
-enum key_history old_values_find(const struct old_values *values, struct bytes key,
-                                 const struct record **out_record);
+/* Sets `*out_record` for KEY_HAS_OLD_VALUE. It is valid until changed_keys_deinit. */
+enum key_history changed_keys_find(const struct changed_keys *changed, struct bytes key,
+                                   const struct record **out_record);
 
-void old_values_deinit(struct old_values *values);
+void changed_keys_deinit(struct changed_keys *changed);
