@@ -15,14 +15,14 @@ static bool link_has_id(const void *item, const void *key) {
 }
 
 struct link *link_find(const struct bus *bus, uint64_t id) {
-    return node_index_find(&bus->gossip->links.by_id, link_hash(id), &id, link_has_id);
+    return pointer_table_find(&bus->gossip->links.by_id, link_hash(id), &id, link_has_id);
 }
 
 static struct link *link_create(struct bus *bus, uint64_t id) {
     struct link *link = mem_alloc_zero(sizeof(*link));
     link->id = id;
     link->created_ms = bus->now_ms;
-    node_index_add(&bus->gossip->links.by_id, link_hash(id), link);
+    pointer_table_add(&bus->gossip->links.by_id, link_hash(id), link);
     return link;
 }
 
@@ -121,7 +121,7 @@ void link_end(struct bus *bus, struct link *link, bool is_told) {
     }
     if (node != NULL && node->in_link == link) node->in_link = NULL;
     bus->gossip->links.stranger_count -= is_stranger(link);
-    node_index_remove(&bus->gossip->links.by_id, link_hash(link->id), link);
+    pointer_table_remove(&bus->gossip->links.by_id, link_hash(link->id), link);
     link->node = NULL;
     link->is_closed = true;
     /* The code that handles a packet of this link may still use it. */
@@ -162,7 +162,7 @@ void links_reap(struct bus *bus) {
 void links_destroy_all(struct bus *bus) {
     for (uint32_t i = 0; i < bus->gossip->links.by_id.cap; i++)
         mem_free(bus->gossip->links.by_id.items != NULL ? bus->gossip->links.by_id.items[i] : NULL);
-    index_deinit(&bus->gossip->links.by_id);
+    pointer_table_deinit(&bus->gossip->links.by_id);
     links_reap(bus);
     mem_free(bus->gossip->links.closed);
 }

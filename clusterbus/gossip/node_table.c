@@ -9,8 +9,8 @@
 
 /* ---- Pointers by hash ---- */
 
-void *node_index_find(const struct pointer_table *table, uint64_t hash, const void *key,
-                      bool (*matches)(const void *item, const void *key)) {
+void *pointer_table_find(const struct pointer_table *table, uint64_t hash, const void *key,
+                         bool (*matches)(const void *item, const void *key)) {
     if (table->cap == 0) return NULL;
     uint32_t mask = table->cap - 1;
     for (uint32_t i = (uint32_t)hash & mask; table->items[i] != NULL; i = (i + 1) & mask)
@@ -27,7 +27,7 @@ static void table_put(struct pointer_table *table, uint64_t hash, void *item) {
     table->items[i] = item;
 }
 
-void node_index_add(struct pointer_table *table, uint64_t hash, void *item) {
+void pointer_table_add(struct pointer_table *table, uint64_t hash, void *item) {
     if ((table->count + 1) * 2 > table->cap) {
         struct pointer_table bigger = {.cap = table->cap == 0 ? 16 : table->cap * 2};
         bigger.hashes = mem_alloc(bigger.cap * sizeof(*bigger.hashes));
@@ -35,7 +35,7 @@ void node_index_add(struct pointer_table *table, uint64_t hash, void *item) {
         for (uint32_t i = 0; i < table->cap; i++)
             if (table->items[i] != NULL) table_put(&bigger, table->hashes[i], table->items[i]);
         bigger.count = table->count;
-        index_deinit(table);
+        pointer_table_deinit(table);
         *table = bigger;
     }
     table_put(table, hash, item);
@@ -43,7 +43,7 @@ void node_index_add(struct pointer_table *table, uint64_t hash, void *item) {
 }
 
 /* Later entries move up into the hole, so that no search stops too early. */
-void node_index_remove(struct pointer_table *table, uint64_t hash, const void *item) {
+void pointer_table_remove(struct pointer_table *table, uint64_t hash, const void *item) {
     uint32_t mask = table->cap - 1;
     uint32_t hole = (uint32_t)hash & mask;
     while (table->items[hole] != item) {
@@ -61,7 +61,7 @@ void node_index_remove(struct pointer_table *table, uint64_t hash, const void *i
     table->count--;
 }
 
-void index_deinit(struct pointer_table *table) {
+void pointer_table_deinit(struct pointer_table *table) {
     mem_free(table->hashes);
     mem_free(table->items);
     *table = (struct pointer_table){0};
@@ -86,7 +86,7 @@ static bool node_has_id(const void *item, const void *key) {
 }
 
 struct node *node_find(const struct bus *bus, const struct node_id *id) {
-    return node_index_find(&bus->table->by_id, node_id_hash(id), id, node_has_id);
+    return pointer_table_find(&bus->table->by_id, node_id_hash(id), id, node_has_id);
 }
 
 static bool is_any_node(const void *item, const void *key) {
@@ -96,7 +96,7 @@ static bool is_any_node(const void *item, const void *key) {
 }
 
 struct node *node_find_by_hash(const struct bus *bus, uint64_t hash) {
-    return node_index_find(&bus->table->by_id, hash, NULL, is_any_node);
+    return pointer_table_find(&bus->table->by_id, hash, NULL, is_any_node);
 }
 
 struct node *node_of_member(const struct bus *bus, uint16_t member) {
@@ -137,7 +137,7 @@ struct node *node_create(struct bus *bus, const struct node_id *id, uint16_t fla
     node->member = take_member_number(bus, node);
     node->index = bus->table->count;
     bus->table->nodes[bus->table->count++] = node;
-    node_index_add(&bus->table->by_id, node_id_hash(&node->id), node);
+    pointer_table_add(&bus->table->by_id, node_id_hash(&node->id), node);
     node_changed(bus, node);
     return node;
 }
@@ -155,7 +155,7 @@ void node_destroy_all(struct bus *bus) {
         node_free(bus->table->nodes[i]);
     mem_free(bus->table->nodes);
     mem_free(bus->table->by_member);
-    index_deinit(&bus->table->by_id);
+    pointer_table_deinit(&bus->table->by_id);
 }
 
 void node_remove(struct bus *bus, struct node *node) {
@@ -169,7 +169,7 @@ void node_remove(struct bus *bus, struct node *node) {
 
     slot_map_release(bus->slots, node->member);
     bus->table->by_member[node->member] = NULL;
-    node_index_remove(&bus->table->by_id, node_id_hash(&node->id), node);
+    pointer_table_remove(&bus->table->by_id, node_id_hash(&node->id), node);
     struct node *last = bus->table->nodes[--bus->table->count];
     bus->table->nodes[node->index] = last;
     last->index = node->index;
@@ -180,9 +180,9 @@ void node_remove(struct bus *bus, struct node *node) {
 
 void node_rename(struct bus *bus, struct node *node, const struct node_id *id) {
     node_changed(bus, node);
-    node_index_remove(&bus->table->by_id, node_id_hash(&node->id), node);
+    pointer_table_remove(&bus->table->by_id, node_id_hash(&node->id), node);
     node->id = *id;
-    node_index_add(&bus->table->by_id, node_id_hash(&node->id), node);
+    pointer_table_add(&bus->table->by_id, node_id_hash(&node->id), node);
     node_changed(bus, node);
 }
 

@@ -200,11 +200,11 @@ void blacklist_remove(struct bus *bus, const struct node_id *id);
 bool blacklist_has(struct bus *bus, const struct node_id *id);
 void blacklist_purge(struct bus *bus);
 
-void *node_index_find(const struct pointer_table *table, uint64_t hash, const void *key,
-                      bool (*matches)(const void *item, const void *key));
-void node_index_add(struct pointer_table *table, uint64_t hash, void *item);
-void node_index_remove(struct pointer_table *table, uint64_t hash, const void *item);
-void index_deinit(struct pointer_table *table);
+void *pointer_table_find(const struct pointer_table *table, uint64_t hash, const void *key,
+                         bool (*matches)(const void *item, const void *key));
+void pointer_table_add(struct pointer_table *table, uint64_t hash, void *item);
+void pointer_table_remove(struct pointer_table *table, uint64_t hash, const void *item);
+void pointer_table_deinit(struct pointer_table *table);
 
 /* The reporter has sent gossip since, and does not suspect the node any more. */
 static inline bool report_is_withdrawn(const struct failure_report *report) {
