@@ -15,7 +15,7 @@ enum { BUILD_SLICE_US = 1000 };
 struct database_scan {
     struct database_scan *next;
     uint32_t db;
-    struct scan *scan;
+    struct key_scan *scan;
 };
 
 struct indexer {
@@ -124,7 +124,8 @@ void indexer_demand_old_values(struct indexer *indexer, struct live_index *index
 /* -- building -- */
 
 uint32_t indexer_slots_left(const struct live_index *index) {
-    return (uint32_t)min_u64(sub_or_zero(index->scan_end, scan_position(index->scan)), SLOT_COUNT);
+    return (uint32_t)min_u64(sub_or_zero(index->scan_end, key_scan_position(index->scan)),
+                             SLOT_COUNT);
 }
 
 bool indexer_has_room(void) {
@@ -158,7 +159,7 @@ bool indexer_build(struct indexer *indexer, const struct live_index *index, stru
     enum ledger_account account = ledger_enter(LEDGER_DATA);
     bool has_worked = false;
     while (indexer_slots_left(index) > 0 && indexer_has_room() &&
-           scan_step(index->scan, &visitor)) {
+           key_scan_step(index->scan, &visitor)) {
         has_worked = true;
         if (clock_monotonic_us() >= until_us || (turn != NULL && turn_should_yield(turn))) break;
     }
@@ -208,13 +209,13 @@ bool indexer_work(struct indexer *indexer, struct turn *turn) {
 
 /* -- the set of indexes -- */
 
-static struct scan *scan_of(struct indexer *indexer, uint32_t db) {
+static struct key_scan *scan_of(struct indexer *indexer, uint32_t db) {
     for (const struct database_scan *each = indexer->scans; each != NULL; each = each->next) {
         if (each->db == db) return each->scan;
     }
     struct database_scan *added = mem_alloc(sizeof(*added));
-    *added =
-        (struct database_scan){indexer->scans, db, scan_create(indexer->modules->databases, db)};
+    *added = (struct database_scan){indexer->scans, db,
+                                    key_scan_create(indexer->modules->databases, db)};
     indexer->scans = added;
     return added->scan;
 }
@@ -238,7 +239,7 @@ static struct live_index *index_for(const struct renewal *renewal, uint32_t db,
     struct live_index *index = live_index_create(indexer->modules->databases, db, schema);
     index->skips_old_keys = schema->skips_initial_scan && old == NULL && !renewal->is_load;
     index->scan = scan_of(indexer, db);
-    if (!index->skips_old_keys) index->scan_end = scan_extend(index->scan);
+    if (!index->skips_old_keys) index->scan_end = key_scan_extend(index->scan);
     return index;
 }
 
@@ -336,7 +337,7 @@ void indexer_destroy(struct indexer *indexer) {
     while (indexer->scans != NULL) {
         struct database_scan *first = indexer->scans;
         indexer->scans = first->next;
-        scan_destroy(first->scan);
+        key_scan_destroy(first->scan);
         mem_free(first);
     }
     index_unit_destroy(pthread_getspecific(indexer->unit_key));

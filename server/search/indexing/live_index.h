@@ -14,7 +14,7 @@
 #include "server/search/indexing/changed_keys.h"
 #include "server/search/indexing/extractor.h"
 
-struct scan;
+struct key_scan;
 struct vector_plan;
 
 enum change_kind {
@@ -70,7 +70,7 @@ struct live_index {
     struct extractor *extractor;
     bool has_graphs;
     bool skips_old_keys;
-    struct scan *scan; /* The index is built when this has reached `scan_end` (scan.h). */
+    struct key_scan *scan; /* The index is built when this has reached `scan_end` (scan.h). */
     uint64_t scan_end;
 
     bool is_dropped; /* It follows the keys no longer. Set while everything is parked. */

@@ -9,7 +9,7 @@ enum { STEP_BUCKETS = 2 }; /* About ten keys, whose analysis holds up the comman
 /* A step that is under way. Its thread has the slot, and does not park before the step's end. */
 struct step {
     struct step *next;
-    const struct scan *scan;
+    const struct key_scan *scan;
     const struct scan_visitor *visitor;
     uint64_t position;
     const struct keyspace *keyspace;
@@ -17,7 +17,7 @@ struct step {
     uint64_t to;
 };
 
-struct scan {
+struct key_scan {
     struct databases *databases;
     uint32_t db;
     _Atomic uint64_t finished;
@@ -29,26 +29,26 @@ struct scan {
     struct step *steps;
 };
 
-struct scan *scan_create(struct databases *databases, uint32_t db) {
-    struct scan *scan = mem_alloc_zero(sizeof(*scan));
+struct key_scan *key_scan_create(struct databases *databases, uint32_t db) {
+    struct key_scan *scan = mem_alloc_zero(sizeof(*scan));
     scan->databases = databases;
     scan->db = db;
     pthread_mutex_init(&scan->mutex, NULL);
     return scan;
 }
 
-void scan_destroy(struct scan *scan) {
+void key_scan_destroy(struct key_scan *scan) {
     pthread_mutex_destroy(&scan->mutex);
     mem_free(scan);
 }
 
-uint64_t scan_extend(struct scan *scan) {
+uint64_t key_scan_extend(struct key_scan *scan) {
     ASSERT_PARKED();
     scan->end = scan->position + SLOT_COUNT + (scan->place != 0);
     return scan->end;
 }
 
-uint64_t scan_position(const struct scan *scan) {
+uint64_t key_scan_position(const struct key_scan *scan) {
     return atomic_load(&scan->finished);
 }
 
@@ -56,7 +56,7 @@ static uint16_t slot_at(uint64_t position) {
     return (uint16_t)(position % SLOT_COUNT);
 }
 
-static bool has_step(struct scan *scan, uint64_t *out_position) {
+static bool has_step(struct key_scan *scan, uint64_t *out_position) {
     pthread_mutex_lock(&scan->mutex);
     *out_position = scan->position;
     bool is_under_way = scan->position < scan->end;
@@ -65,14 +65,14 @@ static bool has_step(struct scan *scan, uint64_t *out_position) {
 }
 
 /* Skips empty slots without locking them: the observer sees every key that is added meanwhile. */
-static void leave_slot(struct scan *scan, const struct keyspace *keyspace) {
+static void leave_slot(struct key_scan *scan, const struct keyspace *keyspace) {
     unsigned slot = slot_at(scan->position);
     unsigned next = slot + 1 < SLOT_COUNT ? keyspace_next_slot(keyspace, slot + 1) : SLOT_COUNT;
     scan->position = min_u64(scan->position + next - slot, scan->end);
 }
 
 /* False: another thread has finished the slot while this one waited for its lock. */
-static bool begin_step(struct scan *scan, struct step *step, const struct table *table) {
+static bool begin_step(struct key_scan *scan, struct step *step, const struct table *table) {
     pthread_mutex_lock(&scan->mutex);
     bool is_current = scan->position == step->position;
     if (is_current) {
@@ -86,7 +86,7 @@ static bool begin_step(struct scan *scan, struct step *step, const struct table 
     return is_current;
 }
 
-static void end_step(struct scan *scan, const struct step *ended) {
+static void end_step(struct key_scan *scan, const struct step *ended) {
     pthread_mutex_lock(&scan->mutex);
     struct step **link = &scan->steps;
     while (*link != ended)
@@ -106,7 +106,7 @@ static void visit_record(void *arg, struct record *record) {
     step->visitor->visit(step->visitor->arg, step->position, &key, record);
 }
 
-bool scan_step(struct scan *scan, const struct scan_visitor *visitor) {
+bool key_scan_step(struct key_scan *scan, const struct scan_visitor *visitor) {
     struct step step = {.scan = scan, .visitor = visitor};
     if (!has_step(scan, &step.position)) return false;
     uint16_t slot = slot_at(step.position);

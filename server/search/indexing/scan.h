@@ -7,16 +7,16 @@
 
 #include "server/keyspace/keyspace.h"
 
-struct scan;
+struct key_scan;
 
-struct scan *scan_create(struct databases *databases, uint32_t db);
-void scan_destroy(struct scan *scan);
+struct key_scan *key_scan_create(struct databases *databases, uint32_t db);
+void key_scan_destroy(struct key_scan *scan);
 
 /* Makes the scan go on for a whole lap, and returns the position of its end. Everything is parked. */
-uint64_t scan_extend(struct scan *scan);
+uint64_t key_scan_extend(struct key_scan *scan);
 
 /* All steps before this position have finished. Any thread. */
-uint64_t scan_position(const struct scan *scan);
+uint64_t key_scan_position(const struct key_scan *scan);
 
 /* The calls of a step, with one slot locked. `position` is that of the slot. */
 struct scan_visitor {
@@ -27,4 +27,4 @@ struct scan_visitor {
 
 /* Visits the next few keys. False: no step is left to begin. The caller holds its turn and no slot, or
  * has everything parked. */
-bool scan_step(struct scan *scan, const struct scan_visitor *visitor);
+bool key_scan_step(struct key_scan *scan, const struct scan_visitor *visitor);
