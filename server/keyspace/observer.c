@@ -55,6 +55,10 @@ void databases_observe(struct databases *databases, const struct keyspace_observ
     }
 }
 
+bool databases_observe_edits(const struct databases *databases) {
+    return databases->observers.edit_tags != 0;
+}
+
 void observers_inherit(struct databases *sibling, const struct databases *databases) {
     struct observers *observers = &sibling->observers;
     observers->count = databases->observers.count;

@@ -62,6 +62,9 @@ struct keyspace_observer {
  * Everything is parked, or the workers have not started. */
 void databases_observe(struct databases *databases, const struct keyspace_observer *observer);
 
+/* Whether an observer with `sees_edits` has any types. The turn is held. */
+bool databases_observe_edits(const struct databases *databases);
+
 /* The observer's state for a database; NULL: it has had no such key. This needs no slot. The pointer
  * is valid until the calling thread waits for a slot or ends its turn. */
 void *databases_derived(const struct databases *databases, unsigned db,

@@ -4,6 +4,7 @@
 #include "server/dispatch/execution/keys_internal.h"
 #include "server/dispatch/execution/linked_keys.h"
 #include "server/dispatch/replay/replay_internal.h"
+#include "server/keyspace/observer.h"
 #include "server/rdb/rdb_format.h"
 
 enum {
@@ -103,6 +104,10 @@ static bool find_keys(struct parser *parser, struct replay_command *command) {
 static bool follow_session(struct parser *parser, const struct command_request *request) {
     const char *name = request->entry->row->name;
     if (strcmp(name, parser->is_in_transaction ? "exec" : "multi") == 0) {
+        // A lane settles after each command, so a search would find half the transaction.
+        if (parser->replay->options.session->kind != SESSION_LOADER &&
+            databases_observe_edits(parser->replay->options.worker->dispatcher->databases))
+            return false;
         parser->is_in_transaction = !parser->is_in_transaction;
         return true;
     }

@@ -9,7 +9,7 @@ from resp import ReplyError
 from searching import DEBUG, as_dict, count, fill, found, info, meanwhile, metric, vector, verify
 
 SCHEMA = ('SCHEMA', 't', 'TEXT', 'g', 'TAG', 'n', 'NUMERIC')
-ENDLESS = '|'.join(f'(-@g:{{x{number}}} "common common" %%%nothing{number}%%%)' for number in range(5000))
+ENDLESS = '|'.join(f'(-@g:{{x{number}}} "common common")' for number in range(9000))
 
 
 @pytest.fixture(scope='module')
@@ -149,6 +149,18 @@ def test_a_query_sees_whole_transactions(node, client):
 
     with node.connect() as writer, meanwhile(move):
         assert any(check() for _ in range(5000)), 'no write has overtaken a query'
+
+
+def test_a_replica_shows_whole_transactions(lab):
+    primary, replica = lab.node({'repl-diskless-sync-delay': 0}), lab.node(workers=4)
+    replica.follow(primary)
+    primary.call('FT.CREATE', 'i', *SCHEMA)
+    fill(primary, 50)
+    primary.wait_replicated(replica)
+    keys = [f'd{number}' for number in range(50)]
+    rewrite = [['MULTI'], ['DEL', *keys], *(['HSET', key, 'n', 1] for key in keys), ['EXEC']]
+    with primary.connect() as writer, meanwhile(lambda: writer.call_all(rewrite * 4)):
+        assert {count(replica) for _ in range(300)} == {50}
 
 
 def test_expired_keys_and_fields_are_not_found_before_they_are_deleted(lab):

@@ -12,8 +12,8 @@ from recorded import data_path
 
 CORPUS = data_path('replies', 'search-8.8.0')
 FAMILIES = sorted(name.split('.')[0] for name in os.listdir(CORPUS))
-# A query inside a transaction can't ask other shards.
-ON_ONE_SHARD = set()
+# These rename keys across slots, or search inside a transaction.
+ON_ONE_SHARD = {('writes', 'keys')}
 
 
 def differences(port, families):
@@ -33,4 +33,5 @@ def test_one_server(lab, workers):
 def test_three_shards(lab, is_generated):
     port = forwarding_cluster(lab, 3, 0, {'cluster-node-timeout': 15000}).nodes[1].forwarding_port
     wrong = differences(port, [name for name in FAMILIES if name.endswith('-generated') == is_generated])
-    assert [each for each in wrong if (each['family'], each['case']) not in ON_ONE_SHARD] == []
+    unexpected = [each for each in wrong if (each['family'], each['case']) not in ON_ONE_SHARD]
+    assert not unexpected, '\n'.join(map(str, unexpected[:10]))
