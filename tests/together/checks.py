@@ -10,6 +10,7 @@ import tempfile
 import bank
 import contents
 import harness
+import indexes
 from actions import back_up, has_whole_aof
 from commands import TAGS
 from deployment import COMMON, cli, option, quoted, wait_for
@@ -69,7 +70,7 @@ class Checks:
 
     def peers_for(self, version):
         # Any version can hold them.
-        of_modules = {'vector sets', 'JSON and sketches', 'time series'} & set(self.plan.features)
+        of_modules = {'vector sets', 'JSON and sketches', 'time series', 'search'} & set(self.plan.features)
         return [peer for peer in PEERS if version in peer.rdb_versions and of_modules <= set(peer.features)]
 
     def load_dump(self, path):
@@ -144,6 +145,11 @@ class Checks:
         contents.assert_equal(data, contents.read(target), f'the backup {folder}')
         self.counts['backups'] += 1
 
+    def check_searches(self, data):
+        for database in range(self.plan.database_count if 'search' in self.plan.features else 0):
+            with self.deployment.ours[-1].connect(timeout=PATIENCE_S) as connection:
+                self.counts['indexes'] += indexes.assert_all_hashes_are_found(connection, database, data)
+
     def check_nothing_lost(self, acknowledged):
         contents.assert_equal(self.untouched, self.read_all(self.deployment.primaries, UNTOUCHED), 'what no client wrote')
         for tag in TAGS:
@@ -179,5 +185,6 @@ class Checks:
                         self.check_aof(node, data)
                 if is_last:
                     self.check_saved(primary, data)
+            self.check_searches(everything)
             if is_last:
                 self.check_backup(everything)

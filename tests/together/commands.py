@@ -56,6 +56,8 @@ def feature_of(command, words):
         return 'newer streams'
     if command.name in ('xadd', 'xtrim') and b'ACKED' in words:  # With gaps it is logged with that option.
         return 'newer streams'
+    if command.group == 'ft':
+        return 'search'
     if command.group in ('ts', 'timeseries'):
         return 'time series'
     if command.group in module_arguments.VALUES:
@@ -71,6 +73,8 @@ class Table:
             return {command.decode().replace('|', ' ') for command in connection.call('ACL', 'CAT', name)}
 
         left_out = LEFT_OUT.union(*map(category, LEFT_OUT_CATEGORIES))
+        # indexes.py makes and drops the indexes. A random FT.DROP would delete the banks.
+        left_out |= {name for name in category('search') if not name.startswith('ft.sug')}
         self.writes = category('write') - left_out
         self.groups = collections.defaultdict(list)
         self.others = []

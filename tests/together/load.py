@@ -7,6 +7,7 @@ import select
 import threading
 
 import bank
+import indexes
 from commands import TAGS, Batches
 from contents import pipeline
 from plan import PATIENCE_S
@@ -109,6 +110,12 @@ class Load:
         if node in self.deployment.ours and client.rng.random() < 0.5:
             client.send(node, exchange, lines)
 
+    def search(self, client):
+        tag, lines = indexes.batch(client.rng, self.plan.features)
+        shard = self.deployment.shard_of[tag]
+        client.send(client.rng.choice([shard[0], *shard]), exchange, [['SELECT', client.rng.randrange(self.plan.database_count)], *lines])
+        self.counts['searches'] += 1
+
     def transfer(self, client):
         tag = client.rng.choice(TAGS)
         if client.atomically(self.deployment.shard_of[tag][0], bank.transfer(client.rng, tag)):
@@ -129,6 +136,7 @@ class Load:
         rng, is_over = self.plan.random(f'sessions {phase}'), threading.Event()
         steps = [(self.write, rng.choice(SESSIONS)), (self.write, rng.choice(SESSIONS)), (self.transfer, []),
                  (self.write_to_replica, [['READONLY']]), (self.audit, [['READONLY']])]
+        steps += [(self.search, rng.choice(SESSIONS))] * ('search' in self.plan.features)
         with concurrent.futures.ThreadPoolExecutor(len(steps)) as pool:
             clients = [pool.submit(Client(self.deployment, self.plan.random(f'client {phase} {index}'), session).repeat,
                                    step, is_over) for index, (step, session) in enumerate(steps)]

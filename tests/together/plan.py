@@ -7,7 +7,7 @@ import harness
 
 # Data that needs a newer file format. Each round leaves some out, or every file would have the newest format.
 FEATURES = ('field expiry', 'field persist', 'newer streams', 'arrays', 'vector sets', 'JSON and sketches',
-            'time series')
+            'time series', 'search')
 # These select whole mechanisms, so every round draws them.
 ALWAYS_DRAWN = ('appendonly', 'aof-use-rdb-preamble', 'rdb-dialect', 'compress-values', 'compress-values-forced',
                 'maxmemory-policy', 'rdb-key-save-delay', 'repl-diskless-sync-delay', 'busy-reply-threshold')

@@ -50,6 +50,8 @@ VALUES = {
     'repl-diskless-sync-delay': [0],
     'commandlog-request-larger-than': [-1, 0, 3, 1048, 65536, 1 << 20, 8 << 20],
     'commandlog-reply-larger-than': [-1, 0, 3, 1048, 65536, 1 << 20, 8 << 20],
+    'search-max-search-results': [10 ** 6, 10 ** 7],
+    'search-default-scorer': ['BM25STD', 'BM25STD.NORM', 'TFIDF', 'DISMAX'],
     'tcp-backlog': [128, 4096],
     'repl-backlog-size': [1, 2, 5, 10485, '640kb', '10mb', '80mb'],
     'snapshot-buffer-limit': [0, 1, 4, 268435, '16mb', '256mb', '2gb'],
