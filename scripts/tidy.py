@@ -216,6 +216,7 @@ WRITABLE = {
 WITHOUT_CIRCLES = (
     'clusterbus/raft',
     'clusterbus/topology',
+    'server/fanout',
     'server/cluster server/migration',  # Checked together.
     'server/command',
     'server/dispatch',

@@ -41,7 +41,8 @@ struct fanout_worker {
     struct dispatch_worker *dispatch;
     struct job *jobs; /* A ring, which begins with the next one to look at. */
     uint32_t job_count;
-    bool is_due; /* jobs_run is running, or the timer is about to call it. */
+    uint32_t task_count; /* Also those whose job has not started. */
+    bool is_due;         /* jobs_run is running, or the timer is about to call it. */
 
     /* The host's. */
     struct loop_timer *timer;

@@ -107,8 +107,10 @@ static bool list_slot(struct task *task, uint16_t slot) {
     const struct keyspace *keyspace =
         databases_keyspace(fanout_of(task)->modules->databases, task->request.db, slot);
     struct listing listing = {task, (int64_t)clock_wall_ms()};
+    size_t listed_len = task->listed.len;
     table_walk(keyspace_table(keyspace, slot), 0, 0, keyspace_hasher(keyspace), list_key, &listing);
     dispatch_unlock_slots(worker);
+    if (task->listed.len == listed_len) slot_set_remove(&task->pending.scanned, slot);
     return task->listed.len <= LISTED_BYTES_MAX;
 }
 
@@ -146,7 +148,8 @@ static void begin(struct task *task, bool may_refer) {
 
 static bool is_disturbed(struct task *task) {
     return task->is_counting &&
-           !claim_check(&task->pending, fanout_of(task)->departures, clock_monotonic_us());
+           !claim_check(&task->pending, fanout_of(task)->host->view(task->job.worker),
+                        fanout_of(task)->departures, clock_monotonic_us());
 }
 
 /* -- steps -- */
@@ -253,6 +256,7 @@ static void destroy(struct job *job) {
     buffer_deinit(&task->readable);
     buffer_deinit(&task->listed);
     buffer_deinit(&task->error);
+    job->worker->task_count--;
     ledger_free(LEDGER_CLIENTS, task);
 }
 
@@ -279,7 +283,7 @@ static void take_request(struct task *task) {
     public->request = request->payload;
     public->db = task->session.db = request->db;
     public->resp = task->session.reply.resp = request->resp;
-    public->slots = &task->pending.claim.counted;
+    public->slots = &task->pending.scanned;
     public->skipped = string_list_sort(request->skipped, &public->skipped_count);
     task->deadline_ms =
         request->timeout_ms == 0 ? FANOUT_NEVER : clock_monotonic_ms() + request->timeout_ms;
@@ -293,6 +297,7 @@ static void take_request(struct task *task) {
 struct task *task_create_take(struct fanout_worker *worker, struct buffer *message) {
     struct task *task = ledger_alloc_zero(LEDGER_CLIENTS, sizeof(*task));
     task->job = (struct job){.worker = worker, .run = run, .destroy = destroy};
+    worker->task_count++;
     task->message = *message;
     *message = (struct buffer){0};
     ledger_charge_buffer(LEDGER_CLIENTS, &task->public.part);

@@ -15,6 +15,7 @@
 #include "server/dispatch/session/tracking.h"
 #include "server/dispatch/stats/key_usage.h"
 #include "server/dispatch/stats/slot_costs.h"
+#include "server/fanout/core/coverage.h"
 #include "server/fanout/moves.h"
 #include "server/keyspace/positions.h"
 #include "server/pubsub/pubsub.h"
@@ -156,15 +157,20 @@ void routes_take_former(struct cluster *cluster, struct applied_view former) {
     cluster_unlock(cluster);
 }
 
-/* A slot that leaves empty voids no query, or a reshard would starve long ones. A cancelled move does:
- * the slot may get keys that the query has not listed. */
-static bool voids_queries(const struct cluster *cluster, uint16_t slot, const struct route *route) {
+static void tell_fanout(const struct cluster *cluster, uint16_t slot, const struct route *route) {
     struct databases *databases = cluster->made_of.databases;
     const struct route *old = databases_slot(databases, slot)->route;
-    if (old == NULL || old == route) return false;
-    if (owner_of(route) == NULL || !route->owner->is_me)
-        return databases_slot_keys(databases, slot) > 0;
-    return old->migrating_to != NULL && old->migrating_to != route->migrating_to;
+    if (old == route) return;
+    const struct route_change change = {
+        .me = route_find_node(cluster, &cluster->applied.nodes[0].view.id),
+        .old_owner = owner_of(old),
+        .new_owner = owner_of(route),
+        .old_target = old == NULL ? NULL : old->migrating_to,
+        .new_target = route == NULL ? NULL : route->migrating_to,
+        .has_keys = databases_slot_keys(databases, slot) > 0,
+    };
+    if (route_change_is_departure(&change))
+        fanout_note_departure(cluster->made_of.modules->fanout, slot);
 }
 
 /* The lock is held. */
@@ -174,12 +180,10 @@ static void update_routes(struct cluster *cluster) {
         replace_former(cluster, (struct applied_view){0});
     if (!cluster->has_changed_slots && !cluster->has_changed_nodes) return;
     if (cluster->has_changed_nodes) refresh_nodes(cluster);
-    struct fanout *fanout = cluster->made_of.modules->fanout;
-    fanout_note_routes(fanout);
+    fanout_note_routes(cluster->made_of.modules->fanout);
     SLOT_SET_FOR_EACH (slot, &cluster->changed_slots) {
         const struct route *route = make_route(cluster, (uint16_t)slot);
-        if (voids_queries(cluster, (uint16_t)slot, route))
-            fanout_note_departure(fanout, (uint16_t)slot);
+        tell_fanout(cluster, (uint16_t)slot, route);
         transfers_note_route(cluster, (uint16_t)slot, route);
         set_route(cluster, (uint16_t)slot, route);
     }

@@ -6,7 +6,7 @@
 #include "server/fanout/cluster/host_internal.h"
 #include "server/waiting/session_host.h"
 
-enum { PIECE_BYTES = 128 << 10, WORKER_JOBS_MAX = 16384 };
+enum { PIECE_BYTES = 128 << 10, WORKER_TASKS_MAX = 4096 };
 
 static void push(struct session *link, int64_t id, struct bytes bytes) {
     struct reply_writer writer = session_push(link);
@@ -14,6 +14,13 @@ static void push(struct session *link, int64_t id, struct bytes bytes) {
     reply_push(&writer, 2);
     reply_integer(&writer, id);
     reply_bulk(&writer, bytes);
+}
+
+static void push_answer(struct session *link, int64_t id, const struct task_answer *answer) {
+    struct buffer message = {.account = LEDGER_CLIENTS};
+    task_answer_encode(answer, &message);
+    push(link, id, buffer_view(&message));
+    buffer_deinit(&message);
 }
 
 static struct session_host *host_of(const struct task *task) {
@@ -35,11 +42,8 @@ static bool deliver_answer(struct task *task) {
     struct session *link = session_host_find(host_of(task), task->remote.session_id);
     if (link == NULL) return false; // It was closed while a write waited to stop the world.
     const struct task_answer answer = task_answer_view(task);
-    struct buffer message = {.account = LEDGER_CLIENTS};
-    task_answer_encode(&answer, &message);
     task_pass_needs(task, link);
-    push(link, task->remote.id, buffer_view(&message));
-    buffer_deinit(&message);
+    push_answer(link, task->remote.id, &answer);
     task->deliver = deliver_piece;
     return deliver_piece(task);
 }
@@ -47,15 +51,20 @@ static bool deliver_answer(struct task *task) {
 static void admit(struct task *task) {
     struct fanout_worker *worker = task->job.worker;
     // Another node may have had this address when the entry connected.
-    if (!node_id_equal(&task->request.assignment.node, &view_of(worker)->me) ||
-        worker->job_count >= WORKER_JOBS_MAX) {
+    if (!node_id_equal(&task->request.assignment.node, &view_of(worker)->me)) {
         task_end(task, TASK_DECLINED, NULL);
     } else {
         rights_apply(task);
     }
 }
 
+static void decline(struct command_context *context, int64_t id) {
+    push_answer(context->session, id, &(struct task_answer){.status = TASK_DECLINED});
+    reply_ok(context->reply);
+}
+
 static void begin_task(struct command_context *context, int64_t id) {
+    if (fanout_worker_of(context)->task_count >= WORKER_TASKS_MAX) return decline(context, id);
     if (!command_room_require(context, 2 * context->argv[3].len)) return;
     struct buffer message = {.account = LEDGER_CLIENTS};
     buffer_append_bytes(&message, context->argv[3]);

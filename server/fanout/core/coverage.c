@@ -55,6 +55,19 @@ void departures_note(struct departures *departures, uint32_t slot, uint64_t now_
     departures->count++;
 }
 
+bool route_change_is_departure(const struct route_change *change) {
+    // A slot that comes back, or whose move is cancelled, may get keys that a running task has not listed.
+    if (change->new_owner == change->me)
+        return change->old_owner != change->me ||
+               (change->old_target != NULL && change->new_target != change->old_target);
+    // The end of an empty slot's move voids no task, or a reshard would starve the long ones.
+    if (change->old_owner == change->me &&
+        (change->old_target == NULL || change->old_target == change->new_owner))
+        return change->has_keys;
+    // A slot that has come back to a former owner would make that node's outdated referral look valid.
+    return change->has_keys || change->new_owner != change->old_owner;
+}
+
 static uint64_t last_departure_us(const struct departures *departures,
                                   const struct slot_set *slots) {
     uint64_t last_us = departures->all_us;
@@ -84,19 +97,33 @@ void claim_begin(struct pending_claim *out, const struct coverage_view *view,
         slot_set_add_all(&claim->counted, &out->imported);
         claim->quiet_us = 0;
     }
+    out->scanned = claim->counted;
 }
 
-bool claim_check(struct pending_claim *pending, const struct departures *departures,
-                 uint64_t now_us) {
+/* A slot that has left may be on its way back, with keys that the task has not listed. */
+static bool has_lost_open_slot(const struct pending_claim *pending,
+                               const struct coverage_view *view) {
+    for (uint32_t i = 0; i < pending->claim.referrals.count; i++) {
+        const struct slot_set *own = slot_groups_find(&view->owners, &view->me);
+        struct slot_set open;
+        if (intersect(&pending->scanned, &pending->claim.referrals.items[i].slots, &open) &&
+            (own == NULL || !slot_set_contains(own, &open)))
+            return true;
+    }
+    return false;
+}
+
+bool claim_check(struct pending_claim *pending, const struct coverage_view *view,
+                 const struct departures *departures, uint64_t now_us) {
     struct claim *claim = &pending->claim;
     if (claim->quiet_us != UINT64_MAX)
         claim->quiet_us = sub_or_zero(now_us, last_departure_us(departures, &pending->imported));
     uint64_t count = departures->count;
     if (count != pending->departure_count &&
-        last_departure_us(departures, &claim->counted) >= pending->began_us)
+        last_departure_us(departures, &pending->scanned) >= pending->began_us)
         return false;
     pending->departure_count = count;
-    return true;
+    return !has_lost_open_slot(pending, view);
 }
 
 /* -- at the entry -- */

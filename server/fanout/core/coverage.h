@@ -62,10 +62,24 @@ struct departures *departures_create(bool has_slots, uint64_t now_us);
 /* Before the keys are deleted. HASH_SLOT_COUNT stands for all slots. */
 void departures_note(struct departures *departures, uint32_t slot, uint64_t now_us);
 
+/* A node's view of a slot changes. The pointers are only compared; NULL stands for no node. */
+struct route_change {
+    const void *me;
+    const void *old_owner, *new_owner;
+    const void *old_target, *new_target; /* Of MIGRATE, from this node. */
+    bool has_keys;
+};
+
+/* Whether the change must be noted as a departure. */
+bool route_change_is_departure(const struct route_change *change);
+
 /* A claim whose task is still running. */
 struct pending_claim {
     struct claim claim;
     struct slot_set imported; /* The counted slots that this node does not own. */
+    /* The slots that the task looks at. The caller takes out each referred one in which it lists no
+     * key, so that its move can end without voiding the task. */
+    struct slot_set scanned;
     uint64_t began_us;
     uint64_t departure_count;
 };
@@ -76,8 +90,8 @@ void claim_begin(struct pending_claim *out, const struct coverage_view *view,
                  const struct assignment *assignment, const struct departures *departures,
                  uint64_t now_us);
 /* Brings `quiet_us` up to date. False: keys have left, and the part is void (invariant 3). */
-MUST_USE bool claim_check(struct pending_claim *pending, const struct departures *departures,
-                          uint64_t now_us);
+MUST_USE bool claim_check(struct pending_claim *pending, const struct coverage_view *view,
+                          const struct departures *departures, uint64_t now_us);
 
 /* -- at the entry -- */
 
