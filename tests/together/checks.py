@@ -169,6 +169,8 @@ class Checks:
     def check_all(self, acknowledged, is_last):
         self.deployment.wait_healthy()
         self.check_dumps()
+        for node in self.deployment.ours:
+            assert node.call('DEBUG', 'VERIFY-INDEXES') == b'OK'
         with self.without_eviction():
             if not self.plan.may_lose_keys:
                 self.check_nothing_lost(acknowledged)
