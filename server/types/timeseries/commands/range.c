@@ -27,7 +27,7 @@ enum job_phase { JOB_SCANS, JOB_COUNTS, JOB_IS_READY, JOB_REPLIES, JOB_IS_DONE }
 struct range_job {
     struct series_query query; /* Only its kind and range outlive the handler. */
     enum job_phase phase;
-    struct scan *scan;
+    struct range_scan *scan;
     struct input *scanned;
     uint64_t row_count; /* Of the reply; then those that are left to write. */
     uint32_t column_count;
@@ -89,11 +89,11 @@ static bool join_row(struct range_job *job, struct reply_writer *reply) {
 
 static void begin_scan(struct range_job *job, struct input *input) {
     job->scanned = input;
-    scan_begin(job->scan, &input->snapshot, &input->aggregators, &input->rows);
+    range_scan_begin(job->scan, &input->snapshot, &input->aggregators, &input->rows);
 }
 
 static void step_scan(struct range_job *job, struct reply_writer *reply) {
-    enum scan_phase phase = scan_step(job->scan);
+    enum scan_phase phase = range_scan_step(job->scan);
     if (phase == SCAN_TOO_LONG) {
         reply_error(reply, SCAN_FILLED_ERROR);
         job->phase = JOB_IS_DONE;
@@ -148,7 +148,7 @@ static enum fanout_progress continue_job(struct fanout_call *call,
 static void run_job(struct range_job *job, struct command_context *context) {
     bool may_pause = !context->in_transaction && context->waiter == NULL &&
                      context->session->kind == SESSION_NORMAL;
-    job->scan = scan_create(&job->query.range);
+    job->scan = range_scan_create(&job->query.range);
     begin_scan(job, job->inputs);
     for (uint64_t rounds = 0; job->phase != JOB_IS_DONE; rounds += job->phase == JOB_SCANS) {
         if (may_pause && job->phase <= JOB_IS_READY &&

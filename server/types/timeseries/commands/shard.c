@@ -36,7 +36,7 @@ struct shard_query {
     struct heap matches;
     struct match *current;
     struct series_snapshot snapshot;
-    struct scan *scan;
+    struct range_scan *scan;
     size_t item_offset;         /* In the part: of the last item, */
     size_t rows_offset;         /* and of its rows. */
     struct group_by *reduction; /* NULL without GROUPBY. */
@@ -207,7 +207,7 @@ static void read_series(struct shard_query *shard, const struct fetched *fetched
     if (query->kind == QUERY_NEWEST) write_newest(shard, fetched);
     if (query->kind != QUERY_RANGES) return;
     shard->snapshot = series_snapshot(fetched->series, fetched->latest);
-    scan_begin(shard->scan, &shard->snapshot, &query->aggregators, out);
+    range_scan_begin(shard->scan, &shard->snapshot, &query->aggregators, out);
     shard->phase = PHASE_SCAN;
 }
 
@@ -245,7 +245,7 @@ static void add_member(struct shard_query *shard) {
 }
 
 static enum verdict step_scan(struct shard_query *shard, const struct command_context *context) {
-    enum scan_phase phase = scan_step(shard->scan);
+    enum scan_phase phase = range_scan_step(shard->scan);
     if (phase < SCAN_DONE) return GOES_ON;
     if (phase == SCAN_TOO_LONG) {
         reply_error(context->reply, SCAN_FILLED_ERROR);
@@ -316,7 +316,7 @@ static const char *begin(struct fanout_task *task, const struct command_context 
                                           .filter_count = query->filter_count,
                                           .visit = add_match,
                                           .arg = shard};
-    shard->scan = scan_create(&query->range);
+    shard->scan = range_scan_create(&query->range);
     if (query->reducer != AGGREGATOR_NONE)
         shard->reduction = group_by_create(query->reducer, REDUCE_MEMBERS);
     return error;

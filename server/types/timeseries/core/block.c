@@ -170,12 +170,17 @@ struct unpacker {
     size_t bit;
 };
 
-static ALWAYS_INLINE uint64_t unpack(struct unpacker *from, const uint8_t *bytes) {
+/* The next `count` numbers, in the lowest bits. */
+static ALWAYS_INLINE uint64_t load(struct unpacker *from, const uint8_t *bytes, size_t count) {
     uint64_t word;
     memcpy(&word, bytes + from->bit / 8, sizeof(word));
     word >>= from->bit % 8;
-    from->bit += from->width;
-    return from->least + (word & from->mask);
+    from->bit += count * from->width;
+    return word;
+}
+
+static ALWAYS_INLINE uint64_t unpack(struct unpacker *from, const uint8_t *bytes) {
+    return from->least + (load(from, bytes, 1) & from->mask);
 }
 
 static bool unpacker_init(struct unpacker *out, struct bytes *in, unsigned width) {
@@ -196,6 +201,21 @@ static void unpack_samples(struct header header, struct unpacker times, struct u
         return;
     }
     double divisor = powers_of_ten[header.format];
+    // Regular times and slow values are narrow, so one load has eight of them.
+    for (; (times.width | values.width) <= WIDTH_UNALIGNED_MAX / 8 && end - out >= 8; out += 8) {
+        uint64_t word = load(&times, bytes, 8);
+#pragma GCC unroll 8
+        for (int i = 0; i < 8; i++, word >>= times.width) {
+            out[i].time = time;
+            time += times.least + (word & times.mask);
+        }
+        word = load(&values, bytes, 8);
+#pragma GCC unroll 8
+        for (int i = 0; i < 8; i++, word >>= values.width) {
+            out[i].value = (double)(int64_t)number / divisor;
+            number += values.least + (word & values.mask);
+        }
+    }
     for (; out < end; time += unpack(&times, bytes), number += unpack(&values, bytes))
         *out++ = (struct sample){time, (double)(int64_t)number / divisor};
 }

@@ -43,8 +43,7 @@ double aggregator_spread(enum aggregator aggregator, double squares, double coun
     return aggregator >= AGGREGATOR_VAR_P ? variance : sqrt(variance);
 }
 
-/* What the less common aggregators need of a run of numbers. */
-static void add_details(struct bucket *bucket, unsigned aggregators, const struct sample *run,
+void bucket_add_details(struct bucket *bucket, unsigned aggregators, const struct sample *run,
                         uint32_t count) {
     struct bucket sums = *bucket;
     for (uint32_t i = 0; (aggregators & AGGREGATORS_OF_EXTREMES) != 0 && i < count; i++) {
@@ -59,45 +58,6 @@ static void add_details(struct bucket *bucket, unsigned aggregators, const struc
     for (uint32_t i = 0; aggregator_is_in(AGGREGATOR_TWA, aggregators) && i < count; i++)
         sums.area += line_area(i == 0 ? sums.last : run[i - 1], run[i]);
     *bucket = sums;
-}
-
-/* As bucket_add, but stops at a NaN. The first sample is a number before `end`. */
-static uint32_t add_numbers(struct bucket *bucket, unsigned aggregators, const struct sample *run,
-                            uint32_t count, uint64_t end) {
-    if (bucket->count == 0) {
-        bucket->first = bucket->last = run[0];
-        bucket->min = bucket->max = run[0].value;
-        bucket->sum = bucket->scaled_sum = bucket->offsets = bucket->squares = bucket->area = 0;
-    }
-    double sum = bucket->sum;
-    double scaled_sum = bucket->scaled_sum;
-    uint32_t taken = 0;
-    do {
-        sum += run[taken].value;
-        scaled_sum += run[taken].value * OVERFLOW_SCALE;
-    } while (++taken < count && run[taken].time < end && !isnan(run[taken].value));
-    if ((aggregators & (AGGREGATORS_OF_EXTREMES | AGGREGATORS_OF_SPREAD | 1 << AGGREGATOR_TWA)) !=
-        0)
-        add_details(bucket, aggregators, run, taken);
-    bucket->sum = sum;
-    bucket->scaled_sum = scaled_sum;
-    bucket->count += taken;
-    bucket->last = run[taken - 1];
-    return taken;
-}
-
-uint32_t bucket_add(struct bucket *bucket, unsigned aggregators, const struct sample *run,
-                    uint32_t count, uint64_t end) {
-    uint32_t at = 0;
-    while (at < count && run[at].time < end) {
-        if (UNLIKELY(isnan(run[at].value))) {
-            bucket->nan_count++;
-            at++;
-        } else {
-            at += add_numbers(bucket, aggregators, run + at, count - at, end);
-        }
-    }
-    return at;
 }
 
 double bucket_result(const struct bucket *bucket, enum aggregator aggregator) {

@@ -117,9 +117,50 @@ static inline void bucket_clear(struct bucket *bucket) {
     bucket->count = bucket->nan_count = 0;
 }
 
-/* Adds the samples of the run that are before `end`, and returns how many these are. */
-uint32_t bucket_add(struct bucket *bucket, unsigned aggregators, const struct sample *run,
-                    uint32_t count, uint64_t end);
+/* What the less common aggregators need of a run of numbers. */
+void bucket_add_details(struct bucket *bucket, unsigned aggregators, const struct sample *run,
+                        uint32_t count);
+
+/* As bucket_add, but stops at a NaN. The first sample is a number before `end`. */
+static inline uint32_t bucket_add_numbers(struct bucket *bucket, unsigned aggregators,
+                                          const struct sample *run, uint32_t count, uint64_t end) {
+    if (bucket->count == 0) {
+        bucket->first = bucket->last = run[0];
+        bucket->min = bucket->max = run[0].value;
+        bucket->sum = bucket->scaled_sum = bucket->offsets = bucket->squares = bucket->area = 0;
+    }
+    double sum = bucket->sum;
+    double scaled_sum = bucket->scaled_sum;
+    uint32_t taken = 0;
+    do {
+        sum += run[taken].value;
+        scaled_sum += run[taken].value * OVERFLOW_SCALE;
+    } while (++taken < count && run[taken].time < end && !isnan(run[taken].value));
+    if ((aggregators & (AGGREGATORS_OF_EXTREMES | AGGREGATORS_OF_SPREAD | 1 << AGGREGATOR_TWA)) !=
+        0)
+        bucket_add_details(bucket, aggregators, run, taken);
+    bucket->sum = sum;
+    bucket->scaled_sum = scaled_sum;
+    bucket->count += taken;
+    bucket->last = run[taken - 1];
+    return taken;
+}
+
+/* Adds the samples of the run that are before `end`, and returns how many these are. A bucket may have
+ * only a few, so this is inline. */
+static inline uint32_t bucket_add(struct bucket *bucket, unsigned aggregators,
+                                  const struct sample *run, uint32_t count, uint64_t end) {
+    uint32_t at = 0;
+    while (at < count && run[at].time < end) {
+        if (UNLIKELY(isnan(run[at].value))) {
+            bucket->nan_count++;
+            at++;
+        } else {
+            at += bucket_add_numbers(bucket, aggregators, run + at, count - at, end);
+        }
+    }
+    return at;
+}
 
 /* For all aggregators but twa. */
 double bucket_result(const struct bucket *bucket, enum aggregator aggregator);

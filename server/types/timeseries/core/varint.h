@@ -26,7 +26,9 @@ static inline void varint_append_text(struct buffer *out, struct bytes text) {
 /* These two advance `in`. False: it ends too early. */
 static inline bool varint_take(struct bytes *in, uint64_t *out) {
     uint64_t number = 0;
-    for (size_t i = 0; i < in->len && i < VARINT_BYTES_MAX; i++) {
+#pragma GCC unroll 10
+    for (size_t i = 0; i < VARINT_BYTES_MAX; i++) {
+        if (i == in->len) break;
         number |= (uint64_t)(in->data[i] & 0x7f) << 7 * i;
         if (in->data[i] >= 0x80) continue;
         *in = bytes_from(*in, i + 1);

@@ -12,7 +12,7 @@ void rows_writer_init(struct rows_writer *writer, struct buffer *out, uint32_t c
     writer->seeks_decimals = false;
 }
 
-static void write_batch(const struct rows_writer *writer, uint32_t count) {
+void rows_writer_flush(const struct rows_writer *writer, uint32_t count) {
     struct buffer *out = writer->out;
     size_t begin = out->len;
     for (uint32_t i = 0; i < writer->column_count; i++) {
@@ -23,14 +23,9 @@ static void write_batch(const struct rows_writer *writer, uint32_t count) {
     buffer_append(out, &len, sizeof(len));
 }
 
-void rows_writer_add(struct rows_writer *writer, uint64_t position, const double *values) {
-    for (uint32_t i = 0; i < writer->column_count; i++)
-        writer->batch[i][writer->count % BLOCK_SAMPLES] = (struct sample){position, values[i]};
-    if (++writer->count % BLOCK_SAMPLES == 0) write_batch(writer, BLOCK_SAMPLES);
-}
-
 void rows_writer_finish(struct rows_writer *writer) {
-    if (writer->count % BLOCK_SAMPLES != 0) write_batch(writer, writer->count % BLOCK_SAMPLES);
+    if (writer->count % BLOCK_SAMPLES != 0)
+        rows_writer_flush(writer, writer->count % BLOCK_SAMPLES);
 }
 
 /* A group may have a million members of a few rows each, so a batch is no larger than it must be. */

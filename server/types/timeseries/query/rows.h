@@ -29,7 +29,16 @@ struct rows_writer {
 
 /* Appends to `out`. */
 void rows_writer_init(struct rows_writer *writer, struct buffer *out, uint32_t column_count);
-void rows_writer_add(struct rows_writer *writer, uint64_t position, const double *values);
+/* The slow half of the next function. */
+void rows_writer_flush(const struct rows_writer *writer, uint32_t count);
+
+static inline void rows_writer_add(struct rows_writer *writer, uint64_t position,
+                                   const double *values) {
+    for (uint32_t i = 0; i < writer->column_count; i++)
+        writer->batch[i][writer->count % BLOCK_SAMPLES] = (struct sample){position, values[i]};
+    if (++writer->count % BLOCK_SAMPLES == 0) rows_writer_flush(writer, BLOCK_SAMPLES);
+}
+
 void rows_writer_finish(struct rows_writer *writer);
 
 /* -- reading -- */

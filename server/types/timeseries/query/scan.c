@@ -12,7 +12,7 @@ struct series_snapshot series_snapshot(const struct series *series, const struct
 
 /* -- the samples that pass the filters -- */
 
-static void open_cursor(const struct scan *scan, struct samples_cursor *cursor, uint64_t from,
+static void open_cursor(const struct range_scan *scan, struct samples_cursor *cursor, uint64_t from,
                         uint64_t end) {
     const struct range *range = scan->range;
     from = max_u64(from, scan->series->horizon);
@@ -62,7 +62,7 @@ static bool find_number(const struct samples_cursor *cursor, struct sample *out)
 
 /* -- the phases before the rows; each step returns whether its phase is over -- */
 
-static bool is_needed(const struct scan *scan, enum scan_phase phase) {
+static bool is_needed(const struct range_scan *scan, enum scan_phase phase) {
     const struct range *range = scan->range;
     bool looks_outside = range->fills_gaps || aggregator_is_in(AGGREGATOR_TWA, scan->set);
     if (phase == SCAN_AFTER) return looks_outside;
@@ -71,7 +71,7 @@ static bool is_needed(const struct scan *scan, enum scan_phase phase) {
            (aggregator_is_in(AGGREGATOR_LAST, scan->set) && (scan->set & AGGREGATORS_OF_NAN) != 0);
 }
 
-static void enter(struct scan *scan, enum scan_phase phase) {
+static void enter(struct range_scan *scan, enum scan_phase phase) {
     while (!is_needed(scan, phase))
         phase++;
     scan->phase = phase;
@@ -84,13 +84,13 @@ static void enter(struct scan *scan, enum scan_phase phase) {
 }
 
 /* Begins `count` buckets before the end of the one that has `time`. */
-static void begin_before(struct scan *scan, uint64_t time, uint64_t count) {
+static void begin_before(struct range_scan *scan, uint64_t time, uint64_t count) {
     const struct range *range = scan->range;
     uint64_t index = sub_or_zero(grid_index(range->grid, time), count - 1);
     scan->begin = max_u64(range->from, grid_start(range->grid, index));
 }
 
-static bool seek_last_rows(struct scan *scan) {
+static bool seek_last_rows(struct range_scan *scan) {
     const struct range *range = scan->range;
     if (range->fills_gaps && !isnan(scan->after.value)) {
         begin_before(scan, range->to, range->limit);
@@ -111,7 +111,7 @@ static bool seek_last_rows(struct scan *scan) {
     return false;
 }
 
-static bool seek_before(struct scan *scan) {
+static bool seek_before(struct range_scan *scan) {
     const struct samples_cursor *cursor = &scan->cursor;
     if (!next_run(scan->range, &scan->cursor)) return true;
     bool is_found = find_number(cursor, &scan->before);
@@ -125,7 +125,7 @@ static bool seek_before(struct scan *scan) {
 /* -- rows -- */
 
 /* The cursor is at the first sample after the bucket, which is nearly always the number. */
-static struct sample number_from(struct scan *scan, uint64_t time) {
+static struct sample number_from(struct range_scan *scan, uint64_t time) {
     if (scan->next.time >= time || find_number(&scan->cursor, &scan->next)) return scan->next;
     struct samples_cursor ahead;
     scan->next = scan->after;
@@ -135,18 +135,25 @@ static struct sample number_from(struct scan *scan, uint64_t time) {
     return scan->next;
 }
 
-static double result_of(struct scan *scan, enum aggregator aggregator) {
+static double twa_of(struct range_scan *scan) {
     const struct range *range = scan->range;
-    if (aggregator == AGGREGATOR_LAST && scan->bucket.count == 0) return scan->before.value;
-    if (aggregator != AGGREGATOR_TWA) return bucket_result(&scan->bucket, aggregator);
     uint64_t end = grid_start(range->grid, scan->index + 1);
     return bucket_twa(&scan->bucket, scan->before, number_from(scan, end),
                       max_u64(grid_start(range->grid, scan->index), range->from),
                       min_u64(end, range->to));
 }
 
+static inline double result_of(struct range_scan *scan, enum aggregator aggregator) {
+    const struct bucket *bucket = &scan->bucket;
+    // The usual case needs no call.
+    if (aggregator == AGGREGATOR_AVG && bucket->count > 0 && isfinite(bucket->sum))
+        return bucket->sum / (double)(int64_t)bucket->count;
+    if (aggregator == AGGREGATOR_LAST && bucket->count == 0) return scan->before.value;
+    return aggregator == AGGREGATOR_TWA ? twa_of(scan) : bucket_result(bucket, aggregator);
+}
+
 /* Writes the bucket's row, if it has one, and moves to the next bucket. */
-static void close_bucket(struct scan *scan) {
+static ALWAYS_INLINE void close_bucket(struct range_scan *scan) {
     struct bucket *bucket = &scan->bucket;
     if ((bucket->count > 0 && aggregators_take(scan->set, 0)) ||
         (bucket->nan_count > 0 && aggregators_take(scan->set, NAN)) || scan->range->fills_gaps) {
@@ -160,12 +167,12 @@ static void close_bucket(struct scan *scan) {
     scan->index++;
 }
 
-static bool is_full(const struct scan *scan) {
+static bool is_full(const struct range_scan *scan) {
     return scan->rows.count == scan->range->limit;
 }
 
 /* Writes some of the empty buckets before the one with the index `end`. */
-static void fill_gap(struct scan *scan, uint64_t end) {
+static void fill_gap(struct range_scan *scan, uint64_t end) {
     uint64_t count = min_u64(end - scan->index, scan->range->limit - scan->rows.count);
     if (count > (SCAN_FILLED_MAX - scan->filled_count) / scan->aggregators.count) {
         scan->phase = SCAN_TOO_LONG;
@@ -177,11 +184,11 @@ static void fill_gap(struct scan *scan, uint64_t end) {
     }
 }
 
-static bool is_bucket_empty(const struct scan *scan) {
+static bool is_bucket_empty(const struct range_scan *scan) {
     return scan->bucket.count + scan->bucket.nan_count == 0;
 }
 
-static bool finish_buckets(struct scan *scan) {
+static bool finish_buckets(struct range_scan *scan) {
     if (!is_bucket_empty(scan)) close_bucket(scan);
     if (!scan->range->fills_gaps || !scan->has_bucket || isnan(scan->after.value)) return true;
     uint64_t end = grid_index(scan->range->grid, scan->range->to) + 1;
@@ -189,7 +196,7 @@ static bool finish_buckets(struct scan *scan) {
     return scan->index == end || is_full(scan);
 }
 
-static bool aggregate_run(struct scan *scan) {
+static bool aggregate_run(struct range_scan *scan) {
     struct samples_cursor *cursor = &scan->cursor;
     const struct grid grid = scan->range->grid;
     if (cursor->count == 0 && !next_run(scan->range, cursor)) return finish_buckets(scan);
@@ -213,7 +220,7 @@ static bool aggregate_run(struct scan *scan) {
     return is_full(scan);
 }
 
-static bool copy_run(struct scan *scan) {
+static bool copy_run(struct range_scan *scan) {
     struct samples_cursor *cursor = &scan->cursor;
     if (!next_run(scan->range, cursor)) return true;
     for (uint32_t i = 0; i < cursor->count && !is_full(scan); i++)
@@ -223,15 +230,15 @@ static bool copy_run(struct scan *scan) {
 
 /* -- the whole -- */
 
-struct scan *scan_create(const struct range *range) {
-    struct scan *scan = mem_alloc(sizeof(*scan));
+struct range_scan *range_scan_create(const struct range *range) {
+    struct range_scan *scan = mem_alloc(sizeof(*scan));
     scan->range = range;
     scan->filled_count = 0;
     return scan;
 }
 
-void scan_begin(struct scan *scan, const struct series_snapshot *series,
-                const struct aggregators *aggregators, struct buffer *out) {
+void range_scan_begin(struct range_scan *scan, const struct series_snapshot *series,
+                      const struct aggregators *aggregators, struct buffer *out) {
     scan->series = series;
     scan->aggregators = *aggregators;
     scan->set = 0;
@@ -247,7 +254,7 @@ void scan_begin(struct scan *scan, const struct series_snapshot *series,
     enter(scan, scan->range->from <= scan->range->to ? SCAN_AFTER : SCAN_DONE);
 }
 
-static bool run_phase(struct scan *scan) {
+static bool run_phase(struct range_scan *scan) {
     switch (scan->phase) {
     case SCAN_AFTER:
         return !next_run(scan->range, &scan->cursor) || find_number(&scan->cursor, &scan->after);
@@ -262,7 +269,7 @@ static bool run_phase(struct scan *scan) {
     }
 }
 
-enum scan_phase scan_step(struct scan *scan) {
+enum scan_phase range_scan_step(struct range_scan *scan) {
     if (run_phase(scan) && scan->phase < SCAN_DONE) enter(scan, scan->phase + 1);
     return scan->phase;
 }

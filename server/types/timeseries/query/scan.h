@@ -34,7 +34,7 @@ enum scan_phase {
 };
 
 /* Callers read only `rows.count`. In the three neighbours, the value NaN says that there is none. */
-struct scan {
+struct range_scan {
     const struct series_snapshot *series;
     const struct range *range;
     struct aggregators aggregators;
@@ -54,11 +54,11 @@ struct scan {
 };
 
 /* A scan is large, so one serves all series of a command. Free it with mem_free. */
-struct scan *scan_create(const struct range *range);
+struct range_scan *range_scan_create(const struct range *range);
 
 /* The rows are appended to `out`. */
-void scan_begin(struct scan *scan, const struct series_snapshot *series,
-                const struct aggregators *aggregators, struct buffer *out);
+void range_scan_begin(struct range_scan *scan, const struct series_snapshot *series,
+                      const struct aggregators *aggregators, struct buffer *out);
 
 /* Call it until it returns SCAN_DONE or SCAN_TOO_LONG. */
-enum scan_phase scan_step(struct scan *scan);
+enum scan_phase range_scan_step(struct range_scan *scan);

@@ -18,9 +18,9 @@ static uint64_t scan_samples(const struct series_query *query, struct buffer *ou
     for (uint64_t i = 0; i < SAMPLES; i++)
         samples_put(&series.samples, (struct sample){i * i * i, i % 9 == 0 ? NAN : (double)i / 4});
     samples_put(&series.samples, (struct sample){TIME_MAX, 1e308});
-    struct scan *scan = scan_create(&query->range);
-    scan_begin(scan, &series, &query->aggregators, out);
-    while (scan_step(scan) < SCAN_DONE)
+    struct range_scan *scan = range_scan_create(&query->range);
+    range_scan_begin(scan, &series, &query->aggregators, out);
+    while (range_scan_step(scan) < SCAN_DONE)
         continue;
     uint64_t count = scan->rows.count;
     ASSERT(count <= query->range.limit);
