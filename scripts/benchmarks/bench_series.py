@@ -1,7 +1,9 @@
 """`scripts/bench --only series`: memory and CPU time of time series, and how long a long query delays other clients."""
+import contextlib
+import multiprocessing
+import os
 import random
 import statistics
-import threading
 import time
 from collections.abc import Iterator
 
@@ -114,7 +116,6 @@ def measure_cpu(server: Server, scale: int) -> Rows:
 
 
 def drain(server: Server, line: str) -> None:
-    """Keeps nothing of the reply: copying it would delay the thread that measures."""
     with server.connect() as connection:
         connection.sendall(encode(line.split()) + encode(['PING']))
         end = b''
@@ -122,12 +123,26 @@ def drain(server: Server, line: str) -> None:
             end = end[-8:] + piece[-8:]
 
 
-def waits_beside(server: Server, line: str) -> list[float]:
+@contextlib.contextmanager
+def ahead_on(cpus: list[int]) -> Iterator[None]:
+    """The CPU time of a process that is running elsewhere advances only by ticks of some milliseconds."""
+    before = os.sched_getaffinity(0)
+    os.sched_setaffinity(0, cpus)
+    with contextlib.suppress(PermissionError):
+        os.sched_setscheduler(0, os.SCHED_FIFO, os.sched_param(1))
+    try:
+        yield
+    finally:
+        os.sched_setscheduler(0, os.SCHED_OTHER, os.sched_param(0))
+        os.sched_setaffinity(0, before)
+
+
+def waits_beside(bench: Bench, server: Server, line: str) -> list[float]:
     """In milliseconds: the query, the longest GET, and the most CPU time that the server used during one GET."""
-    query = threading.Thread(target=drain, args=(server, line))
+    query = multiprocessing.get_context('fork').Process(target=drain, args=(server, line))
     began, longest, busiest = time.monotonic(), 0.0, 0.0
-    with server.connect() as connection:
-        query.start()
+    query.start()
+    with server.connect() as connection, ahead_on(bench.server_cpus[:1]):
         while query.is_alive():
             sent, used = time.monotonic(), server.own_cpu_seconds()
             exchange(connection, encode(['GET', 'k']))
@@ -135,13 +150,13 @@ def waits_beside(server: Server, line: str) -> list[float]:
     return [seconds * 1000 for seconds in (time.monotonic() - began, longest, busiest)]
 
 
-def measure_waits(server: Server, count: int) -> Rows:
+def measure_waits(bench: Bench, server: Server, count: int) -> Rows:
     """One series of `count` times 10,000 samples, and `count` series of 10,000."""
     flush(server)
     cpu_seconds(server, [encode(['TS.CREATE', key(0), 'LABELS', 'job', 'node']), encode(['EVAL', FILL, 1, key(0), 0]),
                          *(encode(['COPY', key(0), key(n)]) for n in range(1, count)),
                          *(encode(['EVAL', FILL, 1, 'long', n * 10_000]) for n in range(count))])
-    return {name: [statistics.median(column) for column in zip(*(waits_beside(server, line) for _ in range(3)))]
+    return {name: [statistics.median(column) for column in zip(*(waits_beside(bench, server, line) for _ in range(3)))]
             for name, line in LONG_QUERIES.items()}
 
 
@@ -156,4 +171,4 @@ def measure(bench: Bench) -> tuple[dict[str, Rows], list[str]]:
         return {'bytes': shown(['bytes of used_memory', *KINDS], measure_memory(server, scale)),
                 'cpu_us': shown(['a request', 'CPU µs'], measure_cpu(server, scale)),
                 'waits_ms': shown([f'{scale ** 2 * 100_000:,} samples', 'ms', 'longest GET', 'its CPU ms'],
-                                  measure_waits(server, 10 * scale ** 2))}, []
+                                  measure_waits(bench, server, 10 * scale ** 2))}, []

@@ -207,6 +207,14 @@ def test_a_long_range_keeps_its_place_in_a_pipeline(client):
         rows[::-1], [[at, [value] * 2] for at, value in rows], rows, b'OK', b'QUEUED', [rows], 1]
 
 
+def test_a_result_of_a_megabyte_stays_whole(client):
+    send(client, 'TS.ADD s 0 -1 LABELS k v', 'TS.ADD s 9001 1')
+    options = '- + AGGREGATION %s 1 EMPTY' % ','.join(['twa'] * 16)
+    rows = send(client, 'TS.RANGE s ' + options)
+    assert rows == send(client, f'TS.MRANGE {options} FILTER k=v')[0][2]
+    assert [float(row[16]) for row in rows[:-1]] == pytest.approx([(2 * n + 1) / 9001 - 1 for n in range(9001)])
+
+
 def test_a_read_waits_for_a_missing_key_and_for_a_bucket(node, client):
     with node.connect() as reader:
         reader.send('TS.READ', 'd', '$', 'BLOCK', 0, 1)

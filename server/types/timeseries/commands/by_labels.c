@@ -8,12 +8,14 @@ struct label_call {
     struct series_query query;
     bool has_asked;
     struct item_merge *merge;
+    struct buffer larger; /* See series_make_room. */
 };
 
 static void release(void *state) {
     struct label_call *own = state;
     item_merge_destroy(own->merge);
     series_query_deinit(&own->query);
+    buffer_deinit(&own->larger);
     mem_free(own);
 }
 
@@ -36,9 +38,11 @@ static enum fanout_progress merge(struct fanout_call *call, struct command_conte
             item_merge_add(own->merge, call->parts[i].bytes);
     }
     do {
-        if (!item_merge_is_replying(own->merge) &&
-            !series_ask_room(context, item_merge_buffer(own->merge)))
-            return FANOUT_DONE;
+        struct buffer *growing = item_merge_growing_buffer(own->merge);
+        enum room_state room =
+            growing == NULL ? ROOM_IS_THERE : series_make_room(context, growing, &own->larger);
+        if (room == ROOM_IS_REFUSED) return FANOUT_DONE;
+        if (room == ROOM_IS_COMING) continue;
         for (int i = 0; i < SERIES_STEPS_A_ROUND; i++) {
             if (item_merge_step(own->merge, context->reply)) return FANOUT_DONE;
         }

@@ -54,15 +54,17 @@ static inline bool series_is_replayed(const struct command_context *context) {
     return context->is_from_primary || context->session->kind == SESSION_IMPORTER;
 }
 
-/* Before a few steps of a query that append to `buffer`, which may move. False after an error reply. */
-static inline bool series_ask_room(const struct command_context *context,
-                                   const struct buffer *buffer) {
-    size_t bytes = buffer->cap - buffer->len < COMMAND_ROOM_LONG_BYTES ? buffer->cap : 0;
-    return command_room_grow(bytes) || command_room_check(context);
-}
+/* -- room.c -- */
 
 /* A query looks at the clock and asks for memory once in so many steps. */
 enum { SERIES_STEPS_A_ROUND = 8 };
+
+enum room_state { ROOM_IS_THERE, ROOM_IS_COMING, ROOM_IS_REFUSED /* After an error reply. */ };
+
+/* Call it before each round of steps that append to `buffer`, until there is room. One realloc of
+ * megabytes would hold up other clients, so it copies them piece by piece to `larger`, which begins empty. */
+enum room_state series_make_room(const struct command_context *context, struct buffer *buffer,
+                                 struct buffer *larger);
 
 /* -- links.c: both ends of rules. The command's row must have found the linked keys -- */
 

@@ -29,7 +29,8 @@ struct range_job {
     enum job_phase phase;
     struct range_scan *scan;
     struct input *scanned;
-    uint64_t row_count; /* Of the reply; then those that are left to write. */
+    struct buffer larger; /* See series_make_room. */
+    uint64_t row_count;   /* Of the reply; then those that are left to write. */
     uint32_t column_count;
     uint32_t input_count;
     struct input inputs[];
@@ -43,6 +44,7 @@ static void job_destroy(void *state) {
         buffer_deinit(&input->rows);
     }
     series_query_deinit(&job->query);
+    buffer_deinit(&job->larger);
     mem_free(job->scan);
     mem_free(job);
 }
@@ -130,7 +132,9 @@ static void step_reply(struct range_job *job, struct reply_writer *reply) {
 static void run_round(struct range_job *job, const struct command_context *context) {
     if (job->phase >= JOB_IS_READY) return step_reply(job, context->reply);
     if (job->phase == JOB_COUNTS) return step_count(job);
-    if (!series_ask_room(context, &job->scanned->rows)) job->phase = JOB_IS_DONE;
+    enum room_state room = series_make_room(context, &job->scanned->rows, &job->larger);
+    if (room == ROOM_IS_REFUSED) job->phase = JOB_IS_DONE;
+    if (room != ROOM_IS_THERE) return;
     for (int i = 0; i < SERIES_STEPS_A_ROUND && job->phase == JOB_SCANS; i++)
         step_scan(job, context->reply);
 }

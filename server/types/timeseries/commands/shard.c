@@ -40,6 +40,7 @@ struct shard_query {
     size_t item_offset;         /* In the part: of the last item, */
     size_t rows_offset;         /* and of its rows. */
     struct group_by *reduction; /* NULL without GROUPBY. */
+    struct buffer larger;       /* See series_make_room. */
     struct buffer member_rows;
     struct buffer member_keys; /* Of the current group. */
     struct name_set listed;    /* TS.QUERYLABELS: the texts so far, */
@@ -237,7 +238,8 @@ static enum verdict step_fetch(struct shard_query *shard, struct command_context
 
 static void add_member(struct shard_query *shard) {
     struct buffer *rows = &shard->member_rows;
-    if (rows->len > 0) buffer_set_cap(rows, rows->len);
+    // Each block has reserved its largest size, which adds up over many short members.
+    if (rows->len > 0 && rows->len < BLOCK_BYTES_MAX) buffer_set_cap(rows, rows->len);
     group_by_add(shard->reduction, (struct rows){buffer_view(rows), shard->scan->rows.count, 1},
                  rows->data);
     *rows = (struct buffer){0};
@@ -322,7 +324,7 @@ static const char *begin(struct fanout_task *task, const struct command_context 
     return error;
 }
 
-static const struct buffer *growing_buffer(const struct shard_query *shard) {
+static struct buffer *growing_buffer(struct shard_query *shard) {
     if (shard->phase == PHASE_MATCH) return &shard->matches.items;
     return shard->reduction != NULL && shard->phase == PHASE_SCAN ? &shard->member_rows
                                                                   : &shard->task->part;
@@ -330,11 +332,14 @@ static const struct buffer *growing_buffer(const struct shard_query *shard) {
 
 static enum fanout_progress step(struct fanout_task *task, struct command_context *context) {
     if (task->state == NULL && series_refuse(context, begin(task, context))) return FANOUT_DONE;
+    struct shard_query *shard = task->state;
     enum verdict verdict = GOES_ON;
     do {
-        if (!series_ask_room(context, growing_buffer(task->state))) return FANOUT_DONE;
+        enum room_state room = series_make_room(context, growing_buffer(shard), &shard->larger);
+        if (room == ROOM_IS_REFUSED) return FANOUT_DONE;
+        if (room == ROOM_IS_COMING) continue;
         for (int i = 0; i < SERIES_STEPS_A_ROUND && verdict == GOES_ON; i++)
-            verdict = step_once(task->state, context);
+            verdict = step_once(shard, context);
     } while (verdict == GOES_ON && !fanout_should_yield(context));
     return verdict == HAS_ENDED     ? FANOUT_DONE
            : verdict == MUST_REPEAT ? FANOUT_DECLINED
@@ -352,6 +357,7 @@ static void release(void *state) {
     buffer_deinit(&shard->member_rows);
     buffer_deinit(&shard->member_keys);
     series_query_deinit(&shard->query);
+    buffer_deinit(&shard->larger);
     mem_free(shard->scan);
     mem_free(shard);
 }

@@ -273,10 +273,6 @@ bool item_merge_step(struct item_merge *merge, struct reply_writer *reply) {
     return merge->has_met_damage;
 }
 
-bool item_merge_is_replying(const struct item_merge *merge) {
-    return merge->phase == PHASE_REPLY;
-}
-
-const struct buffer *item_merge_buffer(const struct item_merge *merge) {
-    return &merge->groups;
+struct buffer *item_merge_growing_buffer(struct item_merge *merge) {
+    return merge->phase == PHASE_REPLY ? NULL : &merge->groups;
 }

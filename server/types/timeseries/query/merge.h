@@ -16,7 +16,6 @@ void item_merge_add(struct item_merge *merge, struct bytes part);
 /* True once the reply is complete. */
 bool item_merge_step(struct item_merge *merge, struct reply_writer *reply);
 
-/* Until the reply begins, the merge's memory grows with each step, and it can still become an error. */
-bool item_merge_is_replying(const struct item_merge *merge);
-/* The buffer that grows. */
-const struct buffer *item_merge_buffer(const struct item_merge *merge);
+/* The buffer that the next steps append to; the caller may enlarge it. NULL: the reply has begun, and
+ * can't become an error any more. */
+struct buffer *item_merge_growing_buffer(struct item_merge *merge);
