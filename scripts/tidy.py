@@ -130,6 +130,7 @@ PLACES = {
     'server/cluster/node.h': (('server/cluster', 'server/migration', 'server/standby'), 'others use server/cluster/cluster.h'),
     'liburing.h': (('server/net',), 'the ring of a worker'),
     'zstd.h': (('server/structs', 'server/compression'), 'others read through server/structs/compressed.h'),
+    'libstemmer.h': (('server/index/text',), 'others use analyzer_stem'),
     'zdict.h': (('server/compression',), 'it trains the dictionaries'),
     'liblzf/lzf.h': (('server/rdb',), 'a unit test compares the codec with it'),
 }

@@ -1,3 +1,5 @@
+#include <stdio.h>
+
 #include <criterion/criterion.h>
 
 #include "server/index/fixture.h"
@@ -139,6 +141,27 @@ Test(query, limits_are_errors) {
             expect((const char *)text.data, count == cases[i].most ? "" : cases[i].error);
             buffer_deinit(&text);
         }
+    }
+}
+
+Test(query, limits_of_one_part_are_errors) {
+    char text[300];
+    snprintf(text, sizeof(text), "w'%0256d'", 0);
+    expect(text, "");
+    snprintf(text, sizeof(text), "%%%0257d%%", 0);
+    expect(text, "A wildcard pattern or fuzzy word is longer than 256 bytes");
+    expect("*=>[KNN 1000001 @v $vector]",
+           "Invalid value (1000001) for `KNN`: expected an integer from 0 to 1000000");
+
+    char digits[QUERY_SYNONYMS_MAX + 2][8];
+    struct bytes words[ARRAY_COUNT(digits)];
+    for (unsigned i = 0; i < ARRAY_COUNT(digits); i++)
+        words[i] = bytes_of(digits[i], (size_t)snprintf(digits[i], sizeof(digits[i]), "%u", i));
+    for (size_t count = ARRAY_COUNT(words) - 1; count <= ARRAY_COUNT(words); count++) {
+        const struct schema *old = fixture.schema;
+        fixture.schema = schema_add_synonyms(old, words[0], words, count, &fixture.answer);
+        schema_unref(old);
+        expect("0", count < ARRAY_COUNT(words) ? "c" : "A word has more than 1024 synonyms");
     }
 }
 

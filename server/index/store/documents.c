@@ -81,7 +81,8 @@ static void write_item(struct documents *documents, struct document_row *row,
     size_t size =
         varint_size(head->key.len) + head->key.len + varint_size(body.len) + body.len + tail.len;
     row->entry.item = counted_resize(&documents->bytes, row->entry.item, old_size, size);
-    bytes_put(varint_put_bytes(varint_put_bytes(row->entry.item, head->key), body), tail);
+    memcpy(varint_put_bytes(varint_put_bytes(row->entry.item, head->key), body), tail.data,
+           tail.len);
 }
 
 void documents_store(struct documents *documents, uint32_t number,
