@@ -188,9 +188,11 @@ def test_series_and_queries_are_limited(client):
                      for words in (('TS.CREATE', n), ('TS.CREATERULE', 's', n, 'AGGREGATION', 'min', 1))])
     digest = send(client, 'TS.CREATE d', 'DEBUG DIGEST')
     for reason, *words in (
-            ('1024 compaction', 'TS.CREATERULE', 's', 'd', 'AGGREGATION', 'min', 1), ('1024 filters', 'TS.QUERYINDEX', *['k=v'] * 1025),
+            ('1024 compaction', 'TS.CREATERULE', 's', 'd', 'AGGREGATION', 'min', 1),
+            ('1024 filters', 'TS.QUERYINDEX', *['k=v'] * 1025),
             ('1024 labels', 'TS.ALTER', 's', 'RETENTION', 1, 'LABELS', *range(2050)),
-            ('256 KB', 'TS.ADD', 'new', 1, 1, 'LABELS', 'k', 'v' * (256 << 10)), ('twice', 'TS.CREATE', 'new', 'LABELS', 1, 2, 1, 3),
+            ('256 KB', 'TS.ADD', 'new', 1, 1, 'LABELS', 'k', 'v' * (256 << 10)),
+            ('twice', 'TS.CREATE', 'new', 'LABELS', 1, 2, 1, 3),
             ('16384', 'TS.RANGE', 's', 0, 1, 'FILTER_BY_TS', *range(16385)), ('4096', 'TS.NRANGE', 4097, *'s' * 4097, 0, 1),
             ('50', 'TS.MGET', 'SELECTED_LABELS', *range(51), 'FILTER', 'k=v'), ('unknown', 'TS.ADD', 's', 5, 1, 'RETENSION', 1),
             ('damaged', 'TS.LOADCHUNK', 's', 'junk')):

@@ -41,10 +41,10 @@ static uint64_t element_count(const struct record *record) {
 static void prefetch(const struct record *record, struct bytes element UNUSED, unsigned step) {
     const struct series *series = value_of(record);
     if (step == 0) {
-        __builtin_prefetch(series);
-        __builtin_prefetch(&series->settings.duplicate_policy);
+        PREFETCH(series);
+        PREFETCH(&series->settings.duplicate_policy);
     } else if (step == 1) {
-        __builtin_prefetch(samples_newest(&series->samples));
+        PREFETCH(samples_newest(&series->samples));
     }
 }
 

@@ -156,7 +156,7 @@ static struct block_place find_block(const struct samples *samples, uint64_t tim
     const struct bytes blocks = blocks_at(samples, place);
     // Each header says where the next one is, so the misses would otherwise come one after the other.
     for (size_t at = CACHE_LINE; at < blocks.len; at += CACHE_LINE)
-        __builtin_prefetch(blocks.data + at);
+        PREFETCH(blocks.data + at);
     for (uint32_t next = block_len(blocks.data);
          next < blocks.len && block_first_time(blocks.data + next) <= time;
          next += block_len(blocks.data + next))
