@@ -51,6 +51,8 @@ VALUES = {
     'commandlog-request-larger-than': [-1, 0, 3, 1048, 65536, 1 << 20, 8 << 20],
     'commandlog-reply-larger-than': [-1, 0, 3, 1048, 65536, 1 << 20, 8 << 20],
     'ts-ignore-max-val-diff': [0, 0.5],
+    'ts-chunk-size-bytes': [48, 4096],
+    'ts-compaction-policy': [''],
     'search-max-search-results': [10 ** 6, 10 ** 7],
     'search-default-scorer': ['BM25STD', 'BM25STD.NORM', 'TFIDF', 'DISMAX'],
     'tcp-backlog': [128, 4096],
