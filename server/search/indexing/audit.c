@@ -35,7 +35,9 @@ static void read_key(void *arg, const struct key *key, const struct record *reco
     const struct live_index *index = audit->view.index;
     if (!schema_covers_key(index->schema, key->name)) return;
     struct index_document *document =
-        extractor_read(index->extractor, audit->analyzer, key, record, audit->view.now_ms).document;
+        extractor_read(index->extractor, audit->analyzer, &(struct extraction_budget){0}, key,
+                       record, audit->view.now_ms)
+            .document;
     if (document != NULL) audit->visit(audit->arg, document);
     index_document_destroy(document);
 }
@@ -54,12 +56,15 @@ struct comparison {
     const struct live_index *live;
     struct index *fresh;
     struct buffer *out;
+    bool lacks_room;
 };
 
 static void put_fresh(void *arg, const struct index_document *document) {
-    const struct comparison *comparison = arg;
+    struct comparison *comparison = arg;
     const struct live_index *live = comparison->live;
     bool may_lack_keys = live->skips_old_keys || indexer_slots_left(live) > 0;
+    comparison->lacks_room = comparison->lacks_room || !indexer_has_room();
+    if (comparison->lacks_room) return;
     if (!may_lack_keys || has_key(live->contents, index_document_key(document)))
         index_put(comparison->fresh, document);
 }
@@ -80,11 +85,14 @@ static void name_keys_only_in(const struct comparison *comparison, const struct 
 
 static void verify_index(struct indexer *indexer, struct live_index *live, struct buffer *out) {
     struct index *fresh = index_create(live->schema, databases_seed(live->databases));
-    struct comparison comparison = {live, fresh, out};
+    struct comparison comparison = {.live = live, .fresh = fresh, .out = out};
     struct audit audit = {.visit = put_fresh, .arg = &comparison};
     begin(&audit, indexer, live);
     read_keys(&audit);
-    if (index_digest(fresh) != index_digest(live->contents)) {
+    if (comparison.lacks_room) {
+        buffer_append_format(out, "index %.*s was not compared: a copy does not fit into memory\n",
+                             BYTES_PRINTED(live->schema->name));
+    } else if (index_digest(fresh) != index_digest(live->contents)) {
         buffer_append_format(out, "index %.*s differs from its keys\n",
                              BYTES_PRINTED(live->schema->name));
         name_keys_only_in(&comparison, fresh, live->contents, "lacks");

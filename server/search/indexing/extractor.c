@@ -10,8 +10,10 @@
 #include "server/structs/arena.h"
 #include "server/types/json/json.h"
 
-/* Analysis and postings take up to about this multiple of a text. */
-enum { TEXT_GROWTH = 16 };
+/* Analysis and postings take up to about these multiples of a value. */
+enum { TEXT_GROWTH = 16, VECTOR_GROWTH = 3, NUMBER_BYTES = 64 };
+
+#define NO_MEMORY "The document does not fit into the server's memory limit"
 
 struct extractor {
     const struct schema *schema;
@@ -63,6 +65,15 @@ void extractor_destroy(struct extractor *extractor) {
     mem_free(extractor);
 }
 
+bool extraction_budget_add(struct extraction_budget *budget, size_t bytes) {
+    if (budget->is_refused) return false;
+    budget->needed_bytes += bytes;
+    if (LIKELY(budget->needed_bytes <= budget->granted_bytes + COMMAND_ROOM_STEP)) return true;
+    budget->granted_bytes = budget->needed_bytes;
+    budget->is_refused = !pressure_fits(PRESSURE_WORK, budget->needed_bytes);
+    return !budget->is_refused;
+}
+
 struct reading {
     const struct extractor *extractor;
     const struct field_reader *reader;
@@ -70,8 +81,7 @@ struct reading {
     int64_t now_ms;
     struct analyzer *analyzer;
     size_t position; /* Of the field that is being read. */
-    size_t text_bytes;
-    size_t granted_bytes;
+    struct extraction_budget *budget;
     const char *failure;
     struct buffer vector;
     struct arena texts;
@@ -162,20 +172,12 @@ static void fail(struct reading *reading, const char *failure) {
     if (reading->failure == NULL) reading->failure = failure;
 }
 
-/* The write has happened, so a document that does not fit can only be reported. */
-static bool has_room(struct reading *reading) {
-    size_t bytes = TEXT_GROWTH * reading->text_bytes;
-    if (LIKELY(bytes <= reading->granted_bytes)) return true;
-    reading->granted_bytes = bytes + COMMAND_ROOM_STEP;
-    (void)command_room_keep_ahead(reading->granted_bytes); // In a command, a cache evicts for it.
-    return pressure_fits(PRESSURE_FINISH, reading->granted_bytes);
-}
-
 static void add_bytes(struct reading *reading, struct bytes value) {
     if (reading->failure != NULL) return;
-    reading->text_bytes += value.len;
-    fail(reading, has_room(reading) ? analyzer_add(reading->analyzer, reading->position, value)
-                                    : "The document does not fit into the server's memory limit");
+    size_t growth = current_field(reading)->type == FIELD_VECTOR ? VECTOR_GROWTH : TEXT_GROWTH;
+    fail(reading, extraction_budget_add(reading->budget, growth * value.len)
+                      ? analyzer_add(reading->analyzer, reading->position, value)
+                      : NO_MEMORY);
 }
 
 static void add_hash_value(void *reading, const struct field_item *item) {
@@ -189,10 +191,12 @@ static void add_json_scalar(void *arg, const struct field_item *item) {
     if (item->kind != (wants_number ? ITEM_NUMBER : ITEM_STRING)) {
         fail(reading, wants_number ? "Invalid JSON type: the field takes numbers"
                                    : "Invalid JSON type: the field takes strings");
-    } else if (wants_number) {
+    } else if (!wants_number) {
+        add_bytes(reading, item->text);
+    } else if (extraction_budget_add(reading->budget, NUMBER_BYTES)) {
         analyzer_add_number(reading->analyzer, reading->position, item->number);
     } else {
-        add_bytes(reading, item->text);
+        fail(reading, NO_MEMORY);
     }
 }
 
@@ -232,6 +236,12 @@ static void add_json_match(void *arg, const struct field_item *item) {
     }
 }
 
+static struct extraction placeholder_for(const struct reading *reading, struct document_head head) {
+    head.expires_at_ms = PLACEHOLDER_EXPIRY_MS;
+    analyzer_begin(reading->analyzer, reading->extractor->schema, &head);
+    return (struct extraction){.document = analyzer_finish(reading->analyzer)};
+}
+
 static struct extraction read_document(struct reading *reading, const struct key *key) {
     const struct extractor *extractor = reading->extractor;
     const struct schema *schema = extractor->schema;
@@ -252,15 +262,17 @@ static struct extraction read_document(struct reading *reading, const struct key
         if (!reading->reader->select(reading->record, &extractor->selectors[i], reading->now_ms,
                                      add, reading))
             fail(reading, "The JSON path takes too much work, or has too many matches");
-        if (reading->failure != NULL)
-            return (struct extraction){.failure = reading->failure, .failed_field = i};
+        if (reading->failure == NULL) continue;
+        if (reading->budget->is_refused && reading->now_ms == BEFORE_ALL_EXPIRY)
+            return placeholder_for(reading, head);
+        return (struct extraction){.failure = reading->failure, .failed_field = i};
     }
     return (struct extraction){.document = analyzer_finish(reading->analyzer)};
 }
 
 struct extraction extractor_read(const struct extractor *extractor, struct analyzer *analyzer,
-                                 const struct key *key, const struct record *record,
-                                 int64_t now_ms) {
+                                 struct extraction_budget *budget, const struct key *key,
+                                 const struct record *record, int64_t now_ms) {
     if (record == NULL || record_type(record) != extractor->type->code)
         return (struct extraction){0};
     struct reading reading = {
@@ -269,7 +281,7 @@ struct extraction extractor_read(const struct extractor *extractor, struct analy
         .record = record,
         .now_ms = now_ms,
         .analyzer = analyzer,
-        .granted_bytes = COMMAND_ROOM_STEP,
+        .budget = budget,
     };
     struct extraction extraction = read_document(&reading, key);
     if (reading.vector.data != NULL) buffer_deinit(&reading.vector);

@@ -12,7 +12,21 @@
 /* As a time: nothing counts as expired. */
 #define BEFORE_ALL_EXPIRY INT64_MIN
 
+/* The expiry time of a *placeholder*: a document without fields, for a key whose analysis did not fit
+ * into memory. It is overdue at once, so the next query reads the key again. */
+#define PLACEHOLDER_EXPIRY_MS 1
+
 struct extractor;
+
+/* The memory that documents will have taken when they are applied together. It begins all zero. */
+struct extraction_budget {
+    size_t needed_bytes;
+    size_t granted_bytes;
+    bool is_refused;
+};
+
+/* Asks for memory once in a megabyte. False, from then on: the process lacks it. */
+bool extraction_budget_add(struct extraction_budget *budget, size_t bytes);
 
 /* The type of the schema's documents. */
 const struct data_type *schema_data_type(const struct schema *schema,
@@ -30,7 +44,8 @@ struct extraction {
 };
 
 /* Reads the record as of `now_ms`. The document's expiry time is when it must be read again, since the
- * key or a field expires then. `record` may be NULL, or of any type. The key's slot is locked. */
+ * key or a field expires then. `record` may be NULL, or of any type. The key's slot is locked.
+ * A lack of memory gives a placeholder with BEFORE_ALL_EXPIRY, and otherwise a failure. */
 struct extraction extractor_read(const struct extractor *extractor, struct analyzer *analyzer,
-                                 const struct key *key, const struct record *record,
-                                 int64_t now_ms);
+                                 struct extraction_budget *budget, const struct key *key,
+                                 const struct record *record, int64_t now_ms);

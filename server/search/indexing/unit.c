@@ -5,12 +5,17 @@
 #include "server/base/merge_sort.h"
 #include "server/base/name_set.h"
 
-enum { KEPT_BUFFER_BYTES = 16 << 10 };
+enum {
+    KEPT_BUFFER_BYTES = 16 << 10,
+    KEY_OVERHEAD_BYTES =
+        256, /* Of a change and of an entry in the index, beside two copies of the key. */
+};
 
 /* Its memory is data, whatever account the thread works for. */
 struct index_unit {
     struct analyzer *analyzer;
     struct buffer changes;
+    struct extraction_budget budget;
     bool has_several_indexes;
     enum { KEEPING_UNDECIDED, KEEPING_OLD_VALUES, KEEPING_NOTHING } keeping;
     struct name_set kept_keys; /* Each after its database's number. */
@@ -78,8 +83,9 @@ void index_unit_keep(struct index_unit *unit, struct live_index *index, struct b
 void index_unit_add(struct index_unit *unit, struct live_index *index,
                     const struct key_state *state) {
     enum ledger_account account = ledger_enter(LEDGER_DATA);
-    const struct extraction extraction =
-        extractor_read(index->extractor, unit->analyzer, state->key, state->record, state->now_ms);
+    extraction_budget_add(&unit->budget, KEY_OVERHEAD_BYTES + 2 * state->key->name.len);
+    const struct extraction extraction = extractor_read(
+        index->extractor, unit->analyzer, &unit->budget, state->key, state->record, state->now_ms);
     if (extraction.failure != NULL) live_index_note_failure(index, state->key->name, &extraction);
     struct change *change = add_change(unit, index);
     change->is_write = state->is_write;
@@ -126,6 +132,7 @@ void index_unit_publish(struct index_unit *unit) {
         live_index_publish(changes[first].index, &changes[first], end - first);
     }
     unit->has_several_indexes = false;
+    unit->budget = (struct extraction_budget){0};
     buffer_clear(&unit->changes);
     if (unit->changes.cap > KEPT_BUFFER_BYTES) buffer_deinit(&unit->changes);
     if (has_kept) name_set_clear(&unit->kept_keys);

@@ -1,10 +1,12 @@
 #include "server/search/indexing/view.h"
 
+#include <unistd.h>
+
 #include "server/base/clock.h"
 #include "server/keyspace/key.h"
 #include "server/structs/arena.h"
 
-enum { EXPIRED_BATCH = 256 };
+enum { EXPIRED_BATCH = 256, RETRY_US = 1000 };
 
 /* -- keys -- */
 
@@ -69,6 +71,9 @@ enum view_status view_read(struct index_view *view, struct bytes name,
 /* -- expiry: an expired key may stay for a while, and on a replica until its primary deletes it -- */
 
 struct expired_keys {
+    const struct index *contents;
+    bool lacks_room; /* For the document of a placeholder. */
+    bool has_placeholder;
     struct arena arena;
     struct bytes *names;
     size_t count;
@@ -76,6 +81,12 @@ struct expired_keys {
 
 static bool collect_expired(void *arg, struct bytes name) {
     struct expired_keys *keys = arg;
+    struct index_entry entry;
+    if (index_find(keys->contents, name, &entry) && entry.expires_at_ms == PLACEHOLDER_EXPIRY_MS) {
+        if (!keys->has_placeholder) keys->lacks_room = !indexer_has_room();
+        keys->has_placeholder = true;
+        if (keys->lacks_room) return true;
+    }
     keys->names = arena_extend(&keys->arena, keys->names, keys->count, sizeof(name));
     keys->names[keys->count++] = arena_copy(&keys->arena, name);
     return keys->count < EXPIRED_BATCH;
@@ -95,14 +106,16 @@ static enum view_status read_again(const struct index_view *view, struct bytes n
 
 /* If documents have expired, it closes the view, updates some of them, and returns VIEW_CONFLICT. */
 static enum view_status check_expiry(struct index_view *view, uint64_t until_us) {
-    struct expired_keys keys = {0};
+    struct expired_keys keys = {.contents = view->index->contents};
     index_each_stale(view->index->contents, view->now_ms, collect_expired, &keys);
-    if (keys.count == 0) return VIEW_OK;
+    if (keys.count == 0 && (!keys.lacks_room || view->may_be_unbuilt)) return VIEW_OK;
     view_close(view);
-    enum view_status status = VIEW_OK;
+    if (keys.count == 0 && view->thread == VIEW_ON_POOL) usleep(RETRY_US);
+    enum view_status status = keys.count > 0 ? VIEW_OK : VIEW_BUSY;
     for (size_t i = 0; i < keys.count && status == VIEW_OK; i++) {
         status = read_again(view, keys.names[i]);
         if (status == VIEW_OK && clock_monotonic_us() >= until_us) status = VIEW_BUSY;
+        if (keys.has_placeholder && !keys.lacks_room && !indexer_has_room()) break;
     }
     arena_deinit(&keys.arena);
     return status == VIEW_OK ? VIEW_CONFLICT : status;
@@ -116,8 +129,12 @@ static enum view_status complete(const struct index_view *view, uint64_t until_u
     if (index->is_dropped) return VIEW_DROPPED;
     if (view->may_be_unbuilt || indexer_slots_left(index) == 0) return VIEW_OK;
     if (view->thread == VIEW_ON_WORKER) return VIEW_BUSY;
-    if (!indexer_build(view->indexer, index, view->turn, until_us) && view->thread == VIEW_ON_POOL)
-        turn_nap(view->turn);
+    if (!indexer_build(view->indexer, index, view->turn, until_us) &&
+        view->thread == VIEW_ON_POOL) {
+        end_turn(view);
+        usleep(RETRY_US); // Memory is short, or other threads have the last steps.
+        begin_turn(view);
+    }
     if (index->is_dropped) return VIEW_DROPPED;
     return indexer_slots_left(index) == 0 ? VIEW_OK : VIEW_BUSY;
 }

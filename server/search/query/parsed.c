@@ -109,11 +109,11 @@ struct request_bounds parsed_request_timeout(const struct parsed_request *reques
     return (struct request_bounds){.until_us = request->timeout_ms > 0 ? until_us : UINT64_MAX};
 }
 
+/* It must not evict, as command_room_grow would: the victim might be the value that is being read. */
 static bool has_room(struct parsed_request *request, size_t bytes) {
     int64_t needed = mem_thread_allocated_bytes() + (int64_t)bytes;
     if (needed <= request->granted_bytes) return true;
     request->granted_bytes = needed + COMMAND_ROOM_STEP;
-    (void)command_room_keep_ahead(bytes + COMMAND_ROOM_STEP); // On a worker, a cache evicts for it.
     return pressure_fits(PRESSURE_WORK, bytes + COMMAND_ROOM_STEP);
 }
 
