@@ -73,6 +73,9 @@ uint16_t float16_of(float number) {
 
 /* -- loops. Each is compiled once for every element type and instruction set. -- */
 
+/* Unrolling what is left after vectorisation keeps the sums in registers. */
+#define UNROLLED _Pragma("GCC unroll 8")
+
 #define PRODUCT(x, y) ((x) * (y))
 #define SQUARED_DIFFERENCE(x, y) (((x) - (y)) * ((x) - (y)))
 
@@ -83,7 +86,7 @@ uint16_t float16_of(float number) {
         sum_type sums[lanes] = {0};                                                                \
         size_t at = 0;                                                                             \
         for (; at < dim - dim % (lanes); at += (lanes)) {                                          \
-            for (size_t i = 0; i < (lanes); i++) {                                                 \
+            UNROLLED for (size_t i = 0; i < (lanes); i++) {                                        \
                 sum_type term = TERM(element##_at(a, at + i), element##_at(b, at + i));            \
                 sums[i] += term;                                                                   \
             }                                                                                      \
