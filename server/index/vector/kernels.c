@@ -46,7 +46,7 @@ static ALWAYS_INLINE float bfloat16_at(const uint8_t *vector, size_t index) {
 
 static ALWAYS_INLINE float float16_at(const uint8_t *vector, size_t index) {
     uint32_t half = uint16_at(vector, index);
-    int32_t size = half & (FLOAT16_SIGN - 1);
+    int32_t size = (int32_t)half & (FLOAT16_SIGN - 1);
     uint32_t normal =
         (size << FLOAT16_SHIFT) + FLOAT16_REBIAS + (FLOAT16_REBIAS & -(size >= FLOAT16_INFINITY));
     uint32_t subnormal = bits_of((float)size * 0x1p-24f);
@@ -104,7 +104,7 @@ uint16_t float16_of(float number) {
 #define DEFINE_ELEMENT(set, target, element, sum_type, lanes)                                      \
     DEFINE_SUM(set##_dot_##element, target, element, sum_type, lanes, PRODUCT)                     \
     DEFINE_SUM(set##_distance_##element, target, element, sum_type, lanes, SQUARED_DIFFERENCE)     \
-    static target void set##_floats_##element(const uint8_t *vector, size_t dim, float *out) {     \
+    static void target set##_floats_##element(const uint8_t *vector, size_t dim, float *out) {     \
         for (size_t i = 0; i < dim; i++)                                                           \
             out[i] = (float)element##_at(vector, i);                                               \
     }                                                                                              \
