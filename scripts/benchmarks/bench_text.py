@@ -85,20 +85,22 @@ def open_fts5(texts: list[Text]) -> Iterator[Engine]:
 
 @contextlib.contextmanager
 def open_xapian(texts: list[Text]) -> Iterator[Engine]:
-    def run(queries: list[object]) -> tuple[float, list[int]]:
+    def run(queries: list[object], to_check: int) -> tuple[float, list[int]]:
         counts = []
         began = time.process_time()
         for query in queries:
             enquire.set_query(query)
-            # Xapian knows the count of one term. For other queries it must look at all matches.
-            is_term = enquire.get_query().get_type() == xapian.Query.LEAF_TERM
-            counts.append(enquire.get_mset(0, 10, 0 if is_term else len(texts)).get_matches_estimated())
+            counts.append(enquire.get_mset(0, 10, to_check).get_matches_estimated())
         return time.process_time() - began, counts
 
     def ask(queries: list[Query]) -> tuple[float, list[int]]:
-        seconds, counts = run([xapian.Query(getattr(xapian.Query, f'OP_{operator}'), words[0] if operator == 'WILDCARD' else words)
-                               for operator, words in queries])
-        return seconds - run([xapian.Query()] * len(queries))[0], counts
+        trees = [xapian.QueryParser().parse_query(words[0] + '*', xapian.QueryParser.FLAG_WILDCARD)
+                 if operator == 'WILDCARD' else
+                 xapian.Query(getattr(xapian.Query, f'OP_{operator}'), words) for operator, words in queries]
+        # Xapian knows the count of one term. For other queries it must look at all matches.
+        are_terms = all(operator == 'AND' and len(words) == 1 for operator, words in queries)
+        seconds, counts = run(trees, 0 if are_terms else len(texts))
+        return seconds - run([xapian.Query()] * len(queries), 0)[0], counts
 
     xapian = importlib.import_module('xapian')
     with tempfile.TemporaryDirectory(prefix='dunlin-bench-') as folder:
