@@ -123,14 +123,13 @@ static bool parse_module(void *out, const struct option_input *input, struct buf
     struct bytes file = bytes_from(path, start);
     if (bytes_start_with(file, "lib")) file = bytes_from(file, 3);
     if (!bytes_equal_text(file, "rejson.so") && !bytes_equal_text(file, "redisbloom.so") &&
-        !bytes_equal_text(file, "redistimeseries.so")) {
+        !bytes_equal_text(file, "redistimeseries.so") && !bytes_equal_text(file, "redisearch.so")) {
         buffer_append_text(error, "Dunlin loads no modules: their commands would be missing");
         return false;
     }
     if (input->word_count == 1) return true;
-    buffer_append_text(
-        error,
-        "This module is built in and takes no arguments: use the options bf-*, cf-* and ts-*");
+    buffer_append_text(error, "This module is built in and takes no arguments: use the options "
+                              "bf-*, cf-*, search-* and ts-*");
     return false;
 }
 
@@ -303,8 +302,8 @@ const struct option foreign_option_rows[] = {
             "Scripts never get getfenv, setfenv and newproxy: only no is possible",
             "Functions of Lua that can break the sandbox.", .live = true, .hidden = true),
     KEPT("loadmodule", OPTION_KIND_SPECIAL,
-         "The commands of rejson.so, redisbloom.so and redistimeseries.so are built in. Arguments "
-         "and other modules are refused.",
+         "The commands of rejson.so, redisbloom.so, redisearch.so and redistimeseries.so are built "
+         "in. Arguments and other modules are refused.",
          .ops = &module_ops, .file_only = true, .multi_word = true),
 };
 const uint32_t foreign_option_count = ARRAY_COUNT(foreign_option_rows);

@@ -1,4 +1,6 @@
 /* The vocabulary of schemas, and questions about one. */
+#include "server/index/schema/schema.h"
+
 #include <stdlib.h>
 
 #include "server/base/check.h"

@@ -29,14 +29,14 @@ static struct bytes peek(const struct parser *parser, size_t ahead) {
     return ahead < left(parser) ? parser->argv[parser->at + ahead] : BYTES_LITERAL("");
 }
 
-static bool accept(struct parser *parser, const char *word) {
+static bool take_word(struct parser *parser, const char *word) {
     bool is_next = bytes_equal_text_nocase(peek(parser, 0), word);
     parser->at += is_next;
     return is_next;
 }
 
 static void refuse_unsupported(struct parser *parser, const char *word) {
-    if (accept(parser, word)) fail(parser, "ERR %s is not supported", word);
+    if (take_word(parser, word)) fail(parser, "ERR %s is not supported", word);
 }
 
 /* Takes the value of the option that was just read. */
@@ -85,25 +85,25 @@ enum { HAS_TYPE = 1, HAS_DIM = 2, HAS_METRIC = 4, HAS_REQUIRED = 7 };
 static void parse_vector_option(struct parser *parser, struct schema_vector *vector,
                                 unsigned *seen) {
     bool is_graph = vector->algorithm == SCHEMA_HNSW;
-    if (accept(parser, "TYPE")) {
+    if (take_word(parser, "TYPE")) {
         vector->element = take_keyword(parser, schema_elements,
                                        "FLOAT32, FLOAT64, FLOAT16, BFLOAT16, INT8 or UINT8");
         *seen |= HAS_TYPE;
-    } else if (accept(parser, "DIM")) {
+    } else if (take_word(parser, "DIM")) {
         vector->dimensions = take_count(parser);
         *seen |= HAS_DIM;
-    } else if (accept(parser, "DISTANCE_METRIC")) {
+    } else if (take_word(parser, "DISTANCE_METRIC")) {
         vector->metric = take_keyword(parser, schema_metrics, "L2, IP or COSINE");
         *seen |= HAS_METRIC;
-    } else if (accept(parser, "INITIAL_CAP") || accept(parser, "BLOCK_SIZE")) {
+    } else if (take_word(parser, "INITIAL_CAP") || take_word(parser, "BLOCK_SIZE")) {
         take_count(parser); // These are hints.
-    } else if (is_graph && accept(parser, "M")) {
+    } else if (is_graph && take_word(parser, "M")) {
         vector->m = take_count(parser);
-    } else if (is_graph && accept(parser, "EF_CONSTRUCTION")) {
+    } else if (is_graph && take_word(parser, "EF_CONSTRUCTION")) {
         vector->ef_construction = take_count(parser);
-    } else if (is_graph && accept(parser, "EF_RUNTIME")) {
+    } else if (is_graph && take_word(parser, "EF_RUNTIME")) {
         vector->ef_runtime = take_count(parser);
-    } else if (is_graph && accept(parser, "EPSILON")) {
+    } else if (is_graph && take_word(parser, "EPSILON")) {
         vector->epsilon = take_number(parser);
     } else {
         fail(parser, "ERR Bad arguments for algorithm %s: %.*s",
@@ -143,11 +143,11 @@ static bool parse_field_option(struct parser *parser, struct schema_field *field
     if (flag != NULL && (flag->value & schema_flags_of_type(field->type)) != 0) {
         field->flags |= flag->value;
         parser->at++;
-    } else if (field->type == FIELD_TAG && accept(parser, "CASESENSITIVE")) {
+    } else if (field->type == FIELD_TAG && take_word(parser, "CASESENSITIVE")) {
         field->is_case_sensitive = true;
-    } else if (field->type == FIELD_TAG && has_value && accept(parser, "SEPARATOR")) {
+    } else if (field->type == FIELD_TAG && has_value && take_word(parser, "SEPARATOR")) {
         parse_separator(parser, field);
-    } else if (field->type == FIELD_TEXT && has_value && accept(parser, "WEIGHT")) {
+    } else if (field->type == FIELD_TEXT && has_value && take_word(parser, "WEIGHT")) {
         field->weight = take_number(parser);
     } else {
         if (has_value) refuse_unsupported(parser, "PHONETIC");
@@ -158,7 +158,7 @@ static bool parse_field_option(struct parser *parser, struct schema_field *field
 
 static void parse_field(struct parser *parser, struct schema_field *field) {
     *field = (struct schema_field){.source = take(parser), .weight = 1};
-    field->name = accept(parser, "AS") ? take(parser) : field->source;
+    field->name = take_word(parser, "AS") ? take(parser) : field->source;
     refuse_unsupported(parser, "GEOSHAPE");
     if (left(parser) == 0)
         fail(parser, "ERR Field `%.*s` does not have a type", QUOTED(field->name));
@@ -206,7 +206,7 @@ static void parse_stop_words(struct parser *parser) {
 }
 
 static void parse_language(struct parser *parser) {
-    if (accept(parser, "chinese")) fail(parser, "ERR LANGUAGE chinese is not supported");
+    if (take_word(parser, "chinese")) fail(parser, "ERR LANGUAGE chinese is not supported");
     struct bytes name = take(parser);
     if (!schema_find_language(name, &parser->draft.head.language))
         fail(parser, "ERR Invalid language `%.*s`", QUOTED(name));
@@ -219,27 +219,27 @@ static void parse_index_option(struct parser *parser) {
     refuse_unsupported(parser, "TEMPORARY");
     if (keyword_find(schema_hints, peek(parser, 0)) != NULL)
         head->hints |= keyword_find(schema_hints, take(parser))->value;
-    else if (accept(parser, "ON"))
+    else if (take_word(parser, "ON"))
         head->is_json = take_keyword(parser, key_types, "HASH or JSON");
-    else if (accept(parser, "PREFIX"))
+    else if (take_word(parser, "PREFIX"))
         parse_prefixes(parser);
-    else if (accept(parser, "FILTER"))
+    else if (take_word(parser, "FILTER"))
         head->filter = take(parser);
-    else if (accept(parser, "LANGUAGE"))
+    else if (take_word(parser, "LANGUAGE"))
         parse_language(parser);
-    else if (accept(parser, "LANGUAGE_FIELD"))
+    else if (take_word(parser, "LANGUAGE_FIELD"))
         head->language_field = take(parser);
-    else if (accept(parser, "SCORE"))
+    else if (take_word(parser, "SCORE"))
         head->score = take_number(parser);
-    else if (accept(parser, "SCORE_FIELD"))
+    else if (take_word(parser, "SCORE_FIELD"))
         head->score_field = take(parser);
-    else if (accept(parser, "PAYLOAD_FIELD"))
+    else if (take_word(parser, "PAYLOAD_FIELD"))
         head->payload_field = take(parser);
-    else if (accept(parser, "STOPWORDS"))
+    else if (take_word(parser, "STOPWORDS"))
         parse_stop_words(parser);
-    else if (accept(parser, "SKIPINITIALSCAN"))
+    else if (take_word(parser, "SKIPINITIALSCAN"))
         head->skips_initial_scan = true;
-    else if (accept(parser, "INDEXALL"))
+    else if (take_word(parser, "INDEXALL"))
         head->indexes_all = take_keyword(parser, switches, "ENABLE or DISABLE");
     else
         fail(parser, "ERR Unknown argument `%.*s`", QUOTED(peek(parser, 0)));
@@ -248,7 +248,7 @@ static void parse_index_option(struct parser *parser) {
 const struct schema *schema_parse(const struct bytes *argv, size_t argc, struct buffer *error) {
     struct parser parser = {.argv = argv, .argc = argc, .error = error, .draft.head.score = 1};
     if (argc > 0) parser.draft.head.name = take(&parser);
-    while (left(&parser) > 0 && !accept(&parser, "SCHEMA"))
+    while (left(&parser) > 0 && !take_word(&parser, "SCHEMA"))
         parse_index_option(&parser);
     return parse_fields(&parser, NULL);
 }

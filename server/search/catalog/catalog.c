@@ -1,4 +1,6 @@
 /* The definitions of this node. Each change installs a new table, and journals the difference. */
+#include "server/search/catalog/catalog.h"
+
 #include "server/base/clock.h"
 #include "server/cluster/routing/owners.h"
 #include "server/dispatch/catalog_hooks.h"
@@ -32,10 +34,17 @@ static bool is_unsharded(const struct catalog *catalog, uint32_t db) {
     return unsharded_has(databases_unsharded(catalog->modules->databases), db);
 }
 
-bool catalog_may_be_behind(const struct catalog *catalog, uint32_t db) {
+bool catalog_has_other_voters(const struct catalog *catalog, uint32_t db) {
     uint32_t slot = is_unsharded(catalog, db) ? slot_of_database(db) : SLOT_COUNT;
     return catalog->modules->is_cluster && (catalog_is_on_replica(catalog) ||
                                             !cluster_has_all_keys(catalog->modules->cluster, slot));
+}
+
+/* Even the only voter may have lost a change in a failover, or have got its slots a moment ago. */
+bool catalog_may_be_behind(const struct catalog *catalog, uint32_t db) {
+    struct cluster_peer other;
+    return catalog->modules->is_cluster && (catalog_has_other_voters(catalog, db) ||
+                                            cluster_peer_at(catalog->modules->cluster, 1, &other));
 }
 
 /* -- changes -- */

@@ -44,8 +44,7 @@ struct catalog_listener {
 };
 void catalog_listen(struct catalog *catalog, const struct catalog_listener *listener);
 
-/* False if no other node can have newer definitions for the database, as outside a cluster. A command
- * that can't wait for catalog_refresh may run only then. In a turn. */
+/* False if no other node can have newer definitions for the database, as outside a cluster. In a turn. */
 bool catalog_may_be_behind(const struct catalog *catalog, uint32_t db);
 
 /* `session` is NULL if the client has left. `error` is NULL, or a reply for the client. */
@@ -53,6 +52,7 @@ typedef void catalog_refreshed(struct session *session, void *arg, const char *e
 
 /* Brings this node and the reachable primaries up to date with all changes that were acknowledged
  * before the call. Then calls `done` once, on the session's worker: usually after one round trip, and
- * within about ten seconds. The caller blocks the session. Any thread; only in a cluster. */
+ * within about ten seconds, unless the server stops. The caller blocks the session.
+ * Any thread; only in a cluster. */
 void catalog_refresh(struct catalog *catalog, uint32_t db, uint64_t session_id,
                      catalog_refreshed *done, void *arg);

@@ -38,7 +38,7 @@ static void run(struct command_context *context, struct operation operation) {
     const struct catalog *catalog = context_modules(context)->catalog;
     if (catalog->modules->is_cluster && !context->is_from_primary) {
         if (!context->in_transaction) return coordinator_run(context, operation);
-        if (operation.edit != NULL || catalog_may_be_behind(catalog, context->session->db))
+        if (operation.edit != NULL || catalog_has_other_voters(catalog, context->session->db))
             return reply_error_format(
                 context->reply,
                 "ERR '%s' must ask other nodes, so it is not allowed in a transaction or script",

@@ -18,6 +18,7 @@
 struct catalog {
     struct command_modules *modules;
     struct catalog_listener listener;
+    bool is_stopped; /* The workers have ended. */
 
     /* These two change while everything is parked. */
     struct definitions table;
@@ -36,6 +37,9 @@ struct catalog {
 extern const struct catalog_hooks catalog_hooks;
 
 bool catalog_is_on_replica(const struct catalog *catalog);
+
+/* False if this node is the only voter of the database. */
+bool catalog_has_other_voters(const struct catalog *catalog, uint32_t db);
 
 /* Replaces the table, as an effect of the command. Everything is parked. */
 void catalog_commit_take(struct command_context *context, struct definitions *next);

@@ -18,6 +18,10 @@ static bool create(struct command_modules *modules, struct start_error *error) {
     return true;
 }
 
+static void stop(struct command_modules *modules) {
+    if (modules->catalog != NULL) modules->catalog->is_stopped = true;
+}
+
 static void release(struct command_modules *modules) {
     if (modules->catalog == NULL) return;
     definitions_deinit(&modules->catalog->table);
@@ -29,6 +33,7 @@ const struct module catalog_module = {
     .commands = (const struct command *const[]){catalog_commands, NULL},
     .prepare = prepare,
     .create = create,
+    .stop = stop,
     .release = release,
     .tick = coordinator_tick,
 };

@@ -358,12 +358,15 @@ static void tell_refreshed(struct session *session, void *state) {
     if (job->error.len == 0)
         buffer_append_text(&job->error, "TRYAGAIN The index definitions could not be read");
     buffer_append_u8(&job->error, '\0');
-    job->done(session, job->arg, job->is_fresh ? NULL : (const char *)job->error.data);
+    // When the server stops, the query that waits may have been released already.
+    if (!job->catalog->is_stopped)
+        job->done(session, job->arg, job->is_fresh ? NULL : (const char *)job->error.data);
     destroy_job(job);
 }
 
 static void release_refresh(void *state) {
     const struct job *job = state;
+    if (job->catalog->is_stopped) return destroy_job(state);
     session_host_post(job->catalog->modules->host, job->session_id, tell_refreshed, state);
 }
 
