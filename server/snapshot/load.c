@@ -85,11 +85,13 @@ void snapshot_data_deinit(struct snapshot_data *data) {
 
 const struct definitions *snapshot_indexes_view(const struct snapshotter *snapshotter) {
     static const struct definitions none;
+    ASSERT_PARKED();
     const struct command_modules *modules = snapshotter->options.modules;
     return modules->catalog != NULL ? modules->catalog_hooks->view(modules->catalog) : &none;
 }
 
 void snapshot_adopt_indexes(const struct snapshotter *snapshotter, struct definitions *loaded) {
+    ASSERT_PARKED();
     const struct command_modules *modules = snapshotter->options.modules;
     if (modules->catalog != NULL) modules->catalog_hooks->adopt_take(modules->catalog, loaded);
     definitions_deinit(loaded);

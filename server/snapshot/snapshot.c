@@ -460,7 +460,7 @@ const struct option snapshot_option_rows[] = {
         .name = "skip-module-data",
         .field = OPTION_BOOL(struct snapshot_options, skips_module_data),
         .live = true,
-        .doc = "Leave out the keys and commands of modules, such as search and time series, "
+        .doc = "Leave out the keys and commands of modules that are not built in, "
                "and JSON, filters, sketches and vector sets in an encoding that Dunlin can't read, "
                "instead of refusing a dump, an append-only file or a primary that has any. The log "
                "file lists what was left out, and the original files are kept under other names.",

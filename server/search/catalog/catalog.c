@@ -87,6 +87,7 @@ static void commit_from_take(struct command_context *context, const struct defin
 }
 
 void catalog_commit_take(struct command_context *context, struct definitions *next) {
+    ASSERT_PARKED();
     commit_from_take(context, &context_modules(context)->catalog->table, next, false);
 }
 

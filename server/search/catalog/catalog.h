@@ -42,6 +42,8 @@ struct catalog_listener {
     void (*each_key)(void *state, uint32_t db, const struct schema *schema,
                      void (*visit)(void *arg, struct bytes key), void *arg);
 };
+
+/* Before clients are served. */
 void catalog_listen(struct catalog *catalog, const struct catalog_listener *listener);
 
 /* False if no other node can have newer definitions for the database, as outside a cluster. In a turn. */

@@ -87,7 +87,7 @@ def test_backups_and_imports_bring_their_indexes(lab, cluster, tmp_path):
     node.call('FT.DROPINDEX', 'goods', 'DD')
     create(node, 'goods')
     refused = tool('restore', node, tmp_path, check=False)
-    assert refused.returncode == 1 and 'search index goods' in refused.stdout + refused.stderr and node.keys() == []
+    assert refused.returncode == 1 and 'search index goods' in refused.stdout + refused.stderr and not node.keys()
     tool('restore', node, tmp_path, '--cluster-restore-on-conflict', 'replace')
     tool('restore', node, tmp_path)
     assert found(cluster.nodes[2]) == len(ITEMS)
