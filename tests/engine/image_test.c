@@ -15,6 +15,7 @@
 #include "server/dispatch/execution/between_commands.h"
 #include "server/image/image.h"
 #include "server/keyspace/key.h"
+#include "server/types/timeseries/core/series.h"
 #include "tests/engine/host.h"
 #include "tests/engine/schedule.h"
 
@@ -565,6 +566,8 @@ static void run_seed(uint64_t seed) {
     engine->snapshot_options.has_checksum = true;
     engine->snapshot_options.buffer_limit = schedule_random(2);
     engine->types.list_compress_depth = schedule_random(2);
+    engine->types.series = (struct series_defaults){
+        .chunk_bytes = 4096, .duplicate_policy = DUPLICATE_SUM, .encoding = SERIES_COMPRESSED};
     engine->types.rdb_dialect = schedule_random(2) == 0 ? RDB_DIALECT_REDIS : RDB_DIALECT_VALKEY;
     defrag_move_values(engine->modules.defrag, schedule_random(2) == 0);
     fill(run);
