@@ -10,7 +10,7 @@
 
 /* -- arguments -- */
 
-static bool skip_one_of(struct bytes *text, char one, char other) {
+static bool skip_one_of(struct bytes *text, uint8_t one, uint8_t other) {
     bool is_there = text->len > 0 && (text->data[0] == one || text->data[0] == other);
     *text = bytes_from(*text, is_there);
     return is_there;

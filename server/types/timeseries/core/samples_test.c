@@ -123,6 +123,6 @@ Test(series, keeps_a_gauge_in_two_bytes_a_sample_within_its_retention) {
         series_put(series, (struct sample){1700000000000 + i * STEP_MS + rng_next(&rng) % 20,
                                            (double)level / 100});
     cr_assert_geq(series_count(series), KEPT);
-    cr_assert_lt(series_memory_used(series), 2 * KEPT);
+    cr_assert_lt(series_memory_used(series), (size_t)2 * KEPT);
     series_destroy(series);
 }
