@@ -164,8 +164,8 @@ static inline struct record *check_type(struct command_context *context, struct 
     return NULL;
 }
 
-struct record *context_find_typed(struct command_context *context, const struct key *key,
-                                  enum record_type type, bool *out_failed) {
+FLATTEN struct record *context_find_typed(struct command_context *context, const struct key *key,
+                                          enum record_type type, bool *out_failed) {
     return check_type(context, context_find(context, key), type, out_failed);
 }
 

@@ -79,8 +79,8 @@ void keyspace_before_change(struct keyspace *keyspace, const struct key *key,
                             struct record *record) {
     const struct databases *databases = keyspace->databases;
     DEBUG_ASSERT(is_ours(databases, key->slot));
-    if (UNLIKELY(databases->slots[key->slot].long_replies != NULL || databases->pass_count > 0) ||
-        has_tag_in(databases->observers.edit_tags, record))
+    if (UNLIKELY(databases->slots[key->slot].long_replies != NULL ||
+                 (databases->pass_count | databases->observers.edit_tags) != 0))
         announce_change(keyspace, key, record);
 }
 

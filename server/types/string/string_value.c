@@ -56,9 +56,9 @@ void string_store(struct command_context *context, const struct key *key, struct
                   struct bytes value, int64_t deadline_ms) {
     struct record *old = entry->record;
     bool has_deadline = deadline_ms != 0;
-    if (old != NULL) context_overwritten(context, key, record_type(old), RECORD_STRING);
+    if (old != NULL) context_overwritten(context, key, record_tag(old), RECORD_STRING);
     struct blob *blob = adopt_argument(context, value);
-    if (old != NULL && record_type(old) == RECORD_STRING &&
+    if (old != NULL && record_tag(old) == RECORD_STRING &&
         record_has_deadline(old) == has_deadline && LIKELY(string_readers(old) == NULL)) {
         put_back(context, key, entry,
                  blob != NULL ? replace_by_blob(old, blob) : string_record_set(old, value));
