@@ -4,6 +4,7 @@
 #include "server/fanout/engine.h"
 
 void fanout_note_routes(struct fanout *fanout) {
+    ASSERT_PARKED();
     fanout->routes_version++;
 }
 

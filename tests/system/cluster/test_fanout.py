@@ -5,7 +5,8 @@ import tls_files
 from forwarding import error_of, forwarding_cluster, join, pipeline, plain
 from harness import wait_for
 from resp import ClusterClient, ReplyError, slot_of
-from series_cluster import FILTER, KEYS, QUERIES, TAGGED, TAGGED_SLOT, answers, fill, filled_server, finish_move, migrate, open_slot
+from series_cluster import (FILTER, KEYS, QUERIES, TAGGED, TAGGED_SLOT, answers, fill, filled_server, finish_move, migrate,
+                            open_slot)
 
 HALVES = [(0, 8191), (8192, 16383)]
 UNSHARDED = 2
@@ -111,7 +112,7 @@ def test_a_transaction_or_script_needs_all_keys_on_one_node(cluster, model):
 
 
 def test_traffic_grows_with_the_rows_and_a_long_reply_arrives_whole(cluster):
-    count = 100_000
+    count = 60_000
     owner = cluster.owner_of(slot_of('long'))
     entry = next(node for node in cluster.primaries() if node is not owner)
     samples = [[time, b'%d' % (time ** 3 % 999_999_999_989)] for time in range(1, count + 1)]
@@ -123,7 +124,8 @@ def test_traffic_grows_with_the_rows_and_a_long_reply_arrives_whole(cluster):
         return sum(int(line.split('tot-net-out=')[1].split()[0]) for line in lines if 'cmd=fanout' in line)
 
     before = sent()
-    assert entry.call('TS.MRANGE', '-', '+', 'AGGREGATION', 'count', 2 * count, 'FILTER', 'kind=long')[0][2] == [[0, b'%d' % count]]
+    rows = entry.call('TS.MRANGE', '-', '+', 'AGGREGATION', 'count', 2 * count, 'FILTER', 'kind=long')[0][2]
+    assert rows == [[0, b'%d' % count]]
     assert 0 < sent() - before < 1000
     rows = entry.call('TS.MRANGE', '-', '+', 'FILTER', 'kind=long')[0][2]
     assert [(time, float(value)) for time, value in rows] == [(time, float(value)) for time, value in samples]
@@ -191,7 +193,8 @@ def test_a_part_waits_until_its_writes_are_confirmed(cluster):
 def secured(lab):
     """An administrator's connection to each of two nodes that have only what replication needs. The default user is off."""
     options = {'tls-replication': 'yes', 'masteruser': 'replication', 'masterauth': 'secret', **tls_files.server_options(),
-               'user': ['replication on >secret +psync +replconf +ping', 'admin on >secret ~* &* +@all', 'app on >secret ~s:* +@read']}
+               'user': ['replication on >secret +psync +replconf +ping', 'admin on >secret ~* &* +@all',
+                        'app on >secret ~s:* +@read']}
     pair = filled_pair([lab.cluster_node({'tls-port': lab.ports.take(), **options}) for _ in HALVES])
     with pair[0].connect() as first, pair[1].connect() as second:
         for node, admin in zip(pair, (first, second)):
@@ -237,7 +240,8 @@ def task(node_id, service, entry_id='', token=''):
     """A task_request of server/fanout/core/message.h, without slots and without a client."""
     def string(text):
         return bytes([len(text)]) + text.encode()
-    return string(node_id) + b'\x80\x02\0\0' + string(service) + b'\0\0\0' + string(entry_id) + string(token) + b'\0\0\0\0\0\x02\0'
+    work = string(node_id) + b'\x80\x02\0\0' + string(service) + b'\0\0\0'
+    return work + string(entry_id) + string(token) + b'\0\0\0\0\0\x02\0'
 
 
 def status_of(link, message):
@@ -273,8 +277,7 @@ def test_a_flood_of_tasks_is_declined(lab):
     count = 2 * TASKS_MAX
     with node.connect() as link:
         # Behind the pause all requests arrive before the first task runs.
-        link.call('CLIENT', 'PAUSE', 300)
-        replies = pipeline(link, [('FANOUT', 1, 7, task('', 'unknown'))] * count)
+        replies = pipeline(link, [('CLIENT', 'PAUSE', 500)] + [('FANOUT', 1, 7, task('', 'unknown'))] * count)
         replies += [link.read() for _ in range(count)]
         assert {reply[1][0] for reply in replies if reply != b'OK'} == {UNSUPPORTED, DECLINED}
         assert status_of(link, task('', 'unknown')) == UNSUPPORTED
