@@ -115,7 +115,8 @@ def compare_queries(server: Server, baseline: Hnswlib, targets: list[bytes], tur
 def measure_filters(server: Server, targets: list[bytes], count: int) -> dict[str, list[float]]:
     conditions = {f'{share} %': f'@n:[0 ({count * share / 100}]' for share in (50, 1, 0.01)}
     conditions |= {'one label': '@label:{7}', 'all but five labels': '-@label:{0|2|3|4|6}'}
-    return {f'recall, filter of {name}': [recall_of(*(search(server, targets, 0, index, condition)[0] for index in ('graph', 'flat')))]
+    return {f'recall, filter of {name}':
+            [recall_of(*(search(server, targets, 0, index, condition)[0] for index in ('graph', 'flat')))]
             for name, condition in conditions.items()}
 
 
