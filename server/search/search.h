@@ -18,7 +18,7 @@ struct search_command;
 
 struct search_options {
     uint64_t timeout_ms; /* 0: none. */
-    uint64_t rows_max;
+    int64_t rows_max;    /* -1: any. */
     uint32_t dialect;
     uint32_t scorer; /* enum scorer */
 };

@@ -41,10 +41,10 @@ static const struct option rows[] = {
     },
     {
         .name = "search-max-search-results",
-        .field = OPTION_UINT(struct search_options, rows_max),
-        .range = {.initial = 1000000, .min = 1, .max = INT32_MAX},
+        .field = OPTION_INT(struct search_options, rows_max),
+        .range = {.initial = 1000000, .min = -1, .max = INT32_MAX},
         .live = true,
-        .doc = "The greatest offset and the greatest count in the LIMIT of a query.",
+        .doc = "The greatest offset and the greatest count in the LIMIT of a query. -1: any.",
     },
 };
 static const uint32_t row_count = ARRAY_COUNT(rows);
@@ -75,6 +75,14 @@ static const struct option unread_rows[] = {
         .range = {.initial = MATCHER_EXPANSIONS_MAX, .min = 1},
         .live = true,
         .doc = "A prefix stands for all its terms, or the query fails.",
+    },
+    {
+        .name = "search-max-aggregate-results",
+        .effect = OPTION_IS_KEPT,
+        .field = OPTION_OWN(OPTION_KIND_INT),
+        .range = {.initial = -1, .min = -1},
+        .live = true,
+        .doc = "search-max-search-results limits aggregations, too.",
     },
     {
         .name = "search-workers",

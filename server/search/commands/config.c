@@ -12,6 +12,7 @@ static const struct {
     {"DEFAULT_DIALECT", "search-default-dialect"},
     {"DEFAULT_SCORER", "search-default-scorer"},
     {"MAXSEARCHRESULTS", "search-max-search-results"},
+    {"MAXAGGREGATERESULTS", "search-max-aggregate-results"},
     {"MINPREFIX", "search-min-prefix"},
     {"MAXPREFIXEXPANSIONS", "search-max-prefix-expansions"},
     {"MAXEXPANSIONS", "search-max-prefix-expansions"},

@@ -1,9 +1,12 @@
 #include "server/search/query/coordinator.h"
 
+#include <math.h>
+
 #include "server/acl/acl.h"
 #include "server/base/clock.h"
 #include "server/base/ledger.h"
 #include "server/base/mem.h"
+#include "server/dispatch/execution/continuation.h"
 #include "server/search/catalog/catalog.h"
 #include "server/search/pool.h"
 #include "server/search/query/shard.h"
@@ -275,6 +278,17 @@ static enum fanout_progress advance(struct call *call, const struct command_cont
     return FANOUT_DONE;
 }
 
+/* The fan-out counts only this worker's time, so the slow log would miss every long query. */
+static void account_slowest_shard(const struct call *call, const struct command_context *context) {
+    double slowest_us = 0;
+    for (size_t i = 0; i < call->part_count; i++)
+        slowest_us = fmax(slowest_us, 1000 * call->durations_ms[i]);
+    slowest_us = fmin(slowest_us, (double)(clock_monotonic_us() - call->began_us));
+    if (slowest_us <= WORKER_SLICE_US || context->is_exclusive) return;
+    continuation_account(context->worker, context->session, context->request,
+                         (uint64_t)(slowest_us * clock_ticks_per_us()));
+}
+
 static enum fanout_progress continue_call(struct fanout_call *fanout,
                                           struct command_context *context) {
     struct call *call = fanout->state;
@@ -282,8 +296,10 @@ static enum fanout_progress continue_call(struct fanout_call *fanout,
     enum ledger_account account = ledger_enter(LEDGER_CLIENTS);
     enum fanout_progress progress = advance(call, context);
     ledger_leave(account);
-    if (progress == FANOUT_DONE) send_reply(call, context->reply);
-    return progress;
+    if (progress != FANOUT_DONE) return progress;
+    if (call->stage == STAGE_MERGED) account_slowest_shard(call, context);
+    send_reply(call, context->reply);
+    return FANOUT_DONE;
 }
 
 /* -- life -- */
@@ -304,7 +320,8 @@ static struct call *create_call(const struct command_context *context,
         .command = bytes_of_text(command->name),
         .db = context->session->db,
         .user = arena_copy(&call->arena, acl_session_user_name(context->session)),
-        .defaults = {options->rows_max, options->dialect, options->scorer},
+        .defaults = {options->rows_max < 0 ? INT32_MAX : (uint64_t)options->rows_max,
+                     options->dialect, options->scorer},
     };
     if (argv != context->argv) {
         struct bytes *copies = arena_alloc(&call->arena, argc * sizeof(*copies));

@@ -4,8 +4,7 @@
 #include "server/dispatch/execution/command_room.h"
 
 enum {
-    WORKER_SLICE_US = 1000, /* The worker's other clients wait so long. */
-    WORKER_WAIT_US = 100,   /* The part of that for waiting and for expired documents. */
+    WORKER_WAIT_US = 100, /* The part of a worker's slice for waiting and for expired documents. */
     POOL_WAIT_US = 5000,
     CONFLICTS_MAX = 16,
 };

@@ -4,6 +4,8 @@
 #include "server/search/indexing/view.h"
 #include "server/search/query/parsed.h"
 
+enum { WORKER_SLICE_US = 1000 }; /* A worker's other clients wait so long for a query. */
+
 /* The caller sets the first group of members and the view's index and indexer, and zeroes the rest. */
 struct search_shard {
     struct parsed_request *request;

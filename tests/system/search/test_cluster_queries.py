@@ -16,7 +16,8 @@ FIELDS = {'t': ['TEXT'], 'g': ['TAG'], 'n': ['NUMERIC'],
           'v': ['VECTOR', 'FLAT', 6, 'TYPE', 'FLOAT32', 'DIM', 2, 'DISTANCE_METRIC', 'L2']}
 CREATIONS = [
     ('FT.CREATE', 'i', 'SCHEMA', *(word for name, rest in FIELDS.items() for word in (name, *rest))),
-    ('FT.CREATE', 'j', 'ON', 'JSON', 'SCHEMA', *(word for name, rest in FIELDS.items() for word in ('$.' + name, 'AS', name, *rest)))]
+    ('FT.CREATE', 'j', 'ON', 'JSON', 'SCHEMA',
+     *(word for name, rest in FIELDS.items() for word in ('$.' + name, 'AS', name, *rest)))]
 CALM = {**DEBUG, 'cluster-node-timeout': 15000, 'search-timeout': 60000}
 
 
@@ -31,7 +32,8 @@ def draw_write(rng):
 
 def draw_condition(rng, depth=2):
     if depth > 0 and rng.random() < 0.5:
-        return rng.choice(['(%s %s)', '(%s|%s)', '(%s -%s)', '(%s ~%s)']) % tuple(draw_condition(rng, depth - 1) for _ in range(2))
+        form = rng.choice(['(%s %s)', '(%s|%s)', '(%s -%s)', '(%s ~%s)'])
+        return form % tuple(draw_condition(rng, depth - 1) for _ in range(2))
     word = rng.choice(WORDS)
     return '(%s)' % rng.choice([word, word[:2] + '*', f'%{word}%', '@g:{%s}' % rng.choice('xyz'), f'@n:[{rng.randrange(6)} 7]'])
 
@@ -45,7 +47,8 @@ def draw_query(rng):
     search = ('FT.SEARCH', index, query, *common, *order, 'LIMIT', rng.randrange(4), rng.randrange(1, 12), 'WITHSCORES',
               'SCORER', rng.choice(['BM25STD', 'BM25STD.NORM', 'TFIDF', 'DISMAX']))
     return rng.choice([*[search] * 4, ('FT.SEARCH', index, query, *common, 'LIMIT', 0, 0), ('FT.TAGVALS', index, 'g'), (
-        'FT.AGGREGATE', index, query, *common, 'GROUPBY', 1, '@g', 'REDUCE', 'COUNT', 0, 'REDUCE', 'SUM', 1, 'n', 'SORTBY', 1, '@g')])
+        'FT.AGGREGATE', index, query, *common, 'GROUPBY', 1, '@g', 'REDUCE', 'COUNT', 0, 'REDUCE', 'SUM', 1, 'n',
+        'SORTBY', 1, '@g')])
 
 
 class Trial:
@@ -92,7 +95,8 @@ class Trial:
         with self.queried(), source.connect() as operator:
             pipeline(operator, [('CLUSTER', 'MIGRATESLOTS', 'SLOTSRANGE', slot, slot, 'NODE', target.id)])
             pipeline(operator, [('CLUSTER', 'CANCELSLOTMIGRATIONS')])
-            wait_for(lambda: 0 in (node.call('CLUSTER', 'COUNTKEYSINSLOT', slot) for node in (source, target)), 'one copy is left')
+            wait_for(lambda: 0 in (node.call('CLUSTER', 'COUNTKEYSINSLOT', slot) for node in (source, target)),
+                     'one copy is left')
             self.cluster.wait_ok()
 
     def move_key_by_key(self):
@@ -161,7 +165,8 @@ def cluster(module_lab):
 
 @pytest.mark.parametrize('order', [(), ('SORTBY', 'n', 'DESC')])
 def test_pages_of_equal_documents_neither_repeat_nor_skip(cluster, order):
-    pages = [cluster.nodes[page % 3].call('FT.SEARCH', 'i', 'same', *order, 'NOCONTENT', 'LIMIT', page * 10, 10) for page in range(60)]
+    pages = [cluster.nodes[page % 3].call('FT.SEARCH', 'i', 'same', *order, 'NOCONTENT', 'LIMIT', page * 10, 10)
+             for page in range(60)]
     assert sorted(key for page in pages for key in page[1:]) == sorted(b'd%d' % number for number in range(600))
 
 

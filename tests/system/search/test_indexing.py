@@ -19,11 +19,11 @@ def random_write(rng):
         ('HSET', key, 'g', tag, 'n', number, 't', f'word{number}', 'v', vector(number, 1)), ('HSET', key, 'g', tag),
         ('HINCRBY', key, 'n', number - 5), ('JSON.SET', key, '$', json.dumps({'g': [tag], 'n': number}))]
     return rng.choice(usual * 4 + [
-        ('HSET', key, 'n', 'no number'), ('HDEL', key, 'g', 'n'), ('HGETDEL', key, 'FIELDS', 1, 'g'), ('DEL', key), ('UNLINK', key),
-        ('SET', key, 1), ('RENAME', key, other), ('COPY', key, other, 'REPLACE'), ('MOVE', key, rng.randrange(2)),
-        ('SELECT', rng.randrange(2)), ('SWAPDB', 0, 1), ('EXPIRE', key, rng.choice([-1, 9999])), ('PERSIST', key),
+        ('HSET', key, 'n', 'no number'), ('HDEL', key, 'g', 'n'), ('HGETDEL', key, 'FIELDS', 1, 'g'), ('DEL', key),
+        ('UNLINK', key), ('SET', key, 1), ('RENAME', key, other), ('COPY', key, other, 'REPLACE'),
+        ('MOVE', key, rng.randrange(2)), ('SELECT', rng.randrange(2)), ('SWAPDB', 0, 1), ('EXPIRE', key, rng.choice([-1, 9999])),
         ('HEXPIRE', key, rng.choice([0, 9999]), 'FIELDS', 1, 'g'), ('JSON.DEL', key, '$.g'), ('JSON.NUMINCRBY', key, '$.n', 1),
-        ('EVAL', "redis.call('RESTORE', KEYS[2], 0, redis.call('DUMP', KEYS[1]), 'REPLACE')", 2, key, other)])
+        ('PERSIST', key), ('EVAL', "redis.call('RESTORE', KEYS[2], 0, redis.call('DUMP', KEYS[1]), 'REPLACE')", 2, key, other)])
 
 
 @pytest.mark.parametrize('rounds', [40, pytest.param(2000, marks=pytest.mark.deep)])
@@ -82,7 +82,8 @@ def test_queries_wait_for_an_index_that_is_built_beside_writes(lab, workers):
 
 @pytest.mark.parametrize('way', ['dump', 'append-only file', 'full synchronisation'])
 def test_the_first_answer_after_a_load_is_whole(lab, way):
-    node = lab.node({**DEBUG, 'appendonly': 'yes' if way == 'append-only file' else 'no', 'repl-diskless-sync-delay': 0}, workers=2)
+    node = lab.node({**DEBUG, 'appendonly': 'yes' if way == 'append-only file' else 'no', 'repl-diskless-sync-delay': 0},
+                    workers=2)
     node.call('FT.CREATE', 'i', 'SCHEMA', 'v', *HNSW[:2], 8, *HNSW[3:], 'EF_CONSTRUCTION', 20)
     with node.connect() as client:
         client.call_all(('HSET', number, 'v', vector(number % 50, number // 50)) for number in range(1500))

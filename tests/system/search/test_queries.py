@@ -40,7 +40,8 @@ def test_info_has_the_positions_that_clients_read(client):
     assert list(client.call('FT.INFO', 'i')) == reply[::2]
 
 
-@pytest.mark.parametrize('option', ['SUMMARIZE', 'EXPLAINSCORE', 'EXPANDER', 'FORMAT EXPAND', 'SCORER HAMMING', 'LANGUAGE chinese'])
+@pytest.mark.parametrize('option', [
+    'SUMMARIZE', 'EXPLAINSCORE', 'EXPANDER', 'FORMAT EXPAND', 'SCORER HAMMING', 'LANGUAGE chinese'])
 def test_what_is_not_built_is_refused_by_name(client, option):
     assert error_of(client, 'FT.SEARCH', 'i', '*', *option.split()) == f'ERR {option} is not supported'
 
@@ -50,13 +51,17 @@ def test_any_options_get_a_reply(client):
     rng = random.Random(1)
     words = ('LIMIT SORTBY DESC RETURN AS PARAMS DIALECT TIMEOUT SCORER SLOP INKEYS INFIELDS FILTER GEOFILTER HIGHLIGHT FIELDS '
              'TAGS WITHSCORES WITHSORTKEYS WITHPAYLOADS NOCONTENT 0 0 1 1 2 2 3 -1 18446744073709551615 t t g n __key $').split()
-    replies = pipeline(client, [('FT.SEARCH', 'i', 'common', *rng.choices([*words, ''], k=rng.randrange(1, 6))) for _ in range(3000)])
+    replies = pipeline(client, [('FT.SEARCH', 'i', 'common', *rng.choices([*words, ''], k=rng.randrange(1, 6)))
+                                for _ in range(3000)])
     assert {type(reply) for reply in replies} == {list, ReplyError}
 
 
 def test_results_and_returned_fields_have_limits(client):
     assert error_of(client, 'FT.SEARCH', 'i', '*', 'LIMIT', 0, 1000001) == 'LIMIT exceeds maximum of 1000000'
     assert error_of(client, 'FT.SEARCH', 'i', '*', 'LIMIT', 1000001, 1) == 'OFFSET exceeds maximum of 1000000'
+    client.call('FT.CONFIG', 'SET', 'MAXSEARCHRESULTS', -1)
+    assert client.call('FT.SEARCH', 'i', '*', 'LIMIT', 0, 10 ** 9) == [0]
+    client.call('CONFIG', 'SET', 'search-max-search-results', 1000000)
     assert client.call('FT.SEARCH', 'i', '*', 'RETURN', 1024, *range(1024)) == [0]
     assert 'at most 1024' in error_of(client, 'FT.SEARCH', 'i', '*', 'RETURN', 1025, *range(1025))
     client.call('HSET', 'd', 't', 'word ' * 200)
@@ -111,6 +116,10 @@ def test_a_long_query_times_out_and_holds_up_no_other_client(lab):
         wait_for(lambda: node.call('HINCRBY', 'd1', 'n', -1) < 0 < metric(node, 'queued_changes'), 'a write passes the query')
         assert node.call('DBSIZE') == 10000 and slow.is_silent(0.01)
     assert found(node, '@n:[-inf (0]') == ['d1']
+    node.call('CONFIG', 'SET', 'slowlog-log-slower-than', 1000)
+    profile = node.call('FT.PROFILE', 'i', 'SEARCH', 'QUERY', ENDLESS[:ENDLESS.index('|', 1000)] + '|common', 'SORTBY', 't')[1]
+    logged_us = max(entry[2] for entry in node.call('SLOWLOG', 'GET') if entry[3][0] == b'FT.PROFILE')
+    assert logged_us >= 900 * float(as_dict(as_dict(profile)['Shards'][0])['Total profile time'])
 
 
 @pytest.mark.deep
