@@ -220,7 +220,8 @@ def send_all(port: int, commands: list[tuple[bytes, ...]], what: str) -> None:
 
 
 def load(ports):
-    send_all(ports[0], [(b'SET', b'word:' + word.encode(), b'%d' % len(word)) for word in read_words()], 'words with their lengths')
+    send_all(ports[0], [(b'SET', b'word:' + word.encode(), b'%d' % len(word)) for word in read_words()],
+             'words with their lengths')
 
 
 def load_documents(port: int) -> None:

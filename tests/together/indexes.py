@@ -29,7 +29,8 @@ def write(rng, tag, features):
 
 
 def query(rng, index):
-    start = [index, rng.choice(QUERIES), 'PARAMS', 2, 'q', vector(rng), 'DIALECT', rng.choice([2, 3]), 'TIMEOUT', rng.choice([1, 500])]
+    start = [index, rng.choice(QUERIES), 'PARAMS', 2, 'q', vector(rng), 'DIALECT', rng.choice([2, 3]),
+             'TIMEOUT', rng.choice([1, 500])]
     return rng.choice([
         ['FT.SEARCH', *start, 'SORTBY', rng.choice('abc'), 'LIMIT', 0, 3], ['FT.SEARCH', *start, 'RETURN', 1, 'a', 'HIGHLIGHT'],
         ['FT.AGGREGATE', *start, 'GROUPBY', 1, '@b', 'REDUCE', 'SUM', 1, '@c', 'WITHCURSOR', 'COUNT', 1, 'MAXIDLE', 100],

@@ -113,7 +113,8 @@ class Load:
     def search(self, client):
         tag, lines = indexes.batch(client.rng, self.plan.features)
         shard = self.deployment.shard_of[tag]
-        client.send(client.rng.choice([shard[0], *shard]), exchange, [['SELECT', client.rng.randrange(self.plan.database_count)], *lines])
+        database = ['SELECT', client.rng.randrange(self.plan.database_count)]
+        client.send(client.rng.choice([shard[0], *shard]), exchange, [database, *lines])
         self.counts['searches'] += 1
 
     def transfer(self, client):
