@@ -121,6 +121,14 @@ def test_a_bucket_may_be_longer_than_the_retention(client, aggregator):
     assert float(send(client, 'TS.GET short:hours')[1]) == pytest.approx(float(send(client, 'TS.GET whole:hours')[1]))
 
 
+@pytest.mark.parametrize('samples, average', [([(time, 2) for time in range(99)], b'2'), ([(90, 2), (95, 4)], b'12')])
+def test_a_closed_average_is_computed_again_only_from_a_whole_bucket(client, samples, average):
+    send(client, 'TS.CREATE s RETENTION 10')
+    add_rule(client, 's', 'd', 'avg 100')
+    add_all(client, 's', [*samples, (100, 2), (99, 30)])
+    assert send(client, 'TS.GET d') == [0, average]
+
+
 def test_variances_do_not_cancel_out(client):
     send(client, 'TS.CREATE s')
     add_rule(client, 's', 'd', 'var.s 10')

@@ -138,6 +138,19 @@ static bool recompute(const struct compaction *compaction, struct span span) {
     return false;
 }
 
+/* Whether the remaining samples explain a closed result, so that retention has most likely removed none.
+ * A run of equal values explains nothing: it has the same average however much of it is gone. */
+static bool seems_whole(const struct compaction *compaction, struct span span,
+                        const struct sample_write *undone, double result) {
+    const struct open_bucket before = sum_up(compaction, span, undone);
+    struct rule range = {.aggregator = AGGREGATOR_RANGE};
+    const struct open_bucket extremes =
+        sum_up(&(struct compaction){.source = compaction->source, .rule = &range}, span, undone);
+    bool is_constant = before.count > 1 && extremes.min == extremes.max;
+    return before.has_taken && !is_constant &&
+           closed_result(compaction, span, &before).value == result;
+}
+
 /* For a bucket that begins before the horizon. Computing it again would forget what retention has
  * removed. A closed bucket whose result is not enough to continue from stays as it is. */
 static bool amend(const struct compaction *compaction, struct span span,
@@ -151,8 +164,7 @@ static bool amend(const struct compaction *compaction, struct span span,
         return false;
     }
     double result = 0;
-    if (!find_closed(compaction, span, &result) ||
-        (before.has_taken && closed_result(compaction, span, &before).value == result))
+    if (!find_closed(compaction, span, &result) || seems_whole(compaction, span, write, result))
         return write_closed(compaction, span, &after);
     struct open_bucket closed = open_bucket_at(span.start);
     if (!open_bucket_set_result(&closed, rule->aggregator, result)) return false;
