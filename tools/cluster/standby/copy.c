@@ -13,6 +13,7 @@
 #include "tools/cluster/standby/link.h"
 #include "tools/payload/payload.h"
 #include "tools/payload/rdb_keys.h"
+#include "tools/payload/split_rules.h"
 
 enum {
     BATCH_BYTES = 256 << 10,
@@ -50,6 +51,7 @@ struct copy {
     uint64_t highest_dbs[CLUSTER_SLOTS];
     _Atomic bool is_fetched;
     bool has_failed;
+    bool has_split_rule;
     uint64_t valid_from; /* The stream's beat_count that shows the slots after the snapshot. */
     struct upload {      /* A slot that takes several rounds. */
         unsigned slot;
@@ -96,6 +98,13 @@ static bool read_answer(struct copy *copy, const char *answer) {
            number_parse_u64(bytes_of_text(offset), &copy->position.offset);
 }
 
+static void check_rules(struct copy *copy, const struct rdb_keys_item *item) {
+    if (copy->has_split_rule || unsharded_has(&copy->link->follower.effects.unsharded, item->db))
+        return;
+    copy->has_split_rule = split_rules_exist(item->name, item->type, item->value);
+    if (copy->has_split_rule) link_warn_of_split_rule(copy->link, item->name);
+}
+
 static bool sort_keys(struct copy *copy, struct buffer *error) {
     char path[64];
     struct rdb_keys_item item = {.kind = RDB_KEYS_KEY};
@@ -108,6 +117,7 @@ static bool sort_keys(struct copy *copy, struct buffer *error) {
         // The file of one server does not know the standby's unsharded databases.
         item.slot = slot_of_key(&copy->link->follower.effects.unsharded, item.db, item.name);
         if (!slot_set_has(&copy->slots, item.slot)) continue;
+        check_rules(copy, &item);
         const struct copied_key key = {item.value, item.expires_at_ms, (uint32_t)item.name.len,
                                        (uint32_t)item.db, item.type};
         buffer_append(&copy->keys[item.slot], &key, sizeof(key));

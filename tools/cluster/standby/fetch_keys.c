@@ -4,6 +4,7 @@
 #include "server/resp/request.h"
 #include "tools/cluster/plan/info_text.h"
 #include "tools/cluster/standby/link.h"
+#include "tools/payload/split_rules.h"
 
 enum {
     KEYS_MAX = 20000, /* In one transaction, during which the source serves no client. */
@@ -112,6 +113,13 @@ static void fetch(struct link *link, const struct address *address) {
     buffer_deinit(&error);
 }
 
+void link_warn_of_split_rule(struct link *link, struct bytes name) {
+    struct buffer text = {0};
+    split_rules_describe(name, &text);
+    link_say(link, LINK_WARNING, "%.*s", BYTES_PRINTED(buffer_view(&text)));
+    buffer_deinit(&text);
+}
+
 void link_fetch_stale_keys(struct link *link) {
     struct address address = {.port = 0};
     link_lock(link);
@@ -119,6 +127,9 @@ void link_fetch_stale_keys(struct link *link) {
                          link->follower.now_ms >= link->next_fetch_ms;
          i++)
         if (follower_list_stale_keys(&link->follower, i)) address = link->readers[i]->address;
+    const struct bytes split_rule = buffer_view(&link->follower.effects.split_rule);
+    if (split_rule.len > 0 && !link->has_told_split_rule) link_warn_of_split_rule(link, split_rule);
+    link->has_told_split_rule = split_rule.len > 0;
     link_unlock(link);
     if (address.port != 0) fetch(link, &address);
 }

@@ -56,6 +56,7 @@ struct link {
     struct client *fetcher;     /* Of stale keys, */
     uint64_t fetcher_node;      /* and the digest of its address. */
     uint64_t next_fetch_ms;
+    bool has_told_split_rule;
     struct buffer piece;    /* Of a stream. */
     struct buffer requests; /* The batches that are not sent yet, */
     struct buffer pending;  /* and a struct pending_batch for each of the round. */
@@ -100,6 +101,8 @@ void copy_destroy(struct copy *copy);
 /* -- fetch_keys.c: the main thread -- */
 
 void link_fetch_stale_keys(struct link *link);
+/* `name` is the source of a compaction rule across slots. Any thread may call it. */
+void link_warn_of_split_rule(struct link *link, struct bytes name);
 
 /* -- halt.c: the main thread -- */
 

@@ -56,6 +56,7 @@ struct import {
     const struct cluster_node *owners[CLUSTER_SLOTS];
     struct address *locations; /* Owned. Of each member, for MIGRATE. */
     size_t together;           /* Keys in the next MIGRATE. */
+    bool has_split_rule;
     uint64_t done;
     uint64_t moved;     /* Keys that have left the source, of all databases. */
     uint64_t evictions; /* Of the cluster, before the first key. */
@@ -162,6 +163,8 @@ static bool take_key(struct import *import, struct bytes name, struct reply *con
         .idle_seconds = import->is_lfu ? -1 : used,
         .freq = import->is_lfu ? (int)used : -1,
     };
+    if (!import->has_split_rule && !unsharded_has(&import->unsharded, key.db))
+        import->has_split_rule = executor_tell_split_rule(import->executor, &key);
     return key_sender_send(import->sender, &key);
 }
 

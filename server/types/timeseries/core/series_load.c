@@ -226,8 +226,8 @@ static void load_settings(const struct load *load) {
             "impossible settings");
 }
 
-enum status series_load(struct rdb_reader *reader, bool is_strict, struct series **out_series) {
-    struct load load = {.reader = reader, .is_strict = is_strict};
+static enum status load_series(struct load load, bool wants_samples, struct series **out_series) {
+    struct rdb_reader *reader = load.reader;
     enum status status =
         rdb_read_module_begin(reader, SERIES_TYPE_NAME, SERIES_VERSION_NAN, &load.version);
     if (status != STATUS_OK) return status;
@@ -238,13 +238,22 @@ enum status series_load(struct rdb_reader *reader, bool is_strict, struct series
     load_settings(&load);
     load_labels(&load);
     load_rules(&load);
-    for (uint64_t count = next_number(&load); count > 0 && is_sound(&load); count--)
+    for (uint64_t count = next_number(&load); wants_samples && count > 0 && is_sound(&load);
+         count--)
         load_chunk(&load);
-    status = is_sound(&load) ? rdb_read_module_end(reader) : reader->error.status;
+    status = wants_samples && is_sound(&load) ? rdb_read_module_end(reader) : reader->error.status;
     if (status == STATUS_OK) {
         *out_series = load.series;
     } else {
         series_destroy(load.series);
     }
     return status;
+}
+
+enum status series_load(struct rdb_reader *reader, bool is_strict, struct series **out_series) {
+    return load_series((struct load){.reader = reader, .is_strict = is_strict}, true, out_series);
+}
+
+enum status series_load_head(struct rdb_reader *reader, struct series **out_series) {
+    return load_series((struct load){.reader = reader}, false, out_series);
 }

@@ -31,5 +31,8 @@ void series_save(const struct series *series, struct bytes key, struct rdb_write
 MUST_USE enum status series_load(struct rdb_reader *reader, bool is_strict,
                                  struct series **out_series);
 
+/* Stops before the chunks, so the series has no samples. */
+MUST_USE enum status series_load_head(struct rdb_reader *reader, struct series **out_series);
+
 /* Appends the samples of one chunk in the series' encoding. After a failure some may have been added. */
 MUST_USE enum status series_load_chunk(struct rdb_reader *reader, struct series *series);

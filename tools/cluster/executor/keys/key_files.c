@@ -12,12 +12,14 @@
 #include "tools/cluster/executor/keys/indexes.h"
 #include "tools/cluster/executor/keys/key_sender.h"
 #include "tools/cluster/executor/nodes/connection.h"
+#include "tools/cluster/executor/nodes/databases.h"
 #include "tools/cluster/executor/nodes/facts.h"
 #include "tools/cluster/executor/nodes/readiness.h"
 #include "tools/cluster/executor/output/event.h"
 #include "tools/cluster/plan/info_text.h"
 #include "tools/payload/payload.h"
 #include "tools/payload/rdb_keys.h"
+#include "tools/payload/split_rules.h"
 
 #define KEYS_IN_TURN 64u
 #define PATIENCE_MS 60000u
@@ -42,6 +44,8 @@ struct reading {
     bool checks_sizes;     /* While it only looks. */
     bool has_libraries;    /* The files do. */
     struct buffer payload; /* Of the key that is being sent. */
+    struct unsharded unsharded;
+    bool has_split_rule;
     struct buffer error;
     uint64_t total_bytes;
     uint64_t elsewhere; /* Keys that another file answers for. */
@@ -100,6 +104,17 @@ void executor_tell_database_stays(const struct executor *executor, uint32_t db) 
             db, db);
 }
 
+bool executor_tell_split_rule(const struct executor *executor, const struct sent_key *key) {
+    if (key->payload.len == 0 ||
+        !split_rules_exist(key->name, key->payload.data[0], bytes_from(key->payload, 1)))
+        return false;
+    struct buffer text = {0};
+    split_rules_describe(key->name, &text);
+    fprintf(executor->context->err, "*** %.*s\n", BYTES_PRINTED(buffer_view(&text)));
+    buffer_deinit(&text);
+    return true;
+}
+
 void executor_tell_conflict_options(struct executor *executor) {
     bool is_import = strcmp(executor->op, "import") == 0;
     report_reason(&executor->report,
@@ -151,6 +166,8 @@ static bool take_key(struct reading *reading, const struct key_file *file,
         .freq = item->freq,
     };
     if (is_left_out(reading, key.db)) return true;
+    if (!reading->has_split_rule && !unsharded_has(&reading->unsharded, key.db))
+        reading->has_split_rule = executor_tell_split_rule(reading->executor, &key);
     if (key_sender_send(reading->sender, &key)) return true;
     buffer_append_text(&reading->error, key_sender_error(reading->sender));
     return tell(reading);
@@ -234,6 +251,7 @@ static bool open_files(struct reading *reading) {
 
 static bool run_pass(struct reading *reading, enum pass pass, struct key_sender_counts *out) {
     reading->pass = pass;
+    reading->unsharded = executor_unsharded(reading->executor);
     reading->sender = create_sender(reading);
     reading->keys = mem_alloc_zero((reading->count + 1) * sizeof(*reading->keys));
     reading->elsewhere = reading->left_out = 0;

@@ -30,3 +30,6 @@ void executor_tell_database_stays(const struct executor *executor, uint32_t db);
 
 /* After a conflict: names the options that settle it. */
 void executor_tell_conflict_options(struct executor *executor);
+
+/* Warns and returns true if the key is a time series with a compaction rule across slots. */
+bool executor_tell_split_rule(const struct executor *executor, const struct sent_key *key);

@@ -302,6 +302,8 @@ static void read_across_slots(struct line *line) {
     command_keys_visit(effects->keys, line->argc, line->argv, note_unsolved, line);
     if (names_database(line)) find_other_slots(line, &effects->unsolved);
     blame_command(line, "across slots");
+    if (is(line, 0, "TS.CREATERULE") && effects->split_rule.len == 0)
+        buffer_append_bytes(&effects->split_rule, line->argv[1]);
 }
 
 /* The command gives no effect, since the keys that it writes are fetched. */
@@ -412,6 +414,7 @@ void effects_add_value(struct effects *effects, const struct stale_key *key, siz
 void effects_deinit(struct effects *effects) {
     buffer_deinit(&effects->text);
     buffer_deinit(&effects->list);
+    buffer_deinit(&effects->split_rule);
     request_deinit(&effects->request);
     request_deinit(&effects->inner);
 }

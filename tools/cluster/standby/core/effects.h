@@ -44,6 +44,7 @@ struct effects {
     struct request inner;     /* Of a result. */
     struct slot_set unsolved; /* Of the last write across slots, unless its result comes next. */
     bool has_unsolved;
+    struct buffer split_rule; /* The source of the first compaction rule made across slots. */
 };
 
 /* Replaces the content by that of the whole commands and transactions at the beginning of `stream`,
