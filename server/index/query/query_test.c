@@ -96,6 +96,16 @@ Test(query, a_parameter_is_never_parsed) {
     expect("red @t:$stop", "");
 }
 
+Test(query, a_tag_in_a_parameter_keeps_a_backslash_before_a_letter) {
+    fixture_put(&fixture, "d", "g=CORP\\ann-b_c");
+    const struct bytes params[] = {BYTES_LITERAL("plain"), BYTES_LITERAL("CORP\\ann-b_c"),
+                                   BYTES_LITERAL("escaped"), BYTES_LITERAL("CORP\\\\ann\\-b\\_c")};
+    fixture.source.params = params;
+    fixture.source.param_count = ARRAY_COUNT(params) / 2;
+    expect("@g:{$plain} @g:{$escaped}", "d");
+    fixture.source.params = NULL;
+}
+
 Test(query, the_nearest_pass_the_filter_and_ties_go_by_key) {
     fixture.options.scorer = SCORER_BM25STD;
     expect("*=>[KNN 9 @v $vector]", "b c a");

@@ -225,8 +225,8 @@ static struct literal take_tag(struct parser *parser) {
     if (is_at_wildcard(parser)) return take_wildcard(parser);
     bool has_leading_star = parser_accept_here(parser, "*");
     bool is_quoted = parser->source->dialect >= 2 && is_at_quote(parser);
-    struct literal literal = {.text =
-                                  is_quoted ? parser_take_quoted(parser) : take_bare_tag(parser)};
+    struct literal literal = {.is_parameter = bytes_start_with(parser->rest, "$")};
+    literal.text = is_quoted ? parser_take_quoted(parser) : take_bare_tag(parser);
     literal.kind = kind_of_stars(has_leading_star, parser_accept_here(parser, "*"));
     return literal;
 }
@@ -236,8 +236,10 @@ static struct query_node *tag_node(struct parser *parser, const struct schema_fi
     if (field == NULL) return parser_node(parser, NODE_NOTHING);
     if (tag.kind == PATTERN_EXACT && tag.text.len == 0 && !(field->flags & FIELD_INDEXEMPTY))
         return parser_fail(parser, NEEDS_INDEXEMPTY);
+    // Libraries escape punctuation even in a parameter. The backslash of "CORP\ann" is part of the tag.
+    unsigned spelling = tag.is_parameter ? SPELL_UNESCAPED_SIGNS : SPELL_UNESCAPED;
     return pattern_node(parser, TERMS_TAGS + (size_t)(field - parser->schema->fields), tag,
-                        field->is_case_sensitive ? SPELL_UNESCAPED : SPELL_WORD);
+                        field->is_case_sensitive ? spelling : spelling | SPELL_LOWER);
 }
 
 struct query_node *parse_tags(struct parser *parser, struct bytes name) {

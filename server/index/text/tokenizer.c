@@ -61,13 +61,20 @@ static void spell_character(int32_t character, unsigned spelling, struct buffer 
     }
 }
 
+static bool drops_backslash_before(uint8_t byte, unsigned spelling) {
+    bool is_sign = byte == '_' || !tokenizer_is_letter(byte);
+    return (spelling & SPELL_UNESCAPED) || ((spelling & SPELL_UNESCAPED_SIGNS) && is_sign);
+}
+
 void tokenizer_spell(struct bytes text, unsigned spelling, struct buffer *out) {
     bool keeps_case = !(spelling & (SPELL_LOWER | SPELL_FOLDED));
     while (text.len > 0) {
         uint8_t *end = buffer_reserve(out, text.len);
         size_t i = 0;
         for (; i < text.len; i++) {
-            if (text.data[i] == '\\' && (spelling & SPELL_UNESCAPED) && i + 1 < text.len) i++;
+            if (text.data[i] == '\\' && i + 1 < text.len &&
+                drops_backslash_before(text.data[i + 1], spelling))
+                i++;
             if (text.data[i] >= 0x80 && !keeps_case) break;
             *end++ = keeps_case ? text.data[i] : (uint8_t)ascii_lower((char)text.data[i]);
         }

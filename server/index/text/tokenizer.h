@@ -25,9 +25,10 @@ bool tokenizer_next(struct bytes *rest, struct bytes *out_word);
 int32_t tokenizer_next_character(struct bytes *rest);
 
 enum spelling {
-    SPELL_UNESCAPED = 1, /* Without the backslashes that escape. */
-    SPELL_LOWER = 2,     /* In lower case, character by character. */
-    SPELL_FOLDED = 4,    /* With Unicode's full case folding, which turns "ß" into "ss". */
+    SPELL_UNESCAPED = 1,       /* Without the backslashes that escape. */
+    SPELL_LOWER = 2,           /* In lower case, character by character. */
+    SPELL_FOLDED = 4,          /* With Unicode's full case folding, which turns "ß" into "ss". */
+    SPELL_UNESCAPED_SIGNS = 8, /* As SPELL_UNESCAPED, but not before a letter or digit. */
     SPELL_WORD = SPELL_UNESCAPED | SPELL_LOWER,
 };
 
