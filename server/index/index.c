@@ -9,7 +9,7 @@
 static int compare_range_entries(const void *left, const void *right) {
     const struct range_entry *a = left;
     const struct range_entry *b = right;
-    if (a->key != b->key) return a->key < b->key ? -1 : 1;
+    if (LIKELY(a->key != b->key)) return 2 * (a->key > b->key) - 1;
     return (a->document > b->document) - (a->document < b->document);
 }
 

@@ -41,6 +41,9 @@ static struct spot locate(const struct ordered_set *set, const void *wanted,
                           struct leaf_place *out) {
     leaf_tree_find(set->tree, compare_with_key, &(struct probe){set, wanted}, out);
     struct spot spot = {.leaf = leaf_place_leaf(out), .count = leaf_place_count(out)};
+    // The steps of the binary search would otherwise wait for one cache line after the other.
+    for (size_t offset = 0; offset < spot.count * set->item_size; offset += CACHE_LINE)
+        PREFETCH(spot.leaf + offset);
     for (uint32_t end = spot.count; spot.offset < end;) {
         uint32_t middle = (spot.offset + end) / 2;
         int order = set->compare(wanted, spot.leaf + middle * set->item_size);
