@@ -45,11 +45,11 @@ static void cover_circle(struct plan *plan, struct plan_node *node) {
     struct geo_reach reach = geo_reach_of(&node->source->circle);
     struct geo_cell cells[CELLS_MAX] = {{0, 1}, {1, 1}, {2, 1}, {3, 1}};
     size_t count = 4;
-    for (uint8_t step = 2; step <= GEOHASH_STEP_MAX; step++) {
+    for (unsigned step = 2; step <= GEOHASH_STEP_MAX; step++) {
         struct geo_cell finer[4 * CELLS_MAX];
         size_t finer_count = 0;
         for (size_t i = 0; i < 4 * count; i++) {
-            struct geo_cell cell = {cells[i / 4].bits * 4 + i % 4, step};
+            struct geo_cell cell = {cells[i / 4].bits * 4 + i % 4, (uint8_t)step};
             if (geo_reaches_cell(&reach, cell)) finer[finer_count++] = cell;
         }
         if (finer_count > CELLS_MAX) break;

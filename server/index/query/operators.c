@@ -87,8 +87,8 @@ static bool is_at_comparison(const struct parser *parser) {
     size_t i = 0;
     while (i < parser->rest.len && parser->rest.data[i] == ' ')
         i++;
-    return !is_first_dialect(parser) && i < parser->rest.len &&
-           memchr("=!<>", parser->rest.data[i], 4);
+    return !is_first_dialect(parser) && i < parser->rest.len && parser->rest.data[i] != '\0' &&
+           strchr("=!<>", parser->rest.data[i]);
 }
 
 static struct query_node *parse_field(struct parser *parser) {

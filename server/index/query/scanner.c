@@ -55,7 +55,7 @@ static size_t skip_digits(struct bytes text, size_t from) {
     return from;
 }
 
-static size_t skip_one_of(struct bytes text, size_t from, char one, char other) {
+static size_t skip_one_of(struct bytes text, size_t from, uint8_t one, uint8_t other) {
     return from + (from < text.len && (text.data[from] == one || text.data[from] == other));
 }
 
@@ -120,7 +120,7 @@ int parser_peek(struct parser *parser) {
 }
 
 bool parser_accept_here(struct parser *parser, const char *symbol) {
-    if (parser->rest.len == 0 || parser->rest.data[0] != symbol[0] ||
+    if (parser->rest.len == 0 || parser->rest.data[0] != (uint8_t)symbol[0] ||
         !bytes_start_with(parser->rest, symbol))
         return false;
     parser_take(parser, strlen(symbol));

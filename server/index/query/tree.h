@@ -92,7 +92,7 @@ struct query_node {
 };
 
 #define FOR_EACH_CHILD(child, node)                                                                \
-    for (const struct query_node *child = (node)->first_child; (child) != NULL;                    \
+    for (const struct query_node *(child) = (node)->first_child; (child) != NULL;                  \
          (child) = (child)->next)
 
 struct query {
