@@ -6,6 +6,7 @@
 #include "server/base/ledger.h"
 #include "server/base/mem.h"
 #include "server/base/murmur.h"
+#include "server/base/pressure/pressure.h"
 #include "server/base/rng.h"
 #include "server/dispatch/context.h"
 #include "server/dispatch/execution/command_room.h"
@@ -117,9 +118,10 @@ static uint64_t new_id(struct cursors *cursors, const struct node_id *node) {
 
 static bool is_within_limits(const struct cursors *cursors, const struct cursor_spec *spec,
                              struct buffer *error) {
-    if (cursors->held_bytes > CURSORS_BYTES_MAX) {
-        buffer_append_format(error, "The cursors of this node would exceed %zu bytes",
-                             CURSORS_BYTES_MAX);
+    // Closing clients frees no cursor, so abandoned ones must leave the clients some of their memory.
+    size_t bytes_max = pressure_cap(SHARE_UNREAD_OUTPUT, CURSORS_BYTES_MAX);
+    if (cursors->held_bytes > bytes_max) {
+        buffer_append_format(error, "The cursors of this node would exceed %zu bytes", bytes_max);
         return false;
     }
     if (count_of_index(cursors, spec->db, spec->index_name) <= CURSORS_OF_INDEX_MAX) return true;
