@@ -102,7 +102,8 @@ def test_a_user_needs_the_keys_of_an_index(client):
     client.call('AUTH', 'reader', 'any')
     create(client, 'own', 'PREFIX', 1, 'own:')
     for line in ('FT.CREATE all SCHEMA t TAG', 'FT.DROPINDEX goods', 'FT.DROPINDEX own DD', 'FT.DROP own', 'FT.ALIASDEL shop',
-                 'FT.ALIASUPDATE shop own', 'FT.SYNDUMP shop', 'FT.SYNUPDATE shop a b', 'FT.ALTER goods SCHEMA ADD t TAG', 'FT._DUMP'):
+                 'FT.ALIASUPDATE shop own', 'FT.SYNDUMP shop', 'FT.SYNUPDATE shop a b', 'FT.ALTER goods SCHEMA ADD t TAG',
+                 'FT._DUMP'):
         assert outcome(client, *line.split()).startswith('NOPERM'), line
     assert client.call('FT._LIST') == [b'own']
 

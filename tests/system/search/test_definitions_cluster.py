@@ -135,7 +135,8 @@ def test_a_new_node_learns_the_definitions_and_forgets_them_when_it_leaves(lab):
     slot = slot_of('item:1')
     for source, target in (old, new), (new, old):
         source.call('CLUSTER', 'MIGRATESLOTS', 'SLOTSRANGE', slot, slot, 'NODE', target.id)
-        wait_for(lambda: cluster.owner_of(slot) is target and source.call('CLUSTER', 'COUNTKEYSINSLOT', slot) == 0, 'the slot has moved')
+        wait_for(lambda: cluster.owner_of(slot) is target and source.call('CLUSTER', 'COUNTKEYSINSLOT', slot) == 0,
+                 'the slot has moved')
         for _ in range(2 * (target is new)):
             move_slot(cluster, slot_of('item:2'), is_atomic=False)
             assert found(old) == found(new) == len(ITEMS)

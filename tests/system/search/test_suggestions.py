@@ -20,7 +20,8 @@ def complete(scores, prefix, is_fuzzy):
         lower = text.lower()
         if lower.startswith((prefix, *near)):
             score = single(score * (1 if lower.startswith(prefix) else math.exp(-2)))
-            ranked.append((-2 ** 31 if lower == prefix else -single(score / math.sqrt(1 + abs(len(text) - len(prefix)))), lower, text))
+            score = 2 ** 31 if lower == prefix else single(score / math.sqrt(1 + abs(len(text) - len(prefix))))
+            ranked.append((-score, lower, text))
     return [text.encode() for _, _, text in sorted(ranked)]
 
 
@@ -40,7 +41,8 @@ def test_completions_equal_those_of_a_scan(lab):
                 assert client.call('FT.SUGADD', 'words', text, score, 'INCR') == len(scores)
             if step % 10 == 0:
                 prefix, count, fuzzy = draw(0, 4), rng.choice([1, 5, 9999]), rng.choice([[], ['FUZZY']])
-                assert client.call('FT.SUGGET', 'words', prefix, 'MAX', count, *fuzzy) == complete(scores, prefix.lower(), fuzzy)[:count]
+                wanted = complete(scores, prefix.lower(), fuzzy)[:count]
+                assert client.call('FT.SUGGET', 'words', prefix, 'MAX', count, *fuzzy) == wanted
             if step % 500 == 499:
                 client.call('RESTORE', 'restored', 0, client.call('DUMP', 'words'), 'REPLACE')
                 client.call('COPY', 'restored', 'words', 'REPLACE')
