@@ -1,5 +1,6 @@
 """FT.SEARCH and its neighbours on one server: what the recordings do not show."""
 import random
+import re
 
 import pytest
 
@@ -129,10 +130,11 @@ def test_changes_behind_a_query_have_a_limit(lab):
     fill(node, 10000)
     node.call('HSET', 'large', 'v', bytes(256 << 10))
     with node.connect() as slow, node.connect() as writer:
-        slow.send('FT.SEARCH', 'i', ENDLESS, 'DIALECT', 2, 'TIMEOUT', 3000)
+        slow.send('FT.SEARCH', 'i', ENDLESS, 'DIALECT', 2, 'TIMEOUT', 10000)
         wait_for(lambda: writer.call('HINCRBY', 'large', 'n', 1) and metric(node, 'queued_changes'), 'the query runs')
-        writer.call_all([('HSET', 'large', 'n', -number) for number in range(1001)])
-    assert node.peak_rss_bytes() < 200 << 20 and found(node, '@n:[-1000 -1000]') == ['large']
+        replies = writer.call_all(words for n in range(1001) for words in (('HSET', 'large', 'n', -n), ('INFO', 'modules')))
+    queued = [int(re.search(rb'search_queued_changes:(\d+)', text)[1]) for text in replies[1::2]]
+    assert max(queued) == 256 and found(node, '@n:[-1000 -1000]') == ['large']
 
 
 def test_a_query_sees_whole_transactions(node, client):
