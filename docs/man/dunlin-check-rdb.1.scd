@@ -19,7 +19,7 @@ may come from Dunlin, from Redis up to 8.8 or from Valkey up to 9.1.
 	Prints one JSON object instead of text.
 
 *--module-keys*
-	Lists each key of a module. The server can't load those.
+	Lists each key that the server can't load: one of a module that is not built in, or in a newer encoding.
 
 *--stats*
 	Adds the numbers of keys and elements for each database and type.
