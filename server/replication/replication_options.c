@@ -163,8 +163,8 @@ const struct option replication_option_rows[] = {
         .field = OPTION_BOOL(struct replication_options, redis_has_modules),
         .live = true,
         .doc =
-            "Whether the replicas that are Redis have RedisJSON and RedisBloom; their MODULE LIST "
-            "tells. With no they are refused while there are JSON documents, filters or sketches. "
+            "Whether the replicas that are Redis have the modules for JSON, sketches, time series "
+            "and search; their MODULE LIST tells. With no they are refused while such data exists. "
             "With yes a replica that lacks the module misses those writes, and exits at its next "
             "full synchronisation.",
     },

@@ -30,12 +30,16 @@ static bool serves_reads(const struct cluster *cluster) {
            (cluster->options->allows_reads_when_down && !atomic_load(&cluster->awaits_successor));
 }
 
+/* A slot that awaits its first copy counts too, or a query would give a part of the answer. */
 static bool is_incomplete_at_standby(const struct cluster *cluster, uint16_t slot) {
     struct databases *databases = cluster->made_of.databases;
-    return cluster->standby.guards_slots &&
-           (slot_set_has(&cluster->standby.installing, slot) ||
-            (databases_have_positions(databases) &&
-             databases_positions(databases)[slot].state == POSITION_PARTIAL));
+    if (!cluster->standby.guards_slots) return false;
+    bool follows = standby_epoch_of(databases_standby_epoch(databases)).role == STANDBY_FOLLOWS;
+    uint64_t state = databases_have_positions(databases)
+                         ? databases_positions(databases)[slot].state
+                         : POSITION_NONE;
+    return state == POSITION_PARTIAL || (follows && state == POSITION_NONE) ||
+           slot_set_has(&cluster->standby.installing, slot);
 }
 
 void cluster_remove_unreadable(const struct cluster *cluster, struct slot_set *slots) {

@@ -183,6 +183,15 @@ def test_a_standby_follows_the_definitions_and_takes_over(lab):
         assert source.call('FT._LIST') == [] and pair.copied_slots() == 16384
 
 
+def test_a_standby_answers_no_query_before_its_first_copy(lab):
+    follows_in_link_1 = (1 << 42) + 1
+    node, = make_cluster(lab, 1, 0, {**CALM, 'cluster-forwarding-timeout': 200}).nodes
+    node.call(*CREATE)
+    node.call('STANDBY', 'EPOCH', 0, follows_in_link_1)
+    assert outcome(node, 'FT.SEARCH', 'goods', '*').startswith('CLUSTERDOWN')
+    assert outcome(node, 'TS.QUERYINDEX', 'a=b').startswith('CLUSTERDOWN')
+
+
 def test_indexes_that_the_source_has_lost_are_copied_back(lab):
     with Pair(lab, Server(lab, PLAIN), make_cluster(lab, 1, 0, CALM)) as pair:
         source = pair.source.nodes[0]
