@@ -27,7 +27,8 @@ CLANG = Build('build-clang', ('-Doptimization=0', *STRICT), CLANG_CC)  # Clang's
 SAMPLE_TESTS = ('aof', 'blocking', 'crash_report', 'install', 'io_uring', 'pubsub', 'script_libraries', 'vector_sets')
 TSAN_PROGRAM = 'tests/engine/engine_threads_test'
 TSAN_TESTS = ('busy_scrapes', 'isolation', 'push_order', 'shared_slots', 'parallel_scripts', 'acked_writes', 'blocking',
-              'compression', 'pubsub', 'tracking', 'parallel_apply', 'json', 'sketches', 'two_scanners')
+              'compression', 'pubsub', 'tracking', 'parallel_apply', 'json', 'sketches', 'two_scanners', 'series', 'queries',
+              'indexing')
 TSAN_SHORT_COUNT = 4  # The check of a release runs only the first files.
 SANITIZER_WORKERS = '8'
 SANITIZER_SECONDS = 300
