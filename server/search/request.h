@@ -110,6 +110,9 @@ struct search_column;
 const struct search_column *request_add_column(struct search_request *request, struct bytes name,
                                                bool is_sort_key);
 
+/* Whether columns other than sort keys give the JSON array of all matches of their path. */
+bool request_loads_arrays(const struct search_request *request);
+
 /* -- in `run`: first all calls of shard_match, and then the loads. All see one state of the shard. -- */
 
 struct search_hit {

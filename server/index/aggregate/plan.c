@@ -96,6 +96,21 @@ static uint32_t load_implicitly(struct planner *planner, struct bytes name) {
     return schema_find_field(schema, name) != NULL ? add_load(planner, name, true) : NO_COLUMN;
 }
 
+/* Steps read the first match of a loaded path, from a column of its own. With the text of the array,
+ * "[10]" would sort before "[9]", and be no number for SUM. */
+static uint32_t first_match_of(struct planner *planner, uint32_t column) {
+    const struct aggregate_plan *plan = planner->plan;
+    size_t at = 0;
+    while (at < plan->load_count && plan->loads[at].column != column)
+        at++;
+    if (at == plan->load_count) return column;
+    struct bytes source = plan->loads[at].name;
+    for (size_t i = 0; i < plan->load_count; i++)
+        if (plan->loads[i].is_sort_key && bytes_equal(plan->loads[i].name, source))
+            return plan->loads[i].column;
+    return add_load(planner, source, true);
+}
+
 /* The column that a step reads under this name. */
 static uint32_t resolve(struct planner *planner, struct bytes name) {
     struct aggregate_plan *plan = planner->plan;
@@ -105,6 +120,8 @@ static uint32_t resolve(struct planner *planner, struct bytes name) {
     if (column == NO_COLUMN)
         fail(planner, "Property `%.*s` not loaded nor in %s", BYTES_PRINTED(name),
              planner->scope_stage > 0 ? "pipeline" : "schema");
+    if (planner->spec->loads_arrays && planner->scope_stage == 0)
+        column = first_match_of(planner, column);
     for (size_t i = 0; i < plan->load_count && plan->stage_count == 1; i++)
         plan->loads[i].is_early |= plan->loads[i].column == column;
     return column;

@@ -38,13 +38,14 @@ struct plan_spec {
     struct sort_column first_order; /* Of the rows before any SORTBY. */
     uint64_t row_limit;    /* Only the first so many enter the steps; UINT64_MAX: all do. */
     bool normalizes_score; /* Their scores are first divided by the highest one. */
+    bool loads_arrays;     /* LOAD gives the text of a JSON array of all matches. */
 };
 
 /* A column that is read from the document. */
 struct plan_load {
     struct bytes name; /* Of a field of the schema or the hash, or a JSON path. */
     uint32_t column;
-    bool is_sort_key; /* It was mentioned without LOAD. */
+    bool is_sort_key; /* A step has asked for it, and not LOAD. */
     bool
         is_early; /* The first stage reads it. Others are needed only for the rows that it keeps. */
 };

@@ -31,7 +31,9 @@ static void add_load(struct load_list *list, struct search_request *request,
 bool steps_plan(struct steps *steps, struct search_request *request, const struct plan_spec *spec,
                 bool runs_on_shards) {
     struct aggregate_plan *plan = &steps->plan;
-    if (!aggregate_plan_init(plan, spec, &request->arena, &request->error)) return false;
+    struct plan_spec bound = *spec;
+    bound.loads_arrays = request_loads_arrays(request);
+    if (!aggregate_plan_init(plan, &bound, &request->arena, &request->error)) return false;
     steps->early.document_column = NO_COLUMN;
     steps->late.document_column = plan->shows_document ? plan->document_column : NO_COLUMN;
     for (size_t i = 0; i < plan->load_count; i++)

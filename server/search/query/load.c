@@ -91,11 +91,14 @@ static void print_as_element(void *arg, const struct field_item *item) {
     print_json(load, item);
 }
 
+bool request_loads_arrays(const struct search_request *request) {
+    return request->schema->is_json && request->dialect >= JSON_ARRAYS_DIALECT;
+}
+
 static struct value read_column(struct load *load, const struct record *record,
                                 const struct search_column *column) {
     struct search_request *request = &load->request->base;
-    bool is_array = request->schema->is_json && request->dialect >= JSON_ARRAYS_DIALECT &&
-                    column->use != COLUMN_FOR_SORTING;
+    bool is_array = request_loads_arrays(request) && column->use != COLUMN_FOR_SORTING;
     load->column = column;
     load->value = (struct value){.kind = VALUE_MISSING};
     buffer_clear(&load->text);

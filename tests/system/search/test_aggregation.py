@@ -79,6 +79,20 @@ def test_a_cursor_is_read_at_any_node_while_its_documents_move_and_change(lab):
         assert 'run the query again' in error_of(client, 'FT.CURSOR', 'READ', 'i', lost)
 
 
+def test_steps_compute_with_the_first_match_where_load_shows_an_array(lab):
+    node = lab.node()
+    node.call(*'FT.CREATE i ON JSON SCHEMA $.n[*] AS n NUMERIC $.g AS g TAG SORTABLE'.split())
+    node.call('JSON.SET', 'a', '$', '{"n": [10, 1], "g": "X"}')
+    node.call('JSON.SET', 'b', '$', '{"n": [9], "g": "X"}')
+
+    def rows(steps):
+        return [b' '.join(row) for row in node.call('FT.AGGREGATE', 'i', '*', *steps.split(), 'DIALECT', 3)[1:]]
+    assert rows('LOAD 1 @n SORTBY 1 @n') == [b'n [9]', b'n [10,1]']
+    assert rows('LOAD 3 $.n[*] AS m LIMIT 0 2 FILTER @m>9 APPLY @m*2 AS twice') == [b'm [10,1] twice 20']
+    assert rows('LOAD 1 @n APPLY @n+1 AS n FILTER @n==10') == [b'n 10']
+    assert rows('LOAD 2 @n @g FILTER @g=="X" GROUPBY 1 @g REDUCE COUNT 0 AS c REDUCE SUM 1 n AS s FILTER @s>0') == [b'g X c 2 s 19']
+
+
 def test_a_cursor_belongs_to_its_user_and_its_index(lab):
     node = lab.node()
     with indexed(node) as admin, node.connect() as ann:
