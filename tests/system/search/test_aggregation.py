@@ -90,7 +90,8 @@ def test_steps_compute_with_the_first_match_where_load_shows_an_array(lab):
     assert rows('LOAD 1 @n SORTBY 1 @n') == [b'n [9]', b'n [10,1]']
     assert rows('LOAD 3 $.n[*] AS m LIMIT 0 2 FILTER @m>9 APPLY @m*2 AS twice') == [b'm [10,1] twice 20']
     assert rows('LOAD 1 @n APPLY @n+1 AS n FILTER @n==10') == [b'n 10']
-    assert rows('LOAD 2 @n @g FILTER @g=="X" GROUPBY 1 @g REDUCE COUNT 0 AS c REDUCE SUM 1 n AS s FILTER @s>0') == [b'g X c 2 s 19']
+    grouped = rows('LOAD 2 @n @g FILTER @g=="X" GROUPBY 1 @g REDUCE COUNT 0 AS c REDUCE SUM 1 n AS s FILTER @s>0')
+    assert grouped == [b'g X c 2 s 19']
 
 
 def test_a_cursor_belongs_to_its_user_and_its_index(lab):
