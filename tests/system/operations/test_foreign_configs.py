@@ -88,11 +88,11 @@ def test_included_files_are_found_by_patterns(lab):
 
 def test_all_refused_lines_are_told_at_once(tmp_path):
     """Each with its number, its file and its reason."""
-    (tmp_path / 'more.conf').write_text('hz 10\nloadmodule /usr/lib/redis/modules/redisearch.so\n')
+    (tmp_path / 'more.conf').write_text('hz 10\nloadmodule /usr/lib/redis/modules/redisgraph.so\n')
     path = tmp_path / 'redis.conf'
     path.write_text('port 99999\nhz 10\ninclude %s/more.conf\nmaxmemory lots\nno-such-option 1\ntimeout "5\n' % tmp_path)
     done = subprocess.run([harness.DUNLIN_SERVER, str(path)], capture_output=True, text=True, timeout=10)
     assert done.returncode == 1
     assert re.findall(r'at line (\d+)', done.stderr) == ['1', '2', '4', '5', '6'], done.stderr
-    for word in 'more.conf', 'port 99999', 'redisearch.so', 'memory value', 'no-such-option', 'Unbalanced quotes':
+    for word in 'more.conf', 'port 99999', 'redisgraph.so', 'memory value', 'no-such-option', 'Unbalanced quotes':
         assert word in done.stderr
