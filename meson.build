@@ -64,7 +64,7 @@ crypto_dep = dependency('libcrypto')
 ssl_dep = dependency('openssl', version: '>=3.0') # libssl and libcrypto
 zstd_dep = dependency('libzstd', version: '>=1.4.5')
 utf8proc_dep = dependency('libutf8proc')
-stemmer_dep = cc.find_library('stemmer', has_headers: ['libstemmer.h']) # It has no pkg-config file.
+cc.has_header('libstemmer.h', required: true) # The library is loaded when it is needed (server/index/text/stemmer.h).
 jsonc_dep = dependency('json-c')
 # Loaded when it is needed (server/http/http_library.h).
 microhttpd_headers_dep = dependency('libmicrohttpd').partial_dependency(compile_args: true, includes: true)

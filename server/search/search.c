@@ -1,8 +1,11 @@
 #include "server/search/search.h"
 
+#include <stdio.h>
+
 #include "server/base/clock.h"
 #include "server/base/ledger.h"
 #include "server/base/mem.h"
+#include "server/index/text/stemmer.h"
 #include "server/search/aggregate/aggregate.h"
 #include "server/search/aggregate/cursors.h"
 #include "server/search/catalog/catalog.h"
@@ -78,6 +81,13 @@ static void each_key(void *state, uint32_t db, const struct schema *schema,
 
 /* -- life -- */
 
+static bool check(struct command_modules *modules UNUSED, struct start_error *error) {
+    if (stemmer_is_installed()) return true;
+    snprintf(error->text, sizeof(error->text),
+             "The library libstemmer can't be loaded. On Debian, install libstemmer0d.");
+    return false;
+}
+
 static bool create(struct command_modules *modules, struct start_error *error) {
     (void)error;
     struct search *search = modules->search = mem_alloc_zero(sizeof(*search));
@@ -134,6 +144,7 @@ const struct module search_module = {
     .options = search_option_groups,
     .commands = (const struct command *const[]){search_command_rows, aggregate_commands, NULL},
     .metrics = search_metrics,
+    .check = check,
     .create = create,
     .start = start,
     .tick = tick,

@@ -1,6 +1,5 @@
 #include "server/index/text/analyzer.h"
 
-#include <libstemmer.h>
 #include <math.h>
 
 #define XXH_INLINE_ALL
@@ -11,13 +10,11 @@
 #include "server/base/merge_sort.h"
 #include "server/base/number.h"
 #include "server/index/text/document.h"
+#include "server/index/text/stemmer.h"
 #include "server/index/text/tokenizer.h"
 #include "server/structs/geohash.h"
 
-enum {
-    STEMMED_BYTES_MAX = 128, // A stemmer keeps a buffer of its longest word.
-    BUCKETS_MIN = 16,
-};
+enum { BUCKETS_MIN = 16 };
 
 #define STEM_UNKNOWN UINT32_MAX
 #define STEM_NONE (UINT32_MAX - 1)
@@ -29,7 +26,7 @@ struct draft_term {
 };
 
 struct analyzer {
-    struct sb_stemmer *stemmers[SCHEMA_LANGUAGE_COUNT];
+    struct stemmer *stemmers[SCHEMA_LANGUAGE_COUNT];
 
     const struct schema *schema;
     struct document_head head;
@@ -60,20 +57,16 @@ static void each_buffer(struct analyzer *analyzer, void (*apply)(struct buffer *
 void analyzer_destroy(struct analyzer *analyzer) {
     if (analyzer == NULL) return;
     for (size_t i = 0; i < SCHEMA_LANGUAGE_COUNT; i++)
-        sb_stemmer_delete(analyzer->stemmers[i]);
+        stemmer_destroy(analyzer->stemmers[i]);
     each_buffer(analyzer, buffer_deinit);
     mem_free(analyzer);
 }
 
 struct bytes analyzer_stem(struct analyzer *analyzer, unsigned language, struct bytes word) {
     ASSERT(language < SCHEMA_LANGUAGE_COUNT);
-    struct sb_stemmer **stemmer = &analyzer->stemmers[language];
-    if (*stemmer == NULL) *stemmer = sb_stemmer_new(schema_language_name(language), NULL);
-    if (*stemmer == NULL || word.len == 0 || word.len > STEMMED_BYTES_MAX) return word;
-    const sb_symbol *stem = sb_stemmer_stem(*stemmer, word.data, (int)word.len);
-    ASSERT(stem != NULL);
-    size_t len = (size_t)sb_stemmer_length(*stemmer);
-    return len > 0 ? bytes_of(stem, len) : word;
+    struct stemmer **stemmer = &analyzer->stemmers[language];
+    if (*stemmer == NULL) *stemmer = stemmer_create(schema_language_name(language));
+    return stemmer_stem(*stemmer, word);
 }
 
 /* -- Terms -- */
