@@ -23,7 +23,7 @@ static const struct scanned_key first_keys[] = {
 };
 
 static const struct scanned_key next_keys[] = {
-    KEY("m1", "TSDB-TYPE", 0, 120, 2),
+    KEY("m1", "graphdata", 0, 120, 2),
     KEY("h", "hash", 4, 200, 255),
     KEY("big", "string", 536870912, 629145600, 4),
 };
@@ -85,7 +85,7 @@ Test(report, tells_the_longest_key_of_each_type) {
                          "1 hashs with 4 fields (14.29% of keys, avg size 4.00)\n"
                          "0 zsets with 0 members (00.00% of keys, avg size 0.00)\n"
                          "0 streams with 0 entries (00.00% of keys, avg size 0.00)\n"
-                         "1 TSDB-TYPEs with 0 ? (14.29% of keys, avg size 0.00)\n");
+                         "1 graphdatas with 0 ? (14.29% of keys, avg size 0.00)\n");
     release(&run);
 }
 
@@ -95,7 +95,7 @@ Test(report, counts_memory_in_bytes_whatever_the_type) {
                 "[00.00%] Biggest string found so far '\"s1\"' with 56 bytes\n"
                 "[00.00%] Biggest list   found so far '\"l1\"' with 100 bytes\n"
                 "[00.00%] Biggest set    found so far '\"a\\x00\\\"\\xc3\"' with 400 bytes\n"
-                "[50.00%] Biggest TSDB-TYPE found so far '\"m1\"' with 120 bytes\n"
+                "[50.00%] Biggest graphdata found so far '\"m1\"' with 120 bytes\n"
                 "[50.00%] Biggest hash   found so far '\"h\"' with 200 bytes\n"
                 "[50.00%] Biggest string found so far '\"big\"' with 629145600 bytes\n");
     release(&run);
@@ -152,7 +152,7 @@ Test(report, shows_sizes_lengths_and_their_distribution) {
         "list       l1 is 100B\n"
         "set        \"a\\x00\\\"\\xc3\" is 400B\n"
         "hash       h is 200B\n"
-        "TSDB-TYPE  m1 is 120B\n"
+        "graphdata  m1 is 120B\n"
         "\n"
         "--- Top length and cardinality per type ---\n"
         "string     big has 512.00M\n"
@@ -179,7 +179,7 @@ Test(report, shows_sizes_lengths_and_their_distribution) {
         "list                 1  14.29%     100B     100B            3 items        3.00\n"
         "set                  1  14.29%     400B     400B          9 members        9.00\n"
         "hash                 1  14.29%     200B     200B           4 fields        4.00\n"
-        "TSDB-TYPE            1  14.29%     120B     120B                 -           - \n");
+        "graphdata            1  14.29%     120B     120B                 -           - \n");
     release(&run);
 }
 
