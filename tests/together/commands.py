@@ -160,7 +160,7 @@ class Batches(grammar.Maker):
 
     def plain_value(self, argument):
         rng, name = self.rng, argument.name.lower()
-        if argument.token == b'BLOCK':
+        if argument.token == b'BLOCK' or (name == 'milliseconds' and self.command.name == 'ts.read'):
             return rng.choice([1, 5])
         if argument.type == 'unix-time' or name in ('seconds', 'milliseconds', 'ttl'):
             ms = self.milliseconds() + (int(time.time() * 1000) - 2 if argument.type == 'unix-time' else 0)
