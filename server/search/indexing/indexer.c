@@ -238,6 +238,7 @@ static struct live_index *index_for(const struct renewal *renewal, uint32_t db,
         return live_index_ref(old);
     struct live_index *index = live_index_create(indexer->modules->databases, db, schema);
     index->skips_old_keys = schema->skips_initial_scan && old == NULL && !renewal->is_load;
+    index->is_after_load = renewal->is_load;
     index->scan = scan_of(indexer, db);
     if (!index->skips_old_keys) index->scan_end = key_scan_extend(index->scan);
     return index;

@@ -70,6 +70,7 @@ struct live_index {
     struct extractor *extractor;
     bool has_graphs;
     bool skips_old_keys;
+    bool is_after_load;    /* Its keys were loaded or swapped in, while its definition stayed. */
     struct key_scan *scan; /* The index is built when this has reached `scan_end` (scan.h). */
     uint64_t scan_end;
 

@@ -141,12 +141,23 @@ static enum shard_outcome after_conflict(struct search_shard *shard, bool has_ov
     return SHARD_FAILED;
 }
 
+/* Redis indexes while it loads, so programs trust FT.INFO's count right after a restart. FT.INFO
+ * therefore waits a little for such an index, before it shows the progress instead. */
+static bool awaits_rebuild(struct search_shard *shard, uint64_t now_us) {
+    enum { PATIENCE_MS = 1000 };
+    if (!shard->view.index->is_after_load || shard->view.thread == VIEW_PARKED) return false;
+    if (shard->first_attempt_us == 0) shard->first_attempt_us = now_us;
+    uint64_t waited_ms = (now_us - shard->first_attempt_us) / 1000;
+    uint64_t timeout_ms = shard->request->timeout_ms;
+    return waited_ms < PATIENCE_MS && (timeout_ms == 0 || waited_ms < timeout_ms / 2);
+}
+
 static enum shard_outcome attempt(struct search_shard *shard, uint64_t wait_us,
                                   struct buffer *part) {
     struct parsed_request *request = shard->request;
     struct index_view *view = &shard->view;
-    view->may_be_unbuilt = request->command->is_about_index;
     uint64_t began_us = clock_monotonic_us();
+    view->may_be_unbuilt = request->command->is_about_index && !awaits_rebuild(shard, began_us);
     shard->status = view_open(view, began_us + wait_us);
     if (shard->status != VIEW_OK)
         return shard->status == VIEW_DROPPED ? SHARD_DROPPED : SHARD_UNFINISHED;
