@@ -253,7 +253,7 @@ void table_prefetch(const struct table *table, uint64_t order) {
     // The caller may not hold the table's lock. An outdated address only costs a useless prefetch.
     const struct table_bucket *buckets = __atomic_load_n(&table->buckets, __ATOMIC_RELAXED);
     uint32_t count = __atomic_load_n(&table->bucket_count, __ATOMIC_RELAXED);
-    if (count != 0) PREFETCH(buckets + bucket_index(order, count));
+    if (buckets != NULL) PREFETCH(buckets + bucket_index(order, count));
 }
 
 void table_prefetch_record(const struct table *table, uint64_t order) {
