@@ -63,7 +63,8 @@ xxhash_dep = dependency('libxxhash', version: '>=0.8.0') # XXH3 is final since t
 crypto_dep = dependency('libcrypto')
 ssl_dep = dependency('openssl', version: '>=3.0') # libssl and libcrypto
 zstd_dep = dependency('libzstd', version: '>=1.4.5')
-utf8proc_dep = dependency('libutf8proc')
+# Debian 12 and 13 name the shared library differently, and one package has to run on both.
+utf8proc_dep = dependency('libutf8proc', static: true)
 cc.has_header('libstemmer.h', required: true) # The library is loaded when it is needed (server/index/text/stemmer.h).
 jsonc_dep = dependency('json-c')
 # Loaded when it is needed (server/http/http_library.h).
