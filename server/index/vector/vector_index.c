@@ -14,7 +14,7 @@ struct vector_index *vector_index_create(const struct schema_vector *spec) {
     // Redundant links fill the neighbours up, and pruning those needs the index alone.
     index->graphs[LINKED].links_min = (uint32_t)max_u64(links / 2, 2);
     index->graphs[LINKED].descent_width_max = 64;
-return index;
+    return index;
 }
 
 void vector_index_destroy(struct vector_index *index) {
