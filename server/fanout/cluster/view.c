@@ -6,7 +6,7 @@
 struct node_id view_own_node(const struct fanout *fanout) {
     struct cluster_peer me;
     if (fanout->modules->cluster == NULL || !cluster_peer_at(fanout->modules->cluster, 0, &me))
-        memset(&me.id, '0', sizeof(me.id));
+        memset(me.id.text, '0', sizeof(me.id.text));
     return me.id;
 }
 
