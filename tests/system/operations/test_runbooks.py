@@ -153,7 +153,8 @@ def wait_for_votes(cluster):
 
 
 def test_clusterdown_without_a_majority(lab, terminal):
-    symptom, look, verify, remedy, _, _ = RUNBOOKS['CLUSTERDOWN']
+    symptom, look, verify, _, _ = RUNBOOKS['CLUSTERDOWN']
+    _, remedy, _ = RUNBOOKS['A lost site']
     cluster, nodes = start_cluster(lab, terminal)
     nodes[1].call('CONFIG', 'SET', 'cluster-metadata-log', 'yes')
     wait_for_votes(cluster)
@@ -166,7 +167,7 @@ def test_clusterdown_without_a_majority(lab, terminal):
 
 
 def test_clusterdown_without_a_shard(lab, terminal):
-    symptom, look, verify, _, remedy, _ = RUNBOOKS['CLUSTERDOWN']
+    symptom, look, verify, remedy, _ = RUNBOOKS['CLUSTERDOWN']
     cluster, nodes = start_cluster(lab, terminal, replicas=0)
     lost = nodes[1].keys()
     kill(cluster, nodes[1])
@@ -180,7 +181,7 @@ def test_clusterdown_without_a_shard(lab, terminal):
 
 
 def test_clusterdown_with_slots_that_have_no_owner(lab, terminal):
-    symptom, look, verify, _, _, remedy = RUNBOOKS['CLUSTERDOWN']
+    symptom, look, verify, _, remedy = RUNBOOKS['CLUSTERDOWN']
     nodes = {number: cluster_node(lab) for number in (1, 2, 3)}
     name_hosts(terminal, nodes)
     for number, node in nodes.items():
