@@ -1,0 +1,50 @@
+/* Reads the folder of an archive, also while an archiver writes to it. The folder may have any run of
+ * consecutive generations.
+ *
+ * A function that returns false has appended a sentence that names the file to `error`.
+ */
+#pragma once
+
+#include "tools/cluster/archive/core/format.h"
+
+/* The indexes of all log files that can be read. It owns what their texts point to. */
+struct archive {
+    const char *folder;
+    struct archive_summary summary; /* Of the last one. */
+    struct segment *segments;       /* In the order in which they were written. */
+    size_t segment_count;
+    struct archived_snapshot *snapshots; /* Likewise. */
+    size_t snapshot_count;
+    size_t log_count;
+    struct buffer problems; /* A line for each log file that is missing, or whose index is damaged. */
+    struct buffer texts;    /* Of struct buffer. */
+};
+
+/* Whether the folder has a generation with a log file. */
+bool archive_is_folder(const char *folder);
+
+/* False: it is no archive. `folder` is borrowed. Call archive_deinit in any case. */
+MUST_USE bool archive_read(const char *folder, struct archive *out, struct buffer *error);
+void archive_deinit(struct archive *archive);
+
+/* Replaces `stream` by the segment's bytes, after it has checked them. Any thread. */
+MUST_USE bool archive_load_segment(const struct archive *archive, const struct segment *segment,
+                                   struct buffer *stream, struct buffer *error);
+/* Reads the whole file. Any thread. */
+MUST_USE bool archive_check_snapshot(const struct archive *archive,
+                                     const struct archived_snapshot *snapshot,
+                                     struct buffer *error);
+
+/* -- single files -- */
+
+struct archive_names {
+    char (*items)[ARCHIVE_NAME_CAP]; /* Sorted. Release them with mem_free. */
+    size_t count;
+};
+
+struct archive_names archive_list_generations(const char *folder);
+struct archive_names archive_list_files(const char *folder, const char *generation,
+                                        const char *ending);
+/* `out` points into `text`. STATUS_UNSUPPORTED: the file has a later version. */
+MUST_USE enum status archive_read_index(const char *folder, const char *name, struct buffer *text,
+                                        struct log_index *out, struct buffer *error);
