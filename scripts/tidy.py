@@ -451,8 +451,8 @@ def check_archives(build):
 
 
 def check_bounds():
-    """Each row of docs/reference/limits.md has a line in tests/limits.tsv, which names tests that are there."""
-    path, table = 'docs/reference/limits.md', 'tests/limits.tsv'
+    """Each row of the two pages of limits has a line in tests/limits.tsv, which names tests that are there."""
+    paths, table = ('docs/reference/limits.md', 'docs/internals/limits.md'), 'tests/limits.tsv'
     tests = set()
     for part in SOURCES:
         for folder, _, names in os.walk(os.path.join(ROOT, part)):
@@ -461,9 +461,11 @@ def check_bounds():
                     with open(os.path.join(folder, name)) as source:
                         tests.update(re.findall(r'^def (test_\w+)|^Test\(\w+, (\w+)', source.read(), re.M))
     known = {name for pair in tests for name in pair}
-    with open(os.path.join(ROOT, path)) as page:
-        rows = {line.split('|')[1].strip(): number for number, line in enumerate(page, 1)
-                if line.startswith('| ') and not line.startswith('| what |')}
+    rows = {}
+    for path in paths:
+        with open(os.path.join(ROOT, path)) as page:
+            rows |= {line.split('|')[1].strip(): (path, number) for number, line in enumerate(page, 1)
+                     if line.startswith('| ') and not line.startswith('| what |')}
     problems = []
     with open(os.path.join(ROOT, table)) as lines:
         for number, line in enumerate(lines, 1):
@@ -474,8 +476,8 @@ def check_bounds():
             if missing or not named.split():
                 problems.append((table, number, 'no such test: ' + ', '.join(missing) if missing else 'this limit has no test'))
             if rows.pop(what, None) is None:
-                problems.append((table, number, 'no row of %s begins so' % path))
-    return problems + [(path, number, 'this limit has no test: add its first cell to ' + table) for number in rows.values()]
+                problems.append((table, number, 'no row of %s begins so' % ' or '.join(paths)))
+    return problems + [(path, number, 'this limit has no test: add its first cell to ' + table) for path, number in rows.values()]
 
 
 def text_files():
