@@ -59,7 +59,7 @@ TOOL_FLOORS = {
     'tools/cluster/plan': 1, 'tools/scan': 1, 'tools/benchmark': 1, 'tools/check': 1,
     'tools/cluster/executor': 2,
     'tools/cluster/standby': 3,
-    'tools/cluster/compare': 4,
+    'tools/cluster/archive': 4, 'tools/cluster/compare': 4,
     'tools/cluster/verbs': 5,
     'tools/cluster': 6,
     'tools/cli': 7,

@@ -2,6 +2,7 @@
 subdir('plan')
 subdir('executor')
 subdir('standby')
+subdir('archive')
 subdir('compare')
 subdir('verbs')
 

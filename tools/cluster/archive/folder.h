@@ -45,6 +45,9 @@ struct archive_names {
 struct archive_names archive_list_generations(const char *folder);
 struct archive_names archive_list_files(const char *folder, const char *generation,
                                         const char *ending);
+/* The log files of a generation count from 1. `generation` may also be the name of a file in it. */
+unsigned long archive_log_number(const char *name);
+void archive_name_log(const char *generation, unsigned long number, char out[ARCHIVE_NAME_CAP]);
 /* `out` points into `text`. STATUS_UNSUPPORTED: the file has a later version. */
 MUST_USE enum status archive_read_index(const char *folder, const char *name, struct buffer *text,
                                         struct log_index *out, struct buffer *error);

@@ -1,0 +1,10 @@
+archive_core_lib = static_library(
+  'archive_core',
+  'core/format.c',
+  dependencies: [base_dep, cluster_plan_dep, resp_dep, zstd_dep])
+archive_core_dep = declare_dependency(link_with: archive_core_lib, dependencies: [base_dep, cluster_plan_dep, resp_dep])
+
+archive_lib = static_library(
+  'archive', 'folder.c',
+  dependencies: [archive_core_dep, cluster_executor_dep, follower_dep])
+archive_dep = declare_dependency(link_with: archive_lib, dependencies: [archive_core_dep, cluster_executor_dep])
