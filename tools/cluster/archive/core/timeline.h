@@ -1,0 +1,69 @@
+/* Which moments an archive can restore, and from which snapshots and segments. No IO.
+ *
+ * A shard can be replayed to a moment if unbroken segments lead there from a snapshot, also through the
+ * forks of failovers. The moment is restorable if such shards have all assigned slots.
+ */
+#pragma once
+
+#include "server/base/slot_set.h"
+#include "tools/cluster/archive/core/format.h"
+
+/* The two ends of a move may date it this far apart, since each has its own clock. */
+enum { TIMELINE_SKEW_MAX_MS = 30000 };
+
+struct timeline;
+
+/* Both arrays are borrowed. O(n log n). */
+struct timeline *timeline_create(const struct segment *segments, size_t segment_count,
+                                 const struct archived_snapshot *snapshots, size_t snapshot_count);
+void timeline_destroy(struct timeline *timeline); /* NULL is fine. */
+
+struct time_range {
+    uint64_t from_ms;
+    uint64_t to_ms; /* Inclusive. */
+};
+
+/* Returns how many ranges are restorable. They are in order, with a gap between any two. The caller
+ * releases `*out` with mem_free. */
+size_t timeline_find_ranges(const struct timeline *timeline, struct time_range **out);
+
+struct stream_position {
+    uint64_t history;
+    uint64_t offset;
+};
+
+/* The bytes of a segment between two offsets of the stream. */
+struct slice {
+    const struct segment *segment;
+    uint64_t begin;
+    uint64_t end;
+};
+
+/* How one shard is replayed, and which of its keys then count. */
+struct chain {
+    const struct archived_snapshot *snapshot;
+    struct slice *slices; /* At least one. The first begins at the snapshot. */
+    size_t slice_count;
+    uint64_t until_ms;         /* The last slice ends before a time mark above this. */
+    struct slot_set owned;     /* No two chains own a slot. */
+    struct slot_set migrating; /* Owned slots of which another shard may have keys. */
+    struct slot_set importing; /* Another chain's slots of which this shard may have keys. */
+    /* NULL, or an offset for each slot. If it is not 0, the shard gave the slot away there, but the next
+     * owner does not have it yet. The replay must then skip the deletion of its keys. */
+    uint64_t *given_away_at;
+};
+
+struct chains {
+    struct chain *items;
+    size_t count;
+};
+
+/* Plans the restore of a moment. A shard whose stream leads on to one of the `cuts` is replayed up to
+ * there instead. False: the moment is not restorable, and `out` is empty. */
+MUST_USE bool timeline_find_chains(const struct timeline *timeline, uint64_t time_ms,
+                                   const struct stream_position *cuts, size_t cut_count,
+                                   struct chains *out);
+void chains_deinit(struct chains *chains);
+
+/* Parses one of a segment's texts of slots. A damaged one has none. */
+struct slot_set timeline_read_slots(struct bytes text);
