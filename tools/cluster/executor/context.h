@@ -63,6 +63,13 @@ struct cluster_options {
     bool keeps_users;         /* restore: never changes a user that exists. */
     bool starts_sharing; /* restore: switches the shared state on if users or options need it. */
 
+    /* An archive. */
+    const char *keep;         /* archive: for how long a moment stays restorable, as in "7d". */
+    const char *base_every;   /* archive: the time between two snapshots of a shard. */
+    const char *copy_command; /* archive: a shell runs it after new files. */
+    const char *at;           /* restore: the time to go back to, */
+    const char *before;       /* or an event that history has printed. */
+
     /* A change of the deployment: prepare, set-access. */
     const char *config_path; /* The nodes' new configuration. */
     const char *former_path; /* Their earlier ones. */

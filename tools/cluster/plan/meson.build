@@ -18,6 +18,7 @@ cluster_plan_lib = static_library(
   'log_summary.c',
   'membership.c',
   'memory_balance.c',
+  'moment.c',
   'node_model.c',
   'failure_domains.c',
   'plan.c',

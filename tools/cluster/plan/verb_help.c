@@ -331,7 +331,7 @@ const struct verb_help verb_helps[] = {
         .name = "verify-backup",
         .summary = "Checks such a folder",
         .text = "Reads the folder of a backup and names the slots whose keys it lacks. Needs no\n"
-                "cluster.\n",
+                "cluster. In an archive it checks every file.\n",
         .example = "/backups/today",
         .options = OPTIONS(SHARED, JSON),
     },
@@ -339,10 +339,15 @@ const struct verb_help verb_helps[] = {
         .name = "restore",
         .summary = "Loads such a folder into a cluster of any size",
         .text = "Puts the folder of a backup into a cluster of any size, or makes fresh nodes\n"
-                "the cluster that it was. Given again, it goes on where it was interrupted.\n",
+                "the cluster that it was. Given again, it goes on where it was interrupted.\n"
+                "From an archive it restores the moment of --at or --before, also into one\n"
+                "server. That needs dunlin-server and the memory of one shard on this machine,\n"
+                "and room for a backup in TMPDIR.\n",
         .example = "10.0.0.1:6379 /backups/today",
         .options =
-            OPTIONS(OPTION("--cluster-restore-mode load|seed",
+            OPTIONS(OPTION("--at <time>", "of an archive: 2027-01-31T14:05:00Z, or Unix seconds"),
+                    OPTION("--before <event>", "of an archive: just before an event of history"),
+                    OPTION("--cluster-restore-mode load|seed",
                            "load: into any cluster; seed: into fresh nodes, as it was"),
                     ON_CONFLICT,
                     OPTION("--cluster-restore-partial",
@@ -351,6 +356,31 @@ const struct verb_help verb_helps[] = {
                     OPTION("--cluster-start-sharing",
                            "switches cluster-shared-state on if the backup needs it"),
                     SHARED, FROM_DB, MATCH, YES, PLAN, CLUSTER),
+    },
+    {
+        .name = "archive",
+        .summary = "Records all writes in a folder, so that any moment can be restored",
+        .text = "Writes snapshots and all writes of a cluster or of one server into a folder,\n"
+                "until it is stopped. Given again, it goes on where it was. It must reach each\n"
+                "node.\n",
+        .example = "10.0.0.1:6379 /backups/archive",
+        .options = OPTIONS(
+            OPTION("--cluster-keep <age>",
+                   "how long a moment stays restorable, in s, m, h or d; 7d"),
+            OPTION("--cluster-base-every <age>", "the longest time between two snapshots; 1d"),
+            OPTION("--cluster-copy-command <command>", "a shell runs it after new files"), JSON,
+            ADDRESS_MAP),
+    },
+    {
+        .name = "history",
+        .summary = "Lists an archive's restorable times, flushes and bursts of deletions",
+        .text = "Lists the times that an archive can restore, its gaps, and its events: flushes\n"
+                "and bursts of deletions. An event's first word is for restore --before. Needs\n"
+                "no cluster.\n",
+        .example = "/backups/archive --cluster-match 'user:42:*'",
+        .options = OPTIONS(
+            OPTION("--cluster-match <pattern>", "also lists the writes to keys of this pattern"),
+            JSON),
     },
     {
         .name = "import",

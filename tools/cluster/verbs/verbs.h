@@ -30,6 +30,8 @@ int executor_import(struct executor *executor, size_t count, const struct bytes 
 int executor_backup(struct executor *executor, size_t count, const struct bytes *words);
 int executor_restore(struct executor *executor, size_t count, const struct bytes *words);
 int executor_verify_backup(struct executor *executor, size_t count, const struct bytes *words);
+int executor_archive(struct executor *executor, size_t count, const struct bytes *words);
+int executor_history(struct executor *executor, size_t count, const struct bytes *words);
 int executor_top(struct executor *executor, size_t count, const struct bytes *words);
 int executor_map(struct executor *executor, size_t count, const struct bytes *words);
 int executor_help(struct executor *executor, size_t count, const struct bytes *words);
