@@ -60,9 +60,10 @@ TOOL_FLOORS = {
     'tools/cluster/executor': 2,
     'tools/cluster/standby': 3,
     'tools/cluster/archive': 4, 'tools/cluster/compare': 4,
-    'tools/cluster/verbs': 5,
-    'tools/cluster': 6,
-    'tools/cli': 7,
+    'tools/cluster/restore': 5,
+    'tools/cluster/verbs': 6,
+    'tools/cluster': 7,
+    'tools/cli': 8,
 }
 TOOL_EXTRA = {
     ('tools/check', 'server/rdb'): 'the checker reads dump files with the decoder that loads them',

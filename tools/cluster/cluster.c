@@ -36,6 +36,7 @@ static const struct subcommand subcommands[] = {
     {"backup", 2, executor_backup, "host:port backup_directory"},
     {"restore", -2, executor_restore,
      "host:port backup_directory, or fresh nodes instead of the one for the mode seed"},
+    {"history", 1, executor_history, "archive_directory"},
     {"verify-backup", 1, executor_verify_backup, "backup_directory"},
     {"archive", 2, NULL, "host:port archive_directory"},
     {"ensure", -1, executor_ensure,

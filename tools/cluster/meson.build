@@ -3,6 +3,7 @@ subdir('plan')
 subdir('executor')
 subdir('standby')
 subdir('archive')
+subdir('restore')
 subdir('compare')
 subdir('verbs')
 

@@ -1,6 +1,7 @@
 archive_core_lib = static_library(
   'archive_core',
   'core/format.c',
+  'core/timeline.c',
   dependencies: [base_dep, cluster_plan_dep, resp_dep, zstd_dep])
 archive_core_dep = declare_dependency(link_with: archive_core_lib, dependencies: [base_dep, cluster_plan_dep, resp_dep])
 

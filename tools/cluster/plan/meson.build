@@ -52,6 +52,7 @@ if criterion_dep.found()
     'ensure',
     'fix_plan',
     'members', 'memory_balance',
+    'moment',
     'failure_domains',
     'plan',
     'plan_file',

@@ -10,6 +10,7 @@ cluster_verbs_lib = static_library(
   'ensure.c',
   'fix.c',
   'halt.c',
+  'history.c',
   'import.c',
   'map.c',
   'members.c',
@@ -22,6 +23,6 @@ cluster_verbs_lib = static_library(
   'tables.c',
   'top.c',
   'verify_backup.c',
-  dependencies: [cluster_executor_dep, compare_dep, follower_dep])
+  dependencies: [cluster_executor_dep, compare_dep, follower_dep, restore_dep])
 cluster_verbs_dep = declare_dependency(
-  link_with: cluster_verbs_lib, dependencies: [cluster_executor_dep, compare_dep, follower_dep])
+  link_with: cluster_verbs_lib, dependencies: [cluster_executor_dep, compare_dep, follower_dep, restore_dep])

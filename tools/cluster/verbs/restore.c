@@ -1,10 +1,11 @@
 /* restore: a backup goes back into a cluster of any size, or into fresh nodes, which become the
- * cluster that it was. */
+ * cluster that it was. An archive is passed on to point_in_time.h. */
 #include <stdio.h>
 #include <string.h>
 #include <time.h>
 
 #include "server/base/mem.h"
+#include "tools/cluster/archive/folder.h"
 #include "tools/cluster/executor/backup/backup_set.h"
 #include "tools/cluster/executor/backup/shared_backup.h"
 #include "tools/cluster/executor/backup/shared_restore.h"
@@ -16,6 +17,7 @@
 #include "tools/cluster/executor/shape/formation.h"
 #include "tools/cluster/plan/backup_manifest.h"
 #include "tools/cluster/plan/describe.h"
+#include "tools/cluster/restore/point_in_time.h"
 #include "tools/cluster/verbs/verbs.h"
 
 struct restore {
@@ -203,8 +205,12 @@ int executor_restore(struct executor *executor, size_t count, const struct bytes
     char *folder = bytes_copy_text(words[count - 1]);
     restore.folder = folder;
     size_t address_count = read_addresses(&restore, count - 1, words, addresses);
-    bool is_done = address_count > 0 && run(&restore, addresses, address_count);
-    if (is_done && !executor->context->options.only_plans) tell_result(&restore);
+    const struct cluster_options *options = &executor->context->options;
+    bool is_archive = options->at != NULL || options->before != NULL || archive_is_folder(folder);
+    bool is_done =
+        address_count > 0 && (is_archive ? point_in_time_restore(executor, folder, addresses)
+                                         : run(&restore, addresses, address_count));
+    if (is_done && !is_archive && !options->only_plans) tell_result(&restore);
     shared_restore_deinit(&restore.shared);
     backup_set_deinit(&restore.set);
     mem_free(folder);

@@ -139,13 +139,15 @@ static bool is_left_out(struct reading *reading, uint64_t db) {
     return reading->lacks_db;
 }
 
+bool executor_wants_key(const struct executor *executor, const struct rdb_keys_item *item) {
+    const struct cluster_options *options = &executor->context->options;
+    if (options->from_db >= 0 && item->db != (uint64_t)options->from_db) return false;
+    return options->match == NULL || glob_matches(bytes_of_text(options->match), item->name, false);
+}
+
 static bool is_wanted(struct reading *reading, const struct key_file *file,
                       const struct rdb_keys_item *item) {
-    const struct cluster_options *options = &reading->executor->context->options;
-    if (options->from_db >= 0 && item->db != (uint64_t)options->from_db) return false;
-    if (options->match != NULL && !glob_matches(bytes_of_text(options->match), item->name, false)) {
-        return false;
-    }
+    if (!executor_wants_key(reading->executor, item)) return false;
     if (file->slots == NULL || slot_set_has(file->slots, item->slot)) return true;
     reading->elsewhere++;
     return false;
@@ -187,6 +189,7 @@ static bool take_turn(struct reading *reading, size_t index) {
             reading->keys[index] = NULL;
             return true;
         }
+        if (file->accepts != NULL && !file->accepts(file, &item)) continue;
         bool is_taken = item.kind == RDB_KEYS_LIBRARY ? take_library(reading, item.value)
                                                       : take_key(reading, file, &item);
         if (!is_taken) return false;
@@ -363,6 +366,7 @@ static struct definitions read_indexes(const struct reading *reading) {
     for (size_t i = 0; i < reading->count; i++) {
         struct rdb_keys *keys = NULL;
         struct rdb_keys_item item;
+        if (reading->files[i].omits_indexes) continue;
         if (rdb_keys_open(reading->files[i].path, &keys, &error) == STATUS_OK &&
             rdb_keys_next(keys, &item, &error) == STATUS_OK) {
             struct bytes refused = rdb_keys_refused_indexes(keys);

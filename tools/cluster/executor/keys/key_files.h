@@ -4,10 +4,16 @@
 #include "tools/cluster/executor/executor.h"
 #include "tools/cluster/executor/keys/key_sender.h"
 
+struct rdb_keys_item;
+
 /* An RDB file whose keys are added to the cluster. */
 struct key_file {
     char *path;                   /* Owned by the caller. */
     const struct slot_set *slots; /* Only keys of these slots; NULL: all. */
+    /* Only the keys and libraries for which this is true; NULL: all. */
+    bool (*accepts)(const struct key_file *file, const struct rdb_keys_item *item);
+    void *arg;
+    bool omits_indexes;
 };
 
 /* Adds the keys and libraries of all files to the cluster, following --cluster-from-db,
@@ -18,6 +24,9 @@ struct key_file {
 MUST_USE bool executor_restore_files(struct executor *executor, size_t count,
                                      const struct key_file *files, bool changes_limits,
                                      bool (*prepare)(void *context), void *context);
+
+/* Whether --cluster-from-db and --cluster-match select the key. */
+bool executor_wants_key(const struct executor *executor, const struct rdb_keys_item *item);
 
 /* What --cluster-restore-on-conflict and --cluster-replace say. */
 MUST_USE bool executor_conflict_policy(const struct executor *executor, enum sender_conflict *out);

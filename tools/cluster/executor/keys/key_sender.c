@@ -305,7 +305,8 @@ static struct client *connect_to(const struct key_sender *sender, struct target 
     struct address address = {.port = target->port};
     memcpy(address.host, target->host, sizeof(address.host));
     buffer_clear(&target->error);
-    if (sender->options.executor->nodes.count == 0) // One server, which is in no cluster.
+    const struct node_list *nodes = &sender->options.executor->nodes;
+    if (nodes->count == 0 || nodes->items[0]->id[0] == '\0') // One server, which is in no cluster.
         return executor_try_connect(sender->options.executor, &address, &target->error);
     return executor_try_connect_cluster(sender->options.executor, target->id, &address,
                                         &target->error);

@@ -284,6 +284,21 @@ bool executor_load(struct executor *executor, const struct address *address) {
     return load_from(executor, address, executor_connect_entry(executor, address));
 }
 
+bool executor_load_any(struct executor *executor, const struct address *address) {
+    struct client *client = executor_connect_entry(executor, address);
+    struct reply *reply = client != NULL ? executor_ask(client, "CLUSTER INFO") : NULL;
+    bool is_one_server = executor_is_error(reply, "cluster support disabled");
+    reply_destroy(reply);
+    if (!is_one_server) return load_from(executor, address, client);
+    struct cluster_node *node = mem_alloc_zero(sizeof(*node));
+    snprintf(node->host, sizeof(node->host), "%s", address->host);
+    node->port = address->port;
+    node->is_reachable = true;
+    slot_set_fill(&node->slots);
+    executor_add_member(executor, node, client, (struct node_list){0});
+    return true;
+}
+
 /* ---- once more ---- */
 
 void executor_copy_nodes(const struct executor *executor, struct node_list *out) {

@@ -6,6 +6,9 @@
 /* Loads the cluster that the node at `address` belongs to, from all its nodes at the same time. */
 MUST_USE bool executor_load(struct executor *executor, const struct address *address);
 
+/* The same, but a server outside a cluster is loaded as one node with all slots and no id. */
+MUST_USE bool executor_load_any(struct executor *executor, const struct address *address);
+
 /* Asks all members again for their own state. A member that does not answer becomes unreachable.
  * Pointers to nodes stay valid; their `slot_keys` are cleared. */
 void executor_refresh(struct executor *executor);

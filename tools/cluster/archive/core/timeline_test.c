@@ -1,0 +1,168 @@
+#include <inttypes.h>
+
+#include <criterion/criterion.h>
+
+#include "server/base/mem.h"
+#include "tools/cluster/archive/core/timeline.h"
+
+#define ALL "0-16383"
+
+enum { A = 7, B = 5, C = 3 }; /* Histories. A child sorts before its parent. */
+
+static struct segment segments[16];
+static struct archived_snapshot snapshots[4];
+static size_t segment_count;
+static size_t snapshot_count;
+static struct chains chains;
+
+static void release(void) {
+    chains_deinit(&chains);
+}
+
+TestSuite(timeline, .fini = release);
+
+/* Each stream grows by one byte in a millisecond. */
+static struct segment *record(uint64_t history, uint64_t begin, uint64_t end, const char *owned) {
+    segments[segment_count] =
+        (struct segment){history,           .begin = begin, .end = end,
+                         .begin_ms = begin, .end_ms = end,  .owned = bytes_of_text(owned)};
+    return &segments[segment_count++];
+}
+
+static struct segment *promote(uint64_t history, uint64_t parent, uint64_t fork, uint64_t end) {
+    struct segment *segment = record(history, fork, end, ALL);
+    segment->parent = parent;
+    segment->fork = fork;
+    return segment;
+}
+
+static void snapshot(uint64_t history, uint64_t offset) {
+    snapshots[snapshot_count++] = (struct archived_snapshot){history, offset, .time_ms = offset};
+}
+
+static bool plan(uint64_t time_ms, const struct stream_position *cuts, size_t cut_count) {
+    struct timeline *timeline = timeline_create(segments, segment_count, snapshots, snapshot_count);
+    chains_deinit(&chains);
+    bool is_restorable = timeline_find_chains(timeline, time_ms, cuts, cut_count, &chains);
+    timeline_destroy(timeline);
+    return is_restorable;
+}
+
+/* Also checks that exactly the moments of the ranges have chains. */
+static void expect_ranges(const char *wanted) {
+    struct timeline *timeline = timeline_create(segments, segment_count, snapshots, snapshot_count);
+    struct time_range *ranges;
+    struct buffer text = {0};
+    size_t count = timeline_find_ranges(timeline, &ranges);
+    for (size_t i = 0; i < count; i++)
+        buffer_append_format(&text, "[%" PRIu64 " %" PRIu64 "]", ranges[i].from_ms,
+                             ranges[i].to_ms);
+    cr_assert(bytes_equal_text(buffer_view(&text), wanted), "%.*s",
+              BYTES_PRINTED(buffer_view(&text)));
+    for (uint64_t time_ms = 0, i = 0; time_ms < 70; time_ms++) {
+        i += i < count && ranges[i].to_ms < time_ms;
+        cr_assert_eq(plan(time_ms, NULL, 0), i < count && ranges[i].from_ms <= time_ms);
+    }
+    buffer_deinit(&text);
+    mem_free(ranges);
+    timeline_destroy(timeline);
+}
+
+static const struct slice *last_slice(const struct chain *chain) {
+    return &chain->slices[chain->slice_count - 1];
+}
+
+static const struct chain *owner_of(unsigned slot) {
+    const struct chain *owner = NULL;
+    for (size_t i = 0; i < chains.count; i++) {
+        if (!slot_set_has(&chains.items[i].owned, slot)) continue;
+        cr_assert_null(owner);
+        owner = &chains.items[i];
+    }
+    cr_assert_not_null(owner);
+    return owner;
+}
+
+static const struct chain *owner_at(uint64_t time_ms, unsigned slot) {
+    cr_assert(plan(time_ms, NULL, 0));
+    return owner_of(slot);
+}
+
+Test(timeline, missing_bytes_are_a_gap_until_the_next_snapshot) {
+    expect_ranges("");
+    record(A, 0, 10, ALL);
+    record(A, 10, 20, ALL);
+    record(A, 30, 50, ALL);
+    snapshot(A, 5);
+    snapshot(A, 15);
+    snapshot(A, 40);
+    expect_ranges("[5 20][40 50]");
+    cr_assert_eq(owner_at(14, 0)->slices[0].begin, 5);
+    cr_assert_eq(owner_at(15, 0)->slices[0].begin, 15);
+}
+
+Test(timeline, undated_bytes_are_a_gap_that_later_moments_cross) {
+    record(A, 0, 10, ALL);
+    record(A, 10, 30, ALL)->begin_ms = 20;
+    snapshot(A, 5);
+    expect_ranges("[5 10][21 30]");
+}
+
+Test(timeline, a_failover_drops_the_tail_and_its_snapshot) {
+    record(A, 0, 30, ALL);
+    promote(B, A, 20, 40)->begin_ms = 28;
+    promote(C, B, 40, 60);
+    snapshot(A, 5);
+    snapshot(A, 25);
+    expect_ranges("[5 60]");
+    cr_assert_eq(owner_at(28, 0)->snapshot->offset, 25);
+    cr_assert_eq(last_slice(owner_at(29, 0))->segment->history, B);
+    const struct chain *chain = owner_at(50, 0);
+    cr_assert(chain->slice_count == 3 && chain->slices[0].begin == 5 && chain->slices[0].end == 20);
+}
+
+Test(timeline, a_fork_before_the_only_snapshot_leads_nowhere) {
+    record(A, 0, 30, ALL);
+    promote(B, A, 20, 40);
+    snapshot(A, 25);
+    expect_ranges("[25 30]");
+}
+
+Test(timeline, a_slot_has_one_owner_while_a_shard_comes_and_goes) {
+    record(A, 0, 20, ALL);
+    record(A, 20, 38, "1-16383");
+    record(A, 38, 60, ALL);
+    record(B, 10, 23, "");
+    record(B, 23, 40, "0-0");
+    record(B, 40, 45, "");
+    snapshot(A, 5);
+    expect_ranges("[5 23][39 60]");
+    snapshot(B, 15);
+    expect_ranges("[5 60]");
+    cr_assert_eq(owner_at(22, 0)->given_away_at[0], 20);
+    cr_assert_eq(owner_at(24, 0)->snapshot->history, B);
+    cr_assert_eq(owner_at(39, 0)->snapshot->history, A);
+}
+
+Test(timeline, a_shard_that_imports_keys_needs_its_snapshot) {
+    record(A, 0, 20, ALL);
+    record(A, 20, 40, ALL)->open = BYTES_LITERAL("0-0");
+    record(B, 10, 40, "")->open = BYTES_LITERAL("0-0");
+    snapshot(A, 5);
+    snapshot(B, 30);
+    expect_ranges("[5 20][30 40]");
+    cr_assert(slot_set_has(&owner_at(35, 0)->migrating, 0));
+    cr_assert(chains.count == 2 && slot_set_has(&chains.items[0].importing, 0));
+}
+
+Test(timeline, a_shard_is_replayed_up_to_its_cut) {
+    record(A, 0, 20, "0-9")->unassigned = BYTES_LITERAL("20-16383");
+    record(A, 20, 40, "0-9")->unassigned = BYTES_LITERAL("20-16383");
+    record(B, 0, 30, "10-19")->unassigned = BYTES_LITERAL("20-16383");
+    snapshot(A, 5);
+    snapshot(B, 6);
+    expect_ranges("[6 30]");
+    cr_assert(plan(15, &(struct stream_position){A, 33}, 1));
+    cr_assert(last_slice(owner_of(0))->end == 33 && owner_of(0)->until_ms == UINT64_MAX);
+    cr_assert_eq(owner_of(10)->until_ms, 15);
+}

@@ -1,0 +1,245 @@
+/* history: the moments that an archive can restore, and the events that may have been a mistake. */
+#include <ctype.h>
+#include <inttypes.h>
+#include <stdlib.h>
+
+#include "server/base/glob.h"
+#include "server/base/mem.h"
+#include "server/base/rng.h"
+#include "tools/client/interrupt.h"
+#include "tools/cluster/executor/output/event.h"
+#include "tools/cluster/plan/moment.h"
+#include "tools/cluster/restore/archive_reader.h"
+#include "tools/cluster/restore/core/events.h"
+#include "tools/cluster/restore/scratch_server.h"
+#include "tools/cluster/verbs/verbs.h"
+
+struct history {
+    struct executor *executor;
+    struct archive_reader reader;
+    struct events events;
+    struct slot_set served; /* In the present segment. Writes to other slots belong to a move. */
+    struct command_keys *commands; /* NULL without --cluster-match. */
+    struct buffer matches;         /* Of struct match, in one log file. */
+    struct buffer names;           /* Their keys. */
+};
+
+struct match {
+    struct event_id id;
+    uint64_t db;
+    char command[32];
+    size_t name_at;
+    size_t name_len;
+};
+
+/* -- output -- */
+
+static void show_range(struct executor *executor, bool is_gap, uint64_t from_ms, uint64_t to_ms) {
+    report_plain(&executor->report, "%-10s  %s to %s\n", is_gap ? "gap" : "restorable",
+                 moment_format(from_ms).text, moment_format(to_ms).text);
+    struct json *json = executor_event(executor, is_gap ? "gap" : "range");
+    if (json == NULL) return;
+    json_number(json, "from_ms", (int64_t)from_ms);
+    json_number(json, "to_ms", (int64_t)to_ms);
+    executor_event_end(executor);
+}
+
+static void show_ranges(const struct archive_reader *reader) {
+    const struct time_range *ranges = reader->ranges;
+    if (reader->range_count == 0)
+        report_warning(&reader->executor->report, "*** No moment is restorable.\n");
+    for (size_t i = 0; i < reader->range_count; i++) {
+        if (i > 0)
+            show_range(reader->executor, true, ranges[i - 1].to_ms + 1, ranges[i].from_ms - 1);
+        show_range(reader->executor, false, ranges[i].from_ms, ranges[i].to_ms);
+    }
+}
+
+/* Begins an event's line, or with --json returns its object. */
+static struct json *begin_event(struct executor *executor, const char *type, struct event_id id) {
+    const struct event_id_text name = event_id_format(id);
+    report_plain(&executor->report, "%s  ", name.text);
+    struct json *json = executor_event(executor, type);
+    if (json == NULL) return NULL;
+    json_text(json, "event", bytes_of_text(name.text));
+    json_number(json, "time_ms", (int64_t)id.time_ms);
+    return json;
+}
+
+static void show_flush(struct executor *executor, const struct flush *flush) {
+    struct report *report = &executor->report;
+    const char *command = flush->is_all ? "FLUSHALL" : "FLUSHDB";
+    if (flush->shard_count == 0) return;
+    struct json *json = begin_event(executor, "flush", flush->id);
+    if (json != NULL) {
+        json_text(json, "command", bytes_of_text(command));
+        if (!flush->is_all) json_number(json, "db", (int64_t)flush->db);
+        json_text(json, "user", bytes_of_text(flush->user));
+        json_text(json, "address", bytes_of_text(flush->address));
+        json_number(json, "shards", (int64_t)flush->shard_count);
+        return executor_event_end(executor);
+    }
+    report_plain(report, "%s", command);
+    if (!flush->is_all) report_plain(report, " of database %" PRIu64, flush->db);
+    report_plain(report, " on %zu shard(s)", flush->shard_count);
+    if (flush->user[0] != '\0') report_plain(report, " by %s", flush->user);
+    if (flush->address[0] != '\0') report_plain(report, " from %s", flush->address);
+    report_plain(report, "\n");
+}
+
+static void show_burst(struct executor *executor, const struct deletions *burst) {
+    struct json *json = begin_event(executor, "deletions", burst->first);
+    report_plain(&executor->report, "burst of %" PRIu64 " deletions until %s\n", burst->key_count,
+                 moment_format(burst->last_ms).text);
+    if (json == NULL) return;
+    json_number(json, "to_ms", (int64_t)burst->last_ms);
+    json_number(json, "keys", (int64_t)burst->key_count);
+    executor_event_end(executor);
+}
+
+static void show_events(struct executor *executor, const struct events *events) {
+    const struct flush *flushes = (const void *)events->flushes.data;
+    const struct deletions *bursts = (const void *)events->bursts.data;
+    size_t flush_count = events->flushes.len / sizeof(*flushes);
+    size_t burst_count = events->bursts.len / sizeof(*bursts);
+    for (size_t i = 0, j = 0; i < flush_count || j < burst_count;) {
+        if (j == burst_count ||
+            (i < flush_count && flushes[i].id.time_ms < bursts[j].first.time_ms))
+            show_flush(executor, &flushes[i++]);
+        else
+            show_burst(executor, &bursts[j++]);
+    }
+}
+
+static void show_match(struct executor *executor, const struct match *match, struct bytes name) {
+    struct json *json = begin_event(executor, "write", match->id);
+    if (json != NULL) {
+        json_text(json, "command", bytes_of_text(match->command));
+        json_number(json, "db", (int64_t)match->db);
+        json_text(json, "key", name);
+        return executor_event_end(executor);
+    }
+    report_plain(&executor->report, "%s ", match->command);
+    report_value(&executor->report, name);
+    if (match->db != 0) report_plain(&executor->report, " in database %" PRIu64, match->db);
+    report_plain(&executor->report, "\n");
+}
+
+static int compare_matches(const void *left, const void *right) {
+    const struct match *a = left;
+    const struct match *b = right;
+    if (a->id.time_ms != b->id.time_ms) return a->id.time_ms < b->id.time_ms ? -1 : 1;
+    return (a->name_at > b->name_at) - (a->name_at < b->name_at);
+}
+
+/* A pattern may match more writes than fit into memory, so they are shown file by file. */
+static void show_matches(struct history *history) {
+    struct match *matches = (void *)history->matches.data;
+    size_t count = history->matches.len / sizeof(*matches);
+    if (count == 0) return;
+    qsort(matches, count, sizeof(*matches), compare_matches);
+    for (const struct match *match = matches; match < matches + count; match++)
+        show_match(history->executor, match,
+                   bytes_of(history->names.data + match->name_at, match->name_len));
+    executor_flush(history->executor);
+    buffer_clear(&history->matches);
+    buffer_clear(&history->names);
+}
+
+/* -- reading -- */
+
+static bool is_served(const struct history *history, size_t index) {
+    return slot_set_has(&history->served, archive_reader_slot(&history->reader, index));
+}
+
+static void note_key(void *arg, size_t index) {
+    struct history *history = arg;
+    const struct write_reader *write = &history->reader.write;
+    struct bytes name = write->argv[index];
+    if (!glob_matches(bytes_of_text(history->executor->context->options.match), name, false) ||
+        !is_served(history, index))
+        return;
+    struct match match = {event_id_of(write), write->db, "expired", history->names.len, name.len};
+    if (write->kind != WRITE_EXPIRY)
+        for (char *at = bytes_to_text(write->argv[0], match.command, sizeof(match.command));
+             *at != 0; at++)
+            *at = (char)toupper((unsigned char)*at);
+    buffer_append(&history->matches, &match, sizeof(match));
+    buffer_append_bytes(&history->names, name);
+    buffer_append_u8(&history->names, 0); // An empty name needs a place of its own in the order.
+}
+
+static bool read_segment(struct history *history, const struct segment *segment) {
+    struct write_reader *write = &history->reader.write;
+    if (history->commands == NULL && segment->flush_count + segment->deletion_count == 0) {
+        archive_reader_add_progress(&history->reader, segment->end - segment->begin);
+        return true;
+    }
+    if (!archive_reader_load(&history->reader, segment)) return false;
+    const struct slot_set open = timeline_read_slots(segment->open);
+    history->served = timeline_read_slots(segment->owned);
+    slot_set_add_all(&history->served, &open);
+    while (write_reader_next(write)) {
+        if (write->kind == WRITE_ARRIVAL || write->kind == WRITE_DEPARTURE) continue;
+        if (write->kind == WRITE_FLUSH) events_add_flush(&history->events, write);
+        if (write->kind == WRITE_DELETION && is_served(history, 1))
+            events_add_deletion(&history->events, event_id_of(write), write->argc - 1);
+        if (history->commands != NULL)
+            command_keys_visit(history->commands, write->argc, write->argv, note_key, history);
+    }
+    return archive_reader_finish(&history->reader);
+}
+
+/* Goes on after a damaged segment, since the mistake may be in another. */
+static bool read_segments(struct history *history) {
+    const struct segment *segments = history->reader.archive.segments;
+    size_t count = history->reader.archive.segment_count;
+    uint64_t bytes = 0;
+    bool are_intact = true;
+    for (size_t i = 0; i < count; i++)
+        bytes += segments[i].end - segments[i].begin;
+    // A bar would run through the lines of the matches.
+    if (history->commands == NULL)
+        archive_reader_begin_progress(&history->reader, "Reading", bytes);
+    for (size_t i = 0; i < count; i++) {
+        are_intact &= read_segment(history, &segments[i]);
+        if (i + 1 == count || !bytes_equal(segments[i].file, segments[i + 1].file))
+            show_matches(history);
+    }
+    executor_progress_end(history->executor);
+    events_finish(&history->events, count > 0 ? segments[0].begin_ms : 0);
+    return are_intact;
+}
+
+/* Only a server knows which arguments of a command are keys. */
+static bool read_commands(struct history *history) {
+    struct report *report = &history->executor->report;
+    struct scratch_folder folder;
+    uint64_t number;
+    rng_fill_from_os(&number, sizeof(number));
+    if (!scratch_folder_open(&folder, number, report)) return false;
+    struct scratch_server *server = scratch_server_create(folder.path, report);
+    if (server != NULL) history->commands = scratch_server_read_commands(server);
+    scratch_server_destroy(server);
+    scratch_folder_close(&folder, false);
+    return history->commands != NULL;
+}
+
+int executor_history(struct executor *executor, size_t count UNUSED, const struct bytes *words) {
+    struct history history = {.executor = executor};
+    char *folder = bytes_copy_text(words[0]);
+    bool is_done = archive_reader_init(&history.reader, executor, folder) &&
+                   (executor->context->options.match == NULL || read_commands(&history));
+    if (is_done) {
+        show_ranges(&history.reader);
+        is_done = read_segments(&history);
+        if (!interrupt_is_requested()) show_events(executor, &history.events);
+    }
+    command_keys_destroy(history.commands);
+    buffer_deinit(&history.matches);
+    buffer_deinit(&history.names);
+    events_deinit(&history.events);
+    archive_reader_deinit(&history.reader);
+    mem_free(folder);
+    return is_done ? CLUSTER_DONE : CLUSTER_FAILED;
+}
