@@ -291,7 +291,18 @@ which keys are evicted next. Ctrl-C ends them with what is known so far.
 	and options are added after the keys; those that differ are only overwritten with _replace_.
 
 *--cluster verify-backup* _folder_
-	Check a backup without a cluster, and name the slots whose keys it lacks.
+	Check a backup without a cluster, and name the slots whose keys it lacks. In an archive, check every file.
+
+*--cluster archive* _host:port_ _folder_ [--cluster-keep _age_] [--cluster-base-every _age_] [--cluster-copy-command _command_]
+	Record snapshots and all writes of a cluster or of one server, until it is stopped. Moments stay restorable for 7d
+	by default. A shell runs the command after new files.
+
+*--cluster history* _folder_ [--cluster-match _pattern_]
+	List an archive's restorable times, gaps, flushes and bursts of deletions, and the writes to matching keys.
+
+*--cluster restore* _host:port_ _folder_ --at _time_|--before _event_ [--cluster-match _pattern_]
+	Put a moment of an archive into a cluster or one server. The time is ISO 8601 with a zone, or Unix seconds; the event
+	is from *history*. This runs *dunlin-server*, and needs the memory of one shard and room for a backup in TMPDIR.
 
 *--cluster import* _host:port_ --cluster-from _host:port_|_file_ [--cluster-copy]
 	Take keys from a server, another cluster or an RDB file. Without *--cluster-copy* they leave the server. With *--cluster-from-plain* only the cluster is reached by TLS.
