@@ -111,6 +111,15 @@ static void link_spans(struct timeline *timeline) {
     }
 }
 
+/* A shard may leave the cluster before the next owner's clock says that it has the last slot. */
+static void prolong_drained(struct timeline *timeline) {
+    for (size_t i = 0; i < timeline->span_count; i++) {
+        struct span *span = &timeline->spans[i];
+        if (span->next == NULL && span->whole.owned.len == 0 && span->whole.open.len == 0)
+            span->whole.end_ms += TIMELINE_SKEW_MAX_MS;
+    }
+}
+
 /* A snapshot beyond a fork has writes that the failover has lost, so only those up to `end` count. */
 static uint64_t find_base_ms(const struct timeline *timeline, const struct span *span,
                              uint64_t end) {
@@ -151,6 +160,7 @@ struct timeline *timeline_create(const struct segment *segments, size_t segment_
     qsort(timeline->sorted, segment_count, sizeof(void *), compare_positions);
     gather_spans(timeline, segment_count);
     link_spans(timeline);
+    prolong_drained(timeline);
     spread_bases(timeline);
     return timeline;
 }
@@ -344,6 +354,8 @@ static uint64_t changed_ms(const struct shard *shard, unsigned slot) {
 static bool outranks(const struct shard *a, const struct shard *b, unsigned slot) {
     const struct segment *ours = &a->span->whole;
     const struct segment *theirs = &b->span->whole;
+    // A clock that was set back shows a time twice. The first one counts, unless a cut says otherwise.
+    if (ours->history == theirs->history) return a->cut != NEVER;
     if (ours->parent == theirs->history || theirs->parent == ours->history)
         return ours->parent == theirs->history;
     bool are_siblings = ours->parent != 0 && ours->parent == theirs->parent;

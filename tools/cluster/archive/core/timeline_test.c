@@ -144,6 +144,17 @@ Test(timeline, a_slot_has_one_owner_while_a_shard_comes_and_goes) {
     cr_assert_eq(owner_at(39, 0)->snapshot->history, A);
 }
 
+Test(timeline, a_drained_shard_keeps_its_last_slot_until_the_next_owner_has_it) {
+    record(A, 0, 25, "1-16383");
+    record(A, 25, 40, ALL);
+    record(B, 0, 20, "0-0");
+    record(B, 20, 21, "");
+    snapshot(A, 5);
+    snapshot(B, 5);
+    expect_ranges("[5 40]");
+    cr_assert_eq(owner_at(24, 0)->snapshot->history, B);
+}
+
 Test(timeline, a_shard_that_imports_keys_needs_its_snapshot) {
     record(A, 0, 20, ALL);
     record(A, 20, 40, ALL)->open = BYTES_LITERAL("0-0");
