@@ -20,7 +20,7 @@ SOURCE = r'''
 #include <sys/syscall.h>
 #include <time.h>
 #include <unistd.h>
-static struct { _Atomic int64_t wall_ns, begun, allowed; char call[8], pattern[512]; } *control;
+static struct { _Atomic int64_t wall_ns, ahead_seconds, begun, allowed; char call[8], pattern[512]; } *control;
 static int (*real_clock)(clockid_t, struct timespec *);
 __attribute__((constructor)) static void attach(void) {
     int fd = open(getenv("PRELOAD_CONTROL"), O_RDWR);
@@ -33,6 +33,7 @@ int clock_gettime(clockid_t id, struct timespec *out) {
     int status = real_clock(id, out);
     int64_t ns = control->wall_ns;
     if (id == CLOCK_REALTIME && ns != 0) *out = (struct timespec){ns / 1000000000, ns % 1000000000};
+    if (id == CLOCK_REALTIME) out->tv_sec += control->ahead_seconds;
     return status;
 }
 static void hang(const char *call, int fd) {
@@ -52,8 +53,8 @@ int fsync(int fd) { hang("sync", fd); return syscall(SYS_fsync, fd); }
 class Control(ctypes.Structure):
     """The memory that the test shares with the library."""
 
-    _fields_ = [('wall_ns', ctypes.c_int64), ('begun', ctypes.c_int64), ('allowed', ctypes.c_int64),
-                ('call', ctypes.c_char * 8), ('pattern', ctypes.c_char * 512)]
+    _fields_ = [('wall_ns', ctypes.c_int64), ('ahead_seconds', ctypes.c_int64), ('begun', ctypes.c_int64),
+                ('allowed', ctypes.c_int64), ('call', ctypes.c_char * 8), ('pattern', ctypes.c_char * 512)]
 
 
 def build(path):
