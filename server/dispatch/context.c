@@ -9,6 +9,7 @@
 #include "server/base/pressure/pressure.h"
 #include "server/dispatch/execution/commit_internal.h"
 #include "server/dispatch/execution/effects_internal.h"
+#include "server/journal/time_marks.h"
 #include "server/keyspace/access.h"
 #include "server/keyspace/key.h"
 
@@ -63,7 +64,7 @@ static COLD void delete_expired(struct command_context *context, const struct ke
     if (context->is_journaled) {
         uint32_t effects_before = context->unit->count;
         struct bytes name =
-            context->types->lazy_expire ? BYTES_LITERAL("UNLINK") : BYTES_LITERAL("DEL");
+            journal_expiry_command(context_modules(context)->journal, context->types->lazy_expire);
         struct bytes effect[2] = {command_table_name_now(context_modules(context)->commands, name),
                                   key->name};
         journal_unit_add(context->unit, keyspace_database(context->keyspace), effect, 2);

@@ -2,6 +2,7 @@
 
 #include <stdatomic.h>
 
+#include "server/base/archive_marks.h"
 #include "server/base/check.h"
 #include "server/base/clock.h"
 #include "server/base/ledger.h"
@@ -11,6 +12,7 @@
 #include "server/base/pressure/pressure.h"
 #include "server/base/turn.h"
 #include "server/journal/annotation.h"
+#include "server/journal/time_marks.h"
 #include "server/resp/request.h"
 
 /* A block with its header fills a size class of the allocator. */
@@ -49,6 +51,7 @@ struct journal {
     /* Every command reads this line, and hardly anything changes it. */
     _Atomic unsigned wanted; /* JOURNAL_FOR_*: which targets want effects. */
     _Atomic bool has_foreign_readers;
+    _Atomic bool is_dated;
     bool is_log_stamped;
     uint64_t log_stamp_s; /* Unix time of the last annotation. */
     void (*wake)(void *state);
@@ -62,6 +65,7 @@ struct journal {
     struct slot_lock lock CACHE_ALIGNED;
     _Atomic bool is_wake_due; /* The readers were woken and have not looked yet. */
     struct window window;
+    uint64_t marked_ms; /* Of the last time mark; 0: the next unit needs one. */
 
     /* For the holder of the lock. */
     struct journal_block *first CACHE_ALIGNED; /* The oldest block that is kept. */
@@ -82,6 +86,8 @@ struct journal {
     /* The last unit could have used a window. Else the next one probably can't either, and an open
      * lock is dearer to take. */
     bool wants_window;
+    bool is_newly_dated;
+    struct buffer queued_marks;
 };
 
 struct journal_reader {
@@ -350,6 +356,7 @@ void journal_destroy(struct journal *journal) {
     if (journal == NULL) return;
     drop_all_blocks(journal);
     buffer_deinit(&journal->log);
+    buffer_deinit(&journal->queued_marks);
     mem_free(journal);
 }
 
@@ -398,6 +405,74 @@ void journal_readers_served(struct journal *journal) {
     atomic_store(&journal->is_wake_due, false);
 }
 
+/* -- time marks -- */
+
+bool journal_is_dated(const struct journal *journal) {
+    return atomic_load_explicit(&journal->is_dated, memory_order_relaxed);
+}
+
+void journal_set_dating(struct journal *journal, enum journal_dating dating) {
+    lock(journal);
+    atomic_store(&journal->is_dated, dating != JOURNAL_UNDATED);
+    journal->is_newly_dated = dating == JOURNAL_NEWLY_DATED;
+    journal->marked_ms = 0;
+    buffer_deinit(&journal->queued_marks);
+    unlock(journal);
+}
+
+void journal_queue_mark(struct journal *journal, const struct bytes *argv, uint32_t argc) {
+    lock(journal);
+    if (journal->last != NULL) request_append(&journal->queued_marks, argv, argc);
+    journal->marked_ms = 0;
+    unlock(journal);
+}
+
+bool journal_has_queued_marks(struct journal *journal) {
+    lock(journal);
+    bool has_any = journal->queued_marks.len > 0;
+    unlock(journal);
+    return has_any;
+}
+
+static inline bool needs_time_mark(const struct journal *journal) {
+    return UNLIKELY(journal_is_dated(journal)) && clock_wall_ms() != journal->marked_ms;
+}
+
+static void append_time(struct journal *journal, uint64_t time_ms) {
+    char digits[NUMBER_TEXT_MAX];
+    const struct bytes argv[] = {BYTES_LITERAL("ping"),
+                                 bytes_of(digits, number_format_u64(time_ms, digits))};
+    struct buffer text = {0};
+    request_append(&text, argv, ARRAY_COUNT(argv));
+    append_bytes(journal, buffer_view(&text));
+    buffer_deinit(&text);
+}
+
+static NOINLINE void append_marks(struct journal *journal) {
+    if (journal->is_newly_dated) append_time(journal, 0);
+    journal->is_newly_dated = false;
+    journal->marked_ms = clock_wall_ms();
+    append_time(journal, journal->marked_ms);
+    append_bytes(journal, buffer_view(&journal->queued_marks));
+    buffer_deinit(&journal->queued_marks);
+}
+
+uint64_t journal_write_marks(struct journal *journal, uint64_t *out_end) {
+    lock(journal);
+    uint64_t begin = journal_offset(journal);
+    if (journal->last != NULL && journal_is_dated(journal)) append_marks(journal);
+    *out_end = journal_offset(journal);
+    unlock(journal);
+    wake_readers(journal);
+    return *out_end - begin;
+}
+
+struct bytes journal_expiry_command(const struct journal *journal, bool is_lazy) {
+    if (journal_is_dated(journal))
+        return is_lazy ? BYTES_LITERAL(MARK_EXPIRY_UNLINK) : BYTES_LITERAL(MARK_EXPIRY_DEL);
+    return is_lazy ? BYTES_LITERAL("UNLINK") : BYTES_LITERAL("DEL");
+}
+
 /* -- appending -- */
 
 static void append_select(struct buffer *out, uint32_t db) {
@@ -443,6 +518,7 @@ static void append_unit(struct journal *journal, const struct journal_unit *unit
     uint32_t first = 0;
     uint32_t count = count_for(unit, JOURNAL_FOR_REPLICAS, &first);
     if (count == 0) return;
+    if (needs_time_mark(journal)) append_marks(journal);
     if (UNLIKELY(journal->last->unit_at == NO_UNIT)) note_unit(journal);
     select_database(journal, unit->effects[first].db);
     if (is_transaction(count)) append_bytes(journal, MULTI);
@@ -648,7 +724,7 @@ static bool append_to_window(struct journal *journal, const struct journal_unit 
     size_t len = unit->bytes.len + (is_transaction(unit->count) ? MULTI.len + EXEC.len : 0);
     bool needs_stamp = UNLIKELY(journal->is_log_stamped) && window->log != NULL &&
                        clock_wall_ms() / 1000 > journal->log_stamp_s;
-    if (needs_stamp || window->database != (int)unit->effects[0].db ||
+    if (needs_stamp || needs_time_mark(journal) || window->database != (int)unit->effects[0].db ||
         !reserve(journal, len, out_mark)) {
         slot_lock_unshare();
         return false;

@@ -26,6 +26,7 @@ static void ping_replicas(struct replication *replication, uint64_t now_ms) {
         replication->options->ping_period_s * SECOND_MS)
         return;
     replication->downstream->pinged_ms = now_ms;
+    if (archiving_write_marks(replication)) return; // A time mark is a ping, too.
     const struct bytes ping = BYTES_LITERAL("*1\r\n$4\r\nping\r\n");
     uint64_t offset = journal_append_raw(replication->journal, ping);
     replication_note_idle(replication, offset + ping.len, ping.len);
@@ -105,6 +106,7 @@ static void on_second(void *arg) {
     struct replication *replication = arg;
     uint64_t now_ms = clock_monotonic_ms();
     on_tick(replication);
+    archiving_tick(replication, now_ms);
     ping_replicas(replication, now_ms);
     if (full_sync_has_file_to_remove(replication)) {
         dispatch_exclusive_begin(replication->worker);

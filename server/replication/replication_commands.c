@@ -264,7 +264,7 @@ static bool set_purpose(struct command_context *context, uint32_t i, enum link_p
 }
 
 /* The value names the slots that a snapshot is to have; outside a cluster it has all keys. The follower
- * reads all that this release writes. */
+ * reads all that this release writes. An archiver needs none of the marks for a standby. */
 static bool set_follower(struct command_context *context, uint32_t i) {
     struct replica *replica = replica_of(context);
     if (context->session->kind != SESSION_NORMAL ||
@@ -275,7 +275,9 @@ static bool set_follower(struct command_context *context, uint32_t i) {
     replica->purpose = PURPOSE_FOLLOWER;
     replica->peer.capabilities |= CAPA_EOF;
     note_kind(replica, REPLICA_KIND_DUNLIN);
-    atomic_store(&replica->replication->downstream->has_had_follower, true);
+    replica->peer.is_archiver = context_argument_is(context, i - 1, "archiver");
+    if (!replica->peer.is_archiver)
+        atomic_store(&replica->replication->downstream->has_had_follower, true);
     return true;
 }
 
@@ -410,7 +412,8 @@ static void replication_command_replconf(struct command_context *context) {
         } else if (context_argument_is(context, i, "set-rdb-client-id")) {
             answer_channel_id(context, i + 1);
             return;
-        } else if (context_argument_is(context, i, "follower")) {
+        } else if (context_argument_is(context, i, "follower") ||
+                   context_argument_is(context, i, "archiver")) {
             if (!set_follower(context, i + 1)) return;
         } else if (context_argument_is(context, i, "rdb-only")) {
             if (!set_purpose(context, i + 1, PURPOSE_SNAPSHOT)) return;

@@ -72,6 +72,7 @@ void replication_follow(struct replication *replication, const char *ip, uint16_
     if (is_replica) {
         primary_link_finish_batch(replication);
     } else {
+        archiving_note_demotion(replication, full_resync);
         replication->stream_database = journal_database(replication->journal);
         own_writes_note_demotion(replication);
         log_notice("Before turning into a replica, using my own master parameters to synthesize a "

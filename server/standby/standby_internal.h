@@ -86,6 +86,11 @@ void standby_command_install(struct command_context *context);
 
 void standby_command_lineage(struct command_context *context);
 
+/* -- archive_command.c -- */
+
+void standby_command_archive(struct command_context *context);
+extern const struct metric_group *const archive_metrics[];
+
 /* -- results.c -- */
 
 void results_note_write(struct command_context *context); /* The hook after_write_of_keys. */

@@ -151,6 +151,7 @@ static void help(struct command_context *context) {
     static const char *const lines[] = {
         "STANDBY <subcommand> [<arg> ...]. These are for dunlin-cli --cluster:",
         "APPLY <tag> <slots> <expected> <next> KEEP|REPLACE <effects> [<stage> <offset>]",
+        "ARCHIVE <restorable-ms>|END",
         "CHECKPOINT [<tag>]",
         "EPOCH <expected> <epoch> [<tag>]",
         "FORWARD",
@@ -178,6 +179,7 @@ static const struct argument stage_arguments[] = {
     TEXT("tag"), TEXT("stage"), TEXT("offset"), TEXT("bytes"), {.name = NULL}};
 static const struct argument epoch_arguments[] = {
     TEXT("expected"), TEXT("epoch"), OPTIONAL("tag"), {.name = NULL}};
+static const struct argument archive_arguments[] = {TEXT("restorable-ms"), {.name = NULL}};
 static const struct argument lineage_arguments[] = {TEXT("known"), {.name = NULL}};
 static const struct argument positions_arguments[] = {TEXT("positions"), {.name = NULL}};
 static const struct argument status_arguments[] = {OPTIONAL("tag"), {.name = NULL}};
@@ -201,6 +203,19 @@ static const struct command subcommands[] = {
         .summary = "Applies the source's writes to slots that have the expected position.",
         .complexity = "O(N) in the slots and effects.",
         .arguments = apply_arguments,
+    },
+    {
+        .name = "archive",
+        .arity = 3,
+        .group = GROUP_SERVER,
+        .class = COMMAND_CLASS_CLIENT,
+        .flags = INTERNAL | COMMAND_NO_MULTI | COMMAND_STALE,
+        .container = "standby",
+        .handler = standby_command_archive,
+        .since = "8.0.0",
+        .summary = "The heartbeat of an archiver. With END, the node forgets that it was archived.",
+        .complexity = "O(1)",
+        .arguments = archive_arguments,
     },
     {
         .name = "checkpoint",
@@ -409,7 +424,9 @@ static void destroy(struct command_modules *modules) {
 const struct module standby_module = {
     .name = "standby",
     .commands = (const struct command *const[]){commands, NULL},
-    .metrics = (const struct module_metrics[]){{groups, MODULE_STATE(cluster)}, {.groups = NULL}},
+    .metrics = (const struct module_metrics[]){{groups, MODULE_STATE(cluster)},
+                                               {archive_metrics, MODULE_STATE(replication)},
+                                               {.groups = NULL}},
     .tasks = (const struct module_task[]){{.run = install_continue}, {.run = NULL}},
     .create = create,
     .destroy = destroy,

@@ -8,6 +8,7 @@
 #include "server/journal/journal.h"
 #include "server/keyspace/labels.h"
 #include "server/keyspace/positions.h"
+#include "server/replication/archiving.h"
 #include "server/replication/replication.h"
 
 static bool refuse_writer(void *arg UNUSED, struct command_context *context, uint64_t flags,
@@ -63,11 +64,13 @@ static void log_switchover(enum standby_role role) {
     if (advice != NULL) log_notice("A switchover has begun, and is undecided for now. %s", advice);
 }
 
-/* Invariant 6: a follower must not take such a slot for one that has moved here. */
-static void find_assigned(struct cluster *cluster) {
+/* Invariant 6: a follower must not take such a slot for one that has moved here. An archive
+ * gets the node's slots from the same pass. */
+static void survey_slots(struct cluster *cluster) {
     struct databases *databases = cluster->made_of.databases;
     struct standby_state *state = &cluster->standby;
     struct slot_set expected;
+    struct archived_slots slots = {0};
     databases_find_label(databases, SLOT_LABEL_IMPORTING, &expected);
     for (uint16_t slot = 0; slot < SLOT_COUNT; slot++) {
         const struct route *route = databases_slot(databases, slot)->route;
@@ -78,7 +81,11 @@ static void find_assigned(struct cluster *cluster) {
             slot_set_add(&state->assigned, slot);
         if (cluster_has_slot(databases, slot) || (route != NULL && route->is_open))
             slot_set_add(&expected, slot);
+        if (is_mine) slot_set_add(&slots.owned, slot);
+        if (route != NULL && route->is_open) slot_set_add(&slots.open, slot);
+        if (route == NULL || route->owner == NULL) slot_set_add(&slots.unassigned, slot);
     }
+    archiving_note_slots(cluster->made_of.modules->replication, &slots);
     state->expected = expected;
     state->has_routes = true;
 }
@@ -91,7 +98,7 @@ void standby_role_follow(struct cluster *cluster, struct dispatch_worker *worker
     bool is_standby = databases_are_standby(databases);
     if (is_standby != was_standby) change_role(cluster, worker, is_standby);
     if (is_standby && cluster->is_primary) drop_positions(cluster);
-    find_assigned(cluster);
+    survey_slots(cluster);
 }
 
 void standby_role_update_guard(struct cluster *cluster) {

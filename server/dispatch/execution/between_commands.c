@@ -7,6 +7,7 @@
 #include "server/dispatch/execution/effects_internal.h"
 #include "server/dispatch/execution/invoke_internal.h"
 #include "server/dispatch/session/blocking.h"
+#include "server/journal/time_marks.h"
 #include "server/keyspace/key.h"
 
 /* -- keys that go by the server's own decision -- */
@@ -30,7 +31,7 @@ void dispatch_drop_key(struct dispatch_worker *worker, struct session *session,
     struct command_context context;
     context_init(&context, worker, session, worker->clock.wall_ms);
     if (context.is_journaled) {
-        struct bytes name = is_lazy ? BYTES_LITERAL("UNLINK") : BYTES_LITERAL("DEL");
+        struct bytes name = journal_expiry_command(worker->dispatcher->modules->journal, is_lazy);
         struct bytes effect[2] = {
             command_table_name_now(worker->dispatcher->modules->commands, name), key->name};
         journal_unit_add(&worker->unit, session->db, effect, 2);

@@ -96,6 +96,7 @@ static void count_acknowledgement(struct replica *replica, bool is_first) {
 static void replica_come_online(struct replica *replica) {
     replica->ack.heard_ms = clock_monotonic_ms();
     replica_set_state(replica, REPLICA_ONLINE);
+    archiving_write_marks(replica->replication); // The replica learns that the stream is dated.
     log_notice("Synchronization with replica %s succeeded", replica_name(replica).text);
     if (replica->ack.has_come)
         count_acknowledgement(replica, true); // It has overtaken the channel.
@@ -349,6 +350,10 @@ void replica_serve_partial(struct replica *replica, struct journal_reader *reade
     }
     network_make_replica(replication->network, replica->session);
     replica_set_state(replica, REPLICA_ONLINE);
+    if (replica->peer.is_archiver)
+        archiving_begin(replication);
+    else
+        archiving_write_marks(replication);
     atomic_fetch_add(&replication->stats.sync_partial_ok, 1);
     replication->downstream->last_replica_ms = clock_monotonic_ms();
     replica_feed_more(replica);

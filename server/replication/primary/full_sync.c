@@ -196,7 +196,7 @@ enum sync_way {
 
 static enum sync_way way_of(const struct replication *replication, const struct replica *replica) {
     if (replica->peer.filter != FILTER_NONE) return SYNC_WITHOUT_KEYS;
-    if (replica->purpose == PURPOSE_FOLLOWER) return SYNC_OF_SLOTS;
+    if (replica->purpose == PURPOSE_FOLLOWER && !replica->peer.is_archiver) return SYNC_OF_SLOTS;
     const struct snapshotter *snapshotter = replication->modules->snapshotter;
     enum rdb_dialect needed = snapshot_dialect(snapshotter, replica_unreadable(replica));
     bool can_read_file = needed == snapshot_dialect(snapshotter, 0);

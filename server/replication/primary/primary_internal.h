@@ -1,6 +1,7 @@
 /* The primary's side of replication. Each file calls only those above it here. */
 #pragma once
 
+#include "server/replication/archiving.h"
 #include "server/replication/primary/screen.h"
 #include "server/replication/replication_internal.h"
 
@@ -52,6 +53,7 @@ struct replica_peer {
     unsigned capabilities;
     enum snapshot_filter filter;
     struct slot_set slots; /* Of a follower: those of its snapshot. */
+    bool is_archiver;      /* A follower that gets time marks, and snapshots of all keys. */
     bool expects_valkey;   /* It was answered STREAM_OF_VALKEY. */
 };
 
@@ -176,6 +178,11 @@ struct downstream {
     uint64_t pinged_ms;
     uint64_t last_replica_ms; /* When there was a replica, or this node was one. */
     _Atomic bool has_had_follower;
+    struct {
+        struct archived_slots slots; /* Everything parked. */
+        _Atomic uint64_t until_ms;   /* Monotonic. The time marks end then. */
+        _Atomic uint64_t restorable_ms;
+    } archiving;
     bool is_saving_for_replicas;
     struct sync_file sync_file;     /* Everything parked. */
     _Atomic uint64_t slows_from_ms; /* Monotonic. Until then no replica slows the writers. */
@@ -393,3 +400,12 @@ void back_pressure_note_drop(const struct replica *replica);
 
 /* On a replica, for each REPLCONF GETACK of the stream: it will tell followers of a move, too. */
 void marks_read(struct replication *replication, const struct bytes *argv, uint32_t argc);
+
+/* -- archiving.c -- */
+
+/* An archiver begins to read. Everything is parked, as for the next. */
+void archiving_begin(struct replication *replication);
+void archiving_note_demotion(struct replication *replication, bool leaves_shard);
+/* Writes the time into a dated stream. False: nothing was written. */
+bool archiving_write_marks(struct replication *replication);
+void archiving_tick(struct replication *replication, uint64_t now_ms);

@@ -21,7 +21,8 @@ const char *replica_ip(const struct replica *replica) {
 struct replica_name replica_name(const struct replica *replica) {
     struct replica_name name;
     char port[] = "<unknown-replica-port>";
-    if (replica->purpose == PURPOSE_FOLLOWER) snprintf(port, sizeof(port), "<follower>");
+    if (replica->purpose == PURPOSE_FOLLOWER)
+        snprintf(port, sizeof(port), replica->peer.is_archiver ? "<archiver>" : "<follower>");
     if (replica->peer.port != 0) snprintf(port, sizeof(port), "%u", replica->peer.port);
     snprintf(name.text, sizeof(name.text), "%.200s:%s", replica_ip(replica), port);
     return name;
@@ -71,7 +72,8 @@ uint32_t replication_follower_count(struct replication *replication) {
     uint32_t count = 0;
     pthread_mutex_lock(&replication->lock);
     for (REPLICAS_EACH(replica, replication))
-        count += replica->purpose == PURPOSE_FOLLOWER && replica_state_is_served(replica->state);
+        count += replica->purpose == PURPOSE_FOLLOWER && replica_state_is_served(replica->state) &&
+                 !replica->peer.is_archiver;
     pthread_mutex_unlock(&replication->lock);
     return count;
 }

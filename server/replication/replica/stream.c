@@ -8,6 +8,7 @@
 #include "server/base/log.h"
 #include "server/base/mem.h"
 #include "server/base/number.h"
+#include "server/replication/archiving.h"
 #include "server/replication/replica/replica_internal.h"
 #include "server/snapshot/module_data.h"
 #include "server/snapshot/skipped_keys.h"
@@ -128,6 +129,7 @@ void primary_link_begin_stream(struct replication *replication, int database) {
     primary->errors.linked_ms = clock_monotonic_ms();
     atomic_store(&primary->heard_ms, heard_ms);
     replication->has_history = true;
+    archiving_inherit(replication, false);
     log_history_forget_loaded(replication);
     atomic_fetch_add(&primary->stream_number, 1);
     atomic_store(&primary->was_up, true);
@@ -227,6 +229,8 @@ static void end_command(struct replication *replication, const struct request *r
                                   bytes_equal_text(request->argv[0], "REPLCONF")))
             replication_note_idle(replication, journal_offset(replication->journal),
                                   primary->running_bytes);
+        if (request->argc > 0 && bytes_equal_text(request->argv[0], "ping"))
+            archiving_inherit(replication, request->argc == 2);
         primary->unit_at = primary->apply_at;
     }
     session->stream = bytes_of(NULL, 0);

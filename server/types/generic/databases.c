@@ -1,11 +1,14 @@
 /* Whole databases: counting, emptying, exchanging. */
 #include <limits.h>
 
+#include "server/base/archive_marks.h"
 #include "server/dispatch/catalog_hooks.h"
+#include "server/dispatch/dispatch.h"
 #include "server/dispatch/modules.h"
 #include "server/dispatch/session/blocking.h"
 #include "server/dispatch/session/tracking.h"
 #include "server/dispatch/session/transaction.h"
+#include "server/journal/time_marks.h"
 #include "server/types/generic/generic_internal.h"
 #include "server/waiting/recent_changes.h"
 #include "server/waiting/watches.h"
@@ -30,10 +33,27 @@ static bool parse_flush_mode(struct command_context *context, bool *out_lazy) {
     return true;
 }
 
+/* Tells an archive who has flushed. The mark precedes the transaction or script of the flush. */
+static void mark_flusher(const struct command_context *context) {
+    const struct command_modules *modules = context_modules(context);
+    if (!context->is_journaled || !context->is_primary || !journal_is_dated(modules->journal))
+        return;
+    const struct bytes argv[ARCHIVE_MARK_ARGC] = {
+        BYTES_LITERAL("REPLCONF"),
+        BYTES_LITERAL("GETACK"),
+        BYTES_LITERAL("*"),
+        BYTES_LITERAL(MARK_FLUSHER_NAME),
+        dispatcher_hooks(modules->dispatcher)->user_name(context->session),
+        BYTES_LITERAL("FROM"),
+        bytes_of_text(context->session->peer)};
+    journal_queue_mark(modules->journal, argv, ARRAY_COUNT(argv));
+}
+
 /* Propagated even when the databases were empty: a replica may have keys that the primary does not
  * have. */
 static void finish_flush(struct command_context *context, uint32_t db) {
     const struct catalog_hooks *catalog = context_modules(context)->catalog_hooks;
+    mark_flusher(context);
     blocking_note_all(context->worker);
     tracking_flush(context_modules(context)->dispatcher);
     context->changes++;

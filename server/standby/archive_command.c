@@ -1,0 +1,70 @@
+/* STANDBY ARCHIVE, the heartbeat of an archiver, and the metric that it feeds. */
+#include <limits.h>
+#include <unistd.h>
+
+#include "server/base/clock.h"
+#include "server/base/crc.h"
+#include "server/base/minmax.h"
+#include "server/base/number.h"
+#include "server/dispatch/module.h"
+#include "server/replication/archiving.h"
+#include "server/standby/standby_internal.h"
+
+/* A server outside a cluster has no id. Its folder tells it from a copy at the same address. */
+static uint64_t digest_folder(void) {
+    char path[PATH_MAX];
+    return getcwd(path, sizeof(path)) != NULL ? crc64(0, bytes_of_text(path)) : 0;
+}
+
+void standby_command_archive(struct command_context *context) {
+    const struct cluster *cluster = context_modules(context)->cluster;
+    struct replication *replication = context_modules(context)->replication;
+    uint64_t restorable_ms;
+    if (context_argument_is(context, 2, "END")) {
+        archiving_end(replication);
+        return reply_ok(context->reply);
+    }
+    if (!number_parse_u64(context->argv[2], &restorable_ms))
+        return reply_not_an_integer(context->reply);
+    if (restorable_ms != 0) archiving_set_restorable_ms(replication, restorable_ms);
+    struct buffer text = {0};
+    archiving_describe(replication, &text);
+    buffer_append_format(&text, "is_ok:%d\r\ndatabases:%u\r\nunsharded:%s\r\n",
+                         cluster == NULL || cluster_is_ok_at(cluster, clock_monotonic_ms()),
+                         databases_count(context->databases),
+                         unsharded_format(databases_unsharded(context->databases)).text);
+    if (cluster == NULL)
+        buffer_append_format(&text, "folder:%016llx\r\n", (unsigned long long)digest_folder());
+    reply_bulk(context->reply, buffer_view(&text));
+    buffer_deinit(&text);
+}
+
+struct sample {
+    double lag_seconds;
+};
+
+static void read_archive(void *replication, struct metric_samples *out) {
+    uint64_t restorable_ms = archiving_restorable_ms(replication);
+    if (restorable_ms == 0) return;
+    struct sample *sample = metric_samples_add(out, NULL);
+    sample->lag_seconds = (double)sub_or_zero(clock_wall_ms(), restorable_ms) / 1000;
+}
+
+static const struct metric rows[] = {
+    {.name = "archive_lag_seconds",
+     .value = METRIC_VALUE(struct sample, lag_seconds),
+     .unit = UNIT_SECONDS,
+     .help = "Only after `--cluster archive` has reached the node: the age of the last moment that "
+             "the archive can restore."},
+    METRIC_END,
+};
+
+static const struct metric_group group = {
+    .section = METRIC_SECTION_REPLICATION,
+    .order = 10,
+    .rows = rows,
+    .sample_size = sizeof(struct sample),
+    .read = read_archive,
+};
+
+const struct metric_group *const archive_metrics[] = {&group, NULL};
