@@ -9,9 +9,11 @@
 #include <pthread.h>
 
 #include "tools/cluster/standby/core/follower.h"
+#include "tools/cluster/standby/messages.h"
 #include "tools/cluster/standby/source.h"
+#include "tools/cluster/standby/stream_reader.h"
 
-enum { HEARTBEAT_MS = 100, REPLICATION_ID_CAP = 41 };
+enum { HEARTBEAT_MS = 100 };
 
 /* The IO of a stream. */
 struct reader {
@@ -47,9 +49,7 @@ struct link {
     uint64_t primary_epoch;
     bool is_foreign; /* Another cluster answers at the source's address, and no member does. */
     bool has_failed;
-    struct {
-        uint64_t digest, until_ms;
-    } warnings[16]; /* That are not repeated for a while. */
+    struct recent_warnings warnings;
 
     /* The main thread's. */
     struct server_facts server; /* Of a source that is no cluster. */
@@ -71,7 +71,6 @@ struct link {
 void link_lock(struct link *link); /* Also sets the follower's clock. */
 void link_unlock(struct link *link);
 void link_sleep(const struct link *link, unsigned ms); /* Or until the link ends. */
-enum link_message { LINK_NOTICE, LINK_WARNING, LINK_FAILURE /* A failure ends the link. */ };
 /* Prints a line. The lock may be held. */
 void link_say(struct link *link, enum link_message kind, const char *format, ...) PRINTF_LIKE(3, 4);
 /* A nameless file in $TMPDIR. -1 ends the link, as does false from the next. */

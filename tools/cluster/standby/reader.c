@@ -2,25 +2,15 @@
 #include <errno.h>
 #include <unistd.h>
 
-#include "server/base/clock.h"
 #include "server/base/mem.h"
 #include "server/base/minmax.h"
-#include "tools/cluster/executor/nodes/connection.h"
 #include "tools/cluster/standby/link.h"
 
-enum {
-    READ_BYTES = 256 << 10,
-    BLOCK_BYTES = 256 << 10,
-    SHORT_BYTES = 8 << 10,
-    ALIVE_MS = 1000,
-    STALL_MS = 10000,
-    GATHER_US = 2000
-};
+enum { BLOCK_BYTES = 256 << 10, STALL_MS = 10000 };
 
 struct connection {
     struct reader *reader;
     struct stream *stream;
-    struct client *client;
     uint64_t generation;
     uint64_t progress_ms;
 };
@@ -93,7 +83,8 @@ static bool would_delay_shutdown(const struct stream *stream) {
 }
 
 /* False: the connection is to end. Heartbeats tell a stalled one from an idle one. */
-static bool is_wanted(struct connection *connection) {
+static bool is_wanted(void *arg) {
+    struct connection *connection = arg;
     struct link *link = connection->reader->link;
     const struct stream *stream = connection->stream;
     link_lock(link);
@@ -106,42 +97,6 @@ static bool is_wanted(struct connection *connection) {
     return goes_on && !link->is_ending;
 }
 
-/* Byte by byte, since the stream follows at once. Empty lines are signs of life. */
-static bool read_answer(struct connection *connection, char *line, size_t cap) {
-    for (size_t len = 0, count; len + 1 < cap && is_wanted(connection);) {
-        uint8_t byte;
-        if (client_wait(connection->client, HEARTBEAT_MS) == STATUS_TIMEOUT) continue;
-        if (client_read_raw(connection->client, &byte, 1, &count) != STATUS_OK) return false;
-        if (byte != '\n' && byte != '\r') line[len++] = (char)byte;
-        line[len] = '\0';
-        if (byte == '\n' && len > 0) return true;
-    }
-    return false;
-}
-
-/* After FULLRESYNC the source has a backlog, and the next attempt succeeds. */
-static bool ask(struct connection *connection, const char *history, uint64_t offset) {
-    char line[256];
-    char expected[64];
-    for (int i = 0; i < 2; i++) { // Other servers refuse the second.
-        const struct bytes argv[] = {
-            BYTES_LITERAL("REPLCONF"), BYTES_LITERAL("capa"),
-            BYTES_LITERAL("psync2"),   BYTES_LITERAL("capa"),
-            BYTES_LITERAL("eof"),      bytes_of_text(i == 0 ? "rdb-filter-only" : "follower"),
-            BYTES_LITERAL("")};
-        reply_destroy(executor_ask_with(connection->client, ARRAY_COUNT(argv), argv));
-    }
-    snprintf(line, sizeof(line), "PSYNC %s %llu\r\n", history, (unsigned long long)offset + 1);
-    if (client_send_raw(connection->client, bytes_of_text(line)) != STATUS_OK ||
-        !read_answer(connection, line, sizeof(line)))
-        return false;
-    if (line[0] == '-')
-        link_say(connection->reader->link, LINK_WARNING, "The source refuses its stream: %s",
-                 line + 1);
-    snprintf(expected, sizeof(expected), "+CONTINUE %s", history);
-    return strcmp(line, expected) == 0;
-}
-
 static void set_open(struct connection *connection, bool is_open) {
     link_lock(connection->reader->link);
     if (connection->stream->generation == connection->generation)
@@ -149,53 +104,44 @@ static void set_open(struct connection *connection, bool is_open) {
     link_unlock(connection->reader->link);
 }
 
-static void receive(struct connection *connection, uint8_t *data) {
+static void take(void *arg, struct bytes bytes) {
+    struct connection *connection = arg;
     struct link *link = connection->reader->link;
-    uint64_t told_ms = 0;
-    for (size_t len; is_wanted(connection);) {
-        // With the offset 0 no server counts the follower for a WAIT.
-        if (clock_monotonic_ms() >= told_ms + ALIVE_MS) {
-            told_ms = clock_monotonic_ms();
-            if (client_send_raw(connection->client, BYTES_LITERAL("REPLCONF ACK 0\r\n")) !=
-                STATUS_OK)
-                return;
-        }
-        if (client_wait(connection->client, HEARTBEAT_MS) == STATUS_TIMEOUT) continue;
-        if (client_read_raw(connection->client, data, READ_BYTES, &len) != STATUS_OK) return;
-        link_lock(link);
-        if (connection->stream->generation == connection->generation)
-            keep(connection->reader, connection->stream, data, len);
-        connection->progress_ms = link->follower.now_ms;
-        link_unlock(link);
-        // Nothing is applied before the next heartbeat, so fewer and longer reads cost no time.
-        // With TLS a short read is one record, and more may be waiting.
-        if (len < SHORT_BYTES && link->source->context.tls == NULL) usleep(GATHER_US);
-    }
+    link_lock(link);
+    if (connection->stream->generation == connection->generation)
+        keep(connection->reader, connection->stream, (uint8_t *)bytes.data, bytes.len);
+    connection->progress_ms = link->follower.now_ms;
+    link_unlock(link);
 }
 
 static void *run(void *arg) {
     struct reader *reader = arg;
     struct link *link = reader->link;
     struct buffer error = {0};
-    uint8_t *data = mem_alloc(READ_BYTES);
     for (; !link->is_ending; link_sleep(link, HEARTBEAT_MS)) {
         link_lock(link);
         struct stream *stream = link->follower.streams[reader->index];
-        struct connection connection = {reader, stream, NULL, stream->generation,
-                                        link->follower.now_ms};
+        struct connection connection = {reader, stream, stream->generation, link->follower.now_ms};
         const struct reader now = *reader;
         uint64_t offset = stream->end;
         bool is_due = stream_is_live(&link->follower, stream) && !would_delay_shutdown(stream);
         link_unlock(link);
-        if (is_due) connection.client = site_dial(link->source, &now.address, &error);
-        if (connection.client != NULL && ask(&connection, now.history, offset)) {
+        struct stream_reader input = {
+            .client = is_due ? site_dial(link->source, &now.address, &error) : NULL,
+            .is_encrypted = link->source->context.tls != NULL,
+            .is_wanted = is_wanted,
+            .take = take,
+            .arg = &connection,
+        };
+        if (input.client != NULL && stream_reader_open(&input, now.history, offset)) {
             set_open(&connection, true);
-            receive(&connection, data);
+            stream_reader_run(&input);
             set_open(&connection, false);
+        } else if (input.answer[0] == '-') {
+            link_say(link, LINK_WARNING, "The source refuses its stream: %s", input.answer + 1);
         }
-        client_destroy(connection.client);
+        client_destroy(input.client);
     }
-    mem_free(data);
     buffer_deinit(&error);
     return NULL;
 }
