@@ -38,7 +38,7 @@ static const struct subcommand subcommands[] = {
      "host:port backup_directory, or fresh nodes instead of the one for the mode seed"},
     {"history", 1, executor_history, "archive_directory"},
     {"verify-backup", 1, executor_verify_backup, "backup_directory"},
-    {"archive", 2, NULL, "host:port archive_directory"},
+    {"archive", 2, executor_archive, "host:port archive_directory"},
     {"ensure", -1, executor_ensure,
      "host1:port1 ... hostN:portN, or a name that has all their addresses"},
     {"prepare", -1, executor_prepare_change, "host1:port1 ... hostN:portN"},
@@ -156,7 +156,7 @@ int executor_help(struct executor *executor, size_t count, const struct bytes *w
 /* Commands that can't predict what they would change. */
 static bool has_no_plan(const struct subcommand *subcommand) {
     return subcommand->run == executor_call || subcommand->run == executor_config ||
-           subcommand->run == executor_set_access || strcmp(subcommand->name, "archive") == 0;
+           subcommand->run == executor_set_access || subcommand->run == executor_archive;
 }
 
 static bool has_arity(const struct subcommand *subcommand, size_t count,

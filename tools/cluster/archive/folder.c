@@ -220,7 +220,8 @@ bool archive_read(const char *folder, struct archive *out, struct buffer *error)
     if (out->log_count == 0 && out->problems.len > 0)
         buffer_append(error, out->problems.data, out->problems.len - 1);
     else if (out->log_count == 0)
-        buffer_append_format(error, "%s is no archive: it has no file of --cluster archive", folder);
+        buffer_append_format(error, "%s is no archive: it has no file of --cluster archive",
+                             folder);
     return out->log_count > 0;
 }
 

@@ -16,8 +16,9 @@ struct archive {
     struct archived_snapshot *snapshots; /* Likewise. */
     size_t snapshot_count;
     size_t log_count;
-    struct buffer problems; /* A line for each log file that is missing, or whose index is damaged. */
-    struct buffer texts;    /* Of struct buffer. */
+    struct buffer
+        problems;        /* A line for each log file that is missing, or whose index is damaged. */
+    struct buffer texts; /* Of struct buffer. */
 };
 
 /* Whether the folder has a generation with a log file. */

@@ -1,11 +1,13 @@
 archive_core_lib = static_library(
   'archive_core',
   'core/format.c',
+  'core/recordings.c',
+  'core/segmenter.c',
   'core/timeline.c',
   dependencies: [base_dep, cluster_plan_dep, resp_dep, zstd_dep])
 archive_core_dep = declare_dependency(link_with: archive_core_lib, dependencies: [base_dep, cluster_plan_dep, resp_dep])
 
 archive_lib = static_library(
-  'archive', 'folder.c',
+  'archive', 'archiver.c', 'folder.c', 'log_files.c', 'nodes.c', 'record.c', 'snapshots.c', 'upkeep.c',
   dependencies: [archive_core_dep, cluster_executor_dep, follower_dep])
 archive_dep = declare_dependency(link_with: archive_lib, dependencies: [archive_core_dep, cluster_executor_dep])

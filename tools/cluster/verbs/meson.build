@@ -1,6 +1,7 @@
 cluster_verbs_lib = static_library(
   'cluster_verbs',
   'access.c',
+  'archive.c',
   'backup.c',
   'call.c',
   'check.c',
@@ -23,6 +24,6 @@ cluster_verbs_lib = static_library(
   'tables.c',
   'top.c',
   'verify_backup.c',
-  dependencies: [cluster_executor_dep, compare_dep, follower_dep, restore_dep])
+  dependencies: [archive_dep, cluster_executor_dep, compare_dep, follower_dep, restore_dep])
 cluster_verbs_dep = declare_dependency(
-  link_with: cluster_verbs_lib, dependencies: [cluster_executor_dep, compare_dep, follower_dep, restore_dep])
+  link_with: cluster_verbs_lib, dependencies: [archive_dep, cluster_executor_dep, compare_dep, follower_dep, restore_dep])

@@ -1,13 +1,53 @@
-/* verify-backup: checks a backup as restore does, without a cluster. */
+/* verify-backup: checks a backup or an archive as restore does, without a cluster. */
 #include "server/base/mem.h"
+#include "tools/client/interrupt.h"
+#include "tools/cluster/archive/folder.h"
 #include "tools/cluster/executor/backup/backup_set.h"
 #include "tools/cluster/executor/backup/shared_backup.h"
 #include "tools/cluster/verbs/verbs.h"
 
-int executor_verify_backup(struct executor *executor, size_t count UNUSED,
-                           const struct bytes *words) {
+/* Adds a line to the archive's problems for each snapshot or log file whose data is damaged. */
+static void check_data(struct archive *archive) {
+    struct buffer stream = {0};
+    struct bytes damaged = BYTES_LITERAL("");
+    for (size_t i = 0; i < archive->snapshot_count && !interrupt_is_requested(); i++)
+        if (!archive_check_snapshot(archive, &archive->snapshots[i], &archive->problems))
+            buffer_append_u8(&archive->problems, '\n');
+    for (size_t i = 0; i < archive->segment_count && !interrupt_is_requested(); i++) {
+        const struct segment *segment = &archive->segments[i];
+        if (bytes_equal(segment->file, damaged) ||
+            archive_load_segment(archive, segment, &stream, &archive->problems))
+            continue;
+        damaged = segment->file;
+        buffer_append_u8(&archive->problems, '\n');
+    }
+    buffer_deinit(&stream);
+}
+
+static bool verify_archive(struct executor *executor, const char *folder) {
+    struct archive archive;
+    struct buffer error = {0};
+    if (archive_read(folder, &archive, &error)) check_data(&archive);
+    struct bytes lines = buffer_view(error.len > 0 ? &error : &archive.problems);
+    bool is_whole = lines.len == 0 && !interrupt_is_requested();
+    while (lines.len > 0) {
+        const uint8_t *end = memchr(lines.data, '\n', lines.len);
+        size_t len = end != NULL ? (size_t)(end - lines.data) : lines.len;
+        report_error(&executor->report, "[ERR] %.*s\n", (int)len, (const char *)lines.data);
+        lines = bytes_from(lines, len + (end != NULL));
+    }
+    if (is_whole)
+        report_ok(&executor->report,
+                  "[OK] %s has %zu snapshot(s) and %zu log file(s), all intact. --cluster history "
+                  "shows its restorable times.\n",
+                  folder, archive.snapshot_count, archive.log_count);
+    archive_deinit(&archive);
+    buffer_deinit(&error);
+    return is_whole;
+}
+
+static bool verify_backup(struct executor *executor, const char *folder) {
     struct backup_set set = {0};
-    char *folder = bytes_copy_text(words[0]);
     bool is_whole = executor_check_shared_option(executor) &&
                     backup_set_read(executor, folder, &set) && set.problem_count == 0;
     uint64_t keys = 0;
@@ -21,6 +61,13 @@ int executor_verify_backup(struct executor *executor, size_t count UNUSED,
                   CLUSTER_SLOTS - slot_set_count(&set.unassigned));
     }
     backup_set_deinit(&set);
+    return is_whole;
+}
+
+int executor_verify_backup(struct executor *executor, size_t count UNUSED,
+                           const struct bytes *words) {
+    char *folder = bytes_copy_text(words[0]);
+    bool is_whole = (archive_is_folder(folder) ? verify_archive : verify_backup)(executor, folder);
     mem_free(folder);
     return is_whole ? CLUSTER_DONE : CLUSTER_FAILED;
 }

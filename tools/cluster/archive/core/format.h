@@ -25,15 +25,15 @@ enum { ARCHIVE_NAME_CAP = 64, ARCHIVE_GENERATION_LEN = 16, ARCHIVE_INDEX_MAX = 2
 struct segment {
     uint64_t history;
     uint64_t parent; /* The bytes before the offset `fork` are in this history; 0: in none. */
-    uint64_t fork;   /* It may lie inside a segment of the parent, whose rest a failover has lost. */
+    uint64_t fork; /* It may lie inside a segment of the parent, whose rest a failover has lost. */
     uint64_t begin;
     uint64_t end;
     uint64_t begin_ms;
     uint64_t end_ms;
-    uint64_t db;             /* Selected at `begin`. */
-    uint64_t mark_ms;        /* The last time mark before `begin`. */
-    uint64_t config_epoch;   /* Ranks two primaries that claim a slot. It may be some seconds old. */
-    uint64_t flush_count;    /* FLUSHALL and FLUSHDB. */
+    uint64_t db;           /* Selected at `begin`. */
+    uint64_t mark_ms;      /* The last time mark before `begin`. */
+    uint64_t config_epoch; /* Ranks two primaries that claim a slot. It may be some seconds old. */
+    uint64_t flush_count;  /* FLUSHALL and FLUSHDB. */
     uint64_t deletion_count; /* Keys of DEL and UNLINK, without expired and evicted ones. */
     uint64_t stored_at;      /* Its Zstandard frame in the file; an empty segment has none. */
     uint64_t stored_len;

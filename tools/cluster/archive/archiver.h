@@ -1,0 +1,15 @@
+/* Records a cluster or one server into a folder (docs/internals/archive.md). */
+#pragma once
+
+#include "tools/cluster/executor/executor.h"
+
+struct archiver_options {
+    struct address source;
+    const char *folder;
+    uint64_t keep_ms;
+    uint64_t base_every_ms;
+    const char *copy_command; /* NULL: none. */
+};
+
+/* Runs until a signal. False: it has failed, and has said why. */
+MUST_USE bool archiver_run(struct executor *executor, const struct archiver_options *options);

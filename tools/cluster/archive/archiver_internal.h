@@ -1,0 +1,165 @@
+/* The threads and files around core/.
+ *
+ * Each node of the source has a thread for its heartbeats, which also reads the stream while the node is
+ * a primary. Each snapshot has a thread, too. The main thread closes the log files, and one more thread
+ * copies and removes them.
+ */
+#pragma once
+
+#include <pthread.h>
+
+#include "tools/cluster/archive/archiver.h"
+#include "tools/cluster/archive/core/recordings.h"
+#include "tools/cluster/archive/folder.h"
+#include "tools/cluster/standby/messages.h"
+#include "tools/cluster/standby/site.h"
+#include "tools/cluster/standby/stream_reader.h"
+
+#define PARTIAL ".partial" /* Ends the name of whatever is being written or removed. */
+enum { NAP_US = 10000, HEARTBEAT_EVERY_MS = 100 };
+
+/* A reply to STANDBY ARCHIVE. */
+struct node_state {
+    char id[NODE_ID_LEN + 1];
+    char replication_id[REPLICATION_ID_CAP];
+    struct stream_offer offer; /* Without forks. */
+    uint64_t time_ms;
+    uint64_t database_count;
+    struct unsharded_text unsharded;
+    bool has_backlog;
+    bool is_cluster;
+    bool is_primary;
+    bool is_dated;
+    bool is_ok;
+};
+
+struct source_node {
+    struct source_node *next;
+    struct archiver *archiver;
+    struct address address;
+    char name[NODE_HOST_MAX + 8]; /* The address as a text. */
+    bool is_entry;                /* Of the command line, where any node of a cluster may answer. */
+    pthread_t thread;
+
+    /* The thread's own. */
+    struct client *client;
+    struct node_state state;
+    struct buffer error;
+    bool is_member;
+
+    /* Under the lock. */
+    struct recording *recording; /* While it reads. */
+    uint64_t stored_round;
+    uint64_t config_epoch;
+    uint64_t listed_ms; /* When a view last had the address. */
+    uint64_t next_snapshot_ms;
+    bool has_ended;
+};
+
+struct log_file {
+    int file; /* -1: none is open. */
+    char name[ARCHIVE_NAME_CAP];
+    uint64_t len;
+    uint64_t stream_bytes;
+    uint64_t opened_ms;
+    struct buffer index;
+};
+
+/* What the archiver knows of the source. */
+struct source_facts {
+    struct source_node *nodes;
+    struct buffer members; /* As in the summary. */
+    struct unsharded_text unsharded;
+    uint64_t time_ms; /* By its clock. */
+    uint64_t heard_ms;
+    uint64_t view_ms;
+    uint64_t next_view_ms;
+    bool is_identified; /* It is the one that the folder is about. */
+};
+
+struct archiver {
+    struct executor *executor;
+    struct archiver_options options;
+    struct site *site; /* Only for connections. */
+    int folder;
+    _Atomic uint64_t round;     /* Rises when all readers are to store what the source has now. */
+    _Atomic uint64_t copied_ms; /* The last restorable moment, as far as it is copied. */
+    _Atomic bool has_writes;    /* A reader has received more than a ping in this round. */
+    _Atomic bool is_draining;   /* The last round waits longer for readers that are behind. */
+    _Atomic bool is_stopping;   /* The threads of nodes and snapshots end. */
+    _Atomic bool has_failed;    /* The run ends. */
+
+    pthread_mutex_t lock; /* Recursive. For the members below, and for the executor's report. */
+    struct recent_warnings warnings;
+    struct source_facts source;
+    struct recordings recordings;
+    struct archive_summary summary; /* Without its texts. */
+    struct log_file log;
+    char last_log[ARCHIVE_NAME_CAP]; /* Empty: the folder has none. */
+    bool needs_generation;
+    struct snapshot_job *snapshots;
+    uint64_t next_snapshot_ms; /* For nodes that are found later. */
+    struct {
+        pthread_t thread;
+        struct buffer generations; /* With files that are not copied, divided by blanks. */
+        uint64_t restorable_ms;    /* With these files. */
+        uint64_t file_count;
+        _Atomic bool is_ending;
+    } upkeep;
+};
+
+/* -- archiver.c: any thread -- */
+
+/* A failure ends the run. */
+void archiver_say(struct archiver *archiver, enum link_message kind, const char *format, ...)
+    PRINTF_LIKE(3, 4);
+/* Warns of errno, and stops the threads: the archiver then begins again from its files. Returns false. */
+bool archiver_fail_to_write(struct archiver *archiver);
+bool archiver_start_thread(struct archiver *archiver, pthread_t *out, void *(*run)(void *arg),
+                           void *arg);
+
+/* -- nodes.c -- */
+
+void nodes_start(struct archiver *archiver);
+void nodes_join(struct archiver *archiver); /* Those that have ended, or all if it is stopping. */
+/* On the node's thread: renews `state`. False: no member of the source has answered. */
+bool node_ask(struct source_node *node);
+
+/* -- record.c: a node's thread -- */
+
+/* Returns when the stream of the history in `state` has ended. */
+void node_record(struct source_node *node);
+
+/* -- snapshots.c: the main thread, with the lock -- */
+
+/* Starts those that are due. True: some wait to be listed in a log file, and none is running. */
+bool snapshots_advance(struct archiver *archiver);
+/* Lists them in the open log file. Appends ARCHIVE_NAME_CAP bytes to `names` for each. */
+void snapshots_list(struct archiver *archiver, struct buffer *names);
+void snapshots_cancel(struct archiver *archiver); /* Without the lock. */
+
+/* -- log_files.c: the main thread -- */
+
+/* Takes the state of the newest log file. False: the run ends. */
+bool log_recover(struct archiver *archiver);
+void log_open(struct archiver *archiver); /* With the lock. */
+/* Any thread, with the lock. */
+void log_append(struct archiver *archiver, struct segment *segment, struct bytes frame);
+/* Makes the open file a part of the archive, and opens the next one. False: the disk has failed. */
+bool log_rotate(struct archiver *archiver);
+void log_discard(struct archiver *archiver);
+
+struct partial_name {
+    char text[ARCHIVE_NAME_CAP + sizeof(PARTIAL)];
+};
+struct partial_name partial_name_of(const char *name);
+void generation_name_at(uint64_t time_ms, char out[ARCHIVE_NAME_CAP]);
+
+/* -- upkeep.c -- */
+
+bool upkeep_start(struct archiver *archiver);
+/* This generation, or this file's, has something to copy. */
+void upkeep_note_files(struct archiver *archiver, const char *name, uint64_t restorable_ms);
+void upkeep_finish(struct archiver *archiver); /* After a last copy. */
+/* Removes the unfinished files of an earlier run. */
+void upkeep_remove_partial_files(const struct archiver *archiver);

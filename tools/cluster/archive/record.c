@@ -1,0 +1,212 @@
+/* Reads one primary's stream into the open log file. */
+#include <unistd.h>
+
+#include "server/base/clock.h"
+#include "server/base/minmax.h"
+#include "tools/cluster/archive/archiver_internal.h"
+#include "tools/cluster/archive/core/segmenter.h"
+#include "tools/cluster/executor/nodes/connection.h"
+
+enum {
+    CATCH_UP_MS = 250, /* A round takes what a reader has by then. */
+    HANDOVER_MS = 200, /* For the reader of a former primary to store its last bytes. */
+    LAST_BYTES_MS =
+        300, /* The silence after which a node that was a primary has sent everything. */
+    STALL_MS = 10000,
+    PING_BYTES = 34,
+};
+enum { LINEAGE_ENTRIES = 2 };
+enum { ENTRY_PARENT, ENTRY_PARENT_OFFSET, ENTRY_HISTORY, ENTRY_SLOTS = 4 };
+
+struct recorder {
+    struct source_node *node;
+    struct segmenter segmenter;
+    struct buffer frame;
+    uint64_t next_heartbeat_ms;
+    uint64_t progress_ms;
+    uint64_t round;        /* The last that it has seen, */
+    uint64_t round_offset; /* and the node's offset then. */
+    uint64_t round_ms;
+    bool is_open;
+    bool is_ending; /* The node has not answered, or is no longer the primary of this history. */
+    bool is_broken;
+};
+
+static void store(void *arg, const struct segment *done, struct bytes stream,
+                  const struct segment *next) {
+    struct recorder *recorder = arg;
+    struct source_node *node = recorder->node;
+    struct segment segment = *done;
+    segment_pack(&segment, stream, &recorder->frame);
+    pthread_mutex_lock(&node->archiver->lock);
+    segment.config_epoch = node->config_epoch;
+    log_append(node->archiver, &segment, buffer_view(&recorder->frame));
+    recording_advance(node->recording, next);
+    pthread_mutex_unlock(&node->archiver->lock);
+    if (recorder->frame.cap / 4 > SEGMENT_BYTES) buffer_deinit(&recorder->frame);
+}
+
+static void take(void *arg, struct bytes bytes) {
+    struct recorder *recorder = arg;
+    struct segmenter *segmenter = &recorder->segmenter;
+    bool knew_slots = segmenter->knows_slots;
+    recorder->progress_ms = clock_monotonic_ms();
+    recorder->is_broken = !segmenter_feed(segmenter, bytes);
+    if (!knew_slots) segmenter_cut(segmenter); // The snapshot waits for the first segment.
+    if (bytes.len > PING_BYTES) recorder->node->archiver->has_writes = true;
+}
+
+static void ask(struct recorder *recorder) {
+    const struct node_state *state = &recorder->node->state;
+    uint64_t asked_ms = clock_monotonic_ms();
+    recorder->is_ending = !node_ask(recorder->node) || !state->is_primary ||
+                          state->offer.history != recorder->segmenter.open.history;
+    uint64_t now_ms = clock_monotonic_ms();
+    // No byte is read meanwhile, so a distant node is asked less often.
+    recorder->next_heartbeat_ms =
+        asked_ms + max_u64(HEARTBEAT_EVERY_MS, min_u64(10 * (now_ms - asked_ms), 1000));
+    if (recorder->is_ending || state->offer.offset <= recorder->segmenter.open.end)
+        recorder->progress_ms = now_ms;
+    // A node that does not serve may have a successor already.
+    if (!recorder->is_ending && state->is_ok && state->is_dated)
+        segmenter_hear(&recorder->segmenter, state->offer.offset, state->time_ms);
+}
+
+static void serve_round(struct recorder *recorder) {
+    struct source_node *node = recorder->node;
+    struct archiver *archiver = node->archiver;
+    uint64_t round = archiver->round;
+    uint64_t now_ms = clock_monotonic_ms();
+    if (!recorder->is_ending && (round != recorder->round || now_ms >= recorder->next_heartbeat_ms))
+        ask(recorder);
+    if (round != recorder->round) {
+        recorder->round = round;
+        recorder->round_offset = node->state.offer.offset;
+        recorder->round_ms = now_ms;
+    }
+    bool may_wait = archiver->is_draining || now_ms < recorder->round_ms + CATCH_UP_MS;
+    if (node->stored_round == round ||
+        (recorder->segmenter.open.end < recorder->round_offset && may_wait))
+        return;
+    segmenter_cut(&recorder->segmenter);
+    pthread_mutex_lock(&archiver->lock);
+    node->stored_round = round;
+    pthread_mutex_unlock(&archiver->lock);
+}
+
+static bool is_wanted(void *arg) {
+    struct recorder *recorder = arg;
+    if (recorder->is_broken || recorder->node->archiver->is_stopping) return false;
+    if (recorder->is_open) serve_round(recorder);
+    uint64_t now_ms = clock_monotonic_ms();
+    if (!recorder->is_ending) return now_ms < recorder->progress_ms + STALL_MS;
+    return now_ms <
+           min_u64(recorder->progress_ms + LAST_BYTES_MS, recorder->next_heartbeat_ms + STALL_MS);
+}
+
+/* -- where to begin -- */
+
+static void tell_refusal(const struct source_node *node, struct bytes error) {
+    bool is_fatal = bytes_start_with(error, "NOPERM") && node->archiver->round == 0;
+    archiver_say(node->archiver, is_fatal ? LINK_FAILURE : LINK_WARNING,
+                 "%s refuses its stream: %.*s", node->name, BYTES_PRINTED(error));
+}
+
+/* Appends a struct history_fork for each fork that the node remembers. */
+static bool ask_for_forks(const struct source_node *node, struct buffer *out) {
+    struct reply *reply = executor_ask(node->client, "STANDBY LINEAGE 0");
+    bool has_answered = reply != NULL && reply->count > LINEAGE_ENTRIES;
+    for (size_t i = 0; has_answered && i < reply->items[LINEAGE_ENTRIES].count; i++) {
+        const struct reply *entry = &reply->items[LINEAGE_ENTRIES].items[i];
+        if (entry->count <= ENTRY_SLOTS || entry->items[ENTRY_SLOTS].text.len > 0) continue;
+        const struct history_fork fork = {(uint64_t)entry->items[ENTRY_HISTORY].integer,
+                                          (uint64_t)entry->items[ENTRY_PARENT].integer,
+                                          (uint64_t)entry->items[ENTRY_PARENT_OFFSET].integer};
+        buffer_append(out, &fork, sizeof(fork));
+    }
+    if (reply != NULL && !has_answered) tell_refusal(node, reply->text);
+    reply_destroy(reply);
+    return has_answered;
+}
+
+static void tell_beginning(const struct source_node *node, const struct recording *from) {
+    struct archiver *archiver = node->archiver;
+    if (!node->state.has_backlog) return; // This attempt only creates one.
+    if (from != NULL)
+        archiver_say(archiver, LINK_NOTICE, "Recording %s from where the archive has ended.",
+                     node->name);
+    else if (node->state.offer.has_slots && archiver->summary.restorable_ms != 0)
+        archiver_say(archiver, LINK_WARNING,
+                     "The backlog of %s does not reach back to the archive, which has a gap until "
+                     "a new snapshot.",
+                     node->name);
+    else
+        archiver_say(archiver, LINK_NOTICE, "Recording %s from a new snapshot.", node->name);
+}
+
+/* Gives the node its recording. False: the reader of the former primary is about to end. */
+static bool claim(struct recorder *recorder, const struct stream_offer *offer, bool may_wait) {
+    struct source_node *node = recorder->node;
+    struct archiver *archiver = node->archiver;
+    struct checkpoint start;
+    pthread_mutex_lock(&archiver->lock);
+    const struct recording *own = recordings_find(&archiver->recordings, offer->history);
+    const struct recording *from = recordings_resume(&archiver->recordings, offer, &start);
+    bool waits = may_wait && (archiver->log.file < 0 || (from != NULL && from->is_read));
+    // A node that has restarted claims its slots before it knows whether it still has them.
+    if (!waits && archiver->log.file >= 0 && (own != NULL ? !own->is_read : node->state.is_ok)) {
+        tell_beginning(node, from);
+        start.next.address = bytes_of_text(node->name);
+        segmenter_begin(&recorder->segmenter, &start.next);
+        node->recording = recordings_put(&archiver->recordings, &start);
+        node->recording->is_read = true;
+    }
+    pthread_mutex_unlock(&archiver->lock);
+    return !waits;
+}
+
+static void read_stream(struct recorder *recorder) {
+    struct source_node *node = recorder->node;
+    const struct site *site = node->archiver->site;
+    struct stream_reader reader = {
+        .client = site_dial_impatiently(site, &node->address, &node->error),
+        .is_archiver = true,
+        .is_encrypted = site->context.tls != NULL,
+        .is_wanted = is_wanted,
+        .take = take,
+        .arg = recorder,
+    };
+    recorder->progress_ms = clock_monotonic_ms();
+    recorder->is_open =
+        reader.client != NULL &&
+        stream_reader_open(&reader, node->state.replication_id, recorder->segmenter.open.begin);
+    if (recorder->is_open) stream_reader_run(&reader);
+    if (reader.answer[0] == '-') tell_refusal(node, bytes_of_text(reader.answer + 1));
+    client_destroy(reader.client);
+    segmenter_cut(&recorder->segmenter);
+    if (recorder->is_broken)
+        archiver_say(node->archiver, LINK_WARNING, "%s sends bytes that are no commands.",
+                     node->name);
+}
+
+void node_record(struct source_node *node) {
+    struct recorder recorder = {.node = node, .segmenter = {.emit = store, .arg = &recorder}};
+    struct stream_offer offer = node->state.offer;
+    struct buffer forks = {0};
+    if (!ask_for_forks(node, &forks)) return;
+    offer.forks = (const void *)forks.data;
+    offer.fork_count = forks.len / sizeof(*offer.forks);
+    if (!node->state.has_backlog) offer.backlog_begin = UINT64_MAX;
+    for (uint64_t end_ms = clock_monotonic_ms() + HANDOVER_MS;
+         !claim(&recorder, &offer, clock_monotonic_ms() < end_ms);)
+        usleep(NAP_US);
+    buffer_deinit(&forks);
+    if (node->recording == NULL) return;
+    read_stream(&recorder);
+    pthread_mutex_lock(&node->archiver->lock);
+    node->recording->is_read = false;
+    node->recording = NULL;
+    pthread_mutex_unlock(&node->archiver->lock);
+    segmenter_deinit(&recorder.segmenter);
+    buffer_deinit(&recorder.frame);
+}
