@@ -20,7 +20,7 @@ void buffer_deinit(struct buffer *buffer) {
     *buffer = (struct buffer){.account = buffer->account};
 }
 
-uint8_t *buffer_grow(struct buffer *buffer, size_t extra) {
+NOINLINE uint8_t *buffer_grow(struct buffer *buffer, size_t extra) {
     size_t need = buffer->len + extra;
     ASSERT(need >= extra);
     size_t cap = buffer->cap < FIRST_CAP ? FIRST_CAP : buffer->cap;

@@ -66,7 +66,7 @@ static uint64_t fitting_bytes(const struct interpreter *interpreter, size_t extr
 }
 
 /* Cached scripts are not counted, or every SCRIPT LOAD would leave less memory for running scripts. */
-static void set_ceiling(struct interpreter *interpreter, size_t extra) {
+static NOINLINE void set_ceiling(struct interpreter *interpreter, size_t extra) {
     interpreter->ceiling = interpreter->target = UINT64_MAX;
     if (interpreter->has_no_limit) return;
     bool must_finish = script_must_finish();

@@ -137,7 +137,7 @@ static void report_drop(struct session_host *host, const struct drop *drop) {
     session_host_pushed(host, session);
 }
 
-void push_queue_drain(struct push_queue *queue) {
+NOINLINE void push_queue_drain(struct push_queue *queue) {
     if (queue->is_draining || !push_queue_has_pushes(queue)) return;
     struct session_host *host = queue->host;
     pthread_mutex_lock(&host->pushes->lock);

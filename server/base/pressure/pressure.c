@@ -339,7 +339,7 @@ uint64_t pressure_headroom(enum pressure_kind kind, uint64_t wanted_bytes) {
     return rules_headroom(&facts, kind);
 }
 
-enum pressure_verdict pressure_ask(struct pressure_claim claim) {
+NOINLINE enum pressure_verdict pressure_ask(struct pressure_claim claim) {
     if (!applies_to(claim.kind)) return PRESSURE_GO;
     enum pressure_level level = pressure_level();
     bool is_by_bound =

@@ -636,8 +636,8 @@ static bool postpone_for_memory(struct dispatch_worker *worker, struct key_waite
 
 /* Serves the waiters of one key whose slot is locked. Returns NULL, or the first one that needs a slot
  * that another thread has. */
-static struct key_waiter *serve_key(struct dispatch_worker *worker, const struct noted_key *noted,
-                                    uint64_t round) {
+static NOINLINE struct key_waiter *serve_key(struct dispatch_worker *worker,
+                                             const struct noted_key *noted, uint64_t round) {
     struct queue_cursor cursor = {.keeps_order = true};
     for (;;) {
         struct key_waiter *waiter = next_waiter(worker, noted, round, &cursor);

@@ -67,7 +67,7 @@ void monitor_feed(struct dispatch_worker *worker, const struct command_context *
         monitor_show(worker, context);
 }
 
-void monitor_show(struct dispatch_worker *worker, const struct command_context *context) {
+NOINLINE void monitor_show(struct dispatch_worker *worker, const struct command_context *context) {
     struct dispatcher *dispatcher = worker->dispatcher;
     const struct session *session = context->session;
     struct buffer line = {.account = LEDGER_CLIENTS};

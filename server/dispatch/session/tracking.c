@@ -183,8 +183,9 @@ void tracking_stats_read(struct dispatcher *dispatcher, struct tracking_stats *o
 
 /* -- remembering what is read -- */
 
-void tracking_note_read(struct dispatch_worker *worker, const struct command_context *context,
-                        const struct session *reader) {
+NOINLINE void tracking_note_read(struct dispatch_worker *worker,
+                                 const struct command_context *context,
+                                 const struct session *reader) {
     const struct command *row = context->command;
     const struct session_tracking *own = reader->tracking;
     if ((row->flags & COMMAND_READONLY) == 0 || (row->flags & COMMAND_PUBSUB) != 0) return;
@@ -570,7 +571,7 @@ void tracking_forget_all(struct dispatcher *dispatcher) {
 }
 
 /* Forgets a key of the slot, as if it had changed. False: it has none. */
-static bool forget_some_key(struct dispatch_worker *worker, uint16_t index) {
+static NOINLINE bool forget_some_key(struct dispatch_worker *worker, uint16_t index) {
     struct databases *databases = worker->dispatcher->databases;
     struct slot *slot = databases_slot(databases, index);
     if (worker->guard.kind != GUARD_WORLD) dispatch_lock_slots(worker, &index, 1);

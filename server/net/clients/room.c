@@ -150,7 +150,7 @@ void room_hand_over(struct client *client) {
 }
 
 /* The client keeps its memory, as an overdrawn one if `transfer` says so. */
-static void give_overdraft_up(struct client *client, enum transfer transfer) {
+static NOINLINE void give_overdraft_up(struct client *client, enum transfer transfer) {
     bool had_overdraft = client->room.has_overdraft;
     client->room.has_overdraft = client->room.uses_overdraft = false;
     overdrawn_set(client, transfer, transfer == TRANSFER_NONE ? 0 : held_bytes(client));
