@@ -120,9 +120,20 @@ static bool await_offset(struct scratch_server *server, uint64_t wanted) {
 
 /* -- the process -- */
 
+/* Runs the server of this program's installation or build folder. Returns if there is none. */
+static void execute_sibling(char *const *argv) {
+    char path[PATH_MAX + sizeof(PROGRAM)] = "";
+    if (readlink("/proc/self/exe", path, PATH_MAX) <= 0) return;
+    char *built = strstr(path, "/tools/cli/dunlin-cli");
+    if (built != NULL)
+        memcpy(built, "/server/" PROGRAM, sizeof("/server/" PROGRAM));
+    else
+        memcpy(strrchr(path, '/'), "/" PROGRAM, sizeof("/" PROGRAM));
+    execv(path, argv);
+}
+
 static void run_child(const struct scratch_server *server, pid_t parent, int config, int log) {
     const char *const argv[] = {PROGRAM, "-", "--dir", server->folder, NULL};
-    char path[PATH_MAX + sizeof(PROGRAM)] = "";
     // In its own group the server does not get the terminal's Ctrl-C.
     if (setpgid(0, 0) != 0 || prctl(PR_SET_PDEATHSIG, SIGKILL) != 0 || getppid() != parent) return;
     dup2(config, STDIN_FILENO);
@@ -131,10 +142,7 @@ static void run_child(const struct scratch_server *server, pid_t parent, int con
     // The container image sets these for the server that it is meant to run.
     unsetenv("DUNLIN_DEFAULTS");
     unsetenv("DUNLIN_NEEDS_PASSWORD");
-    if (readlink("/proc/self/exe", path, PATH_MAX) > 0) {
-        memcpy(strrchr(path, '/') + 1, PROGRAM, sizeof(PROGRAM));
-        execv(path, (char *const *)argv);
-    }
+    execute_sibling((char *const *)argv);
     execvp(PROGRAM, (char *const *)argv);
     dprintf(STDERR_FILENO, "Can't run " PROGRAM ": %s. Put it into PATH.\n", strerror(errno));
 }
