@@ -8,7 +8,8 @@
 
 #define NEVER UINT64_MAX
 
-enum { NEIGHBOURS_MAX = 1024 }; /* Spans that are searched for the other end of a move. */
+enum { NEIGHBOURS_MAX = 1024 };        /* Spans that are searched for the other end of a move. */
+enum { ABSENCE_MAX_MS = 3600 * 1000 }; /* Without an archiver, a node dates its writes this long. */
 
 /* Consecutive segments of one history, with the same slots and no gap. */
 struct span {
@@ -210,8 +211,32 @@ static bool have_owners(const struct shard *shards, size_t count, struct slot_se
     return slot_set_is_empty(&slots);
 }
 
+/* Whether keys of a migrating slot have gone to a shard that was added in the archiver's absence. A slot
+ * that was merely left open has no importer either, and must not make a gap. */
+static bool has_unrecorded_importer(const struct timeline *timeline, const struct shard *shards,
+                                    size_t count, struct slot_set migrating) {
+    for (size_t i = 0; i < count; i++) {
+        const struct span *span = shards[i].span;
+        const struct slot_set settled =
+            without(owned_by(span), timeline_read_slots(span->whole.open));
+        migrating = without(without(migrating, imported_by(span)), settled);
+    }
+    if (slot_set_is_empty(&migrating)) return false;
+    for (size_t i = 0; i < timeline->span_count; i++) {
+        const struct span *span = &timeline->spans[i];
+        if (span->previous != NULL || span->whole.begin_ms < shards->time_ms ||
+            span->whole.begin_ms > shards->time_ms + ABSENCE_MAX_MS)
+            continue;
+        struct slot_set slots = owned_by(span);
+        add(&slots, imported_by(span));
+        if (slot_set_overlaps(&slots, &migrating)) return true;
+    }
+    return false;
+}
+
 /* `out_passing` gets the slots that one shard has given away, and the next has not taken yet. */
-static bool is_restorable(const struct shard *shards, size_t count, struct slot_set *out_passing) {
+static bool is_restorable(const struct timeline *timeline, const struct shard *shards, size_t count,
+                          struct slot_set *out_passing) {
     struct slot_set all;
     struct slot_set assigned = {0};
     struct slot_set owned = {0};
@@ -224,6 +249,7 @@ static bool is_restorable(const struct shard *shards, size_t count, struct slot_
         add(&owned, owned_by(shards[i].span));
         add(&migrating, common(owned_by(shards[i].span), timeline_read_slots(whole->open)));
     }
+    if (has_unrecorded_importer(timeline, shards, count, migrating)) return false;
     *out_passing = without(assigned, owned);
     add(&migrating, *out_passing);
     for (size_t i = 0; i < count; i++) {
@@ -244,11 +270,12 @@ static int compare_beginnings(const void *left, const void *right) {
     return (a > b) - (a < b);
 }
 
-static bool is_restorable_at(struct shard *shards, size_t count, uint64_t time_ms) {
+static bool is_restorable_at(const struct timeline *timeline, struct shard *shards, size_t count,
+                             uint64_t time_ms) {
     struct slot_set passing;
     for (size_t i = 0; i < count; i++)
         shards[i].time_ms = time_ms;
-    return is_restorable(shards, count, &passing);
+    return is_restorable(timeline, shards, count, &passing);
 }
 
 static void append_range(struct buffer *ranges, struct time_range range) {
@@ -284,7 +311,8 @@ size_t timeline_find_ranges(const struct timeline *timeline, struct time_range *
             to_ms = min_u64(to_ms, span->whole.end_ms);
             if (span->base_ms > from_ms) to_ms = min_u64(to_ms, span->base_ms - 1);
         }
-        if (is_restorable_at(shards, present, from_ms) && is_restorable_at(shards, present, to_ms))
+        if (is_restorable_at(timeline, shards, present, from_ms) &&
+            is_restorable_at(timeline, shards, present, to_ms))
             append_range(&ranges, (struct time_range){from_ms, to_ms});
     }
     mem_free(shards);
@@ -450,7 +478,7 @@ bool timeline_find_chains(const struct timeline *timeline, uint64_t time_ms,
     }
     for (size_t i = 0; i < cut_count; i++)
         move_to_cut(timeline, shards, count, cuts[i]);
-    bool is_whole = is_restorable(shards, count, &passing);
+    bool is_whole = is_restorable(timeline, shards, count, &passing);
     *out = (struct chains){mem_alloc_zero((count + 1) * sizeof(struct chain)), 0};
     for (size_t i = 0; is_whole && i < count; i++) {
         if (!can_replay(&shards[i])) continue;

@@ -166,6 +166,16 @@ Test(timeline, a_shard_that_imports_keys_needs_its_snapshot) {
     cr_assert(chains.count == 2 && slot_set_has(&chains.items[0].importing, 0));
 }
 
+Test(timeline, an_open_slot_is_a_gap_only_if_its_importer_turns_up_later) {
+    record(A, 0, 20, ALL);
+    record(A, 20, 40, ALL)->open = BYTES_LITERAL("0-0");
+    snapshot(A, 5);
+    expect_ranges("[5 40]");
+    record(B, 30, 40, "")->open = BYTES_LITERAL("0-0");
+    snapshot(B, 35);
+    expect_ranges("[5 20][35 40]");
+}
+
 Test(timeline, a_shard_is_replayed_up_to_its_cut) {
     record(A, 0, 20, "0-9")->unassigned = BYTES_LITERAL("20-16383");
     record(A, 20, 40, "0-9")->unassigned = BYTES_LITERAL("20-16383");
