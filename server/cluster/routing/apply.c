@@ -255,23 +255,12 @@ static void flush_dataset(struct cluster *cluster, struct dispatch_worker *worke
     dispatcher_note_flushed(cluster->made_of.modules->dispatcher, NULL);
 }
 
-/* A hard reset may have changed it. */
-static void tell_node_id(struct cluster *cluster) {
-    struct bus_node_view me;
-    cluster_lock(cluster);
-    bus_node_view_at(cluster->bus, 0, &me);
-    cluster_unlock(cluster);
-    replication_name_node(cluster->made_of.modules->replication,
-                          bytes_of(me.id.text, NODE_ID_LENGTH));
-}
-
 static void apply_one(struct cluster *cluster, struct dispatch_worker *worker,
                       const struct pending_effect *effect) {
     struct command_modules *modules = cluster->made_of.modules;
     switch (effect->type) {
     case BUS_EFFECT_BECOME_REPLICA:
         moved_keys_forget(cluster->moved_keys); // The primary's stream brings the current contents.
-        tell_node_id(cluster);
         replication_follow(modules->replication, effect->ip, effect->port, effect->full_resync);
         if (cluster->may_hold_backup) replication_save_unserved(modules->replication);
         cluster->may_hold_backup = false;
@@ -358,6 +347,9 @@ void cluster_apply(struct cluster *cluster, struct dispatch_worker *worker) {
     uint64_t standby_epoch = bus_epochs_view(cluster->bus).standby;
     cluster_renew_certainty(cluster); // All changes take effect before any other thread continues.
     cluster_unlock(cluster);
+    // A hard reset may have changed the id.
+    replication_name_node(cluster->made_of.modules->replication,
+                          bytes_of(my_id.text, NODE_ID_LENGTH));
     while (effect != NULL) {
         struct pending_effect *next = effect->next;
         apply_one(cluster, worker, effect);

@@ -1,5 +1,6 @@
 /* The archiver's main thread. */
 #include <errno.h>
+#include <signal.h>
 #include <sys/stat.h>
 #include <unistd.h>
 
@@ -158,6 +159,7 @@ bool archiver_run(struct executor *executor, const struct archiver_options *opti
     pthread_mutexattr_settype(&attributes, PTHREAD_MUTEX_RECURSIVE);
     pthread_mutex_init(&archiver.lock, &attributes);
     pthread_mutexattr_destroy(&attributes);
+    signal(SIGXFSZ, SIG_IGN); // A limit on the size of files is then like a full disk.
     if (open_folder(&archiver)) run(&archiver);
     if (archiver.folder >= 0) close(archiver.folder);
     recordings_deinit(&archiver.recordings);

@@ -8,6 +8,7 @@ struct archiver_options {
     const char *folder;
     uint64_t keep_ms;
     uint64_t base_every_ms;
+    uint64_t wait_ms;         /* For the source at the start; 0: without limit. */
     const char *copy_command; /* NULL: none. */
 };
 

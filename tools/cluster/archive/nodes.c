@@ -229,7 +229,9 @@ static void complain(struct source_node *node) {
                       strstr(text, "NOPERM") != NULL || strstr(text, "WRONGPASS") != NULL ||
                       strstr(text, "DENIED") != NULL;
     pthread_mutex_lock(&archiver->lock);
-    bool is_fatal = is_refusal && node->is_entry && !archiver->source.is_identified;
+    uint64_t wait_ms = archiver->options.wait_ms;
+    bool is_late = wait_ms != 0 && clock_monotonic_ms() > node->listed_ms + wait_ms;
+    bool is_fatal = (is_refusal || is_late) && node->is_entry && !archiver->source.is_identified;
     archiver_say(archiver, is_fatal ? LINK_FAILURE : LINK_WARNING, "Can't record %s: %s",
                  node->name,
                  is_other_server ? "it is no data server of Dunlin 0.5 or later" : text);

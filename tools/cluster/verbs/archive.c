@@ -34,6 +34,7 @@ static bool read_duration(struct executor *executor, const char *option, const c
 int executor_archive(struct executor *executor, size_t count, const struct bytes *words) {
     const struct cluster_options *given = &executor->context->options;
     struct archiver_options options = {.keep_ms = (uint64_t)KEPT_DAYS * DAY_MS,
+                                       .wait_ms = (uint64_t)given->wait_seconds * 1000,
                                        .copy_command = given->copy_command};
     if (executor_entry_address(executor, 1, words, &options.source) == 0 ||
         !read_duration(executor, "--cluster-keep", given->keep, &options.keep_ms))
