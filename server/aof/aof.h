@@ -158,6 +158,9 @@ void aof_begin_anew(struct aof *aof, bool is_dumped);
 
 /* Appends the note after all changes so far. Everything is parked. */
 void aof_note_history(struct aof *aof, const struct history_note *note);
+/* The same while other workers run, for the first one. False, and there is no note: the journal has
+ * gone beyond `log_position` or the note's offset. */
+bool aof_try_note_history(struct aof *aof, const struct history_note *note, uint64_t log_position);
 
 /* Writes what the journal has now, without waiting for an fsync. For changes outside a worker's turn. */
 void aof_flush(struct aof *aof);

@@ -11,21 +11,43 @@
 #define OFFSET_PREFIX "#OFFSET:"
 #define UNLOGGED_BYTES (64u << 20) /* More than a year of the pings that only replicas get. */
 
-/* A note that can't be written costs a full synchronisation at most, so that is no error. */
-static void append_note(struct aof *aof, const struct history_note *note) {
-    // A note must follow all commands that it describes, and none that may be missing.
-    if (atomic_load(&aof->has_sync_error) || !aof_write_out(aof)) return;
+/* A note that can't be written costs a full synchronisation at most, so that is no error. file_lock
+ * is held. */
+static void write_note(struct aof *aof, const struct history_note *note) {
     struct buffer text = {0};
     size_t done = 0;
     history_note_write(note, &text);
-    pthread_mutex_lock(&aof->file_lock);
     if (aof->file >= 0 && !disk_write(aof->file, buffer_view(&text), &done) &&
         disk_truncate(aof->file, aof->file_bytes))
         done = 0;
     aof->file_bytes += done;
     atomic_fetch_add(&aof->current_bytes, done);
-    pthread_mutex_unlock(&aof->file_lock);
     buffer_deinit(&text);
+}
+
+/* A note must follow all commands that it describes, and none that may be missing. */
+static bool write_commands(struct aof *aof) {
+    return !atomic_load(&aof->has_sync_error) && aof_write_out(aof);
+}
+
+static void append_note(struct aof *aof, const struct history_note *note) {
+    if (!write_commands(aof)) return;
+    pthread_mutex_lock(&aof->file_lock);
+    write_note(aof, note);
+    pthread_mutex_unlock(&aof->file_lock);
+}
+
+bool aof_try_note_history(struct aof *aof, const struct history_note *note, uint64_t log_position) {
+    bool is_current = true;
+    if (aof_is_on(aof) && write_commands(aof)) {
+        pthread_mutex_lock(&aof->file_lock);
+        is_current = aof->pending_end.log_position == log_position &&
+                     aof->pending_end.offset == note->offset;
+        if (is_current) write_note(aof, note);
+        pthread_mutex_unlock(&aof->file_lock);
+    }
+    if (is_current) aof->history = *note;
+    return is_current;
 }
 
 void aof_note_history(struct aof *aof, const struct history_note *note) {

@@ -5,6 +5,7 @@
 #include "server/base/archive_marks.h"
 #include "server/base/check.h"
 #include "server/base/clock.h"
+#include "server/base/hold_timer.h"
 #include "server/base/ledger.h"
 #include "server/base/lock.h"
 #include "server/base/mem.h"
@@ -12,6 +13,7 @@
 #include "server/base/pressure/pressure.h"
 #include "server/base/turn.h"
 #include "server/journal/annotation.h"
+#include "server/journal/lock_time.h"
 #include "server/journal/time_marks.h"
 #include "server/resp/request.h"
 
@@ -88,6 +90,7 @@ struct journal {
     bool wants_window;
     bool is_newly_dated;
     struct buffer queued_marks;
+    struct hold_timer hold_timer;
 };
 
 struct journal_reader {
@@ -276,6 +279,7 @@ static void note_size(struct journal *journal, uint64_t begin) {
  * bytes to the lengths of the last block and of the log. */
 static void lock(struct journal *journal) {
     slot_lock_acquire(&journal->lock);
+    hold_timer_begin(&journal->hold_timer);
     const struct window *window = &journal->window;
     if (window->log != NULL)
         journal->log.len += atomic_load(&journal->log_position) - window->begin.log_position;
@@ -321,7 +325,12 @@ static struct window find_window(const struct journal *journal) {
 
 static void unlock(struct journal *journal) {
     journal->window = find_window(journal);
+    hold_timer_end(&journal->hold_timer);
     slot_lock_leave(&journal->lock, journal->window.database != NO_DATABASE);
+}
+
+uint64_t journal_locked_us(const struct journal *journal) {
+    return hold_timer_us(&journal->hold_timer);
 }
 
 /* -- life -- */
@@ -870,7 +879,11 @@ void journal_set_database(struct journal *journal, int db) {
 }
 
 int journal_database(const struct journal *journal) {
-    return journal->database;
+    struct journal *locked = (struct journal *)journal;
+    lock(locked);
+    int database = journal->database;
+    unlock(locked);
+    return database;
 }
 
 void journal_backlog_read(const struct journal *journal, struct journal_backlog *out) {

@@ -171,7 +171,10 @@ uint64_t replication_own_count(const struct replication *replication) {
 
 void replication_read_history(void *state, struct snapshot_replication *out) {
     ASSERT_PARKED();
-    struct replication *replication = state;
+    replication_peek_history(state, out);
+}
+
+void replication_peek_history(struct replication *replication, struct snapshot_replication *out) {
     *out = (struct snapshot_replication){.database = NO_DATABASE};
     confirmation_read_position(replication, out);
     bool is_replica = atomic_load(&replication->is_replica);

@@ -69,12 +69,9 @@ bool log_history_is_as_loaded(const struct replication *replication) {
     return change_count(replication) == replication->log_history.loaded_changes;
 }
 
-void log_history_note(struct replication *replication) {
-    ASSERT_PARKED();
-    // Without a backlog writes have no offsets, and the last note stays true for what it covers.
-    if (!journal_has_backlog(replication->journal)) return;
+static struct history_note current_note(struct replication *replication) {
     struct snapshot_replication now;
-    replication_read_history(replication, &now);
+    replication_peek_history(replication, &now);
     struct history_note note = {
         .has_own_writes =
             !atomic_load(&replication->is_replica) || own_writes_are_unsaved(replication),
@@ -83,6 +80,14 @@ void log_history_note(struct replication *replication) {
         .database = now.database,
     };
     memcpy(note.id, now.id, sizeof(note.id));
+    return note;
+}
+
+void log_history_note(struct replication *replication) {
+    ASSERT_PARKED();
+    // Without a backlog writes have no offsets, and the last note stays true for what it covers.
+    if (!journal_has_backlog(replication->journal)) return;
+    const struct history_note note = current_note(replication);
     aof_note_history(log_of(replication), &note);
     replication->log_history.noted_position = journal_log_position(replication->journal);
 }
@@ -95,7 +100,7 @@ void log_history_tick(struct replication *replication) {
     if (!has_paused || position == history->noted_position ||
         !journal_has_backlog(replication->journal))
         return;
-    dispatch_exclusive_begin(replication->worker);
-    log_history_note(replication);
-    dispatch_exclusive_end(replication->worker);
+    const struct history_note note = current_note(replication);
+    if (aof_try_note_history(log_of(replication), &note, position))
+        history->noted_position = position;
 }

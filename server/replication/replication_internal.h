@@ -121,9 +121,9 @@ struct primary_link {
     char mark[REPLICATION_ID_LEN];
     uint8_t tail[REPLICATION_ID_LEN]; /* The last bytes: the mark, perhaps. */
     size_t tail_len;
-    uint64_t total_bytes; /* 0: not known. */
-    uint64_t received_bytes;
-    uint64_t progress_ms;
+    _Atomic uint64_t total_bytes; /* 0: not known. */
+    _Atomic uint64_t received_bytes;
+    _Atomic uint64_t progress_ms;
     struct loader *loader;
     struct primary_channel channel;
     struct catch_up catch_up;
@@ -346,6 +346,9 @@ void replication_note_idle(struct replication *replication, uint64_t end, uint64
 uint64_t replication_idle_bytes(const struct replication *replication, uint64_t end);
 void replication_clear_second_id(struct replication *replication);
 uint64_t replication_key_count(const struct replication *replication);
+/* replication_read_history for worker 0 while others run. It is exact if nothing was appended to the
+ * journal meanwhile. */
+void replication_peek_history(struct replication *replication, struct snapshot_replication *out);
 /* How many keys have deadlines that clients of this writable replica have set: its primary doesn't
  * know of them. */
 uint64_t replication_own_count(const struct replication *replication);
