@@ -4,6 +4,7 @@
 #include "server/dispatch/session/blocking.h"
 #include "server/dispatch/session/tracking.h"
 #include "server/forward/forward_internal.h"
+#include "server/net/client_lookup.h"
 #include "server/pubsub/pubsub.h"
 #include "server/waiting/session_host.h"
 
@@ -111,11 +112,8 @@ const char *stream_take_note(struct session *session, const struct note *note) {
         dispatch_exclusive_end(dispatch);
         break;
     case NOTE_FIND:
-        if (network_is_foreign_id(modules->network, note->numbers[0])) break;
-        dispatch_exclusive_begin(dispatch);
-        if (session_host_find(modules->host, note->numbers[0]) != NULL)
+        if (network_has_client(modules->network, note->numbers[0]))
             note_send(stream->mux_stream, note);
-        dispatch_exclusive_end(dispatch);
         break;
     case NOTE_WATCH:
         stream_take_watch(stream, note);

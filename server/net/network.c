@@ -80,6 +80,7 @@ static void worker_init(struct network *network, struct worker *worker, uint32_t
     snprintf(name, sizeof(name), "worker-%u", index);
     worker->network = network;
     worker->index = index;
+    pthread_mutex_init(&worker->by_id_lock, NULL);
     exclusive_add_turn(dispatcher_exclusive(network->dispatcher), &worker->turn);
     worker->loop = loop_create(name, &worker->turn);
     worker->dispatch = dispatch_worker_create(network->dispatcher, &worker->turn);
@@ -144,6 +145,7 @@ void network_destroy(struct network *network) {
         for (uint32_t k = 0; k < worker->spare_count; k++)
             buffer_deinit(&worker->spares[k]);
         mem_free(worker->read_buffer);
+        pthread_mutex_destroy(&worker->by_id_lock);
     }
     dispatch_worker_destroy(network->stand_in);
     pthread_mutex_destroy(&network->adoptions_lock);

@@ -25,7 +25,7 @@ enum {
     ID_BUCKETS = 1024,
     WORKER_MAX = 64,
     WORKERS_WANTED_MAX = 256,     /* Higher numbers are accepted and mean WORKER_MAX. */
-    WORKERS_AUTO = 8,             /* The highest default. */
+    WORKERS_AUTO = 8,             /* The highest default (docs/internals/cache-lines.md). */
     ACCEPTORS_MAX = 3,            /* Workers that accept: a new connection wakes each of them. */
     BIND_MAX = 16,                /* Number of addresses to listen on. */
     ENDPOINTS_MAX = 4 * BIND_MAX, /* For each address: plain, TLS, forwarding and external. */
@@ -264,6 +264,8 @@ struct worker {
     uint64_t needs_offset;        /* Replicas must have this for the replies that wait; 0: none. */
     _Atomic uint64_t gated_count; /* Clients in `gated`. */
     struct client *by_id[ID_BUCKETS];
+    /* Held to change `by_id` or a client's is_dying, and by other threads to read them. */
+    pthread_mutex_t by_id_lock;
     uint64_t
         flushed_position; /* In the append-only file, at the last write ahead of the replies. */
     struct buffer spares[SPARE_BUFFERS];

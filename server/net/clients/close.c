@@ -13,7 +13,9 @@
 NOINLINE void client_kill(struct client *client) {
     if (client->is_dying) return;
     struct worker *worker = client->worker;
+    pthread_mutex_lock(&worker->by_id_lock);
     client->is_dying = true;
+    pthread_mutex_unlock(&worker->by_id_lock);
     transport_watch_input(&client->transport, false);
     transport_watch_output(&client->transport, false);
     ev_timer_stop(loop_ev(worker->loop), &client->block_timer);

@@ -1,4 +1,5 @@
 /* A worker's lists of its clients: all of them, by id, with output to write, and with replies that wait. */
+#include "server/net/client_lookup.h"
 #include "server/net/clients/client_internal.h"
 
 static struct client **bucket_of(struct worker *worker, uint64_t id) {
@@ -12,6 +13,14 @@ struct client *worker_find(struct worker *worker, uint64_t id) {
     return client == NULL || client->is_dying ? NULL : client;
 }
 
+bool network_has_client(struct network *network, uint64_t id) {
+    struct worker *worker = &network->workers[session_host_worker_of(&network->host, id)];
+    pthread_mutex_lock(&worker->by_id_lock);
+    bool is_there = worker_find(worker, id) != NULL;
+    pthread_mutex_unlock(&worker->by_id_lock);
+    return is_there;
+}
+
 void client_enlist(struct client *client) {
     struct worker *worker = client->worker;
     client->next = worker->clients;
@@ -20,7 +29,9 @@ void client_enlist(struct client *client) {
     worker->clients = client;
     struct client **bucket = bucket_of(worker, client->session.id);
     client->next_same_bucket = *bucket;
+    pthread_mutex_lock(&worker->by_id_lock);
     *bucket = client;
+    pthread_mutex_unlock(&worker->by_id_lock);
 }
 
 void client_leave_list(struct client *client) {
@@ -32,7 +43,9 @@ void client_leave_bucket(struct client *client) {
     struct client **link = bucket_of(client->worker, client->session.id);
     while (*link != client)
         link = &(*link)->next_same_bucket;
+    pthread_mutex_lock(&client->worker->by_id_lock);
     *link = client->next_same_bucket;
+    pthread_mutex_unlock(&client->worker->by_id_lock);
 }
 
 /* Replies leave in the order in which the requests came, so that no client waits for two rounds of

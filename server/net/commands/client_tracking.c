@@ -1,9 +1,9 @@
 /* CLIENT TRACKING and its options; the work is done in dispatch/session/tracking.h. */
 #include "server/base/mem.h"
 #include "server/dispatch/session/tracking.h"
+#include "server/net/client_lookup.h"
 #include "server/net/commands/connection_internal.h"
 #include "server/net/network_internal.h"
-#include "server/waiting/session_host.h"
 #include "server/waiting/tracked_keys.h"
 
 /* The parsed arguments of CLIENT TRACKING ON|OFF. */
@@ -14,17 +14,9 @@ struct tracking_request {
     uint32_t prefix_count;
 };
 
-/* The target of a redirection must exist, which can only be checked while everybody is parked. */
-enum command_class client_tracking_classify(const struct bytes *argv, uint32_t argc) {
-    for (uint32_t i = 3; i < argc; i++) {
-        if (bytes_equal_text_nocase(argv[i], "REDIRECT")) return COMMAND_CLASS_EXCLUSIVE;
-    }
-    return COMMAND_CLASS_CLIENT;
-}
-
 static bool reaches_client(const struct command_context *context, uint64_t id) {
     const struct command_modules *modules = context_modules(context);
-    return session_host_find(modules->host, id) != NULL ||
+    return network_has_client(modules->network, id) ||
            (context->session->forwarding == FORWARDING_CLIENT &&
             modules->network->forwarding->reaches_client(context->session, id));
 }

@@ -261,7 +261,6 @@ static const struct command client_subcommands[] = {
         .categories = CATEGORY_CONNECTION,
         .forwarding = {.sets_tracking = true},
         .handler = client_tracking,
-        .classify = client_tracking_classify,
         .container = "client",
         .since = "6.0.0",
         .summary = "Turn invalidation messages for client-side caching on or off",
