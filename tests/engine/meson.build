@@ -43,7 +43,7 @@ memory_exe = executable('engine_memory_test', 'engine.c', 'memory_test.c', 'talk
 test('engine_memory', memory_exe, suite: 'sim', timeout: 120)
 
 # atomics_test.c steps through x86-64 instructions.
-foreach name : (is_x86_64 ? ['atomics'] : []) + ['path', 'threads']
+foreach name : (is_x86_64 ? ['atomics', 'cache_lines'] : []) + ['path', 'threads']
   exe = executable('engine_' + name + '_test', 'engine.c', 'pipeline.c', name + '_test.c',
                    dependencies: [types_dep, snapshot_dep, script_dep, upkeep_dep, net_dep])
   test('engine_' + name, exe, suite: 'unit', timeout: 120)
