@@ -1,5 +1,6 @@
 /* The rows of the administrators' commands. */
 #include "server/admin/admin_internal.h"
+#include "server/dispatch/execution/counting.h"
 
 static const struct argument command_line_arguments[] = {
     {.name = "command", .kind = ARGUMENT_STRING},
@@ -429,6 +430,7 @@ static const struct command memory_subcommands[] = {
         .group = GROUP_SERVER,
         .class = COMMAND_CLASS_EXCLUSIVE,
         .handler = admin_memory_stats,
+        .find_slots = counting_needs_no_slots,
         .since = "4.0.0",
         .summary = "Memory use by purpose.",
         .complexity = "O(1)",

@@ -6,6 +6,7 @@
 #include "server/base/mem.h"
 #include "server/base/pressure/pressure.h"
 #include "server/compression/compression.h"
+#include "server/keyspace/counts.h"
 #include "server/observe/memory_figures.h"
 #include "server/script/script.h"
 
@@ -83,7 +84,7 @@ void admin_memory_stats(struct command_context *context) {
     reply_figure(reply, "functions.caches", scripts.library_bytes);
     unsigned shown = 0;
     DATABASES_EACH (context->databases, db) {
-        if (databases_key_count(context->databases, db) == 0) continue;
+        if (counts_read(context->databases, db).keys == 0) continue;
         reply_database(reply, context->databases, db);
         shown++;
     }

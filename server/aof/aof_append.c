@@ -184,7 +184,8 @@ bool aof_write_out(struct aof *aof) {
 }
 
 uint64_t aof_buffer_bytes(const struct aof *aof) {
-    return journal_log_position(aof->journal) - atomic_load(&aof->written);
+    uint64_t written = atomic_load(&aof->written); // First, or it could overtake the position.
+    return journal_log_position(aof->journal) - written;
 }
 
 /* -- fsync -- */
@@ -362,7 +363,9 @@ static void write_up_to(struct aof *aof, uint64_t position) {
         }
         processor_pause();
     }
+    hold_timer_begin(&aof->write_timer);
     if (atomic_load(&aof->written) < position) write_pending(aof);
+    hold_timer_end(&aof->write_timer);
     pthread_mutex_unlock(&aof->file_lock);
 }
 

@@ -6,6 +6,7 @@
 
 #include "server/aof/aof.h"
 #include "server/aof/manifest.h"
+#include "server/base/hold_timer.h"
 #include "server/base/thread_group.h"
 #include "server/journal/journal.h"
 #include "server/net/network.h"
@@ -66,7 +67,8 @@ struct aof {
 
     /* Appending. Covered by file_lock, which is held during a write but never during an fsync. */
     pthread_mutex_t file_lock;
-    int file; /* The current increment; -1: none. */
+    struct hold_timer write_timer; /* For the writes of workers. */
+    int file;                      /* The current increment; -1: none. */
     uint64_t file_bytes;
     struct buffer pending;           /* Bytes taken from the journal and not written. */
     struct journal_mark pending_end; /* Positions after these bytes. */

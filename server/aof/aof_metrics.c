@@ -19,6 +19,7 @@ struct aof_sample {
     uint64_t buffer_bytes;
     bool is_syncing;
     uint64_t delayed_syncs;
+    uint64_t locked_us;
     uint64_t loaded_keys;
 };
 
@@ -46,6 +47,7 @@ static void read_aof(void *state, struct metric_samples *out) {
     sample->buffer_bytes = aof_buffer_bytes(aof);
     sample->is_syncing = atomic_load(&aof->sync_began_ms) != 0;
     sample->delayed_syncs = atomic_load(&aof->delayed_count);
+    sample->locked_us = hold_timer_us(&aof->write_timer);
     sample->loaded_keys = atomic_load(&aof->loaded_keys);
 }
 
@@ -122,6 +124,12 @@ static const struct metric aof_rows[] = {
      .type = METRIC_COUNTER,
      .only_if = OF(has_log),
      .help = "Fsyncs of the append-only file that took over 2 seconds."},
+    {.name = "aof_locked_us",
+     .value = OF(locked_us),
+     .type = METRIC_COUNTER,
+     .unit = UNIT_MICROSECONDS,
+     .only_if = OF(has_log),
+     .help = "Time in which workers wrote the append-only file, one at a time; from a sample."},
     {.name = "aof_start_keys_loaded",
      .value = OF(loaded_keys),
      .only_if = OF(has_log),

@@ -7,6 +7,7 @@
 #include "server/base/lock.h"
 #include "server/base/mem.h"
 #include "server/base/processor.h"
+#include "server/base/turn_time.h"
 
 enum {
     SCRIPT_ASKS = 1, /* In script_began_us: it has not seen yet whether it may begin. */
@@ -39,6 +40,9 @@ struct exclusive {
     _Atomic uint64_t count;
     _Atomic uint64_t wait_us_max;
     _Atomic uint64_t wait_us_sum;
+    uint64_t stopped_us; /* When the running section began to take the turns. */
+    _Atomic uint64_t time_us_max;
+    _Atomic uint64_t time_us_sum;
 };
 
 struct exclusive *exclusive_create(void) {
@@ -159,6 +163,7 @@ static void open_gate(struct exclusive *exclusive) {
 /* The caller holds no turn. */
 static void park_all(struct exclusive *exclusive, bool is_freeze, uint64_t began_us) {
     wait_in_queue(exclusive);
+    exclusive->stopped_us = clock_monotonic_us();
     for (uint32_t i = 0; i < exclusive->turn_count; i++)
         if (exclusive->turns[i]->is_used) pthread_mutex_lock(&exclusive->turns[i]->lock);
     own_sections++;
@@ -326,8 +331,16 @@ void exclusive_begin(struct exclusive *exclusive, struct turn *own) {
     (void)exclusive_try_begin(exclusive, own, NULL, NULL);
 }
 
+static void count_time(struct exclusive *exclusive) {
+    uint64_t time_us = clock_monotonic_us() - exclusive->stopped_us;
+    atomic_fetch_add(&exclusive->time_us_sum, time_us);
+    if (time_us > atomic_load(&exclusive->time_us_max))
+        atomic_store(&exclusive->time_us_max, time_us);
+}
+
 void exclusive_end(struct exclusive *exclusive, struct turn *own) {
     bool is_freeze = exclusive->is_freeze;
+    count_time(exclusive);
     own_sections--;
     atomic_store_explicit(&exclusive->holder, NULL, memory_order_relaxed);
     if (!is_freeze) atomic_fetch_sub(&exclusive->script_bans, 1);
@@ -342,4 +355,9 @@ void exclusive_stats_read(const struct exclusive *exclusive, struct exclusive_st
     out->count = atomic_load(&exclusive->count);
     out->wait_us_max = atomic_load(&exclusive->wait_us_max);
     out->wait_us_sum = atomic_load(&exclusive->wait_us_sum);
+}
+
+struct exclusive_time exclusive_time_read(const struct exclusive *exclusive) {
+    return (struct exclusive_time){.sum_us = atomic_load(&exclusive->time_us_sum),
+                                   .max_us = atomic_load(&exclusive->time_us_max)};
 }

@@ -66,6 +66,7 @@ struct guard {
     bool runs_script; /* The turn is marked as a script's, so no other thread stops the world. */
     struct keyspace *shared_keyspace; /* GUARD_SHARED: the session's database, */
     struct record *shared_record;     /* and the key's record; NULL if there is none. */
+    _Atomic uint32_t revealed_slot;   /* See guard_reveal: a slot + 1, or 0. Any thread reads it. */
     uint32_t slot_count;
     uint16_t slots[SLOT_COUNT]; /* In the order in which they were taken. */
 };

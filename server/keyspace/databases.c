@@ -12,6 +12,7 @@ struct databases *databases_create(const struct databases_options *options) {
     struct databases *databases = mem_alloc_aligned_zero(sizeof(*databases), CACHE_LINE);
     databases->slots = mem_alloc_aligned_zero(SLOT_COUNT * sizeof(struct slot), CACHE_LINE);
     databases->marks = mem_alloc_aligned_zero(SLOT_COUNT * sizeof(struct slot_mark), CACHE_LINE);
+    count_banks_init(&databases->count_banks);
     databases->count = options->count;
     databases->is_cluster = options->is_cluster;
     databases->unsharded = options->unsharded;
@@ -39,8 +40,10 @@ struct databases *databases_create_sibling(const struct databases *databases) {
 
 void databases_destroy(struct databases *databases) {
     if (databases == NULL) return;
+    counts_publish(); // No pointer to a keyspace may stay with the thread.
     DATABASES_EACH (databases, db)
         keyspace_unref(keyspace_at(databases, db));
+    count_banks_deinit(&databases->count_banks);
     sparse_array_deinit(&databases->keyspaces);
     ledger_free(LEDGER_DATA, databases->positions);
     mem_free(databases->marks);
@@ -285,6 +288,8 @@ void databases_adopt(struct databases *databases, struct databases *loaded) {
         if (fresh->own != NULL) fresh->own->databases = databases;
         sparse_array_set(&databases->keyspaces, db, fresh);
         count_slot_keys(databases, fresh, 1);
+        counts_add(fresh, 0,
+                   &(struct key_counts){.keys = (int64_t)databases_key_count(databases, db)});
     }
     for (unsigned slot = 0; slot < SLOT_COUNT; slot++)
         databases_set_label(databases, slot, databases_label(loaded, slot));
@@ -331,8 +336,7 @@ static bool has_hidden(const struct databases *databases) {
 }
 
 bool databases_is_hidden(const struct databases *databases, uint16_t slot) {
-    uint64_t word = atomic_load_explicit(&databases->hidden[slot / 64], memory_order_relaxed);
-    return (word >> slot % 64 & 1) != 0;
+    return is_hidden_slot(databases, slot);
 }
 
 void databases_hide_slot(struct databases *databases, uint16_t slot, bool is_hidden) {
@@ -340,6 +344,13 @@ void databases_hide_slot(struct databases *databases, uint16_t slot, bool is_hid
     if (databases_is_hidden(databases, slot) == is_hidden) return;
     atomic_fetch_xor(&databases->hidden[slot / 64], UINT64_C(1) << slot % 64);
     atomic_fetch_add(&databases->hidden_count, is_hidden ? 1 : UINT32_MAX);
+    if (!databases->is_served || databases_slot_keys(databases, slot) == 0) return;
+    DATABASES_EACH (databases, db) {
+        struct keyspace *keyspace = keyspace_at(databases, db);
+        int64_t keys = keyspace_slot_count(keyspace, slot);
+        if (keys > 0)
+            counts_add(keyspace, slot, &(struct key_counts){.keys = is_hidden ? -keys : keys});
+    }
 }
 
 static uint64_t count_hidden_keys(const struct databases *databases,
@@ -392,11 +403,6 @@ unsigned databases_rdb_features(const struct databases *databases) {
 uint64_t databases_deadline_count(const struct databases *databases, unsigned db) {
     const struct keyspace *keyspace = keyspace_at(databases, db);
     return keyspace == NULL ? 0 : keyspace_deadline_count(keyspace);
-}
-
-int64_t databases_mean_deadline_ms(const struct databases *databases, unsigned db) {
-    const struct keyspace *keyspace = keyspace_at(databases, db);
-    return keyspace == NULL ? 0 : keyspace_mean_deadline_ms(keyspace);
 }
 
 uint64_t databases_timed_parts_count(const struct databases *databases, unsigned db) {

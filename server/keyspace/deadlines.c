@@ -15,83 +15,54 @@ static void lower_earliest(struct keyspace *keyspace, uint16_t slot, uint32_t co
     if (coarse < keyspace_earliest(keyspace, slot)) keyspace_set_earliest(keyspace, slot, coarse);
 }
 
-/* Ten million Unix times fill 64 bits. The high half changes so rarely that it costs nothing. */
-static void add_to_sum(struct part_counts *counts, __int128_t change_ms) {
-    uint64_t low = (uint64_t)change_ms;
-    uint64_t before = atomic_fetch_add_explicit(&counts->sum_ms, low, memory_order_relaxed);
-    uint64_t high = (uint64_t)((__uint128_t)change_ms >> 64) + (before + low < before);
-    if (UNLIKELY(high != 0))
-        atomic_fetch_add_explicit(&counts->sum_high, high, memory_order_relaxed);
-}
-
 void count_deadline(struct keyspace *keyspace, uint16_t slot, int64_t deadline_ms) {
-    struct part_counts *counts = counts_of(keyspace, slot);
     lower_earliest(keyspace, slot, table_coarse_deadline(deadline_ms));
     slot_tables_count_deadline(&keyspace->tables, slot, 1);
-    atomic_fetch_add_explicit(&counts->deadlines, 1, memory_order_relaxed);
-    add_to_sum(counts, deadline_ms);
+    counts_add(keyspace, slot,
+               &(struct key_counts){.deadlines = 1, .deadline_sum_ms = deadline_ms});
 }
 
 void uncount_deadline(struct keyspace *keyspace, uint16_t slot, int64_t deadline_ms) {
-    struct part_counts *counts = counts_of(keyspace, slot);
     slot_tables_count_deadline(&keyspace->tables, slot, -1);
-    atomic_fetch_sub_explicit(&counts->deadlines, 1, memory_order_relaxed);
-    add_to_sum(counts, -(__int128_t)deadline_ms);
+    counts_add(keyspace, slot,
+               &(struct key_counts){.deadlines = -1, .deadline_sum_ms = -(__int128_t)deadline_ms});
 }
 
 void move_deadline(struct keyspace *keyspace, uint16_t slot, int64_t from_ms, int64_t to_ms) {
     lower_earliest(keyspace, slot, table_coarse_deadline(to_ms));
-    add_to_sum(counts_of(keyspace, slot), (__int128_t)to_ms - from_ms);
+    counts_add(keyspace, slot,
+               &(struct key_counts){.deadline_sum_ms = (__int128_t)to_ms - from_ms});
+}
+
+static void count_timed_parts(struct keyspace *keyspace, uint16_t slot, int change) {
+    counts_add(keyspace, slot, &(struct key_counts){.timed_parts = change});
 }
 
 void count_timed(struct keyspace *keyspace, uint16_t slot, const struct record *record) {
     if (record_has_deadline(record)) count_deadline(keyspace, slot, record_deadline_ms(record));
     if (!record_has_timed_parts(record)) return;
     lower_earliest(keyspace, slot, timed_parts_earliest(record));
-    atomic_fetch_add_explicit(&counts_of(keyspace, slot)->parts, 1, memory_order_relaxed);
+    count_timed_parts(keyspace, slot, 1);
 }
 
 void uncount_timed(struct keyspace *keyspace, uint16_t slot, const struct record *record) {
     if (record_has_deadline(record)) uncount_deadline(keyspace, slot, record_deadline_ms(record));
-    if (record_has_timed_parts(record))
-        atomic_fetch_sub_explicit(&counts_of(keyspace, slot)->parts, 1, memory_order_relaxed);
+    if (record_has_timed_parts(record)) count_timed_parts(keyspace, slot, -1);
 }
-
-#define SUM_OF(keyspace, member)                                                                   \
-    ({                                                                                             \
-        uint64_t sum = 0;                                                                          \
-        for (unsigned i = 0; i < (keyspace)->part_count; i++)                                      \
-            sum += atomic_load_explicit(&(keyspace)->parts[i].member, memory_order_relaxed);       \
-        sum;                                                                                       \
-    })
 
 uint64_t keyspace_deadline_count(const struct keyspace *keyspace) {
-    return SUM_OF(keyspace, deadlines);
-}
-
-int64_t keyspace_mean_deadline_ms(const struct keyspace *keyspace) {
-    __uint128_t sum_ms = 0;
-    uint64_t count = 0;
-    for (unsigned i = 0; i < keyspace->part_count; i++) {
-        const struct part_counts *counts = &keyspace->parts[i];
-        count += atomic_load_explicit(&counts->deadlines, memory_order_relaxed);
-        sum_ms += atomic_load_explicit(&counts->sum_ms, memory_order_relaxed);
-        sum_ms += (__uint128_t)atomic_load_explicit(&counts->sum_high, memory_order_relaxed) << 64;
-    }
-    return count == 0 ? 0 : (int64_t)((__int128_t)sum_ms / count);
+    return (uint64_t)counts_estimate(keyspace).deadlines;
 }
 
 uint64_t keyspace_timed_parts_count(const struct keyspace *keyspace) {
-    return SUM_OF(keyspace, parts);
+    return (uint64_t)counts_estimate(keyspace).timed_parts;
 }
 
 void keyspace_note_parts(struct keyspace *keyspace, const struct key *key,
                          const struct table_entry *entry, bool had_parts, int64_t deadline_ms) {
     DEBUG_ASSERT(is_ours(keyspace->databases, key->slot));
     bool has_parts = record_has_timed_parts(entry->record);
-    if (has_parts != had_parts)
-        atomic_fetch_add_explicit(&counts_of(keyspace, key->slot)->parts,
-                                  has_parts ? 1 : UINT64_MAX, memory_order_relaxed);
+    if (has_parts != had_parts) count_timed_parts(keyspace, key->slot, has_parts ? 1 : -1);
     if (had_parts && !has_parts) forget_own(keyspace, key, KEYSPACE_OWN_PARTS);
     if (!has_parts || deadline_ms == 0) return;
     lower_earliest(keyspace, key->slot, table_coarse_deadline(deadline_ms));
@@ -136,6 +107,7 @@ static struct keyspace *own_of(struct keyspace *keyspace) {
     struct keyspace *own = __atomic_load_n(&keyspace->own, __ATOMIC_ACQUIRE);
     if (own != NULL) return own;
     struct keyspace *fresh = keyspace_create(keyspace->databases, keyspace->db, false);
+    fresh->is_own = true;
     if (__atomic_compare_exchange_n(&keyspace->own, &own, fresh, false, __ATOMIC_ACQ_REL,
                                     __ATOMIC_ACQUIRE))
         return fresh;

@@ -7,7 +7,7 @@
 enum { SHARE_MAX = 400 }; /* The most keys that a slot gets room for in advance. */
 
 struct keyspace *keyspace_create(struct databases *databases, unsigned db, bool is_central) {
-    uint32_t part_count = is_central ? COUNT_PARTS : 1; // A power of two.
+    uint32_t part_count = db < USUAL_DATABASES ? COUNT_PARTS : 1; // A power of two.
     size_t size = sizeof(struct keyspace) + part_count * sizeof(struct part_counts);
     struct keyspace *keyspace = mem_alloc_aligned_zero(size, CACHE_LINE);
     keyspace->part_count = part_count;
@@ -120,6 +120,9 @@ void keyspace_prefetch_slot(const struct keyspace *keyspace, uint16_t slot) {
 static inline void count_key(struct keyspace *keyspace, uint16_t slot, int change) {
     slot_tables_count(&keyspace->tables, slot, (uint64_t)change);
     const struct databases *databases = keyspace->databases;
+    // The keys of a load are counted when they are adopted.
+    if (LIKELY(databases->is_served && !(databases->is_cluster && is_hidden_slot(databases, slot))))
+        counts_add(keyspace, slot, &(struct key_counts){.keys = change});
     if (LIKELY(!databases->is_cluster)) return;
     uint32_t *count = &databases->slots[slot].key_count;
     __atomic_store_n(count, *count + (uint32_t)change, __ATOMIC_RELAXED);

@@ -3,6 +3,7 @@
 
 #include "server/base/mem.h"
 #include "server/base/turn.h"
+#include "server/keyspace/counts.h"
 #include "server/keyspace/keyspace.h"
 #include "server/keyspace/observer.h"
 #include "server/keyspace/slot_tables.h"
@@ -10,15 +11,29 @@
 
 enum { SECRET_SIZE = 192 }; /* Aligned as XXH3 requires. */
 
-/* What is known of deadlines and tables in a part of the slots. Writers change it all the time, so the first
- * database has several parts, each with a cache line of its own; the others have one, since there
- * may be thousands of them. Sums may wrap around in a part; all parts together are right. */
-enum { COUNT_PARTS = 8 };
+/* A struct key_counts that several threads add to. Ten million Unix times fill 64 bits. */
+struct shared_counts {
+    _Atomic uint64_t keys;
+    _Atomic uint64_t deadlines;
+    _Atomic uint64_t timed_parts;
+    _Atomic uint64_t sum_low;
+    _Atomic uint64_t sum_high;
+};
+
+/* See counts.c. */
+enum count_bank { BANK_MAIN, BANK_SPARE, BANK_COUNT };
+struct count_banks {
+    _Atomic(enum count_bank) current;
+    struct slot_lock locks[BANK_COUNT]; /* A publisher shares that of its bank. */
+    pthread_mutex_t reader_lock;
+} CACHE_ALIGNED;
+
+/* Writers change a database's counts all the time, so the usual databases have several parts, each
+ * with a cache line of its own; the others have one, since there may be thousands of them. Sums may
+ * wrap around in a part; all parts together are right. */
+enum { COUNT_PARTS = 8, USUAL_DATABASES = 16 };
 struct part_counts {
-    _Atomic uint64_t deadlines;    /* Keys that have one, */
-    _Atomic uint64_t sum_ms;       /* and the sum of these: the low 64 bits, */
-    _Atomic uint64_t sum_high;     /* and the high ones. */
-    _Atomic uint64_t parts;        /* Keys with RECORD_TIMED_PARTS. */
+    struct shared_counts main_bank;
     _Atomic uint64_t table_bytes;  /* Buckets and bounds, */
     _Atomic uint64_t growth_bytes; /* and those of them that a resize under way will free. */
 } CACHE_ALIGNED;
@@ -36,6 +51,9 @@ struct keyspace {
     _Atomic uint64_t features[DATA_TYPE_FEATURE_BITS]; /* Values with each bit of rdb_features. */
     void *_Atomic derived[OBSERVERS_MAX];              /* By observer; NULL: not created yet. */
     uint32_t part_count;
+    bool is_own; /* It is another keyspace's `own`. */
+    struct shared_counts spare_bank;
+    struct key_counts spare_as_read; /* Under the reader's lock. */
     struct part_counts parts[];
 };
 
@@ -79,10 +97,16 @@ struct databases {
     _Atomic uint64_t listened[SLOT_COUNT / 64] CACHE_ALIGNED;
     _Atomic bool is_listened;                 /* Some bit may be set. */
     _Atomic uint32_t pin_count CACHE_ALIGNED; /* A pin is counted under its slot's lock. */
+    struct count_banks count_banks;
 };
 
 static inline bool has_pins(const struct databases *databases) {
     return atomic_load_explicit(&databases->pin_count, memory_order_relaxed) > 0;
+}
+
+static inline bool is_hidden_slot(const struct databases *databases, uint16_t slot) {
+    uint64_t word = atomic_load_explicit(&databases->hidden[slot / 64], memory_order_relaxed);
+    return (word >> slot % 64 & 1) != 0;
 }
 
 _Static_assert(offsetof(struct databases, slots) == 0, "databases_slot relies on it");
@@ -146,6 +170,15 @@ uint64_t key_order_standalone(const void *state, struct bytes name);
 
 /* `is_central`: one block of half a megabyte for all tables, which is the shortest path to them. */
 struct keyspace *keyspace_create(struct databases *databases, unsigned db, bool is_central);
+
+/* -- counts.c -- */
+
+void count_banks_init(struct count_banks *banks);
+void count_banks_deinit(struct count_banks *banks);
+/* Counts a change in a slot that the caller may touch. */
+void counts_add(struct keyspace *keyspace, uint16_t slot, const struct key_counts *change);
+/* The published counts without waiting. They are exact only while no thread publishes. */
+struct key_counts counts_estimate(const struct keyspace *keyspace);
 
 /* -- freeing.c -- */
 

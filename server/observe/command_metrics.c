@@ -8,6 +8,7 @@
 #include "server/dispatch/execution/running.h"
 #include "server/dispatch/stats/latency.h"
 #include "server/dispatch/stats/refused_clients.h"
+#include "server/keyspace/counts.h"
 #include "server/observe/observe_internal.h"
 
 enum { NAME_SIZE = 96 };
@@ -287,21 +288,21 @@ struct database_sample {
     uint64_t timed_parts;
 };
 
-static void read_databases(void *state, struct metric_samples *out) {
-    const struct databases *databases = observer_options(state)->databases;
+static void add_database(void *out, unsigned db, const struct key_counts *counts) {
     int64_t now_ms = (int64_t)(running_time_us() / 1000);
-    DATABASES_EACH (databases, db) {
-        uint64_t keys = databases_key_count(databases, db);
-        if (keys == 0) continue;
-        char label[16];
-        snprintf(label, sizeof(label), "%u", db);
-        struct database_sample *sample = metric_samples_add(out, label);
-        sample->keys = keys;
-        sample->expires = databases_deadline_count(databases, db);
-        int64_t mean_ms = databases_mean_deadline_ms(databases, db);
-        sample->mean_ttl_ms = mean_ms > now_ms ? mean_ms - now_ms : 0;
-        sample->timed_parts = databases_timed_parts_count(databases, db);
-    }
+    int64_t mean_ms =
+        counts->deadlines == 0 ? 0 : (int64_t)(counts->deadline_sum_ms / counts->deadlines);
+    char label[16];
+    snprintf(label, sizeof(label), "%u", db);
+    struct database_sample *sample = metric_samples_add(out, label);
+    sample->keys = (uint64_t)counts->keys;
+    sample->expires = (uint64_t)counts->deadlines;
+    sample->mean_ttl_ms = mean_ms > now_ms ? mean_ms - now_ms : 0;
+    sample->timed_parts = (uint64_t)counts->timed_parts;
+}
+
+static void read_databases(void *state, struct metric_samples *out) {
+    counts_read_all(observer_options(state)->databases, add_database, out);
 }
 
 #define OF(member) METRIC_VALUE(struct database_sample, member)

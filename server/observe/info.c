@@ -1,6 +1,7 @@
 #include "server/base/clock.h"
 #include "server/base/ledger.h"
 #include "server/base/mem.h"
+#include "server/dispatch/execution/counting.h"
 #include "server/metrics/metrics.h"
 #include "server/net/network.h"
 #include "server/observe/latency_events.h"
@@ -16,7 +17,7 @@ enum { SAMPLES = 16, SAMPLE_MS = 100, USUAL_REPORT_BYTES = 8192 };
 /* Rates over the last 1.6 seconds. */
 struct rate {
     uint64_t last;
-    uint64_t per_second[SAMPLES];
+    _Atomic uint64_t per_second[SAMPLES];
 };
 
 struct observer {
@@ -339,7 +340,7 @@ static void info(struct command_context *context) {
     buffer_deinit(&text);
 }
 
-/* Keys are counted between commands. All other figures are read without a lock. */
+/* Only the counts of keys are ordered with other commands (counting.h). */
 static enum command_class classify_info(const struct bytes *argv, uint32_t argc) {
     const struct command_context line = {.argv = argv, .argc = argc};
     bool counts_keys = is_named(&line, "keyspace", true) ||
@@ -369,6 +370,7 @@ const struct command observe_commands[] = {
                        .is_repeatable = true,
                        .condition = IF_SUMMED_SECTION},
         .handler = info,
+        .find_slots = counting_needs_no_slots,
         .classify = classify_info,
         .since = "1.0.0",
         .summary = "Server state and statistics, in sections",

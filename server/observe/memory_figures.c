@@ -4,13 +4,18 @@
 #include "server/base/mem.h"
 #include "server/cluster/cluster.h"
 #include "server/dispatch/session/tracking.h"
+#include "server/keyspace/counts.h"
 #include "server/observe/observe_internal.h"
 #include "server/replication/replication.h"
 
+static void add_keys(void *sum, unsigned db, const struct key_counts *counts) {
+    (void)db;
+    *(uint64_t *)sum += (uint64_t)counts->keys;
+}
+
 static uint64_t count_keys(const struct observer_options *options) {
     uint64_t keys = 0;
-    DATABASES_EACH (options->databases, db)
-        keys += databases_key_count(options->databases, db);
+    counts_read_all(options->databases, add_keys, &keys);
     return keys;
 }
 

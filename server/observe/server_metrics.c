@@ -8,10 +8,12 @@
 
 #include "server/base/clock.h"
 #include "server/base/turn.h"
+#include "server/base/turn_time.h"
 #include "server/base/version.h"
 #include "server/base/words.h"
 #include "server/dispatch/built_in_modules.h"
 #include "server/dispatch/execution/running.h"
+#include "server/journal/lock_time.h"
 #include "server/observe/observe_internal.h"
 
 /* -- what it is -- */
@@ -221,6 +223,8 @@ struct thread_sample {
     bool has_several;
     uint32_t workers;
     struct exclusive_stats exclusive;
+    struct exclusive_time stopped;
+    uint64_t journal_us;
 };
 
 static void read_threads(void *state, struct metric_samples *out) {
@@ -229,6 +233,8 @@ static void read_threads(void *state, struct metric_samples *out) {
     sample->workers = options->network->worker_threads.count;
     sample->has_several = sample->workers > 1;
     exclusive_stats_read(dispatcher_exclusive(options->modules->dispatcher), &sample->exclusive);
+    sample->stopped = exclusive_time_read(options->modules->exclusive);
+    sample->journal_us = journal_locked_us(options->modules->journal);
 }
 
 #define OF(member) METRIC_VALUE(struct thread_sample, member)
@@ -250,6 +256,20 @@ static const struct metric thread_rows[] = {
      .type = METRIC_COUNTER,
      .unit = UNIT_MICROSECONDS,
      .help = "Total wait for all threads to stop for stop-the-world pauses."},
+    {.name = "exclusive_time_us_max",
+     .value = OF(stopped.max_us),
+     .unit = UNIT_MICROSECONDS,
+     .help = "Longest stop-the-world pause."},
+    {.name = "exclusive_time_us",
+     .value = OF(stopped.sum_us),
+     .type = METRIC_COUNTER,
+     .unit = UNIT_MICROSECONDS,
+     .help = "Total time of stop-the-world pauses."},
+    {.name = "journal_locked_us",
+     .value = OF(journal_us),
+     .type = METRIC_COUNTER,
+     .unit = UNIT_MICROSECONDS,
+     .help = "Time in which one thread had locked the journal of writes; from a sample."},
     METRIC_END,
 };
 #undef OF

@@ -2,6 +2,7 @@
 #include <stdio.h>
 
 #include "server/base/clock.h"
+#include "server/base/minmax.h"
 #include "server/base/pressure/pressure.h"
 #include "server/replication/primary/primary_internal.h"
 #include "server/replication/replica/replica_internal.h"
@@ -46,7 +47,7 @@ static void read_transfer(const struct primary_link *primary, uint64_t now_ms,
     sample->received_bytes = got;
     sample->left_bytes = total < 0 ? -1 : total - got;
     sample->percent = total <= 0 ? 0 : (double)got * 100 / (double)total;
-    sample->stalled_s = (int64_t)((now_ms - primary->progress_ms) / SECOND_MS);
+    sample->stalled_s = (int64_t)(sub_or_zero(now_ms, primary->progress_ms) / SECOND_MS);
 }
 
 static void read_link(struct replication *replication, struct primary_sample *sample) {
@@ -60,13 +61,14 @@ static void read_link(struct replication *replication, struct primary_sample *sa
     sample->is_linked = state == LINK_CONNECTED;
     sample->is_down = !sample->is_linked;
     sample->is_receiving = state == LINK_RECEIVING || state == LINK_LOADING;
-    sample->silent_s = sample->is_linked ? (int64_t)((now_ms - heard_ms) / SECOND_MS) : -1;
+    sample->silent_s =
+        sample->is_linked ? (int64_t)(sub_or_zero(now_ms, heard_ms) / SECOND_MS) : -1;
     sample->offset = (int64_t)journal_offset(replication->journal);
     sample->buffer_bytes = atomic_load(&primary->catch_up.memory_bytes);
     sample->buffer_peak_bytes = atomic_load(&primary->catch_up.peak_bytes);
     sample->buffer_file_bytes = atomic_load(&primary->catch_up.file_bytes);
     if (sample->is_receiving) read_transfer(primary, now_ms, sample);
-    sample->down_s = lost_ms == 0 ? -1 : (int64_t)((now_ms - lost_ms) / SECOND_MS);
+    sample->down_s = lost_ms == 0 ? -1 : (int64_t)(sub_or_zero(now_ms, lost_ms) / SECOND_MS);
     pthread_mutex_lock(&replication->lock);
     snprintf(sample->failed_command, sizeof(sample->failed_command), "%s", primary->errors.command);
     pthread_mutex_unlock(&replication->lock);
@@ -229,7 +231,7 @@ static void read_replicas(void *state, struct metric_samples *out) {
         sample->state = replica_state_text(replica);
         sample->offset = replica->ack.offset;
         if (replica->state == REPLICA_ONLINE)
-            sample->silent_s = (now_ms - replica->ack.heard_ms) / SECOND_MS;
+            sample->silent_s = sub_or_zero(now_ms, replica->ack.heard_ms) / SECOND_MS;
     }
     pthread_mutex_unlock(&replication->lock);
 }
@@ -282,9 +284,12 @@ static void read_history(void *state, struct metric_samples *out) {
     sample->failover = failover_texts[atomic_load(&replication->failover.state)];
     snprintf(sample->id, sizeof(sample->id), "%s", replication->id);
     snprintf(sample->second_id, sizeof(sample->second_id), "%s", replication->second_id);
-    sample->offset = journal_offset(replication->journal);
     sample->second_offset = replication->second_offset;
     journal_backlog_read(replication->journal, &sample->backlog);
+    // Writes go on, and the offset must be the end of the backlog that is shown.
+    sample->offset = sample->backlog.is_open
+                         ? sample->backlog.first_byte_offset + sample->backlog.length - 1
+                         : journal_offset(replication->journal);
     sample->backlog_size = pressure_cap(SHARE_BACKLOG, replication_backlog_size(replication));
 }
 

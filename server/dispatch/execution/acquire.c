@@ -160,7 +160,31 @@ static enum lock_result lock_span(struct dispatch_worker *worker, struct session
     uint32_t count = 0;
     for (uint32_t slot = span.first; slot < span.end; slot++)
         slots[count++] = (uint16_t)slot;
-    return count == 0 ? LOCKS_TAKEN : guard_lock_slots(worker, session, slots, count);
+    return guard_lock_slots(worker, session, slots, count);
+}
+
+/* A command that counts keys locks nothing. It only waits for the end of the commands that its client
+ * may know of already (guard_reveal). */
+static enum lock_result await_revealed(struct dispatch_worker *worker, struct session *session,
+                                       const struct plan *plan) {
+    struct dispatcher *dispatcher = worker->dispatcher;
+    if (session->kind == SESSION_NORMAL && dispatcher_busy_text(dispatcher) != NULL)
+        return LOCKS_BUSY;
+    // The list of workers may change during a wait, so the slots are collected first.
+    uint16_t slots[TURN_MAX];
+    uint32_t count = 0;
+    for (const struct dispatch_worker *other = dispatcher->workers;
+         other != NULL && count < TURN_MAX; other = other->next) {
+        uint32_t revealed = atomic_load(&other->guard.revealed_slot);
+        if (revealed != 0) slots[count++] = (uint16_t)(revealed - 1);
+    }
+    enum lock_result result = LOCKS_TAKEN;
+    if (atomic_load(&dispatcher->scripts.has_pushed)) result = guard_await_serial(worker, session);
+    for (uint32_t i = 0; i < count && result == LOCKS_TAKEN && !plan->is_cancelled; i++) {
+        result = guard_lock_slots(worker, session, &slots[i], 1);
+        guard_unlock_slots(worker, false);
+    }
+    return result;
 }
 
 /* A script is planned again after each wait, since its function may have been replaced. */
@@ -207,6 +231,7 @@ static NOINLINE enum lock_result lock_by_class(struct dispatch_worker *worker,
     if ((request->entry->row->flags & COMMAND_FANS_OUT) != 0) return LOCKS_TAKEN;
     if (request->entry->row->find_slots != NULL) {
         struct slot_span span = find_slots(worker, session, request, plan);
+        if (span.end == span.first) return await_revealed(worker, session, plan);
         if (span.end - span.first <= SLOT_SPAN_MAX) return lock_span(worker, session, span);
     }
     enum lock_result result = LOCKS_AGAIN;

@@ -1,5 +1,6 @@
 #include "server/base/ledger.h"
 #include "server/dispatch/execution/commit_internal.h"
+#include "server/dispatch/execution/guard_internal.h"
 #include "server/dispatch/stats/slot_costs.h"
 
 /* Notes the write's position in the journal for its slots: replies to later readers wait until it is
@@ -135,6 +136,7 @@ void dispatch_note_inner_need(const struct command_context *context, struct sess
 void dispatch_commit_stream(struct dispatch_worker *worker, struct session *session) {
     if (session->transaction != NULL || session->stream.len == 0) return;
     struct journal *journal = worker->dispatcher->modules->journal;
+    guard_reveal(); // The replica's offset shows the command.
     journal_append_stream(journal, session->stream, &worker->unit);
     if (worker->unit.count > 0 && (admission_now(worker->dispatcher) & ADMISSION_GATE) != 0) {
         // What comes from a primary waits for no replica here.

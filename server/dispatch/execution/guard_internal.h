@@ -8,6 +8,7 @@
 
 #include "server/dispatch/execution/between_commands.h"
 #include "server/dispatch/execution/script_waits_internal.h"
+#include "server/keyspace/counts.h"
 
 static inline struct slot_lock *lock_of(const struct dispatch_worker *worker, uint16_t slot) {
     return &databases_slot(worker->dispatcher->databases, slot)->lock;
@@ -20,9 +21,13 @@ static inline bool guard_covers(const struct dispatch_worker *worker, uint16_t s
 
 /* -- slots -- */
 
+/* The guard whose slots the calling thread holds, or NULL. */
+extern _Thread_local struct guard *held_guard __attribute__((tls_model("local-exec")));
+
 /* Notes a slot that the worker has just locked. */
 static inline void guard_add_slot(struct guard *guard, uint16_t slot) {
     guard->slots[guard->slot_count++] = slot;
+    held_guard = guard;
     if (guard->kind == GUARD_NOTHING) guard->kind = GUARD_SLOTS;
 }
 
@@ -47,9 +52,27 @@ bool guard_try_keys(struct dispatch_worker *worker, uint32_t db, const struct ke
  * if there are more than LOCK_MAX. */
 uint32_t slots_of_keys(const struct key *keys, uint32_t count, uint16_t slots[LOCK_MAX]);
 
+/* A client may learn of the running command before its end, as from a keyspace event. That client's
+ * next DBSIZE must include the command, so commands that count keys wait for this slot of it. */
+static inline void guard_reveal_slot(struct guard *guard, uint16_t slot) {
+    atomic_store_explicit(&guard->revealed_slot, slot + 1u, memory_order_release);
+}
+
+static inline void guard_reveal(void) {
+    if (held_guard != NULL) guard_reveal_slot(held_guard, held_guard->slots[0]);
+}
+
+/* The last step before the slots are unlocked. */
+static inline void guard_publish_counts(struct guard *guard) {
+    counts_publish();
+    atomic_store_explicit(&guard->revealed_slot, 0, memory_order_release);
+}
+
 /* `is_open`: readers may share the slots afterwards. A stopped world stays stopped. */
 static inline void guard_unlock_slots(struct dispatch_worker *worker, bool is_open) {
     struct guard *guard = &worker->guard;
+    guard_publish_counts(guard);
+    held_guard = NULL;
     while (guard->slot_count > 0)
         slot_lock_leave(lock_of(worker, guard->slots[--guard->slot_count]), is_open);
     if (LIKELY(guard->kind == GUARD_SLOTS)) guard->kind = GUARD_NOTHING;

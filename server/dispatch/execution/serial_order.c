@@ -1,6 +1,7 @@
 #include "server/command/command.h"
 #include "server/dispatch/execution/between_commands.h"
 #include "server/dispatch/execution/clock_internal.h"
+#include "server/dispatch/execution/guard_internal.h"
 #include "server/dispatch/execution/scripted.h"
 #include "server/dispatch/execution/serial_order_internal.h"
 
@@ -164,6 +165,7 @@ int64_t context_time_us(const struct command_context *context) {
 }
 
 void scripted_note_push(void *dispatcher) {
+    guard_reveal();
     struct script_state *scripts = &((struct dispatcher *)dispatcher)->scripts;
     if (!slot_lock_is_mine(&scripts->serial_lock) || atomic_load(&scripts->has_pushed)) return;
     close_horizon(scripts);

@@ -97,6 +97,7 @@ FLATTEN void replay_run_lane(struct replay_thread *thread, uint32_t lane) {
         if (at >= prefetched) prefetched = prefetch(worker->dispatcher->databases, batch, at);
         run_command(thread, at);
     }
+    counts_move(&thread->counts, &counts_pending);
     worker->guard.kind = GUARD_NOTHING;
     worker->guard.slot_count = 0;
     thread->busy_us += clock_thread_us() - began_us;

@@ -172,6 +172,13 @@ static void commit(struct replay *replay, const struct replay_batch *batch) {
         *databases_slot_mark(dispatcher->databases, batch->slots[i]) = mark;
 }
 
+/* Several threads may have run parts of one transaction, so the batch is published as a whole. */
+static void publish_counts(struct replay *replay) {
+    for (uint32_t i = 0; i <= replay->helpers.started_count; i++)
+        counts_move(&counts_pending, &replay->threads[i].counts);
+    guard_publish_counts(&replay->options.worker->guard);
+}
+
 /* Counts what no lane counts, and moves the session and the result to the end of the batch. */
 static void account(struct replay *replay, const struct replay_batch *batch,
                     struct replay_result *result) {
@@ -305,6 +312,7 @@ static bool run_batch(struct replay *replay, struct replay_batch *batch, struct 
         unlock_slots(worker, batch);
         return false;
     }
+    if (batch->slot_count > 0) guard_reveal_slot(&worker->guard, batch->slots[0]);
     begin_job(replay, batch);
     account(replay, batch, result);
     next->count = 0;
@@ -314,6 +322,7 @@ static bool run_batch(struct replay *replay, struct replay_batch *batch, struct 
     atomic_store(&replay->helpers.expects_batch, next->count > 0 && next->thread_count > 1);
     replay_helpers_finish(replay);
     if (replay->options.session->kind == SESSION_PRIMARY) commit(replay, batch);
+    publish_counts(replay);
     adapt(replay, batch, unlock_slots(worker, batch));
     result->needed_bytes = atomic_load(&replay->job.needed_bytes);
     // The commands may have become much slower since `next` was parsed.

@@ -3,6 +3,7 @@
 
 #include "server/dispatch/replay/replay.h"
 #include "server/dispatch/worker_internal.h"
+#include "server/keyspace/counts.h"
 #include "server/resp/request.h"
 
 enum {
@@ -60,8 +61,9 @@ struct replay_thread {
     struct session session;
     struct buffer out;
     struct buffer error;
-    uint64_t busy_us;      /* Processor time for this batch. */
-    int64_t checked_bytes; /* mem_thread_bytes when it last measured the process. */
+    uint64_t busy_us;            /* Processor time for this batch. */
+    int64_t checked_bytes;       /* mem_thread_bytes when it last measured the process. */
+    struct count_changes counts; /* Of this batch. */
     pthread_t handle;
 } CACHE_ALIGNED;
 

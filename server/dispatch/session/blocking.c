@@ -481,6 +481,7 @@ static void run_again(struct dispatch_worker *worker, struct key_waiter *waiter)
 
 /* Ends the wait, unless the command is allowed and still finds nothing. Its slots are locked. */
 static void serve(struct dispatch_worker *worker, struct key_waiter *waiter) {
+    guard_reveal();
     enum access_verdict verdict = check_access(waiter, true);
     if (LIKELY(verdict == ACCESS_GRANTED)) {
         run_again(worker, waiter);

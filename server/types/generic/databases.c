@@ -9,13 +9,23 @@
 #include "server/dispatch/session/tracking.h"
 #include "server/dispatch/session/transaction.h"
 #include "server/journal/time_marks.h"
+#include "server/keyspace/counts.h"
 #include "server/types/generic/generic_internal.h"
 #include "server/waiting/recent_changes.h"
 #include "server/waiting/watches.h"
 
 void generic_dbsize(struct command_context *context) {
-    reply_integer(context->reply,
-                  (int64_t)databases_key_count(context->databases, context->session->db));
+    int64_t count = counts_read(context->databases, context->session->db).keys;
+    // Another worker may have run MIGRATE since admission, which would falsify the cluster's sum.
+    const char *refusal = NULL;
+    if (context->session->forwarding == FORWARDING_STREAM && !context->is_exclusive)
+        refusal =
+            dispatcher_hooks(context_modules(context)->dispatcher)->refuse_moved(context->session);
+    if (refusal != NULL) {
+        reply_error(context->reply, refusal);
+    } else {
+        reply_integer(context->reply, count);
+    }
 }
 
 /* Reads [ASYNC | SYNC]. False after an error reply. */

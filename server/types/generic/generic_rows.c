@@ -1,5 +1,6 @@
 /* The rows of the generic commands, and the options about freeing. */
 #include "server/command/arguments.h"
+#include "server/dispatch/execution/counting.h"
 #include "server/dispatch/execution/linked_keys.h"
 #include "server/keyspace/data_type.h"
 #include "server/rdb/rdb_format.h"
@@ -293,6 +294,7 @@ const struct command generic_commands[] = {
         .categories = CATEGORY_KEYSPACE,
         .forwarding = {.way = WAY_SHARDS, .merge = MERGE_SUM, .covers_keys = true},
         .handler = generic_dbsize,
+        .find_slots = counting_needs_no_slots,
         .since = "1.0.0",
         .summary = "Key count of the selected database.",
         .complexity = "O(1)",
