@@ -18,3 +18,4 @@ executable(
   'sentinel_fuzz', '../../server/sentinel/core/peers_fuzz.c', '../../server/sentinel/core/fixture.c',
   dependencies: sentinel_core_dep, c_args: fuzz_args + '-DDUNLIN_LIBFUZZER', link_args: fuzz_args)
 executable('effects_fuzz', 'effects_fuzz.c', dependencies: standby_core_dep, c_args: fuzz_args, link_args: fuzz_args)
+executable('archive_fuzz', 'archive_fuzz.c', dependencies: archive_core_dep, c_args: fuzz_args, link_args: fuzz_args)

@@ -9,6 +9,7 @@
 #include "tools/client/interrupt.h"
 #include "tools/cluster/archive/archiver_internal.h"
 #include "tools/cluster/executor/backup/backup_folder.h"
+#include "tools/cluster/plan/moment.h"
 
 enum {
     /* How long a log file stays open. After a crash its bytes must still be in the backlogs. */
@@ -19,6 +20,7 @@ enum {
     /* How long the main thread waits for the readers. */
     ROUND_MS = 500,
     DRAIN_MS = 10000,
+    LAST_ROUNDS_MS = 2000,
     RETRY_MS = 1000,
 };
 
@@ -92,6 +94,24 @@ static bool advance(struct archiver *archiver) {
     return is_due;
 }
 
+/* Stores what the source has now. Just after a start or a failover, a reader or a snapshot may need some
+ * more rounds for that. False: the disk has failed. */
+static bool drain(struct archiver *archiver) {
+    pthread_mutex_lock(&archiver->lock);
+    uint64_t began_ms = clock_monotonic_ms();
+    uint64_t wanted_ms = archiver->source.time_ms + (began_ms - archiver->source.heard_ms);
+    pthread_mutex_unlock(&archiver->lock);
+    archiver->is_draining = true;
+    for (usleep(NAP_US);; usleep(ROUND_MS * 1000)) {
+        advance(archiver);
+        if (archiver->log.file < 0) return !archiver->is_stopping;
+        if (!close_round(archiver)) return false;
+        if (archiver->summary.restorable_ms >= wanted_ms || archiver->has_failed ||
+            clock_monotonic_ms() > began_ms + LAST_ROUNDS_MS || interrupt_is_urgent())
+            return true;
+    }
+}
+
 /* Returns at the end of the run, or with false when the disk has failed. */
 static bool record(struct archiver *archiver) {
     uint64_t recovered_ms = archiver->summary.restorable_ms;
@@ -105,8 +125,7 @@ static bool record(struct archiver *archiver) {
         archiver_say(archiver, LINK_NOTICE, "The archive is restorable.");
         has_told = true;
     }
-    archiver->is_draining = !goes_on(archiver);
-    bool is_stored = !archiver->is_stopping && (archiver->log.file < 0 || close_round(archiver));
+    bool is_stored = !archiver->is_stopping && drain(archiver);
     archiver->is_stopping = true;
     snapshots_cancel(archiver);
     nodes_join(archiver);
@@ -116,7 +135,7 @@ static bool record(struct archiver *archiver) {
 
 /* Invariant 6: a failed disk is treated as a crash, so there is one way to recover. */
 static void run(struct archiver *archiver) {
-    bool is_stored = true;
+    bool is_stored;
     if (!log_recover(archiver) || !upkeep_start(archiver)) return;
     do {
         is_stored = record(archiver);
@@ -125,11 +144,14 @@ static void run(struct archiver *archiver) {
             usleep(NAP_US);
     } while (goes_on(archiver) && log_recover(archiver));
     upkeep_finish(archiver);
-    if (is_stored)
-        archiver_say(archiver, LINK_NOTICE, "The archiver has stopped.");
-    else
+    if (!is_stored)
         archiver_say(archiver, LINK_FAILURE, "The last writes are not in %s.",
                      archiver->options.folder);
+    else if (archiver->summary.restorable_ms == 0)
+        archiver_say(archiver, LINK_WARNING, "Stopped before any moment could be restored.");
+    else
+        archiver_say(archiver, LINK_NOTICE, "Stopped. The last restorable moment is %s.",
+                     moment_format(archiver->summary.restorable_ms).text);
 }
 
 static bool open_folder(struct archiver *archiver) {

@@ -11,3 +11,10 @@ archive_lib = static_library(
   'archive', 'archiver.c', 'folder.c', 'log_files.c', 'nodes.c', 'record.c', 'snapshots.c', 'upkeep.c',
   dependencies: [archive_core_dep, cluster_executor_dep, follower_dep])
 archive_dep = declare_dependency(link_with: archive_lib, dependencies: [archive_core_dep, cluster_executor_dep])
+
+if criterion_dep.found()
+  foreach name : ['recordings', 'segmenter']
+    unit = executable(name + '_test', 'core/' + name + '_test.c', dependencies: [archive_core_dep, criterion_dep])
+    test(name, unit, suite: ['unit', 'tools'])
+  endforeach
+endif

@@ -78,7 +78,8 @@ const struct recording *recordings_resume(const struct recordings *recordings,
     // A replica that is reset has a parent, too, but is no successor.
     if (from == NULL && offer->has_slots) from = find_ancestor(recordings, offer, &offset);
     if (from == NULL || !recording_has_segments(from) || offset < offer->backlog_begin ||
-        offset > offer->offset || offset < from->checkpoint.snapshot_offset) {
+        offset > offer->offset ||
+        offset < max_u64(from->checkpoint.snapshot_offset, from->checkpoint.next.fork)) {
         *out = (struct checkpoint){
             .next = {.history = offer->history, .begin = offer->offset, .end = offer->offset},
             .snapshot_offset = offer->offset};
@@ -86,7 +87,9 @@ const struct recording *recordings_resume(const struct recordings *recordings,
     }
     *out = from->checkpoint;
     if (out->next.history == offer->history) return from;
-    out->next.parent = out->next.history;
+    // A history without a byte in the archive can be no parent.
+    if (out->next.parent == 0 || out->next.end > out->next.fork)
+        out->next.parent = out->next.history;
     out->next.history = offer->history;
     out->next.fork = out->next.begin = out->next.end = offset;
     return from;
