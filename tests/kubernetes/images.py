@@ -10,6 +10,7 @@ FOLDER = ROOT / 'build-kubernetes'
 PREVIOUS = FOLDER / 'previous'
 RELEASES = {'12': 'bookworm', '13': 'trixie'}
 PROGRAMS = ('dunlin-server', 'dunlin-cli', 'dunlin-benchmark', 'dunlin-check-aof', 'dunlin-check-rdb')
+NOTICE = '/usr/share/doc/libutf8proc-dev/copyright'  # The Containerfile takes it from the stage that compiles.
 
 
 def run(*words, limit_s=3600):
@@ -64,7 +65,8 @@ def debian_root(tree, *purposes):
     if not root.exists():
         FOLDER.mkdir(exist_ok=True)
         run('mmdebstrap', '--quiet', '--mode=root', '--variant=apt', '--include=passwd,' + packages,
-            '--dpkgopt=path-exclude=/usr/share/doc/*', '--dpkgopt=path-exclude=/usr/share/locale/*', release, FOLDER / 'new.tar')
+            '--dpkgopt=path-exclude=/usr/share/doc/*', '--dpkgopt=path-include=' + NOTICE,
+            '--dpkgopt=path-exclude=/usr/share/locale/*', release, FOLDER / 'new.tar')
         (FOLDER / 'new.tar').rename(root)
     return root
 
@@ -101,7 +103,8 @@ def dunlin(tag, folder=None, tree=ROOT):
         older.unlink()
     debian = build_from_files('localhost/base:1', 'ADD %s /\n' % root.name, [root])
     if folder:
-        programs = build_from_files('localhost/programs:1', 'COPY dunlin-* /usr/bin/\n', files)
+        lines = 'COPY dunlin-* /usr/bin/\nCOPY copyright %s\n' % NOTICE
+        programs = build_from_files('localhost/programs:1', lines, [*files, NOTICE])
         text = text[:text.index('\nFROM ')] + '\nFROM %s AS build' % programs + text[text.rindex('\nFROM '):]
     (FOLDER / 'Containerfile').write_text(text)
     export(build('localhost/dunlin:' + tag, FOLDER / 'Containerfile', tree, '--build-arg', 'BASE=' + debian)).rename(archive)
