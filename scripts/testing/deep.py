@@ -50,6 +50,8 @@ LIMIT_S = 4 * 3600
 SIM_SEEDS = 10000
 SIM_LARGE_COUNT = 20
 RAFT_RANDOM = 'clusterbus/raft/raft_random_test'
+ARCHIVE_ROUNDS = 25
+ARCHIVE_MOMENTS = 100
 STANDBY_ROUNDS = 200
 STRESS_SECONDS = 300
 KEYS_SECONDS = 60
@@ -93,6 +95,12 @@ def standby(stage: Stage, rounds: int = STANDBY_ROUNDS) -> None:
     if stage.build(PLAIN, *PROGRAMS):
         stage.check(sys.executable, 'tests/standby/run.py', '--rounds', str(rounds), DUNLIN_BUILD=PLAIN.folder)
         stage.check(sys.executable, 'tests/standby/run.py', '--rounds', str(rounds // 4), '--shape', 'sentinel',
+                    DUNLIN_BUILD=PLAIN.folder)
+
+
+def archive(stage: Stage, rounds: int = ARCHIVE_ROUNDS, moments: int = ARCHIVE_MOMENTS) -> None:
+    if stage.build(PLAIN, *PROGRAMS):
+        stage.check(sys.executable, 'tests/archive/run.py', '--rounds', str(rounds), '--moments', str(moments),
                     DUNLIN_BUILD=PLAIN.folder)
 
 
@@ -287,7 +295,7 @@ def clang(stage: Stage, is_short: bool = False) -> None:
 
 
 STAGES: dict[str, Callable[[Stage], None]] = {
-    'sanitize': sanitize, 'together': together, 'standby': standby, 'timing': timing, 'ring': ring,
+    'sanitize': sanitize, 'together': together, 'standby': standby, 'archive': archive, 'timing': timing, 'ring': ring,
     'stress': stress, 'keys': keys, 'fuzz': fuzz, 'sim': sim, 'model': model, 'faults': faults, 'memory': memory,
     'system': system, 'forwarding': forwarding, 'tls': tls, 'compression': compression, 'tsan': tsan,
     'packages': packages, 'systemd': systemd, 'monitoring': monitoring, 'kubernetes': kubernetes, 'peers': peers, 'arm': arm,

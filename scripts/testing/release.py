@@ -27,6 +27,8 @@ FUZZ_SECONDS = 4
 SIM_SEEDS = 300
 FAULT_ROUNDS = 8
 STANDBY_ROUNDS = 10
+ARCHIVE_ROUNDS = 9
+ARCHIVE_MOMENTS = 20
 OPERATION_SEQUENCES = 6
 
 
@@ -52,7 +54,8 @@ PACKAGES: dict[str, Callable[[Stage], None]] = {'systemd': deep.systemd, 'packag
 SERVERS: dict[str, Callable[[Stage], None]] = {
     'sanitize': functools.partial(deep.sanitize, seconds=SANITIZER_SECONDS),
     'tsan': functools.partial(deep.tsan, seconds=SANITIZER_SECONDS, tests=deep.TSAN_TESTS[:deep.TSAN_SHORT_COUNT]),
-    'faults': faults, 'standby': functools.partial(deep.standby, rounds=STANDBY_ROUNDS), 'peers': peers}
+    'faults': faults, 'standby': functools.partial(deep.standby, rounds=STANDBY_ROUNDS),
+    'archive': functools.partial(deep.archive, rounds=ARCHIVE_ROUNDS, moments=ARCHIVE_MOMENTS), 'peers': peers}
 # These only compute, and no verdict of theirs depends on time. They use what the others leave idle.
 BACKGROUND: dict[str, Callable[[Stage], None]] = {
     'clang': functools.partial(deep.clang, is_short=True),

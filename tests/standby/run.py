@@ -81,7 +81,41 @@ def manage(verb, *words):
     harness.run(harness.DUNLIN_CLI, '--cluster', verb, *words, '--cluster-yes')
 
 
-class Trial:
+def add_shard(lab, cluster):
+    seed = cluster.running()[0]
+    new, replica = (lab.cluster_node(CLUSTER_OPTIONS, binary=seed.binary) for _ in range(2))
+    for node, role in (new, []), (replica, ['--cluster-slave', '--cluster-master-id', new.id]):
+        manage('add-node', node.address, seed.address, *role)
+        cluster.nodes.append(node)
+        cluster.wait_ok()
+    manage('rebalance', seed.address, '--cluster-use-empty-masters')
+
+
+class NodeFaults:
+    """Faults of a node that `self.rng` draws. The checker of the archive has them too."""
+
+    def fail_over(self, cluster):
+        if isinstance(cluster, Group):
+            return cluster.fail_over()
+        replica = cluster.replica_of(self.rng.choice(cluster.primaries()))
+        replica.call('CLUSTER', 'FAILOVER')
+        wait_for(lambda: replica.role() == 'master', 'the replica has taken over')
+
+    def kill_primary(self, cluster):
+        primary = self.rng.choice(cluster.primaries())
+        replica = cluster.replica_of(primary)
+        primary.kill()
+        if len(cluster.nodes) > 4 or isinstance(cluster, Group):  # Two shards have no majority without one of them.
+            wait_for(lambda: replica.role() == 'master', 'the replica has taken over', 60)
+        primary.start()
+
+    def restart(self, cluster):
+        node = self.rng.choice(cluster.nodes)
+        node.stop()
+        node.start()
+
+
+class Trial(NodeFaults):
     def __init__(self, pair, rng, is_dunlin):
         self.pair, self.rng, self.is_dunlin = pair, rng, is_dunlin
         self.names = NAMES + OWN_NAMES * is_dunlin
@@ -116,26 +150,6 @@ class Trial:
             thread.join(120)
 
     # -- faults of one side --
-
-    def fail_over(self, cluster):
-        if isinstance(cluster, Group):
-            return cluster.fail_over()
-        replica = cluster.replica_of(self.rng.choice(cluster.primaries()))
-        replica.call('CLUSTER', 'FAILOVER')
-        wait_for(lambda: replica.role() == 'master', 'the replica has taken over')
-
-    def kill_primary(self, cluster):
-        primary = self.rng.choice(cluster.primaries())
-        replica = cluster.replica_of(primary)
-        primary.kill()
-        if len(cluster.nodes) > 4 or isinstance(cluster, Group):  # Two shards have no majority without one of them.
-            wait_for(lambda: replica.role() == 'master', 'the replica has taken over', 60)
-        primary.start()
-
-    def restart(self, cluster):
-        node = self.rng.choice(cluster.nodes)
-        node.stop()
-        node.start()
 
     def move(self, cluster, midway=lambda: None):
         can_be_atomic = self.is_dunlin or cluster is self.pair.standby
@@ -190,12 +204,7 @@ class Trial:
                 with contextlib.suppress(ReplyError):  # Another node may have told it.
                     node.call('CLUSTER', 'FORGET', node_id)
         source.wait_ok()
-        new, replica = (self.pair.lab.cluster_node(CLUSTER_OPTIONS, binary=primary.binary) for _ in lost)
-        for node, role in (new, []), (replica, ['--cluster-slave', '--cluster-master-id', new.id]):
-            manage('add-node', node.address, self.pair.seed(), *role)
-            source.nodes.append(node)
-            source.wait_ok()
-        manage('rebalance', self.pair.seed(), '--cluster-use-empty-masters')
+        add_shard(self.pair.lab, source)
 
     # -- rounds --
 
