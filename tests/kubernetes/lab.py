@@ -164,8 +164,7 @@ class Namespace:
     def install(self, *settings, chart=CHART, flags=('--wait',), password=None):
         if password:
             self.kubectl('create', 'secret', 'generic', 'dunlin', '--from-literal=password=' + password)
-        common = (MODEST, RARELY) if chart == CHART else (MODEST,)
-        self.helm('install', 'dunlin', chart, *flags, *('--set=' + one for one in (*common, *settings)))
+        self.helm('install', 'dunlin', chart, *flags, *('--set=' + one for one in (MODEST, RARELY, *settings)))
 
     def upgrade(self, *settings, flags=(), **options):
         return self.helm('upgrade', 'dunlin', CHART, '--wait', '--reuse-values', '--disable-openapi-validation', *flags,

@@ -65,9 +65,9 @@ def test_from_the_previous_chart(space):
                   chart=PREVIOUS / 'scripts' / 'kubernetes' / 'chart')
     space.wait_shape(2, 1)
     space.start_writer()
-    space.run_job('backup')
+    name = re.search(r'^Backups: (\S+)$', space.run_job('backup'), re.M)[1]
     space.upgrade('image.tag=new')
-    assert re.search(r'^Restoring \d+T\d+Z$', space.run_job('restore'), re.M), 'its backup is still the latest'
+    assert 'Restoring ' + name in space.run_job('restore').splitlines(), 'its backup is still the latest'
     space.expect_no_loss('from the previous chart and image')
     assert not secrets(space)
     space.helm('rollback', 'dunlin', '--wait')

@@ -185,7 +185,7 @@ def test_manifest_without_helm(space):
 def test_the_manifest_is_what_the_chart_renders(tmp_path):
     # In a copy, since it writes into the chart that other tests are installing.
     run('env', '-C', ROOT, 'cp', '-r', '--parents', 'meson.build', 'scripts/kubernetes', 'scripts/monitoring',
-        'docs/reference', tmp_path)
+        'scripts/version', 'docs/reference', tmp_path)
     run(tmp_path / 'scripts' / 'kubernetes' / 'render', tmp_path / 'dunlin.yaml')
     assert (tmp_path / 'dunlin.yaml').read_text() == (CHART.parent / 'dunlin.yaml').read_text()
 
