@@ -1,14 +1,16 @@
 # What `meson install` installs besides the programs. The Debian packages are made of the same files.
 prefix = get_option('prefix')
 conf_dir = prefix / get_option('sysconfdir') / 'dunlin'
+sandbox = import('fs').read('service.sandbox').strip()
 paths = {
   'BINDIR': prefix / get_option('bindir'),
   'CONFDIR': conf_dir,
-  'COMMON': import('fs').read('service.common').replace('@CONFDIR@', conf_dir).strip(),
+  'COMMON': import('fs').read('service.common').replace('@CONFDIR@', conf_dir) + '\n' + sandbox,
+  'SANDBOX': sandbox,
 }
 
 # systemd looks in lib/, whatever libdir is.
-foreach unit : ['dunlin.service', 'dunlin@.service', 'dunlin-sentinel.service']
+foreach unit : ['dunlin.service', 'dunlin@.service', 'dunlin-sentinel.service', 'dunlin-archive@.service']
   configure_file(input: unit + '.in', output: unit, configuration: paths, install_dir: 'lib/systemd/system')
 endforeach
 configure_file(input: 'tmpfiles.conf.in', output: 'dunlin.conf', configuration: paths, install_dir: 'lib/tmpfiles.d')

@@ -46,7 +46,7 @@ def test_the_server_runs_after_its_installation(machine):
     assert 'Ready to accept connections' in machine.sh('cat /var/log/dunlin/dunlin-server.log')
     assert machine.sh('dunlin-cli CONFIG SET oom-score-adj yes; cat /proc/$(systemctl show -P MainPID dunlin)/oom_score_adj') == \
         'OK\n0', 'what the unit forbids does not keep an option from working'
-    machine.sh('systemd-analyze verify --man=no dunlin.service dunlin@x.service dunlin-sentinel.service')
+    machine.sh('systemd-analyze verify --man=no dunlin.service dunlin@x.service dunlin-sentinel.service dunlin-archive@x.service')
 
 
 def test_the_options_are_rewritten_in_place(machine):
@@ -77,6 +77,18 @@ def test_a_sentinel_needs_one_line(machine):
     machine.sh('cd /etc/dunlin && echo "sentinel monitor main 127.0.0.1 6379 1" >sentinel.conf && chown dunlin sentinel.conf')
     assert 'name=main' in machine.sh('systemctl start dunlin-sentinel && dunlin-cli -p 26379 INFO sentinel')
     machine.sh('systemctl stop dunlin-sentinel')
+
+
+def test_an_archiver_needs_one_line(machine):
+    """The block of docs/guides/point-in-time.md, with this machine's server as the source."""
+    with open(os.path.join(ROOT, 'docs', 'guides', 'point-in-time.md')) as guide:
+        block, = re.findall('test_packages.py -->\n```sh\n(.*?)^```', guide.read(), re.M | re.S)
+    machine.sh(block.replace('10.0.0.1', '127.0.0.1'))
+    machine.sh('for i in $(seq 60); do journalctl -u dunlin-archive@shop | grep "is restorable" && exit; sleep 1; done; exit 1')
+    machine.sh('dunlin-cli -n 9 SET lost yes && dunlin-cli -n 9 FLUSHDB && systemctl stop dunlin-archive@shop')
+    assert machine.sh('systemctl show -P Result dunlin-archive@shop') == 'success'
+    assert 'FLUSHDB' in machine.sh('dunlin-cli --cluster history /var/lib/dunlin-archive/shop')
+    machine.sh('rm -r /var/lib/dunlin-archive')  # A purge of the package leaves archives alone.
 
 
 def test_a_crash_is_followed_by_a_start(machine):
