@@ -232,6 +232,120 @@ data:
         fi
         [ -n "$host" ] && [ -n "$port" ] && echo "$host:$port" >external
     }
+  archives: |
+    # shellcheck shell=sh
+    # Functions for the archives in a bucket. Each installation has its own, in $BUCKET/archive/INSTALLATION.
+    # An archive has a folder for each generation, named by the time at which it began (docs/internals/spec/archive.md).
+    # A moment needs its generation, and may need the one before and the one after.
+
+    # Takes a time as `date` reads it, and prints it as the name of a generation.
+    generation_at() {
+        date -d "$1" -u +%Y%m%dT%H%M%SZ
+    }
+
+    # Takes a duration such as 7d, and optionally the Unix time from which it counts back.
+    generation_ago() {
+        case $1 in *s) unit=1 ;; *m) unit=60 ;; *h) unit=3600 ;; *) unit=86400 ;; esac
+        generation_at "@$((${2:-$(date -d now +%s)} - ${1%?} * unit))"
+    }
+
+    # Takes an installation. Prints its generations, the oldest first.
+    list_generations() {
+        folders=$(rclone lsf --dirs-only --dir-slash=false "$BUCKET/archive/$1") || return
+        echo "$folders" | grep -x "$NAME_PATTERN" | sort
+    }
+
+    # Takes generations and two times. Prints the generations that the moments between these times need.
+    needed_generations() {
+        echo "$1" | awk -v from="$2" -v to="$3" 'NF { names[NR] = $0; first += $0 <= from; last += $0 <= to }
+            END { for (i = first - 1; i <= last + 1; i++) if (i in names) print names[i] }'
+    }
+
+    # Only the names in the bucket and the time decide, so the loss of the archiver's volume deletes nothing.
+    # Nor does a clock that jumps ahead: the earlier of this pod's and a server's counts.
+    expire_generations() {
+        all=$(list_generations "$INSTALLATION") || return
+        server_time=$(/etc/dunlin/cli -t 10 -h "$SERVICE" TIME | grep -m 1 -xE '[0-9]+') || return
+        oldest=$({ generation_ago "$KEEP"; generation_ago "$KEEP" "$server_time"; } | sort | head -n 1)
+        kept=$(needed_generations "$all" "$oldest" "$oldest" | head -n 1)
+        for each in $(echo "$all" | awk -v kept="$kept" '$0 < kept'); do
+            rclone delete "$BUCKET/archive/$INSTALLATION/$each" --rmdirs || return
+            echo "Deleted the generation $each from the bucket."
+        done
+    }
+
+    # Takes paths below the current folder, one on each line. They are sent in order, so that a reader finds no hole.
+    upload_files() {
+        [ -z "$1" ] || echo "$1" | rclone copy . "$BUCKET/archive/$INSTALLATION" --files-from-raw - --no-traverse \
+            --check-first --order-by name --transfers 1 --no-update-modtime --contimeout 10s --timeout 1m
+    }
+
+    # The archiver's copy command. It moves the finished files to the bucket, and leaves the newest log file for a restart.
+    upload_archive() {
+        cd "$DUNLIN_ARCHIVE" || return
+        # The log files are listed first and sent last, so the bucket has every snapshot that one of them names.
+        logs=$(find . -ignore_readdir_race -name '*.log' -printf '%P\n' | sort)
+        snapshots=$(find . -ignore_readdir_race -name '*.rdb' -printf '%P\n')
+        upload_files "$snapshots" && upload_files "$logs" || return
+        newest=$(echo "$logs" | tail -n 1)
+        printf '%s\n' "$snapshots" "$logs" | grep -vxF "$newest" | xargs rm -f
+        printf '%s\n' *Z | awk -v current="${newest%/*}" '$0 < current' | xargs -r rmdir --ignore-fail-on-non-empty
+    }
+
+    # Takes the archiver's folder. With the newest log file of the bucket, a new pod goes on where the last one has stopped.
+    fetch_newest_log() {
+        all=$(list_generations "$INSTALLATION") || return
+        for each in $(echo "$all" | sort -r); do
+            files=$(rclone lsf --files-only "$BUCKET/archive/$INSTALLATION/$each") || return
+            newest=$(echo "$files" | grep '\.log$' | sort | tail -n 1)
+            [ -n "$newest" ] || continue
+            rclone copyto "$BUCKET/archive/$INSTALLATION/$each/$newest" "$1/$each/$newest.partial" &&
+                mv "$1/$each/$newest.partial" "$1/$each/$newest"
+            return
+        done
+    }
+
+    refuse_archive() {
+        fail "$1 Name an installation in restore.installation, or another place in restore.s3. These installations have an archive here:
+    ${installations:-none}"
+    }
+
+    # Sets $candidates to the installations that $MADE_BY means, as in restore.sh.
+    find_archives() {
+        [ -n "$BUCKET" ] || fail "An archive is in a bucket: set backup.s3 or restore.s3."
+        installations=$(rclone lsf --dirs-only --dir-slash=false "$BUCKET/archive")
+        case ${MADE_BY:-own} in
+        any) candidates=$(echo "$installations" | grep .) || refuse_archive "There is no archive." ;;
+        own) candidates=$(echo "$installations" | grep -xF "$INSTALLATION") || refuse_archive "This installation has no archive here." ;;
+        *) candidates=$(echo "$installations" | grep -xF "$MADE_BY") || refuse_archive "$MADE_BY has no archive here." ;;
+        esac
+    }
+
+    # Takes an installation, two times, a folder, and optionally a pattern of files to leave out.
+    fetch_generations() {
+        all=$(list_generations "$1")
+        # The newest comes first. The archiver may begin another meanwhile, and the end of the one before it must not be missing then.
+        for each in $(needed_generations "$all" "$2" "$3" | sort -r); do
+            rclone copy "$BUCKET/archive/$1/$each" "$4/$each" --transfers 16 ${5:+--exclude "$5"}
+        done
+    }
+
+    # Takes a time or an event as `--cluster restore` does, and a folder for the generations that it needs.
+    fetch_moment() {
+        moment=$(generation_at "$(echo "${1%@*}" | sed 's/^[0-9.]*$/@&/')") ||
+            fail "$1 is neither a time, such as 2027-01-31T12:00:00Z, nor an event that the Job history has listed."
+        find_archives
+        # The installation that replaces a lost one has an archive too, which begins after the moment.
+        begun=
+        for candidate in $candidates; do
+            all=$(list_generations "$candidate")
+            [ -z "$(echo "$all" | awk -v moment="$moment" '$0 <= moment')" ] || begun=${begun:+$begun }$candidate
+        done
+        chosen=${begun:-$candidates}
+        [ "$(echo "$chosen" | wc -w)" = 1 ] || refuse_archive "It is unclear which archive is meant."
+        echo "Restoring from the archive of $chosen"
+        fetch_generations "$chosen" "$moment" "$moment" "$2"
+    }
   cli: |
     #!/bin/sh
     # dunlin-cli with the release's password and certificates.
@@ -438,6 +552,11 @@ data:
             sleep 2
         done
         echo "Pods refuse the Secret's password. Put the one that they have into its key previous-password." >&2
+    }
+
+    # Changes when the kubelet delivers another password or certificate.
+    secrets_checksum() {
+        cat /var/run/secrets/auth/*password /var/run/secrets/tls/* /var/run/secrets/standby-*/* 2>/dev/null | sha256sum
     }
   leave: |
     #!/bin/sh
@@ -721,6 +840,12 @@ data:
     # Takes a place, and the path of a file in it.
     read_file() {
         if [ "$1" = . ]; then cat "$2"; else rclone cat "$1/$2"; fi
+    }
+
+    # Takes the start of a path. Sets $folder to a new folder, which is deleted when the script ends.
+    make_scratch_folder() {
+        folder=$(mktemp -d "$1.XXXXXX.download")
+        trap 'rm -rf "$folder"' EXIT
     }
 
     # Takes the name of a backup.
@@ -1338,7 +1463,10 @@ spec:
                   . /etc/dunlin/store
                   # Loads a backup from the bucket, or else from the volume, into the running cluster, which may have another shape.
                   # $MADE_BY says whose backups count for `latest`: own, an installation, or any (the place must have those of only one).
+                  # With $AT or $BEFORE it loads a moment of that installation's archive instead.
+                  # shellcheck source=/dev/null
                   set -eu
+                  . /etc/dunlin/archives
                   cd /backups
                   place=${BUCKET:-.}
 
@@ -1369,54 +1497,70 @@ spec:
                       done
                   }
 
+                  # Sets $BACKUP to the name of a backup that exists.
+                  choose_backup() {
+                      all=$(list_backups "$place")
+                      if [ "$BACKUP" = latest ]; then
+                          case ${MADE_BY:-own} in
+                          own)
+                              candidates=$(own_backups "$place")
+                              missing="This installation, $INSTALLATION, has made no backup here."
+                              ;;
+                          any)
+                              require_one_installation
+                              candidates=$all missing="There is no backup."
+                              ;;
+                          *) candidates=$(echo "$all" | awk -v id="$MADE_BY" 'substr($0, 18) == id') missing="$MADE_BY has made no backup here." ;;
+                          esac
+                          [ -n "$candidates" ] || refuse "$missing"
+                          BACKUP=$(newest_with_keys "$place" "$candidates")
+                          [ -n "$BACKUP" ] || BACKUP=$(echo "$candidates" | head -n 1)
+                      elif [ -n "$BUCKET" ] || [ ! -d "$BACKUP" ]; then
+                          echo "$all" | grep -qxF "$BACKUP" || refuse "There is no such backup."
+                      fi
+                  }
+
                   # A Job's environment may be set by hand, past the chart's schema. A mistyped PLAN must not write.
                   for flag in "PLAN=$PLAN" "PARTIAL=$PARTIAL"; do
                       case ${flag#*=} in true | false) ;; *) fail "$flag is neither true nor false." ;; esac
                   done
                   wait_for_password
                   identify_installation
-                  all=$(list_backups "$place")
-                  if [ "$BACKUP" = latest ]; then
-                      case ${MADE_BY:-own} in
-                      own)
-                          candidates=$(own_backups "$place")
-                          missing="This installation, $INSTALLATION, has made no backup here."
-                          ;;
-                      any)
-                          require_one_installation
-                          candidates=$all missing="There is no backup."
-                          ;;
-                      *) candidates=$(echo "$all" | awk -v id="$MADE_BY" 'substr($0, 18) == id') missing="$MADE_BY has made no backup here." ;;
-                      esac
-                      [ -n "$candidates" ] || refuse "$missing"
-                      BACKUP=$(newest_with_keys "$place" "$candidates")
-                      [ -n "$BACKUP" ] || BACKUP=$(echo "$candidates" | head -n 1)
-                  elif [ -n "$BUCKET" ] || [ ! -d "$BACKUP" ]; then
-                      echo "$all" | grep -qxF "$BACKUP" || refuse "There is no such backup."
-                  fi
 
-                  folder=$BACKUP
-                  if [ -n "$BUCKET" ]; then
-                      folder=$(mktemp -d "$BACKUP.XXXXXX.download")
-                      trap 'rm -rf "$folder"' EXIT
-                      rclone copy "$BUCKET/$BACKUP" "$folder"
-                  fi
-
-                  set -- --cluster-restore-on-conflict "$ON_CONFLICT" --cluster-yes
+                  set -- --cluster-restore-on-conflict "$ON_CONFLICT" --cluster-yes ${MATCH:+--cluster-match "$MATCH"}
                   if [ "$PLAN" = true ]; then set -- "$@" --plan; fi
                   if [ "$PARTIAL" = true ]; then set -- "$@" --cluster-restore-partial; fi
-                  # The backup's password for `default` would lock out the replicas and the Jobs.
-                  if cli_has --cluster-keep-users; then set -- "$@" --cluster-keep-users; fi
-                  # If the cluster's own backup has further users, they were removed on purpose.
-                  if can_share && ! names_a_node "$(cat "$folder/manifest.json")" "$NODE_IDS"; then set -- "$@" --cluster-start-sharing; fi
-                  echo "Restoring $BACKUP"
+                  if [ -n "$AT$BEFORE" ]; then
+                      [ "$BACKUP" = latest ] || fail "Set only one of AT, BEFORE and BACKUP."
+                      make_scratch_folder "$(generation_at now)"
+                      export TMPDIR="$PWD/$folder"
+                      fetch_moment "${AT:-$BEFORE}" "$folder"
+                      set -- "$@" ${AT:+--at "$AT"} ${BEFORE:+--before "$BEFORE"}
+                  else
+                      choose_backup
+                      folder=$BACKUP
+                      if [ -n "$BUCKET" ]; then
+                          make_scratch_folder "$BACKUP"
+                          rclone copy "$BUCKET/$BACKUP" "$folder"
+                      fi
+                      # The backup's password for `default` would lock out the replicas and the Jobs.
+                      if cli_has --cluster-keep-users; then set -- "$@" --cluster-keep-users; fi
+                      # If the cluster's own backup has further users, they were removed on purpose.
+                      if [ -z "$MATCH" ] && can_share && ! names_a_node "$(cat "$folder/manifest.json")" "$NODE_IDS"; then
+                          set -- "$@" --cluster-start-sharing
+                      fi
+                      echo "Restoring $BACKUP"
+                  fi
                   /etc/dunlin/cli --cluster restore "$SERVICE:6379" "$folder" "$@" &
                   trap 'kill $!; wait; exit 143' TERM
                   wait $!
               env:
                 - {name: SERVICE, value: dunlin}
+                - {name: AT, value: ""}
                 - {name: BACKUP, value: "latest"}
+                - {name: BEFORE, value: ""}
                 - {name: MADE_BY, value: "own"}
+                - {name: MATCH, value: ""}
                 - {name: ON_CONFLICT, value: "fail"}
                 - {name: PARTIAL, value: "false"}
                 - {name: PLAN, value: "false"}
@@ -1601,4 +1745,4 @@ spec:
               configMap: {name: dunlin, defaultMode: 0555}
             - name: auth
               secret: {secretName: "dunlin", defaultMode: 0440, optional: false}
-# sha256 2e8f3e97aef6775f700c6586f89a5c6fc4b28babd1fd9ca853fb30776a4bb640
+# sha256 4205a657935ee85c9365801da49d4806026d07b5a6649bea51955cde28def110

@@ -213,6 +213,18 @@ groups:
         annotations:
           summary: "{{ $labels.job }} has had no complete backup for 26 hours."
           runbook: docs/operations/alerts.md#an-old-backup
+      - alert: DunlinArchiveLagging
+        expr: |
+          (min by (namespace, job) (dunlin_archive_lag_seconds)
+            # With kube-state-metrics, also an archiver of the chart that no node has heard from.
+            or time() - max by (namespace, job) (label_replace(
+              kube_statefulset_created{statefulset=~".+-archiver"}, "job", "$1", "statefulset", "(.+)-archiver"))) > 60
+          and on (namespace, job) dunlin_ready
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "The last restorable moment of {{ $labels.job }} is more than a minute old."
+          runbook: docs/operations/alerts.md#the-archive-falls-behind
       - alert: DunlinMemoryHigh
         expr: |
           dunlin_mem_account_data_bytes / (dunlin_maxmemory_bytes > 0) > 0.9

@@ -549,3 +549,34 @@ tests:
             exp_annotations:
               summary: "The standby bad has halted, since its source has lost data."
               runbook: docs/operations/runbooks.md#a-standby-has-halted
+  - interval: 1m
+    input_series:
+      - {series: 'dunlin_archive_lag_seconds{job="bad",instance="a"}', values: 5+60x20}
+      - {series: 'dunlin_archive_lag_seconds{job="good",instance="a"}', values: 5x20}
+      - {series: 'dunlin_archive_lag_seconds{job="good",instance="b"}', values: 5+60x20}
+      - {series: 'dunlin_ready{job="bad",instance="a"}', values: 1x20}
+      - {series: 'dunlin_ready{job="good",instance="a"}', values: 1x20}
+    alert_rule_test:
+      - alertname: DunlinArchiveLagging
+        eval_time: 18m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: bad}
+            exp_annotations:
+              summary: "The last restorable moment of bad is more than a minute old."
+              runbook: docs/operations/alerts.md#the-archive-falls-behind
+  - interval: 1m
+    input_series:
+      - {series: 'kube_statefulset_created{job="kube",statefulset="bad-archiver"}', values: 1x20}
+      - {series: 'kube_statefulset_created{job="kube",statefulset="good-archiver"}', values: 1x20}
+      - {series: 'kube_statefulset_created{job="kube",statefulset="other-archiver"}', values: 1x20}
+      - {series: 'dunlin_archive_lag_seconds{job="good",instance="a"}', values: 5x20}
+      - {series: 'dunlin_ready{job="bad",instance="a"}', values: 1x20}
+      - {series: 'dunlin_ready{job="good",instance="a"}', values: 1x20}
+    alert_rule_test:
+      - alertname: DunlinArchiveLagging
+        eval_time: 18m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: bad}
+            exp_annotations:
+              summary: "The last restorable moment of bad is more than a minute old."
+              runbook: docs/operations/alerts.md#the-archive-falls-behind

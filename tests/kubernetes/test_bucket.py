@@ -1,4 +1,5 @@
 """Backups in SeaweedFS, a real S3 server, and in an imitated one, both inside the lab's network."""
+import contextlib
 import json
 import sys
 
@@ -15,17 +16,25 @@ S3 = ('image.tag=new', 'backup.keep=2', 'backup.s3.bucket=backups', 'backup.s3.p
 FOLDER = ':s3:backups/shop'
 
 
-@pytest.fixture
-def rclone(lab, tmp_path):
+@contextlib.contextmanager
+def object_store(lab, tmp_path, port):
+    """Yields a function that runs rclone. Tests run side by side, so each store has ports of its own, from `port` on."""
     def call(*words, **options):
-        return lab.run('rclone', '--config=/dev/null', '--s3-provider=Other', '--s3-endpoint', ENDPOINT,
+        return lab.run('rclone', '--config=/dev/null', '--s3-provider=Other', '--s3-endpoint=http://10.244.0.1:%d' % port,
                        '--s3-access-key-id=writer', '--s3-secret-access-key=word', *words, **options)
     users = [{'name': name, 'credentials': [{'accessKey': name, 'secretKey': 'word'}], 'actions': ['Read', 'List', *more]}
              for name, more in (('writer', ['Admin', 'Write']), ('reader', []))]
     (tmp_path / 'users.json').write_text(json.dumps({'identities': users}))
+    ports = ['-%s.port=%d' % (part, number) for number, part in enumerate(('s3', 'master', 'volume', 'filer'), port)]
     with lab.server('weed', 'server', '-dir', tmp_path, '-ip=10.244.0.1', '-master.telemetry=false', '-volume.max=32',
-                    '-master.volumeSizeLimitMB=64', '-s3', '-s3.config', tmp_path / 'users.json'):
+                    '-master.volumeSizeLimitMB=64', '-s3', '-s3.config', tmp_path / 'users.json', '-s3.port.iceberg=0', *ports):
         wait_for(lambda: not call('-q', 'mkdir', ':s3:backups', check=False), 'the store has a bucket')
+        yield call
+
+
+@pytest.fixture
+def rclone(lab, tmp_path):
+    with object_store(lab, tmp_path, 8333) as call:
         yield call
 
 

@@ -30,7 +30,8 @@ def mount_pod(folder, *settings):
                 (place / item['path']).write_text(data[item['key']])
     script = find(resources, 'ConfigMap')['dunlin-follower']['data']['standby']
     (folder / 'standby').write_text(script.replace('/var/run/secrets', '.').replace('/etc/dunlin', '.'))
-    (folder / 'job').write_text('wait_for_password() { :; }\n')
+    functions = find(resources, 'ConfigMap')['dunlin']['data']['job'].replace('. /etc/dunlin/members', '')
+    (folder / 'job').write_text(functions.replace('/var/run/secrets', '.') + '\nwait_for_password() { :; }\n')
     (folder / 'calls').touch()
     (folder / 'dunlin-cli').write_text(
         '#!/bin/sh\necho "$DUNLINCLI_FROM_AUTH,$DUNLINCLI_AUTH $*" >>calls\nexec sleep ${RUNS_S:-0}\n')

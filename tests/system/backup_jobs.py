@@ -6,8 +6,8 @@ import tempfile
 
 import harness
 
-# Each backup of a test is made a night after the one before.
-CLOCK = '#!/bin/sh\ncat "%s"\n'
+# Each backup of a test is made a night after the one before. An archive goes by the real time, as its servers do.
+CLOCK = '#!/bin/sh\n[ "$1" != -d ] || exec /bin/date "$@"\ncat "%s"\n'
 FIRST_NIGHT = datetime.datetime(2027, 1, 1, 3, 17)
 
 
@@ -56,9 +56,15 @@ class Installation:
         return next(one for one in self.resources if one['kind'] == kind and one['metadata']['name'].endswith(suffix))
 
     def run(self, job, status=0, **changes):
-        """Runs the Job `backup`, `copy` or `restore` with these changes of its environment. Returns its output."""
+        """Runs the Job `backup`, `copy`, `history` or `restore` with these changes of its environment. Returns its output."""
         self.next_night()
         spec = self.resource('CronJob', job)['spec']['jobTemplate']['spec']['template']['spec']
+        done = harness.run(*self.mount(spec, changes), check=False)
+        assert done.returncode == status, done.stdout + done.stderr
+        return done.stdout + done.stderr
+
+    def mount(self, spec, changes):
+        """Makes the volumes of a pod. Returns the command that runs its container."""
         container, = spec['containers']
         pod = pathlib.Path(tempfile.mkdtemp(dir=self.root))
         claims = {volume['name']: volume.get('persistentVolumeClaim', {}).get('claimName') for volume in spec['volumes']}
@@ -77,11 +83,10 @@ class Installation:
             path.write_text(text)
             path.chmod(0o755)
         (pod / 'dunlin-cli').symlink_to(os.path.abspath(harness.DUNLIN_CLI))
+        (pod / 'dunlin-server').symlink_to(os.path.abspath(harness.DUNLIN_SERVER))
         environment = {entry['name']: str(mounts.get(entry['value'], entry['value']))
                        for entry in container['env'] if 'value' in entry}
         environment.update(SERVICE='localhost', POD_NAMESPACE=self.namespace, DUNLIN_NO_LOGIN='yes', RCLONE_CONFIG='/dev/null',
                            AWS_EC2_METADATA_DISABLED='true', HOME=pod, PATH='%s:%s' % (pod, os.environ['PATH']))
         words = ('%s=%s' % pair for pair in {**environment, **changes}.items())
-        done = harness.run('env', '-i', *words, *map(localize, container['command']), check=False)
-        assert done.returncode == status, done.stdout + done.stderr
-        return done.stdout + done.stderr
+        return ['env', '-i', *words, *map(localize, container['command'])]

@@ -130,6 +130,13 @@ backup:
     existingSecret: ""
     # More options of rclone. Example: {RCLONE_S3_PROVIDER: AWS, RCLONE_BWLIMIT: 50M}
     env: {}
+  # Also records every write in that bucket, so that any moment can be restored (docs/guides/point-in-time.md).
+  archive:
+    enabled: false
+    # How far back a restore can go: a number with s, m, h or d.
+    keep: 7d
+    # Empty: jobResources.
+    resources: {}
   # The workload identity of the Jobs that use a bucket. With one of these values, existingSecret needs no keys.
   serviceAccount:
     # An account of your own. Empty: the chart makes NAME-backup.
@@ -146,7 +153,12 @@ backup:
 restore:
   # The folder of any installation's backup, such as 20270131T031700Z-shop.dunlin.4815162342108, or `latest`.
   backup: latest
-  # Whose latest backup: what follows the time in its name. Empty: this installation's. In a place that is named below, empty means
+  # Restores a moment of the archive instead: a time such as "2027-01-31T12:00:00Z", or just before an event that the Job `history` lists.
+  at: ""
+  before: ""
+  # Restores only the keys that match this pattern.
+  match: ""
+  # Whose latest backup or archive: what follows the time in its name. Empty: this installation's. In a place that is named below, empty means
   # the only installation that has backups there.
   installation: ""
   # Reads from another place than the backups are written to. It has the keys of backup.s3, and those that it lacks come from there.

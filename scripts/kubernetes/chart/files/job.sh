@@ -39,3 +39,8 @@ wait_for_password() {
     done
     echo "Pods refuse the Secret's password. Put the one that they have into its key previous-password." >&2
 }
+
+# Changes when the kubelet delivers another password or certificate.
+secrets_checksum() {
+    cat /var/run/secrets/auth/*password /var/run/secrets/tls/* /var/run/secrets/standby-*/* 2>/dev/null | sha256sum
+}

@@ -1,7 +1,10 @@
 #!/bin/sh
 # Loads a backup from the bucket, or else from the volume, into the running cluster, which may have another shape.
 # $MADE_BY says whose backups count for `latest`: own, an installation, or any (the place must have those of only one).
+# With $AT or $BEFORE it loads a moment of that installation's archive instead.
+# shellcheck source=/dev/null
 set -eu
+. /etc/dunlin/archives
 cd /backups
 place=${BUCKET:-.}
 
@@ -32,47 +35,60 @@ require_one_installation() {
     done
 }
 
+# Sets $BACKUP to the name of a backup that exists.
+choose_backup() {
+    all=$(list_backups "$place")
+    if [ "$BACKUP" = latest ]; then
+        case ${MADE_BY:-own} in
+        own)
+            candidates=$(own_backups "$place")
+            missing="This installation, $INSTALLATION, has made no backup here."
+            ;;
+        any)
+            require_one_installation
+            candidates=$all missing="There is no backup."
+            ;;
+        *) candidates=$(echo "$all" | awk -v id="$MADE_BY" 'substr($0, 18) == id') missing="$MADE_BY has made no backup here." ;;
+        esac
+        [ -n "$candidates" ] || refuse "$missing"
+        BACKUP=$(newest_with_keys "$place" "$candidates")
+        [ -n "$BACKUP" ] || BACKUP=$(echo "$candidates" | head -n 1)
+    elif [ -n "$BUCKET" ] || [ ! -d "$BACKUP" ]; then
+        echo "$all" | grep -qxF "$BACKUP" || refuse "There is no such backup."
+    fi
+}
+
 # A Job's environment may be set by hand, past the chart's schema. A mistyped PLAN must not write.
 for flag in "PLAN=$PLAN" "PARTIAL=$PARTIAL"; do
     case ${flag#*=} in true | false) ;; *) fail "$flag is neither true nor false." ;; esac
 done
 wait_for_password
 identify_installation
-all=$(list_backups "$place")
-if [ "$BACKUP" = latest ]; then
-    case ${MADE_BY:-own} in
-    own)
-        candidates=$(own_backups "$place")
-        missing="This installation, $INSTALLATION, has made no backup here."
-        ;;
-    any)
-        require_one_installation
-        candidates=$all missing="There is no backup."
-        ;;
-    *) candidates=$(echo "$all" | awk -v id="$MADE_BY" 'substr($0, 18) == id') missing="$MADE_BY has made no backup here." ;;
-    esac
-    [ -n "$candidates" ] || refuse "$missing"
-    BACKUP=$(newest_with_keys "$place" "$candidates")
-    [ -n "$BACKUP" ] || BACKUP=$(echo "$candidates" | head -n 1)
-elif [ -n "$BUCKET" ] || [ ! -d "$BACKUP" ]; then
-    echo "$all" | grep -qxF "$BACKUP" || refuse "There is no such backup."
-fi
 
-folder=$BACKUP
-if [ -n "$BUCKET" ]; then
-    folder=$(mktemp -d "$BACKUP.XXXXXX.download")
-    trap 'rm -rf "$folder"' EXIT
-    rclone copy "$BUCKET/$BACKUP" "$folder"
-fi
-
-set -- --cluster-restore-on-conflict "$ON_CONFLICT" --cluster-yes
+set -- --cluster-restore-on-conflict "$ON_CONFLICT" --cluster-yes ${MATCH:+--cluster-match "$MATCH"}
 if [ "$PLAN" = true ]; then set -- "$@" --plan; fi
 if [ "$PARTIAL" = true ]; then set -- "$@" --cluster-restore-partial; fi
-# The backup's password for `default` would lock out the replicas and the Jobs.
-if cli_has --cluster-keep-users; then set -- "$@" --cluster-keep-users; fi
-# If the cluster's own backup has further users, they were removed on purpose.
-if can_share && ! names_a_node "$(cat "$folder/manifest.json")" "$NODE_IDS"; then set -- "$@" --cluster-start-sharing; fi
-echo "Restoring $BACKUP"
+if [ -n "$AT$BEFORE" ]; then
+    [ "$BACKUP" = latest ] || fail "Set only one of AT, BEFORE and BACKUP."
+    make_scratch_folder "$(generation_at now)"
+    export TMPDIR="$PWD/$folder"
+    fetch_moment "${AT:-$BEFORE}" "$folder"
+    set -- "$@" ${AT:+--at "$AT"} ${BEFORE:+--before "$BEFORE"}
+else
+    choose_backup
+    folder=$BACKUP
+    if [ -n "$BUCKET" ]; then
+        make_scratch_folder "$BACKUP"
+        rclone copy "$BUCKET/$BACKUP" "$folder"
+    fi
+    # The backup's password for `default` would lock out the replicas and the Jobs.
+    if cli_has --cluster-keep-users; then set -- "$@" --cluster-keep-users; fi
+    # If the cluster's own backup has further users, they were removed on purpose.
+    if [ -z "$MATCH" ] && can_share && ! names_a_node "$(cat "$folder/manifest.json")" "$NODE_IDS"; then
+        set -- "$@" --cluster-start-sharing
+    fi
+    echo "Restoring $BACKUP"
+fi
 /etc/dunlin/cli --cluster restore "$SERVICE:6379" "$folder" "$@" &
 trap 'kill $!; wait; exit 143' TERM
 wait $!

@@ -36,10 +36,6 @@ run_verb() {
     exec dunlin-cli "$@"
 }
 
-secrets_checksum() {
-    cat $secrets/auth/*password $secrets/tls/* $secrets/standby-*/* 2>/dev/null | sha256sum
-}
-
 [ $# = 0 ] || run_verb "$@"
 
 # The container outlives a follower that refuses: a crashing pod would hold up every upgrade of the source.

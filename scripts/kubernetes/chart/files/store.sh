@@ -32,6 +32,12 @@ read_file() {
     if [ "$1" = . ]; then cat "$2"; else rclone cat "$1/$2"; fi
 }
 
+# Takes the start of a path. Sets $folder to a new folder, which is deleted when the script ends.
+make_scratch_folder() {
+    folder=$(mktemp -d "$1.XXXXXX.download")
+    trap 'rm -rf "$folder"' EXIT
+}
+
 # Takes the name of a backup.
 has_cluster_id() {
     case $1 in *Z | *.0) return 1 ;; esac

@@ -104,7 +104,7 @@ dunlin.conf: | {{- include "dunlin.conf" . | nindent 2 }}
 shape.conf: |
   cluster-bootstrap-expect {{ include "dunlin.podCount" . }}
   cluster-bootstrap-replicas {{ .Values.replicasPerShard }}
-{{- range list "access" "api" "cli" "configure" "follow" "job" "leave" "members" "options" "reconfigure" "refill" "rejoin" "store" }}
+{{- range list "access" "api" "archives" "cli" "configure" "follow" "job" "leave" "members" "options" "reconfigure" "refill" "rejoin" "store" }}
 {{ . }}: | {{- $.Files.Get (printf "files/%s.sh" .) | trim | nindent 2 }}
 {{- end }}
 users: {{ include "dunlin.users" . | quote }}

@@ -1,8 +1,9 @@
 {{/* The metadata of a pod that runs a script. Its `app` differs from the servers', so that no service or budget counts it.
-Takes a dict: root, and optionally annotations. */}}
+Takes a dict: root, and optionally labels and annotations. */}}
 {{- define "dunlin.jobMetadata" -}}
 {{- $values := .root.Values -}}
-{{- $labels := merge (dict "app" (printf "%s-job" (include "dunlin.name" .root))) ($values.jobLabels | default dict) $values.podLabels -}}
+{{- $labels := merge (dict "app" (printf "%s-job" (include "dunlin.name" .root))) (.labels | default dict)
+  ($values.jobLabels | default dict) $values.podLabels -}}
 {{- $annotations := merge dict (.annotations | default dict) ($values.jobAnnotations | default dict) $values.podAnnotations -}}
 {{- include "dunlin.metadata" (dict "root" .root "labels" $labels "annotations" $annotations) -}}
 {{- end -}}
@@ -22,6 +23,29 @@ Takes a dict: root, and optionally annotations. */}}
 {{/* Not empty if the restore Job reads from a place that is named for it. */}}
 {{- define "dunlin.restoresFromElsewhere" -}}
 {{- if or .Values.restore.existingClaim (values (.Values.restore.s3 | default dict) | compact) }}true{{ end -}}
+{{- end -}}
+
+{{/* The installation whose backups or archive the restore Job reads: see restore.sh. */}}
+{{- define "dunlin.madeBy" -}}
+{{- .Values.restore.installation | default (ternary "own" "any" (empty (include "dunlin.restoresFromElsewhere" .))) -}}
+{{- end -}}
+
+{{/* Not empty if the restore Job may find an archive. */}}
+{{- define "dunlin.readsArchive" -}}
+{{- $restore := .Values.restore -}}
+{{- if and (include "dunlin.restoreS3" . | fromYaml).bucket
+  (or (.Values.backup.archive).enabled $restore.at $restore.before $restore.installation (include "dunlin.restoresFromElsewhere" .)) }}true{{ end -}}
+{{- end -}}
+
+{{/* A Job replays an archive in a server of its own, so its memory limit is at least that of a shard. */}}
+{{- define "dunlin.restoreResources" -}}
+{{- $resources := deepCopy .Values.jobResources -}}
+{{- $own := ($resources.limits).memory -}}
+{{- $shard := .Values.resources.limits.memory -}}
+{{- if and (include "dunlin.readsArchive" .) $own (lt (include "dunlin.bytes" $own | int64) (include "dunlin.bytes" $shard | int64)) -}}
+{{- $_ := set $resources.limits "memory" $shard -}}
+{{- end -}}
+{{- toYaml $resources -}}
 {{- end -}}
 
 {{/* The environment in which rclone reaches a bucket. Takes a dict: root, s3. */}}
@@ -63,6 +87,7 @@ claim: the name of the claim with backups.
 s3: the settings of the bucket. Without a claim, /backups is then scratch space.
 avoidsServers: it runs on the machine that a server would get, and knows its name.
 account: the service account with which it calls the Kubernetes API.
+resources, restartPolicy: instead of jobResources and Never.
 early: it runs before the release is applied, and has the new files in its annotations. */}}
 {{- define "dunlin.jobSpec" -}}
 {{- $s3 := ternary .s3 dict (not (empty (.s3).bucket)) -}}
@@ -70,7 +95,7 @@ early: it runs before the release is applied, and has the new files in its annot
 {{- $backups := or .claim $s3 -}}
 {{- /* The trial server needs the files that `config` names. */ -}}
 {{- $extras := ternary (include "dunlin.extras" .root | fromYaml) dict (not (empty .early)) -}}
-restartPolicy: Never
+restartPolicy: {{ .restartPolicy | default "Never" }}
 {{- with .account }}
 serviceAccountName: {{ . }}
 {{- end }}
@@ -114,7 +139,7 @@ containers:
       {{- else if .claim }}
       - {name: BUCKET, value: ""}
       {{- end }}
-    resources: {{- toYaml .root.Values.jobResources | nindent 6 }}
+    resources: {{- .resources | default .root.Values.jobResources | toYaml | nindent 6 }}
     terminationMessagePolicy: FallbackToLogsOnError
     volumeMounts:
       {{- include "dunlin.mounts" .root | nindent 6 }}

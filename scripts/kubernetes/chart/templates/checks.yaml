@@ -21,6 +21,15 @@
 {{- if and .Values.restore.installation (ne .Values.restore.backup "latest") }}
 {{- fail "restore.installation chooses among the latest backups: set it or a name in restore.backup, not both" }}
 {{- end }}
+{{- if and .Values.backup.enabled (.Values.backup.archive).enabled (not (.Values.backup.s3).bucket) }}
+{{- fail "backup.archive needs a bucket: set backup.s3" }}
+{{- end }}
+{{- if and (or .Values.restore.at .Values.restore.before) (not $restoreS3.bucket) }}
+{{- fail "restore.at and restore.before read an archive in a bucket: set backup.s3 or restore.s3" }}
+{{- end }}
+{{- if gt (list .Values.restore.at .Values.restore.before (ne .Values.restore.backup "latest") | compact | len) 1 }}
+{{- fail "Set only one of restore.at, restore.before and restore.backup" }}
+{{- end }}
 {{- if and (.Values.backup.serviceAccount).name (.Values.backup.serviceAccount).annotations }}
 {{- fail "backup.serviceAccount.annotations are for the chart's account: annotate the one in backup.serviceAccount.name yourself" }}
 {{- end }}
