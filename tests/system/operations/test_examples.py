@@ -137,19 +137,31 @@ def scripts(reader):
 
 
 @contextlib.contextmanager
-def read_with_followers(reader):
+def read_with_followers(reader, until=None):
     """The page starts them in the background."""
     followers = pathlib.Path(reader.folder, 'followers')
     followers.touch()
     reader.definitions += "trap 'jobs -p >> followers' EXIT\n"
     try:
-        reader.read()
+        reader.read(until)
         yield
     finally:
         for pid in followers.read_text().split():
             with contextlib.suppress(OSError):
                 if os.path.samefile(f'/proc/{pid}/cwd', reader.folder):
                     os.kill(int(pid), signal.SIGKILL)
+
+
+@scene('docs/guides/point-in-time.md', is_deep=True)
+def point_in_time(reader):
+    reader.start_cluster([1, 2, 3])
+    reader.start_cluster(['10.0.1.1', '10.0.1.2', '10.0.1.3'])
+    reader.paste('mkdir /backup; ' + FILL)
+    with read_with_followers(reader, until='See what can be restored'):
+        reader.wait('cat archiver.log', '...The archive is restorable...')
+        reader.read(until='Restore a moment')
+        reader.wait(reader.take(), '[OK] Restored ...')  # The archive must first be as old as the page's moment.
+        expect_filled(reader, '10.0.1.1')
 
 
 @scene('docs/guides/standby.md')

@@ -7,9 +7,10 @@ import shutil
 
 import pytest
 
+from archiving import Archive, moment
 from harness import NODE_TIMEOUT_MS, Cluster, wait_for
 from pages import Terminal, read_sections
-from resp import ClusterClient, ReplyError
+from resp import ClusterClient, ReplyError, slot_of as key_slot
 from standby_pair import Pair, make_cluster, picture
 from test_full_disk import VALUE, check, disk, write_until_refused  # noqa: F401
 from test_slots_in_motion import migrate, slot_of, tag_of
@@ -405,3 +406,23 @@ def test_a_standby_has_halted(lab, terminal, choice):
         pair.follow()
         pair.assert_equal()
         assert len(picture(pair.source)) == (0 if choice else len(KEYS))
+
+
+def test_data_was_deleted_by_mistake(lab, terminal):
+    look, missing, chosen, verify = RUNBOOKS['Data was deleted by mistake']
+    cluster, nodes = start_cluster(lab, terminal, replicas=0)
+    with Archive(lab, nodes[1]) as archive:
+        call_all(nodes[1], 'SET', 'before')
+        for node in cluster.nodes:
+            node.call('FLUSHALL')
+        for key in 'key:1', 'key:2':
+            cluster.owner_of(key_slot(key)).call('SET', key, 'after')
+        now_ms = 1000 * float(moment())
+        wait_for(lambda: archive.history('range')[-1]['to_ms'] > now_ms, 'the flush is in the files', 60, 0.5)
+        flush, = archive.history('flush')
+        terminal.names.update({'/backup/archive': str(archive.folder), '2027-01-31T12:00:00.123Z@3fa9c1d2+48213': flush['event']})
+        terminal.run(look)
+        for remedy, newer in (missing, ['key:1', 'key:2']), (chosen, ['key:2']):
+            terminal.run(remedy)
+            terminal.run(verify)
+            assert call_all(nodes[1], 'GET') == [b'after' if key in newer else b'before' for key in KEYS]
