@@ -260,6 +260,8 @@ uint64_t databases_flush(struct databases *databases, unsigned db, bool is_lazy)
     struct keyspace *old = databases_whole_if_any(databases, db);
     if (old == NULL) return 0;
     announce_parting(databases);
+    DEBUG_ASSERT(!databases->is_served ||
+                 (uint64_t)counts_estimate(old).keys == databases_key_count(databases, db));
     uint64_t count = keyspace_count(old);
     // Replaces the central database now; others are created when they are needed.
     sparse_array_set(&databases->keyspaces, db,
