@@ -13,7 +13,7 @@ from bench_servers import WAIT_MAX_S, Bench, Failure, Server, pinned, wait_for
 Figures = dict[str, dict[str, float]]  # By row and column.
 CPU_TITLE = 'CPU µs a request'
 LOCK_TITLE = "% of a write's CPU time under the lock"
-TURNS_A_REPEAT = 3
+TURNS_A_REPEAT = 2
 PERIOD_US = 100_000
 
 
@@ -34,7 +34,7 @@ class Load:
 
     def run(self, bench: Bench, server: Server, cpus: Sequence[int]) -> tuple[float, int]:
         """One turn. Returns the server's CPU microseconds, and the number of requests."""
-        count = 80_000 if self.pipeline > 1 else 10_000
+        count = 128_000 if self.pipeline > 1 else 18_000
         words = f'-q -t {self.command.lower()} -c 50 -P {self.pipeline} -n {count} -r 10000 -d 100'.split()
         before = server.own_cpu_seconds()
         done = subprocess.run(pinned(cpus, [bench.benchmark, *server.client_words, *words]), capture_output=True, text=True,
@@ -67,7 +67,7 @@ def quota_of_one() -> Iterator[pathlib.Path | None]:
 
 
 def compare_workers(bench: Bench, load: Load, group: pathlib.Path | None) -> dict[str, float]:
-    """The servers take turns, so that a disturbance meets them alike."""
+    """The servers take turns, so that a disturbance meets them alike. A median would jump with the placement of threads."""
     cpus = sorted(os.sched_getaffinity(0))
     load_cpus = cpus[2:] or cpus
     costs: dict[int, list[float]] = {2: [], 8: []}
@@ -81,8 +81,8 @@ def compare_workers(bench: Bench, load: Load, group: pathlib.Path | None) -> dic
             for workers, server in servers.items():
                 cpu_us, count = load.run(bench, server, load_cpus)
                 costs[workers].append(cpu_us / count)
-    return {**{f'{workers} workers': statistics.median(turns) for workers, turns in costs.items()},
-            'ratio': statistics.median(eight / two for two, eight in zip(costs[2], costs[8]))}
+    return {**{f'{workers} workers': statistics.mean(turns) for workers, turns in costs.items()},
+            'ratio': sum(costs[8]) / sum(costs[2])}
 
 
 def measure_locks(bench: Bench, load: Load) -> dict[str, float]:

@@ -1,5 +1,6 @@
 /* Writes the log and makes it durable. */
 #include <errno.h>
+#include <sched.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -353,16 +354,19 @@ void aof_end_thread(struct aof *aof) {
 /* -- the workers' turns -- */
 
 /* Another worker's write is usually over sooner than this one could sleep and be woken, and it may
- * have this worker's bytes, too. */
+ * have this worker's bytes, too. But a writer on this processor has been preempted, and spinning
+ * would only keep it from finishing. */
 static void write_up_to(struct aof *aof, uint64_t position) {
+    int cpu = sched_getcpu();
     for (int round = 0; pthread_mutex_trylock(&aof->file_lock) != 0; round++) {
         if (atomic_load(&aof->written) >= position) return;
-        if (round == SPIN_ROUNDS) {
+        if (round == SPIN_ROUNDS || atomic_load(&aof->writer_cpu) == cpu) {
             pthread_mutex_lock(&aof->file_lock);
             break;
         }
         processor_pause();
     }
+    atomic_store_explicit(&aof->writer_cpu, cpu, memory_order_relaxed);
     hold_timer_begin(&aof->write_timer);
     if (atomic_load(&aof->written) < position) write_pending(aof);
     hold_timer_end(&aof->write_timer);

@@ -67,6 +67,7 @@ struct aof {
 
     /* Appending. Covered by file_lock, which is held during a write but never during an fsync. */
     pthread_mutex_t file_lock;
+    _Atomic int writer_cpu;        /* Where a worker last began to write. */
     struct hold_timer write_timer; /* For the writes of workers. */
     int file;                      /* The current increment; -1: none. */
     uint64_t file_bytes;

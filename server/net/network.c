@@ -1,5 +1,6 @@
 #include "server/net/network.h"
 
+#include <sched.h>
 #include <signal.h>
 #include <stdio.h>
 #include <string.h>
@@ -14,6 +15,7 @@
 #include "server/dispatch/session/blocking.h"
 #include "server/dispatch/session/tracking.h"
 #include "server/net/clients/client_internal.h"
+#include "server/net/io/loop_yield.h"
 #include "server/net/io/socket.h"
 #include "server/upkeep/expiry.h"
 
@@ -75,6 +77,13 @@ static void worker_cron(void *arg) {
     tracking_sweep(worker->dispatch);
 }
 
+/* A quota does not count: it throttles all workers at once, and none of them waits for another. */
+static bool workers_share_cpus(const struct network *network) {
+    cpu_set_t cpus;
+    return sched_getaffinity(0, sizeof(cpus), &cpus) == 0 &&
+           network->host.worker_count > (uint32_t)CPU_COUNT(&cpus);
+}
+
 static void worker_init(struct network *network, struct worker *worker, uint32_t index) {
     char name[24];
     snprintf(name, sizeof(name), "worker-%u", index);
@@ -83,6 +92,7 @@ static void worker_init(struct network *network, struct worker *worker, uint32_t
     pthread_mutex_init(&worker->by_id_lock, NULL);
     exclusive_add_turn(dispatcher_exclusive(network->dispatcher), &worker->turn);
     worker->loop = loop_create(name, &worker->turn);
+    if (workers_share_cpus(network)) loop_yield_when_busy(worker->loop);
     worker->dispatch = dispatch_worker_create(network->dispatcher, &worker->turn);
     worker->read_buffer = mem_alloc(READ_BUFFER);
     loop_before_sleep(worker->loop, before_sleep, worker);

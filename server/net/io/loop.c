@@ -2,6 +2,7 @@
 
 #include <errno.h>
 #include <pthread.h>
+#include <sched.h>
 #include <stdatomic.h>
 #include <stdio.h>
 #include <unistd.h>
@@ -16,6 +17,7 @@
 #include "server/base/mem.h"
 #include "server/base/processor.h"
 #include "server/base/thread.h"
+#include "server/net/io/loop_yield.h"
 #include "server/net/io/ring.h"
 
 enum {
@@ -42,9 +44,9 @@ struct before_sleep {
 /* Counts reads per iteration, for loop_is_crowded. */
 struct crowd {
     bool is_crowded;
-    bool has_read;  /* In this iteration. */
-    uint32_t turns; /* Iterations with reads since the last decision, */
-    uint32_t reads; /* and their reads. */
+    uint32_t new_reads; /* In this iteration. */
+    uint32_t turns;     /* Iterations with reads since the last decision, */
+    uint32_t reads;     /* and their reads. */
 };
 
 struct loop {
@@ -70,6 +72,8 @@ struct loop {
     struct ring *ring;    /* NULL: none was needed yet, */
     bool is_ring_refused; /* or the system has refused it. */
     bool waits_in_ring;   /* At the end of this turn. */
+    bool may_yield;       /* See loop_yield.h. */
+    bool will_yield;      /* At the end of this iteration. */
     bool has_due_timer;   /* One was started in this turn, to fire at once. */
     bool will_drain;      /* This iteration has yet to drain the mailbox before its output. */
 };
@@ -109,8 +113,9 @@ static void on_wake(struct ev_loop *ev, ev_async *watcher, int events) {
 }
 
 static void measure_crowd(struct crowd *crowd) {
-    if (!crowd->has_read) return;
-    crowd->has_read = false;
+    if (crowd->new_reads == 0) return;
+    crowd->reads += crowd->new_reads;
+    crowd->new_reads = 0;
     if (++crowd->turns < CROWD_TURNS) return;
     crowd->is_crowded =
         crowd->reads >= CROWD_TURNS * (crowd->is_crowded ? CROWD_ENDS : CROWD_BEGINS);
@@ -136,8 +141,11 @@ void loop_await_exchange(struct loop *loop) {
 }
 
 void loop_note_read(struct loop *loop) {
-    loop->crowd.has_read = true;
-    loop->crowd.reads++;
+    loop->crowd.new_reads++;
+}
+
+void loop_yield_when_busy(struct loop *loop) {
+    loop->may_yield = true;
 }
 
 static void on_prepare(struct ev_loop *ev, ev_prepare *watcher, int events) {
@@ -151,6 +159,9 @@ static void on_prepare(struct ev_loop *ev, ev_prepare *watcher, int events) {
     const struct before_sleep deferred = loop->deferred;
     loop->deferred.fn = NULL;
     if (deferred.fn != NULL) deferred.fn(deferred.arg);
+    // A lone client would wait for the time slice of another process, and gain nothing.
+    loop->will_yield = loop->may_yield && (loop->crowd.new_reads > 1 ||
+                                           (loop->crowd.new_reads == 1 && loop->crowd.is_crowded));
     measure_crowd(&loop->crowd);
     loop->waits_in_ring = loop->ring != NULL && ring_take_over_wait(loop->ring);
 }
@@ -161,12 +172,13 @@ static void on_release(struct ev_loop *ev) EV_THROW {
     bool may_sleep = !loop->has_due_timer && !ev_async_pending(&loop->wake);
     loop->has_due_timer = false;
     if (loop->waits_in_ring) {
-        uint64_t idle_ticks = ring_exchange(loop->ring, loop->turn, may_sleep);
+        uint64_t idle_ticks = ring_exchange(loop->ring, loop->turn, may_sleep, loop->will_yield);
         loop->wait_began = clock_ticks() - idle_ticks;
         return;
     }
     loop->wait_began = clock_ticks();
     if (loop->turn != NULL) turn_end(loop->turn);
+    if (loop->will_yield && may_sleep) sched_yield();
 }
 
 static void on_acquire(struct ev_loop *ev) EV_THROW {

@@ -4,6 +4,7 @@
 #include <liburing.h>
 #include <poll.h>
 #include <pthread.h>
+#include <sched.h>
 #include <sys/mman.h>
 #include <sys/queue.h>
 
@@ -297,7 +298,7 @@ void ring_await_exchange(struct ring *ring) {
     pthread_mutex_unlock(&ring->exchange_lock);
 }
 
-uint64_t ring_exchange(struct ring *ring, struct turn *turn, bool may_sleep) {
+uint64_t ring_exchange(struct ring *ring, struct turn *turn, bool may_sleep, bool yields) {
     uint64_t idle_ticks = 0;
     pthread_mutex_lock(&ring->exchange_lock);
     if (turn != NULL) turn_end(turn);
@@ -307,6 +308,7 @@ uint64_t ring_exchange(struct ring *ring, struct turn *turn, bool may_sleep) {
     enter(ring);
     if (may_sleep && ring->is_polling && ring->receiving_count > 0 && !has_work(ring)) {
         uint64_t began = clock_ticks();
+        if (yields) sched_yield();
         enter_and_wait(ring, SLEEP_MAX_NS);
         idle_ticks = clock_ticks() - began;
     }

@@ -42,8 +42,8 @@ bool ring_take_over_wait(struct ring *ring);
 /* Ends `turn` (NULL: none), sends what was deferred, and collects input. If there is none, `may_sleep`
  * lets it wait for input or an event of the loop. The ring does not know the loop's timers, so it
  * sleeps for a millisecond at most. Returns the time asleep, in clock ticks. When no input comes for
- * long, all sockets leave the ring. */
-uint64_t ring_exchange(struct ring *ring, struct turn *turn, bool may_sleep);
+ * long, all sockets leave the ring. With `yields` it yields the processor before it sleeps. */
+uint64_t ring_exchange(struct ring *ring, struct turn *turn, bool may_sleep, bool yields);
 
 /* Any thread that has everything parked: returns when the ring's thread is outside the kernel. */
 void ring_await_exchange(struct ring *ring);

@@ -24,7 +24,8 @@ bool ring_take_over_wait(struct ring *ring UNUSED) {
     abort();
 }
 
-uint64_t ring_exchange(struct ring *ring UNUSED, struct turn *turn UNUSED, bool may_sleep UNUSED) {
+uint64_t ring_exchange(struct ring *ring UNUSED, struct turn *turn UNUSED, bool may_sleep UNUSED,
+                       bool yields UNUSED) {
     abort();
 }
 
