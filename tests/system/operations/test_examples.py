@@ -220,7 +220,7 @@ def backup_and_restore(reader):
     reader.paste('mkdir -p /var/lib/dunlin; systemctl start dunlin; ' + FILL)
     reader.read(until='Restore one server')
     reader.paste('dunlin-cli FLUSHALL')
-    reader.read(until='Go back to a point in time')
+    reader.read(until='Cut the append-only file')
     expect_filled(reader)
     # The file needs a write of an hour ago, and then the mistake.
     reader.paste('systemctl stop dunlin')
