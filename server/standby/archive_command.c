@@ -6,6 +6,8 @@
 #include "server/base/crc.h"
 #include "server/base/minmax.h"
 #include "server/base/number.h"
+#include "server/base/renames.h"
+#include "server/command/entry.h"
 #include "server/dispatch/module.h"
 #include "server/replication/archiving.h"
 #include "server/standby/standby_internal.h"
@@ -14,6 +16,16 @@
 static uint64_t digest_folder(void) {
     char path[PATH_MAX];
     return getcwd(path, sizeof(path)) != NULL ? crc64(0, bytes_of_text(path)) : 0;
+}
+
+static void describe_renames(const struct command_table *commands, struct buffer *out) {
+    buffer_append_text(out, "renames:");
+    for (uint32_t i = 0; i < command_table_count(commands); i++) {
+        const struct command_entry *entry = command_table_entry_at(commands, i);
+        if (entry->given_name != NULL && entry->name.len > 0)
+            renames_add(out, entry->name, entry->row->name);
+    }
+    buffer_append_text(out, "\r\n");
 }
 
 void standby_command_archive(struct command_context *context) {
@@ -35,6 +47,7 @@ void standby_command_archive(struct command_context *context) {
                          unsharded_format(databases_unsharded(context->databases)).text);
     if (cluster == NULL)
         buffer_append_format(&text, "folder:%016llx\r\n", (unsigned long long)digest_folder());
+    describe_renames(context_modules(context)->commands, &text);
     reply_bulk(context->reply, buffer_view(&text));
     buffer_deinit(&text);
 }

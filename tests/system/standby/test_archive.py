@@ -206,3 +206,20 @@ def test_an_archive_of_version_1_is_restored_and_each_bad_file_is_named(lab):
             assert f'{file} is missing' in archive.verb('verify-backup', archive.folder, status=1)
         file.write_bytes(whole)
     assert len(files) > 4 and '[OK]' in archive.verb('verify-backup', archive.folder)
+
+
+def test_renamed_commands_are_found_and_replayed(lab):
+    names = {'rename-command': ['FLUSHALL Secret', 'DEL rm', 'RESTORE put', 'KEYS ""'], 'repl-diskless-sync-delay': 0}
+    source, target = lab.node(names), lab.node()
+    lab.redis(names).follow(source)  # For this replica, the RESTORE of a stream travels inside a script.
+    with Archive(lab, source) as archive:
+        source.call('SET', 'flushed', 1)
+        source.call('secret')
+        source.call('XADD', 'deleted', '*', 'a', 1)
+        source.call('PUT', 'kept', 0, source.call('DUMP', 'deleted'))
+        source.call('RM', 'deleted')
+        source.call('SECRET')
+    assert b'secret' not in source.call('STANDBY', 'ARCHIVE', 0).lower()
+    _, second = archive.history('flush')
+    archive.restore(target, '--before', second['event'])
+    assert target.call('KEYS', '*') == [b'kept']

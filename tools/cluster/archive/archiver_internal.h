@@ -43,6 +43,7 @@ struct source_node {
 
     /* The thread's own. */
     struct client *client;
+    struct buffer renames; /* Of the last heartbeat. */
     struct node_state state;
     struct buffer error;
     bool is_member;

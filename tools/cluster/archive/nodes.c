@@ -125,6 +125,7 @@ static void read_text(struct bytes info, const char *name, char *out, size_t cap
 static void read_state(struct source_node *node, struct bytes info) {
     struct node_state *state = &node->state;
     struct bytes folder;
+    struct bytes renames;
     *state = (struct node_state){
         .offer = {.backlog_begin = sub_or_zero(info_number(info, "backlog_first_byte"), 1),
                   .offset = info_number(info, "offset"),
@@ -140,6 +141,8 @@ static void read_state(struct source_node *node, struct bytes info) {
     read_text(info, "node", state->id, sizeof(state->id));
     read_text(info, "replid", state->replication_id, sizeof(state->replication_id));
     read_text(info, "unsharded", state->unsharded.text, sizeof(state->unsharded.text));
+    buffer_clear(&node->renames);
+    if (info_find(info, "renames", &renames)) buffer_append_bytes(&node->renames, renames);
     state->offer.history = site_digest(state->replication_id);
     if (!state->is_cluster)
         snprintf(state->id, sizeof(state->id), "%016llx",
@@ -261,6 +264,7 @@ static void *watch(void *arg) {
                          "%s is a replica. The archiver waits for a primary.", node->name);
     }
     client_destroy(node->client);
+    buffer_deinit(&node->renames);
     buffer_deinit(&node->error);
     return NULL;
 }

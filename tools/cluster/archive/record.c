@@ -157,6 +157,7 @@ static bool claim(struct recorder *recorder, const struct stream_offer *offer, b
     if (!waits && archiver->log.file >= 0 && (own != NULL ? !own->is_read : node->state.is_ok)) {
         tell_beginning(node, from);
         start.next.address = bytes_of_text(node->name);
+        start.next.renames = buffer_view(&node->renames);
         segmenter_begin(&recorder->segmenter, &start.next);
         node->recording = recordings_put(&archiver->recordings, &start);
         node->recording->is_read = true;

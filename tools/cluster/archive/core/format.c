@@ -8,7 +8,7 @@
 #include "server/base/minmax.h"
 #include "server/base/slot_set.h"
 
-enum { RECORD_SUMMARY = 1, RECORD_SEGMENT, RECORD_SNAPSHOT, RECORD_CHECKPOINT };
+enum { RECORD_SUMMARY = 1, RECORD_SEGMENT, RECORD_SNAPSHOT, RECORD_CHECKPOINT, RECORD_RENAMED };
 enum { COMPRESSION_LEVEL = 1, SHA256_HEX_LEN = 64, UNPACK_STEP = 4 << 20 };
 
 /* Writes a record's fields to `out`, or else reads them from `in`. So each layout is stated once. */
@@ -92,8 +92,9 @@ static void append_number(struct buffer *out, uint64_t number) {
 
 void index_add_segment(struct buffer *index, const struct segment *segment) {
     struct segment copy = *segment;
-    append_number(index, RECORD_SEGMENT);
+    append_number(index, copy.renames.len > 0 ? RECORD_RENAMED : RECORD_SEGMENT);
     code_segment(&(struct codec){.out = index}, &copy);
+    if (copy.renames.len > 0) code_text(&(struct codec){.out = index}, &copy.renames);
 }
 
 void index_add_snapshot(struct buffer *index, const struct archived_snapshot *snapshot) {
@@ -178,7 +179,9 @@ static bool read_record(struct codec *codec, uint64_t kind, struct log_index *ou
     struct checkpoint checkpoint = {0};
     switch (kind) {
     case RECORD_SEGMENT:
+    case RECORD_RENAMED:
         code_segment(codec, &segment);
+        if (kind == RECORD_RENAMED) code_text(codec, &segment.renames);
         buffer_append(&out->segments, &segment, sizeof(segment));
         return is_sound(&segment);
     case RECORD_SNAPSHOT:

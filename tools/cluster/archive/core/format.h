@@ -43,6 +43,7 @@ struct segment {
     struct bytes open;       /* Moving key by key: away if it is owned, and otherwise here. */
     struct bytes unassigned; /* No node of the cluster owns them. */
     struct bytes address;    /* Of the primary, for messages. */
+    struct bytes renames;    /* The primary's, for renames_undo. */
     struct bytes file;       /* The name of its log file. */
 };
 

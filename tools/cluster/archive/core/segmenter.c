@@ -2,14 +2,15 @@
 
 #include "server/base/archive_marks.h"
 #include "server/base/minmax.h"
+#include "server/base/renames.h"
 #include "server/base/slot_set.h"
 
 /* A mark may be a little older than a heartbeat before it. Beyond this, the clock was set back. */
 enum { CLOCK_STEP_MS = 1000 };
 
 void segment_keep_texts(struct segment *segment, struct buffer *texts) {
-    struct bytes *all[] = {&segment->owned, &segment->open, &segment->unassigned,
-                           &segment->address};
+    struct bytes *all[] = {&segment->owned, &segment->open, &segment->unassigned, &segment->address,
+                           &segment->renames};
     struct buffer copy = {0};
     buffer_reserve(&copy, 1); // Empty texts point into it, too.
     for (size_t i = 0; i < ARRAY_COUNT(all); i++)
@@ -87,8 +88,9 @@ static inline bool is(struct bytes word, const char *name) {
     return word.len == strlen(name) && bytes_equal_text_nocase(word, name);
 }
 
-static bool read_command(struct segmenter *segmenter, const struct bytes *argv, uint32_t argc) {
+static bool read_command(struct segmenter *segmenter, struct bytes *argv, uint32_t argc) {
     uint64_t number;
+    renames_undo(segmenter->open.renames, &argv[0]);
     // The mark of a flusher stays in the segment of its flush.
     if (!is(argv[0], "SELECT"))
         segmenter->transaction.has_flusher = mark_is(argv, argc, MARK_FLUSHER_NAME);

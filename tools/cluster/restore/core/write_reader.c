@@ -2,8 +2,9 @@
 
 #include "server/base/archive_marks.h"
 #include "server/base/crc.h"
+#include "server/base/renames.h"
 
-enum { MARK_NAME = 3, PRIVATE_PREFIX = 4, DEPARTING_MAX = 256 };
+enum { MARK_NAME = 3, PRIVATE_PREFIX = 4, GUARD_PREFIX = 4, DEPARTING_MAX = 256 };
 
 static inline bool is(const struct write_reader *reader, uint32_t index, const char *word) {
     return index < reader->argc && reader->argv[index].len == strlen(word) &&
@@ -67,6 +68,22 @@ static enum write_kind classify(struct write_reader *reader) {
     return is(reader, 0, "RESTORE-ASKING") ? WRITE_ARRIVAL : WRITE_OTHER;
 }
 
+/* An EVAL in a stream is a guarded effect. It lists commands, each after its number of words. */
+static void undo_renames(struct write_reader *reader) {
+    const struct bytes renames = reader->slice.segment->renames;
+    struct bytes *argv = reader->request.argv;
+    bool is_renamed = renames_undo(renames, &argv[0]);
+    uint64_t count;
+    for (uint64_t i = GUARD_PREFIX; is(reader, 0, "EVAL") && i + 1 < reader->argc; i += count + 1) {
+        if (!number_parse_u64(argv[i], &count) || count > reader->argc) break;
+        is_renamed |= renames_undo(renames, &argv[i + 1]);
+    }
+    if (!is_renamed) return;
+    buffer_clear(&reader->rewritten);
+    request_append(&reader->rewritten, argv, reader->argc);
+    reader->wire = buffer_view(&reader->rewritten);
+}
+
 static bool parse(struct write_reader *reader) {
     static const struct request_limits limits = {UINT64_MAX / 4, true};
     size_t len;
@@ -81,6 +98,7 @@ static bool parse(struct write_reader *reader) {
     reader->rest = bytes_from(reader->rest, len);
     reader->argv = reader->request.argv;
     reader->argc = reader->request.argc;
+    if (reader->argc > 0) undo_renames(reader);
     if (is(reader, 0, "REPLCONF") && is(reader, MARK_NAME, "DUNLIN")) {
         reader->argv += PRIVATE_PREFIX;
         reader->argc -= PRIVATE_PREFIX;
@@ -97,6 +115,7 @@ void write_reader_begin(struct write_reader *reader, struct slice slice, struct 
         .rest = bytes_of(bytes.data, slice.end - slice.segment->begin),
         .until_ms = until_ms,
         .request = reader->request,
+        .rewritten = reader->rewritten,
         .departing = reader->departing,
     };
 }
@@ -114,5 +133,6 @@ bool write_reader_next(struct write_reader *reader) {
 
 void write_reader_deinit(struct write_reader *reader) {
     request_deinit(&reader->request);
+    buffer_deinit(&reader->rewritten);
     buffer_deinit(&reader->departing);
 }

@@ -18,13 +18,13 @@ enum write_kind {
     WRITE_FLUSH_SLOT, /* CLUSTER FLUSHSLOT, of `slot`. */
 };
 
-/* An all-zero struct is ready. Texts point into the segment's bytes. */
+/* An all-zero struct is ready. Texts last until the next write is read. */
 struct write_reader {
     /* The present write. */
     enum write_kind kind;
     const struct bytes *argv;
     uint32_t argc;
-    struct bytes wire;
+    struct bytes wire; /* It has the original names of commands, as `argv` does. */
     uint64_t db;
     uint64_t slot;
     uint64_t time_ms;
@@ -38,6 +38,7 @@ struct write_reader {
     uint64_t until_ms;
     bool is_in_transaction;
     struct request request;
+    struct buffer rewritten; /* The `wire` of a renamed command. */
     struct buffer departing; /* The digest of each key that a mark MOVED has announced. */
 };
 
