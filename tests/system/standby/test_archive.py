@@ -223,3 +223,9 @@ def test_renamed_commands_are_found_and_replayed(lab):
     _, second = archive.history('flush')
     archive.restore(target, '--before', second['event'])
     assert target.call('KEYS', '*') == [b'kept']
+
+
+def test_a_forwarding_port_is_refused_by_name(lab):
+    port = lab.ports.take()
+    archive = Archive(lab, lab.cluster_node({'cluster-forwarding-port': port}))
+    assert 'forwarding port' in archive.verb('archive', f'127.0.0.1:{port}', archive.folder, status=1)

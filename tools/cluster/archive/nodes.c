@@ -222,13 +222,21 @@ bool node_ask(struct source_node *node) {
 
 /* -- a node's thread -- */
 
+/* Returns NULL if the error needs no explanation. */
+static const char *explain(const char *error) {
+    if (strstr(error, "ERR unknown") != NULL) return "it is no data server of Dunlin 0.5 or later";
+    if (strstr(error, "cluster support disabled") != NULL)
+        return "this is a forwarding port. Give the node's own port.";
+    return NULL;
+}
+
 /* A server that does not let the archiver in at its start will not do so later. */
 static void complain(struct source_node *node) {
     struct archiver *archiver = node->archiver;
     char text[512];
     bytes_to_text(buffer_view(&node->error), text, sizeof(text));
-    bool is_other_server = strstr(text, "ERR unknown") != NULL;
-    bool is_refusal = is_other_server || strstr(text, "AUTH") != NULL ||
+    const char *explanation = explain(text);
+    bool is_refusal = explanation != NULL || strstr(text, "AUTH") != NULL ||
                       strstr(text, "NOPERM") != NULL || strstr(text, "WRONGPASS") != NULL ||
                       strstr(text, "DENIED") != NULL;
     pthread_mutex_lock(&archiver->lock);
@@ -236,8 +244,7 @@ static void complain(struct source_node *node) {
     bool is_late = wait_ms != 0 && clock_monotonic_ms() > node->listed_ms + wait_ms;
     bool is_fatal = (is_refusal || is_late) && node->is_entry && !archiver->source.is_identified;
     archiver_say(archiver, is_fatal ? LINK_FAILURE : LINK_WARNING, "Can't record %s: %s",
-                 node->name,
-                 is_other_server ? "it is no data server of Dunlin 0.5 or later" : text);
+                 node->name, explanation != NULL ? explanation : text);
     if (!archiver->has_failed) add_recorded_primaries(archiver);
     pthread_mutex_unlock(&archiver->lock);
 }
