@@ -2,7 +2,7 @@
 import statistics
 from collections.abc import Sequence
 
-HIGHER_IS_BETTER = ('requests a second', 'MB a second', 'gain of a second thread')
+HIGHER_IS_BETTER = ('requests a second', 'MB a second', 'MB of values', 'gain of a second thread')
 
 
 def figure_text(figure: float) -> str:
