@@ -18,7 +18,7 @@
 #include "server/resp/request.h"
 
 /* A block with its header fills a size class of the allocator. */
-enum { BLOCK_BYTES = 64 * 1024, NO_DATABASE = -1 };
+enum { BLOCK_BYTES = 64 * 1024, LARGE_BLOCK_BYTES = 256 * 1024, NO_DATABASE = -1 };
 #define NO_UNIT SIZE_MAX
 #define NO_OFFSET UINT64_MAX
 #define MULTI BYTES_LITERAL("*1\r\n$5\r\nMULTI\r\n")
@@ -201,13 +201,21 @@ void journal_unit_deinit(struct journal_unit *unit) {
 
 /* -- blocks -- */
 
-static struct journal_block *block_create(uint64_t first_offset) {
-    struct journal_block *block = ledger_alloc(LEDGER_REPLICATION, BLOCK_BYTES);
+/* Each end of a block costs the lock, and another write to each replica. So long effects get larger
+ * blocks, unless those would be much of the backlog. */
+static size_t block_bytes_for(const struct journal *journal, size_t effect_len) {
+    enum { LONG_EFFECT_BYTES = BLOCK_BYTES / 8, BACKLOG_MIN_BYTES = 32 * LARGE_BLOCK_BYTES };
+    bool is_large = effect_len >= LONG_EFFECT_BYTES && journal->backlog_size >= BACKLOG_MIN_BYTES;
+    return is_large ? LARGE_BLOCK_BYTES : BLOCK_BYTES;
+}
+
+static struct journal_block *block_create(uint64_t first_offset, size_t size) {
+    struct journal_block *block = ledger_alloc(LEDGER_REPLICATION, size);
     block->next = NULL;
     block->first_offset = first_offset;
     block->pins = 0;
     atomic_init(&block->used, 0);
-    block->cap = BLOCK_BYTES - sizeof(*block);
+    block->cap = size - sizeof(*block);
     block->is_released = false;
     block->unit_at = NO_UNIT;
     return block;
@@ -224,7 +232,7 @@ static void drop_blocks_behind(struct journal *journal, uint64_t end) {
         bool is_backlog = end - block_end(block) < journal->backlog_size;
         if (block->pins > 0 || is_backlog) break;
         journal->first = block->next;
-        journal->memory_bytes -= BLOCK_BYTES;
+        journal->memory_bytes -= sizeof(*block) + block->cap;
         ledger_free(LEDGER_REPLICATION, block);
     }
     // A slow reader keeps more than the backlog's size; the backlog then reaches back to the oldest
@@ -239,14 +247,15 @@ static void drop_old_blocks(struct journal *journal) {
 
 static void append_bytes(struct journal *journal, struct bytes bytes) {
     uint64_t offset = atomic_load(&journal->offset);
+    size_t block_bytes = block_bytes_for(journal, bytes.len);
     while (bytes.len > 0) {
         struct journal_block *block = journal->last;
         size_t used = atomic_load_explicit(&block->used, memory_order_relaxed);
         if (used == block->cap) {
             // Readers find the next block through the full one, so it is linked before the block is
             // full.
-            struct journal_block *fresh = block_create(offset);
-            journal->memory_bytes += BLOCK_BYTES;
+            struct journal_block *fresh = block_create(offset, block_bytes);
+            journal->memory_bytes += block_bytes;
             __atomic_store_n(&block->next, fresh, __ATOMIC_RELEASE);
             journal->last = fresh;
             drop_blocks_behind(journal, offset); // A unit may be longer than the backlog.
@@ -825,7 +834,7 @@ uint64_t journal_offset(const struct journal *journal) {
 
 static void open_empty(struct journal *journal) {
     uint64_t offset = atomic_load(&journal->offset);
-    journal->first = journal->last = block_create(offset);
+    journal->first = journal->last = block_create(offset, BLOCK_BYTES);
     journal->memory_bytes = BLOCK_BYTES;
     journal->first_byte_offset = offset + 1;
 }
@@ -899,7 +908,8 @@ void journal_backlog_read(const struct journal *journal, struct journal_backlog 
         .memory_bytes = journal->memory_bytes,
     };
     if (is_open && out->length > out->size)
-        out->reader_bytes = (out->length - out->size) / journal->first->cap * BLOCK_BYTES;
+        out->reader_bytes = (out->length - out->size) / journal->first->cap *
+                            (sizeof(struct journal_block) + journal->first->cap);
     unlock(locked);
 }
 

@@ -272,3 +272,27 @@ Test(journal, with_a_term_each_piece_of_the_log_ends_with_its_position) {
     expect_log(journal, "y\r\n");
     journal_destroy(journal);
 }
+
+Test(journal, long_effects_are_read_in_few_pieces_and_keep_to_the_backlog) {
+    enum { BACKLOG_BYTES = 10 << 20, COUNT = 640 };
+    static char value[32 << 10];
+    memset(value, 'v', sizeof(value) - 1);
+    struct journal *journal = journal_create();
+    journal_set_backlog_size(journal, BACKLOG_BYTES);
+    journal_open_backlog(journal);
+    struct journal_reader *reader = journal_reader_open(journal, 0);
+    for (int i = 0; i < COUNT; i++)
+        append_set(journal, 0, value);
+    int pieces = 0;
+    for (struct bytes part; (part = journal_reader_peek(reader)).len > 0; pieces++)
+        journal_reader_advance(reader, part.len);
+    cr_expect_lt(pieces, COUNT / 6);
+    cr_expect_eq(journal_reader_offset(reader), journal_offset(journal));
+    struct journal_backlog backlog;
+    journal_backlog_read(journal, &backlog);
+    cr_expect_geq(backlog.length, BACKLOG_BYTES);
+    cr_expect_geq(backlog.memory_bytes, backlog.length);
+    cr_expect_lt(backlog.memory_bytes, BACKLOG_BYTES + BACKLOG_BYTES / 16);
+    journal_reader_close(reader);
+    journal_destroy(journal);
+}
