@@ -290,9 +290,14 @@ static void note_if_full(struct eviction *eviction, struct dispatch_worker *work
     };
 }
 
+/* Recently drawn slots stay. Each large write comes here, and would otherwise draw for several
+ * evictions to make one. */
 static void forget_full(struct dispatch_worker *worker) {
     struct worker_eviction *own = dispatch_worker_eviction(worker);
-    own->full.until_ms = 0;
+    uint64_t now_ms = dispatch_batch_now_ms(worker);
+    own->full.limit_bytes = 0;
+    if (now_ms < own->full.until_ms) return;
+    own->full.until_ms = now_ms + FULL_MS;
     own->draws.count = 0;
 }
 
