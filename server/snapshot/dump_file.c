@@ -270,9 +270,7 @@ static enum status write_all(struct snapshotter *snapshotter, bool is_log_base,
                         .is_compressing = snapshotter->options.options->is_compressing,
                         .dialect = snapshot_dialect(snapshotter, 0),
                     });
-    struct mem_stats memory;
-    mem_stats_read(&memory);
-    snapshot_write_head(snapshotter, &save.writer, is_log_base, memory.allocated_bytes);
+    snapshot_write_head(snapshotter, &save.writer, is_log_base, mem_used_bytes());
     definitions_save(snapshot_indexes_view(snapshotter), &save.writer);
     snapshot_write_libraries(snapshotter, &save.writer);
     DATABASES_EACH (databases, db) {

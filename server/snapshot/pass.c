@@ -151,11 +151,11 @@ static void save_preimage(struct keyspace_pass *base, struct keyspace *keyspace,
     uint64_t began_us = clock_monotonic_us();
     const struct pass_part *part = pass_part_of(pass, keyspace);
     DEBUG_ASSERT(pass_check_is_unchanged(pass, part->number, record));
-    if (pass_effort_of(pass, record) >
-        (atomic_load(&pass->is_hurried) ? HURRIED_BYTES : KEYSPACE_HUGE_BYTES)) {
+    size_t effort = pass_effort_of(pass, record);
+    if (effort > (atomic_load(&pass->is_hurried) ? HURRIED_BYTES : KEYSPACE_HUGE_BYTES)) {
         pass_values_add(pass, part, key->slot, record);
     } else {
-        pass_output_side(pass, part->number, record);
+        pass_output_side(pass, part->number, record, effort);
         atomic_fetch_add_explicit(&pass->snapshotter->preimages, 1, memory_order_relaxed);
     }
     pass_enforce_limit(pass);
@@ -354,9 +354,7 @@ static struct snapshot_pass *begin(struct snapshotter *snapshotter,
     pass->helper.turn = &snapshotter->helper_turns[turn];
     pass->turn_index = (unsigned)turn;
     pass_output_init(pass);
-    struct mem_stats memory;
-    mem_stats_read(&memory);
-    snapshot_write_head(snapshotter, &pass->main.writer, is_log_base, memory.allocated_bytes);
+    snapshot_write_head(snapshotter, &pass->main.writer, is_log_base, mem_used_bytes());
     if (sink->slots != NULL) {
         struct buffer text = {0};
         slot_set_write(sink->slots, &text);

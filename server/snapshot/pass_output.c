@@ -109,9 +109,14 @@ void pass_output_hand_over(struct pass_scanner *helper) {
     helper->writer.options.is_compressing = is_compressing(pass);
 }
 
-void pass_output_side(struct snapshot_pass *pass, unsigned number, const struct record *record) {
+void pass_output_side(struct snapshot_pass *pass, unsigned number, const struct record *record,
+                      size_t effort) {
+    enum { COMPRESSED_MAX = 8000 };
     struct rdb_writer writer;
     pass_output_init_writer(pass, &writer);
+    // Clients wait meanwhile, and compressing a long string takes several times as long as a SET.
+    if (effort > COMPRESSED_MAX && record_tag(record) == RECORD_STRING && !pressure_is_on())
+        writer.options.is_compressing = false;
     rdb_write_select_db(&writer, number);
     size_t select_len = writer.buffer.len;
     snapshot_write_record(pass->snapshotter, &writer, record);

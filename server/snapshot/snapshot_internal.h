@@ -231,8 +231,9 @@ void pass_output_finish(struct snapshot_pass *pass);
 struct rdb_writer *pass_output_select(struct pass_scanner *scanner, unsigned number);
 /* Moves the helper's output to the side lane. */
 void pass_output_hand_over(struct pass_scanner *helper);
-/* Writes a record to the side lane. Its slot is locked. */
-void pass_output_side(struct snapshot_pass *pass, unsigned number, const struct record *record);
+/* Writes a record to the side lane. Its slot is locked, and `effort` is its pass_effort_of. */
+void pass_output_side(struct snapshot_pass *pass, unsigned number, const struct record *record,
+                      size_t effort);
 /* Moves bytes of the stash to the main lane. Only the turn is held. */
 void pass_output_copy(struct snapshot_pass *pass, struct stash_range range);
 /* Aborts the pass since the stash's file can't be read; errno has the reason. */
