@@ -82,8 +82,13 @@ endif
 
 # A sanitizer brings an allocator of its own, so jemalloc stays out of such a build.
 if get_option('b_sanitize') == 'none'
-  jemalloc_dep = declare_dependency(
-    dependencies: dependency('jemalloc', version: '>=5.2.1'), compile_args: '-DDUNLIN_JEMALLOC=1')
+  jemalloc = dependency('jemalloc', version: '>=5.2.1')
+  # Only a program that has 5.3.0 linked in can turn off its extra page for each large block (server/base/mem.c).
+  jemalloc_archive = cc.find_library('jemalloc_pic', dirs: jemalloc.get_variable('libdir'), static: true, required: false)
+  if jemalloc_archive.found()
+    jemalloc = [jemalloc.partial_dependency(compile_args: true), jemalloc_archive, threads_dep, m_dep, dependency('dl')]
+  endif
+  jemalloc_dep = declare_dependency(dependencies: jemalloc, compile_args: '-DDUNLIN_JEMALLOC=1')
 else
   jemalloc_dep = declare_dependency()
   add_project_arguments('-DDUNLIN_SANITIZED=1', language: 'c')

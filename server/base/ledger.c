@@ -22,6 +22,7 @@ struct thread_ledger {
     _Atomic(enum ledger_account) current;
     _Atomic int64_t entered_at; /* net_bytes when `current` was entered. */
     struct mem_counters counters;
+    _Atomic int64_t trimmed_bytes;                /* See base/mem_trim.h. */
     _Atomic int64_t shares[LEDGER_ACCOUNT_COUNT]; /* Without what came after `entered_at`. */
     _Atomic uint32_t command_depth;
     _Atomic int64_t data_before_command;
@@ -49,7 +50,8 @@ static _Thread_local struct thread_ledger this_thread;
 #define STORE(field, value) atomic_store_explicit(&(field), (value), memory_order_release)
 
 static inline int64_t net_bytes(const struct thread_ledger *thread) {
-    return (int64_t)(LOAD(*thread->counters.allocated) - LOAD(*thread->counters.freed));
+    return (int64_t)(LOAD(*thread->counters.allocated) - LOAD(*thread->counters.freed)) -
+           LOAD(thread->trimmed_bytes);
 }
 
 /* -- threads -- */
@@ -185,6 +187,11 @@ void ledger_discount(enum ledger_account account, int64_t bytes) {
     add_share(thread, account, -bytes);
     thread->granted_data += bytes;
     if (bytes > 0) STORE(thread->reserved_until, LOAD(thread->reserved_until) + (uint64_t)bytes);
+}
+
+void mem_count_trimmed(int64_t bytes) {
+    struct thread_ledger *thread = own_ledger();
+    STORE(thread->trimmed_bytes, LOAD(thread->trimmed_bytes) + bytes);
 }
 
 void *ledger_alloc(enum ledger_account account, size_t size) {

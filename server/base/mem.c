@@ -12,6 +12,7 @@
 #endif
 
 #include "server/base/check.h"
+#include "server/base/mem_arenas.h"
 #include "server/base/mem_internal.h"
 #include "server/base/mem_reuse.h"
 #include "server/base/mem_watch.h"
@@ -32,6 +33,18 @@
 /* Read by the allocator when it starts. By default it would split no free run that is 64 times as
  * large as a request, and would take fresh pages from the kernel while that run stays resident. */
 const char *malloc_conf = OVERSIZE_OPTION(MEM_REUSE_MAX_BYTES) ",lg_extent_max_active_fit:16";
+
+/* Distributions build jemalloc to add a page to each block from 16 KB on, which no counter shows.
+ * Version 5.3.0 has the variable for `cache_oblivious:false`, but rejects that option. The variable
+ * is visible only if the library is linked in, and must be set before the first allocation. */
+extern bool je_opt_cache_oblivious __attribute__((weak));
+
+static void turn_padding_off(void) {
+    if (&je_opt_cache_oblivious != NULL) je_opt_cache_oblivious = false;
+}
+
+static void (*const before_libraries)(void)
+    __attribute__((section(".preinit_array"), used)) = turn_padding_off;
 
 enum { MOVE_STEP_BYTES = 512 << 10, OUTGROWN_MIN_BYTES = 8 << 20 };
 
@@ -54,12 +67,12 @@ static void move_pages(uint8_t *to, uint8_t *from, size_t size) {
     }
 }
 
-static NOINLINE void *resize_large(void *block, size_t size) {
+static NOINLINE void *resize_large(void *block, size_t size, int flags) {
     size_t old_size = mem_usable_size(block);
     if (size <= old_size || old_size < MOVE_STEP_BYTES || !gives_pages_back(old_size))
-        return realloc(block, size);
+        return rallocx(block, size, flags);
     if (xallocx(block, size, 0, 0) >= size) return block;
-    void *grown = malloc(size);
+    void *grown = mallocx(size, flags);
     if (grown == NULL) return NULL;
     move_pages(grown, block, old_size);
     WATCH(mem_watch_move(old_size));
@@ -123,7 +136,7 @@ void *mem_try_realloc(void *block, size_t size) {
     if (block == NULL) return mem_try_alloc(size); // jemalloc's realloc has no fast path for this.
     WATCH(mem_watch_alloc(size));
 #ifdef DUNLIN_JEMALLOC
-    if (UNLIKELY(size > MOVE_STEP_BYTES)) return resize_large(block, size);
+    if (UNLIKELY(size > MOVE_STEP_BYTES)) return resize_large(block, size, 0);
 #endif
     COUNT(freed, block);
     void *grown = realloc(block, size);
@@ -135,6 +148,14 @@ void *mem_realloc(void *block, size_t size) {
     void *grown = mem_try_realloc(block, size);
     if (UNLIKELY(grown == NULL && size > 0)) out_of_memory(size);
     return grown;
+}
+
+void *mem_realloc_in_common_arena(void *block, size_t size) {
+#ifdef DUNLIN_JEMALLOC
+    void *grown = block == NULL ? NULL : resize_large(block, size, MALLOCX_ARENA(0));
+    if (grown != NULL) return grown;
+#endif
+    return mem_realloc(block, size);
 }
 
 void mem_free(void *block) {
@@ -202,10 +223,11 @@ void mem_stats_read(struct mem_stats *out) {
     out->muzzy_bytes = read_stat(muzzy_pages) * read_stat("arenas.page");
 }
 
-/* A block of four pages or more takes one further page, which its usable size leaves out. */
+/* Unless turn_padding_off has worked, a block of four pages or more takes one further page. */
 size_t mem_padded_size(size_t bytes) {
     enum { LARGE_PAGES = 4, UNMEASURED_BYTES = 2 << 20 };
-    if (bytes < UNMEASURED_BYTES) return bytes;
+    bool is_padded = &je_opt_cache_oblivious == NULL || je_opt_cache_oblivious;
+    if (!is_padded || bytes < UNMEASURED_BYTES) return bytes;
     mem_stats_read(&(struct mem_stats){0}); // Renews the counters.
     size_t count = read_stat(ARENA_STAT(MALLCTL_ARENAS_ALL, "large.nmalloc")) -
                    read_stat(ARENA_STAT(MALLCTL_ARENAS_ALL, "large.ndalloc"));

@@ -1,4 +1,4 @@
-/* What the ledger needs of the allocator. */
+/* What the ledger and the allocator need of each other. */
 #pragma once
 
 #include <stdatomic.h>
@@ -11,3 +11,6 @@ struct mem_counters {
 };
 
 struct mem_counters mem_own_counters(void);
+
+/* Counts so many bytes as freed by the calling thread, or as allocated if they are negative. */
+void mem_count_trimmed(int64_t bytes);

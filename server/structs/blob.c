@@ -3,11 +3,36 @@
 #include "server/base/ledger.h"
 #include "server/base/mem.h"
 #include "server/base/mem_copy.h"
+#include "server/base/mem_trim.h"
 
 #define DOUBLING_MAX ((size_t)1 << 20)
 #define ONE_BORROWER (UINT64_C(1) << 32)
 
 enum { APART_MIN = 1024, APART_MAX = 56 << 10 }; /* Lengths that may get a block of their own. */
+
+/* The allocation that has the string. */
+static void *block_of(const struct blob *blob) {
+    return blob->block != NULL ? blob->block : (void *)(uintptr_t)blob;
+}
+
+static size_t offset_of(const struct blob *blob) {
+    return (size_t)(blob->data - (uint8_t *)block_of(blob));
+}
+
+/* The capacity grows to the end of the last page, which stays in any case. */
+static struct blob *trim(struct blob *blob) {
+    size_t len = offset_of(blob) + blob->cap;
+    if (LIKELY(len <= MEM_TRIM_MIN_BYTES)) return blob;
+    void *block = block_of(blob);
+    len = mem_usable_size(block) - mem_trimmed_bytes(block, len);
+    blob->cap = len - offset_of(blob);
+    mem_trim(block, len);
+    return blob;
+}
+
+static void untrim(const struct blob *blob) {
+    mem_untrim(block_of(blob), offset_of(blob) + blob->cap);
+}
 
 static struct blob *blob_init(struct blob *blob, size_t cap) {
     atomic_init(&blob->refs, 1);
@@ -26,16 +51,16 @@ static bool is_smaller_apart(size_t cap) {
 }
 
 struct blob *blob_create(size_t cap) {
-    if (!is_smaller_apart(cap)) return blob_init(mem_alloc(sizeof(struct blob) + cap), cap);
+    if (!is_smaller_apart(cap)) return trim(blob_init(mem_alloc(sizeof(struct blob) + cap), cap));
     struct blob *blob = blob_init(mem_alloc(sizeof(*blob)), cap);
     blob->data = blob->block = mem_alloc(cap);
-    return blob;
+    return trim(blob);
 }
 
 struct blob *blob_try_create(size_t cap) {
     if (is_smaller_apart(cap)) return blob_create(cap);
     struct blob *blob = mem_try_alloc(sizeof(*blob) + cap);
-    return blob == NULL ? NULL : blob_init(blob, cap);
+    return blob == NULL ? NULL : trim(blob_init(blob, cap));
 }
 
 struct blob *blob_create_copy(struct bytes bytes) {
@@ -49,7 +74,7 @@ struct blob *blob_create_take(void *block, size_t len) {
     struct blob *blob = blob_create(0);
     blob->data = blob->block = block;
     blob->len = blob->cap = len;
-    return blob;
+    return trim(blob);
 }
 
 /* A blob that has one borrower and no owner. */
@@ -61,22 +86,29 @@ static struct blob *create_borrowed(struct bytes bytes) {
     return blob;
 }
 
+/* Whether a copy of `len` bytes would be much smaller than the block, or than its content. */
+static bool is_wasteful(const struct blob_offer *offer, size_t len) {
+    enum { WASTE_MAX = 1024, REST_SHARE = 64 };
+    size_t size = mem_usable_size(offer->block);
+    if (offer->is_needed) return len < size / 2;
+    return size > mem_good_size(sizeof(struct blob) + len) + WASTE_MAX ||
+           offer->len > len + len / REST_SHARE + WASTE_MAX;
+}
+
 struct blob *blob_adopter_of(struct blob_offer *offer, struct bytes bytes) {
-    enum { WASTE_MAX = 1024 };
     struct blob *blob = offer->adopter;
     if (blob != NULL) return blob->data == bytes.data && blob->len == bytes.len ? blob : NULL;
     if (offer->block == NULL) return NULL;
-    size_t size = mem_usable_size(offer->block);
     size_t offset = (uintptr_t)bytes.data - (uintptr_t)offer->block;
-    bool is_wasteful = offer->is_needed
-                           ? bytes.len < size / 2
-                           : size > mem_good_size(sizeof(struct blob) + bytes.len) + WASTE_MAX;
-    if (offset >= size || is_wasteful) return NULL;
+    if (offset >= offer->len || is_wasteful(offer, bytes.len)) return NULL;
     blob = offer->adopter = create_borrowed(BYTES_LITERAL(""));
     blob->block = offer->block;
     blob->data = (uint8_t *)offer->block + offset;
     blob->len = bytes.len;
-    blob->cap = size - offset;
+    blob->cap = offer->len - offset;
+    enum ledger_account previous = ledger_enter(LEDGER_CLIENTS);
+    trim(blob);
+    ledger_leave(previous);
     return blob;
 }
 
@@ -93,7 +125,15 @@ struct blob *blob_borrow_bytes(struct blob_offer *offer, struct bytes bytes) {
 }
 
 size_t blob_memory_used(const struct blob *blob) {
-    return mem_usable_size(blob) + (blob->block == NULL ? 0 : mem_usable_size(blob->block));
+    return mem_usable_size(blob) + mem_usable_size(blob->block) -
+           mem_trimmed_bytes(block_of(blob), offset_of(blob) + blob->cap);
+}
+
+bool blob_suits(const struct blob *blob, size_t len) {
+    enum { LOOSE_MAX = 4096 }; // Up to here, a new allocation costs much compared with the copy.
+    if (len > blob->cap) return false;
+    if (blob->cap <= LOOSE_MAX) return len >= blob->cap / 2;
+    return mem_trimmed_size(offset_of(blob) + len) >= offset_of(blob) + blob->cap;
 }
 
 struct blob *blob_retain(struct blob *blob) {
@@ -102,6 +142,7 @@ struct blob *blob_retain(struct blob *blob) {
 }
 
 static void blob_free(struct blob *blob) {
+    untrim(blob);
     mem_free(blob->block);
     mem_free(blob);
 }
@@ -140,7 +181,7 @@ static size_t grown_cap(size_t old_cap, size_t len) {
 
 /* Unlike a copy, mem_try_realloc does not hold a long string twice. */
 static struct blob *grow_block(struct blob *blob, size_t cap) {
-    size_t offset = (size_t)(blob->data - (uint8_t *)blob->block);
+    size_t offset = offset_of(blob);
     uint8_t *block =
         mem_try_realloc(blob->block, cap > offset + blob->len ? cap : offset + blob->len);
     if (block == NULL) return NULL;
@@ -148,6 +189,21 @@ static struct blob *grow_block(struct blob *blob, size_t cap) {
     blob->data = blob->block = block;
     blob->cap = cap;
     return blob;
+}
+
+static struct blob *grow(struct blob *blob, size_t len) {
+    size_t usable = mem_usable_size(block_of(blob)) - offset_of(blob);
+    if (len <= usable) {
+        blob->cap = usable;
+        return blob;
+    }
+    size_t cap = grown_cap(blob->cap, len);
+    if (blob->block != NULL) return grow_block(blob, cap);
+    struct blob *grown = mem_try_realloc(blob, sizeof(*blob) + cap);
+    if (grown == NULL) return NULL;
+    grown->cap = cap;
+    grown->data = (uint8_t *)(grown + 1);
+    return grown;
 }
 
 struct blob *blob_make_room(struct blob *blob, size_t len) {
@@ -163,12 +219,9 @@ struct blob *blob_make_room(struct blob *blob, size_t len) {
         return copy;
     }
     if (len <= blob->cap) return blob;
-    size_t cap = grown_cap(blob->cap, len);
-    if (blob->block != NULL) return grow_block(blob, cap);
-    struct blob *grown = mem_try_realloc(blob, sizeof(*blob) + cap);
-    if (grown == NULL) return NULL;
-    grown->cap = cap;
-    grown->data = (uint8_t *)(grown + 1);
+    untrim(blob);
+    struct blob *grown = grow(blob, len);
+    trim(grown != NULL ? grown : blob);
     return grown;
 }
 

@@ -2,7 +2,7 @@
  * may use it.
  *
  * Only the owner of the single reference may change the bytes (blob_is_shared is false). Any thread
- * may retain and release.
+ * may retain and release. The pages beyond a blob's capacity are trimmed (base/mem_trim.h).
  */
 #pragma once
 
@@ -39,8 +39,9 @@ MUST_USE struct blob *blob_create_take(void *block, size_t len);
  * arrived. It is charged to the clients' account. */
 struct blob_offer {
     void *block; /* NULL: the offer is withdrawn. */
+    size_t len;  /* Of its content. */
     /* NULL, or the blob that owns the block now. The old owner has borrowed it, and may read the
-     * whole block until blob_give_back. */
+     * whole content until blob_give_back. */
     struct blob *adopter;
     size_t dropped_bytes; /* Given back to the kernel. The owner ends their ledger_discount. */
     bool
@@ -58,8 +59,11 @@ MUST_USE struct blob *blob_adopt(struct blob_offer *offer, struct bytes bytes);
  * copy. `offer` may be NULL. The result can be offered again, as an `adopter`. */
 MUST_USE struct blob *blob_borrow_bytes(struct blob_offer *offer, struct bytes bytes);
 
-/* Bytes that the allocator holds for it. */
+/* Bytes that it counts for in the ledger. */
 size_t blob_memory_used(const struct blob *blob);
+
+/* Whether a string of `len` bytes fits into the blob, and would not waste much of it. */
+bool blob_suits(const struct blob *blob, size_t len);
 
 /* Adds a reference to the same blob. */
 struct blob *blob_retain(struct blob *blob);

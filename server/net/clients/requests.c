@@ -267,8 +267,8 @@ size_t client_run_requests(struct client *client, struct bytes input) {
         }
     }
     // The writes of one event-loop iteration can fill the process on their way to the append-only file.
-    if (UNLIKELY(session->write_position > worker->flushed_position + ROOM_LARGE_BYTES) &&
-        pressure_is_limited()) {
+    // A short buffer for them is also reused, and stays in the processor's cache.
+    if (UNLIKELY(session->write_position > worker->flushed_position + ROOM_LARGE_BYTES)) {
         worker->flushed_position = session->write_position;
         network_prepare_replies(worker->network);
     }
@@ -311,7 +311,7 @@ static void remove_input(struct client *client, size_t used) {
 void client_run_buffered(struct client *client) {
     if (client->in.len == 0 || client->in.len < client->in_need || !client_may_run(client)) return;
     struct bytes input = buffer_view(&client->in);
-    struct blob_offer offer = {.block = client->in.data};
+    struct blob_offer offer = {.block = client->in.data, .len = input.len};
     client->session.input = &offer;
     size_t used = client_run_requests(client, input);
     client->session.input = NULL;

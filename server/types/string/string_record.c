@@ -187,7 +187,7 @@ struct record *string_record_set_i64(struct record *record, int64_t value) {
 static bool overwrite_blob(const struct record *record, struct bytes value) {
     if (record_encoding(record) != STRING_BLOB) return false;
     struct blob *blob = record_pointer(record);
-    if (blob_is_shared(blob) || value.len > blob->cap || value.len < blob->cap / 2) return false;
+    if (blob_is_shared(blob) || !blob_suits(blob, value.len)) return false;
     cow_before_end(&blob->readers);
     mem_copy_last_use(blob->data, value);
     blob->len = value.len;

@@ -4,6 +4,7 @@
 
 #include "server/base/mem.h"
 #include "server/base/number.h"
+#include "server/base/pressure/pressure.h"
 #include "server/dispatch/execution/command_room.h"
 #include "server/types/string/string_internal.h"
 
@@ -15,13 +16,23 @@ static void give_back_blob(void *blob) {
     blob_give_back(blob);
 }
 
+/* The output of a long pipeline would take fresh pages, and be copied whenever its buffer grows. So
+ * it borrows shorter strings too, but only so many: unlike a copy, a loan asks for no memory. */
+static bool is_worth_lending(const struct reply_writer *reply, size_t len) {
+    enum { SHORTEST_BYTES = 4000, LONG_OUTPUT_BYTES = 48 << 10, LENT_MAX_BYTES = 16 << 20 };
+    if (len >= LOAN_MIN_BYTES) return true;
+    return len >= SHORTEST_BYTES && reply->out->len >= LONG_OUTPUT_BYTES && reply->loans != NULL &&
+           !pressure_is_on() &&
+           reply->loans->unsent_bytes < pressure_cap(SHARE_PIPELINE, LENT_MAX_BYTES);
+}
+
 static NOINLINE void reply_converted(struct reply_writer *reply, const struct record *record) {
     if (record_encoding(record) == STRING_INT) {
         reply_bulk_integer(reply, record_integer(record));
         return;
     }
     struct bytes value = string_view(record, NULL);
-    if (LIKELY(value.len < LOAN_MIN_BYTES) || string_is_compressed(record)) {
+    if (LIKELY(!is_worth_lending(reply, value.len)) || string_is_compressed(record)) {
         reply_bulk(reply, value);
     } else {
         reply_bulk_take(reply, value, give_back_blob, blob_borrow(record_pointer(record)));

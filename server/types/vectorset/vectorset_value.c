@@ -251,7 +251,7 @@ void vectorset_remove(struct vectorset *set, uint32_t node) {
 
 static size_t member_bytes(const struct record *member) {
     const struct blob *blob = blob_of(member);
-    return record_memory_used(member) + (blob == NULL ? 0 : mem_usable_size(blob));
+    return record_memory_used(member) + (blob == NULL ? 0 : blob_memory_used(blob));
 }
 
 size_t vectorset_memory_used(const struct vectorset *set, size_t samples) {
