@@ -52,6 +52,14 @@ struct accept_socket {
     uint64_t keepalive_s; /* What its connections inherit. */
 };
 
+/* How fast connections come and go (clients/placement.c). Changed under accept_lock. */
+struct churn {
+    uint32_t arrivals;
+    uint64_t since_ms;     /* When `arrivals` was 0, */
+    uint64_t client_count; /* and the number of clients then. */
+    _Atomic uint64_t until_ms;
+};
+
 struct worker;
 
 /* An accepted connection on its way to its worker. */
@@ -186,6 +194,8 @@ struct client {
     bool has_piece;            /* The output begins within a long reply. */
     size_t long_reply_bytes;   /* The length of that reply so far. */
     struct client *next_gated;
+    /* Its longest request above READ_BUFFER, since it last sent many bytes of shorter ones. */
+    uint16_t long_request_kb;
     uint8_t short_reads; /* In a row, up to RING_AFTER_READS. */
     bool is_pending;     /* It is in the worker's list of clients with output. */
     bool has_priority;   /* Counted in the network's priority_count. */
@@ -270,6 +280,8 @@ struct worker {
         flushed_position; /* In the append-only file, at the last write ahead of the replies. */
     struct buffer spares[SPARE_BUFFERS];
     uint32_t spare_count;
+    uint32_t client_count; /* In `clients`. */
+    uint64_t read_bytes;   /* From all clients, in this event-loop iteration. */
     struct loop_timer *cron;
     uint64_t seen_changes; /* Its count of changes after the last iteration. */
     struct worker_stats stats;
@@ -296,6 +308,7 @@ struct network {
     struct accept_socket *listeners;
     /* Held from accept to the id, so that connections are admitted in their order. */
     pthread_mutex_t accept_lock;
+    struct churn churn;
     struct descriptor_budget descriptors; /* Changed with everything parked. */
     _Atomic uint64_t last_id;
     _Atomic uint64_t client_count;

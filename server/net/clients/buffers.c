@@ -1,4 +1,5 @@
 /* A client has buffers only while they contain something. Then they return to its worker's pool. */
+#include "server/base/mem_arenas.h"
 #include "server/net/clients/client_internal.h"
 
 static void take_spare(struct worker *worker, struct buffer *buffer) {
@@ -51,9 +52,26 @@ void client_return_output_buffer(struct client *client) {
     worker_return_buffer(client->worker, &client->out);
 }
 
+/* The buffer of a long request may become a value. A worker mostly replaces or evicts the values of
+ * other workers, and would find none of their pages in its own arena. */
+void client_grow_input(struct client *client, size_t cap) {
+    enum { COMMON_MAX_BYTES = 16 << 20 };
+    struct buffer *in = &client->in;
+    if (client->in_need <= READ_BUFFER || client->in_need > COMMON_MAX_BYTES)
+        return buffer_set_cap(in, cap);
+    enum ledger_account previous = ledger_enter(LEDGER_CLIENTS);
+    in->data = mem_realloc_in_common_arena(in->data, cap);
+    in->cap = cap;
+    ledger_leave(previous);
+}
+
 /* Keeps input that was read and not run. */
 void client_keep_input(struct client *client, struct bytes input) {
-    // A client that waits would keep a large buffer for a few bytes.
-    if (client_may_run(client)) take_spare(client->worker, &client->in);
+    if (client->in.cap == 0 && input.len > 0 && client->in_need > READ_BUFFER &&
+        client->long_request_kb > 0) {
+        buffer_set_cap(&client->in, input.len); // A spare would be copied whole when it grows.
+    } else if (client_may_run(client)) {
+        take_spare(client->worker, &client->in); // A waiting client would keep it for a few bytes.
+    }
     buffer_append_bytes(&client->in, input);
 }

@@ -14,6 +14,8 @@ enum { UNAUTHENTICATED_OUTPUT_MAX = 16384 };
 /* A long request gets a buffer of its size, with so much room for short arguments behind the announced
  * ones. */
 enum { LAST_ARGUMENTS_ROOM = 256 };
+/* The first read of a client that sends long requests. */
+enum { REQUEST_HEAD_BYTES = 4096 };
 
 #define NO_BUFFER ((struct buffer){.account = LEDGER_CLIENTS})
 
@@ -81,6 +83,7 @@ void worker_return_buffer(struct worker *worker, struct buffer *buffer);
 void worker_free_spares(struct worker *worker);
 void client_take_output_buffer(struct client *client);
 void client_return_output_buffer(struct client *client);
+void client_grow_input(struct client *client, size_t cap);
 void client_keep_input(struct client *client, struct bytes input);
 /* Sets the client's part of GAUGE_RESULT_BYTES; see client_keep_results. */
 void client_count_results(struct client *client, uint64_t bytes);
@@ -293,6 +296,9 @@ void client_run_busy(struct client *client, struct dispatch_worker *stand_in,
 
 /* -- input.c -- */
 
+/* The most that it has really sent of one request: of the arriving one, or of a recent one. */
+size_t client_proven_bytes(const struct client *client);
+
 /* False: nothing can be read into the client's own buffer now. */
 bool client_ask_for_input_room(struct client *client);
 bool client_receive(struct client *client);
@@ -311,6 +317,14 @@ void room_on_timer(void *worker);
 struct client *client_create(struct worker *worker, uint64_t id);
 /* Takes over a connected socket. */
 struct client *client_create_take(struct worker *worker, const struct newcomer *newcomer);
+
+/* -- placement.c -- */
+
+/* The calling thread's worker, if that is one of those that accept; otherwise NULL. */
+struct worker *placement_acceptor(struct network *network);
+/* A new id above `base`. `acceptor` may keep the connection; it can be NULL. accept_lock is held. */
+uint64_t placement_next_id(struct network *network, uint64_t base, const struct worker *acceptor);
+bool placement_has_churn(const struct network *network);
 
 /* -- listeners.c -- */
 

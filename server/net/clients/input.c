@@ -4,12 +4,13 @@
 #include <string.h>
 
 #include "server/base/clock.h"
+#include "server/base/minmax.h"
 #include "server/net/clients/client_internal.h"
 
 enum {
     /* Additional room when the size of an incomplete command is known. */
     READ_AHEAD = 16384,
-    /* A request longer than READ_BUFFER gets a buffer of its size when twice what has arrived, and so
+    /* A request longer than READ_BUFFER gets a buffer of its size when twice client_proven_bytes, and so
      * much more, would complete it. */
     TRUSTED_BYTES = 1 << 20,
     /* A client uses the ring after so many short reads in a row. Long input is read straight to its
@@ -31,6 +32,11 @@ static void note_read(struct client *client, size_t len) {
     worker->stats.reads++;
     worker->stats.ring_reads += transport_uses_ring(&client->transport);
     worker->stats.input_bytes += len;
+    worker->read_bytes += len;
+}
+
+size_t client_proven_bytes(const struct client *client) {
+    return max_u64(client->in.len, (size_t)client->long_request_kb << 10);
 }
 
 /* Makes room in the client's own buffer, and returns how much to read into it. The announced size
@@ -43,10 +49,10 @@ static size_t make_input_room(struct client *client) {
     // A request of many arguments announces its size bit by bit: that is left to the usual growth.
     size_t fitting = client->in_need + LAST_ARGUMENTS_ROOM;
     if (client->in_need > READ_BUFFER && missing > 0) {
-        bool is_credible =
-            missing <= 2 * in->len + TRUSTED_BYTES && client->in_need <= client_input_limit(client);
+        bool is_credible = missing <= 2 * client_proven_bytes(client) + TRUSTED_BYTES &&
+                           client->in_need <= client_input_limit(client);
         if (in->cap < client->in_need && is_credible && missing >= in->len / 8)
-            buffer_set_cap(in, fitting);
+            client_grow_input(client, fitting);
         if (in->cap >= client->in_need && in->cap <= fitting) return in->cap - in->len;
     }
     // Each growth copies the input, so the room that is there is used first.
@@ -110,6 +116,9 @@ bool client_ask_for_input_room(struct client *client) {
 static void read_into_own(struct client *client) {
     if (!client_ask_for_input_room(client)) return;
     if (!client_receive(client)) return;
+    if (client->in_need > READ_BUFFER && client->in.len >= client->in_need)
+        client->long_request_kb =
+            (uint16_t)min_u64(max_u64(client->in_need >> 10, client->long_request_kb), UINT16_MAX);
     if (UNLIKELY(client->wait == WAIT_OUTPUT) && !client_must_read_first(client, client->in.len))
         client->wait = WAIT_NONE;
     loop_run_posted(client->worker->loop);
@@ -126,8 +135,10 @@ static void read_and_run(struct client *client) {
         read_into_own(client);
         return;
     }
-    ssize_t got =
-        transport_read(&client->transport, worker->read_buffer + kept, READ_BUFFER - kept);
+    // What is read of a long request has to be copied, so little more than its size is read here.
+    size_t room =
+        client->long_request_kb > 0 && kept == 0 ? REQUEST_HEAD_BYTES : READ_BUFFER - kept;
+    ssize_t got = transport_read(&client->transport, worker->read_buffer + kept, room);
     if (got < 0 && (errno == EAGAIN || errno == EINTR)) return;
     if (got <= 0) {
         disconnect_end_input(client, got < 0);
@@ -151,6 +162,12 @@ static void read_and_run(struct client *client) {
     }
     size_t used = client_run_requests(client, input);
     if (!client->is_dying && used < input.len) client_keep_input(client, bytes_from(input, used));
+    if (LIKELY((size_t)got < room)) return;
+    if (client->in_need <= READ_BUFFER) {
+        client->long_request_kb = 0;
+    } else if (client->long_request_kb > 0 && client_may_run(client)) {
+        read_into_own(client);
+    }
 }
 
 static bool wants_ring(const struct client *client) {

@@ -137,7 +137,10 @@ static bool admit_connection(struct accept_socket *listener, const struct sockad
     if (refusal == NULL) atomic_fetch_add(&network->client_count, 1);
     client_count_connection(kind_of(listener), 1);
     if (newcomer->has_priority) atomic_fetch_add(&network->priority_count, 1);
-    newcomer->id = ++network->last_id + (newcomer->is_forwarding ? network->forwarding_id_base : 0);
+    // A connection with TLS comes back from the thread of handshakes, which wakes its worker anyway.
+    newcomer->id =
+        placement_next_id(network, newcomer->is_forwarding ? network->forwarding_id_base : 0,
+                          listener->is_encrypted ? NULL : placement_acceptor(network));
     return true;
 }
 
@@ -225,8 +228,18 @@ bool network_accept(struct accept_socket *listener,
     return false;
 }
 
-static bool accept_clients(void *listener) {
-    return network_accept(listener, NULL, NULL);
+/* Each connection wakes all acceptors. Under churn, those after the first only look now and then,
+ * unless they find a backlog. */
+static bool accept_clients(void *arg) {
+    enum { REST_MS = 5, BACKLOG = 4 };
+    struct accept_socket *listener = arg;
+    struct worker *worker = placement_acceptor(listener->network);
+    uint32_t before = worker->client_count;
+    if (!network_accept(listener, NULL, NULL)) return false;
+    if (worker->index > 0 && worker->client_count < before + BACKLOG && !listener->is_encrypted &&
+        placement_has_churn(listener->network))
+        acceptor_rest(&listener->acceptors[worker->index], loop_ev(worker->loop), REST_MS);
+    return true;
 }
 
 /* -- sockets -- */

@@ -23,6 +23,7 @@ bool network_has_client(struct network *network, uint64_t id) {
 
 void client_enlist(struct client *client) {
     struct worker *worker = client->worker;
+    worker->client_count++;
     client->next = worker->clients;
     client->link = &worker->clients;
     if (client->next != NULL) client->next->link = &client->next;
@@ -35,6 +36,7 @@ void client_enlist(struct client *client) {
 }
 
 void client_leave_list(struct client *client) {
+    client->worker->client_count--;
     *client->link = client->next;
     if (client->next != NULL) client->next->link = client->link;
 }

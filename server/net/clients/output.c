@@ -7,7 +7,7 @@
 
 enum {
     PIECES_A_WRITE = 64,
-    FEED_WRITE_MAX = 1 << 18, /* Bytes sent to one replica in an iteration. */
+    FEED_WRITE_MAX = 1 << 18, /* Bytes by which a replica catches up in an iteration. */
     SHORT_WRITE_MAX = 8192,   /* For `timeout`, a client has received such a write at once. */
 };
 
@@ -114,7 +114,9 @@ static enum flush_result flush_replies(struct client *client) {
 }
 
 static enum flush_result flush_feed(struct client *client) {
-    size_t budget = FEED_WRITE_MAX;
+    // With a fixed budget, a replica would fall ever further behind a crowd that writes long values.
+    const struct worker *worker = client->worker;
+    size_t budget = FEED_WRITE_MAX + worker->read_bytes * worker->network->host.worker_count;
     while (client->feed != NULL) {
         struct bytes bytes = client->feed->peek(client->feed_state);
         if (bytes.len == 0) return FLUSHED;
@@ -229,6 +231,7 @@ void client_flush_pending(struct worker *worker) {
     if (UNLIKELY(atomic_load_explicit(&network->acks->is_on, memory_order_relaxed)))
         held_ask_ahead(worker);
     flush_each(worker);
+    worker->read_bytes = 0;
     if (LIKELY(worker->gated == NULL)) return;
     if (worker->needs_offset > 0) held_ask(worker);
     // The thread that moves a gate checks this word afterwards; this thread checks the number of

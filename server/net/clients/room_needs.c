@@ -95,7 +95,7 @@ static struct pressure_claim claim_of_long_request(struct client *client, size_t
         claim.copy_bytes = limits->max.whole_bytes;
     if (consume_copies_each(row) && value == 0)
         claim.copy_bytes += sub_or_zero(client->in_need, client->in.len);
-    // As data, the buffer will count with its whole size class.
+    // Until it is trimmed, the buffer counts with its whole size class.
     if ((row->flags & (COMMAND_ADOPTS_VALUE | COMMAND_WRITE)) ==
         (COMMAND_ADOPTS_VALUE | COMMAND_WRITE))
         claim.copy_bytes += sub_or_zero(mem_good_size(whole), max_u64(whole, cap));
@@ -142,8 +142,11 @@ enum pressure_verdict room_for_input(struct client *client) {
     if (is_one_request && client->in_need > READ_BUFFER) {
         // Each step may copy the input, so a request that is small for the bound takes few of them.
         bool is_small = client->in_need <= pressure_share(SHARE_HEAVY_CLIENT);
-        cap = next_cap(client,
-                       is_small ? 3 * in->len + 4 * (size_t)INPUT_STEP : in->len + INPUT_STEP);
+        bool may_skip_steps =
+            is_small && client->in_need > 4 * (size_t)INPUT_STEP && room_is_ample(client->in_need);
+        size_t proven = may_skip_steps ? client_proven_bytes(client) : in->len;
+        cap =
+            next_cap(client, is_small ? 3 * proven + 4 * (size_t)INPUT_STEP : in->len + INPUT_STEP);
         claim = claim_of_long_request(client, cap);
     }
     claim.is_last = is_one_request && is_at_last_value(client);
@@ -169,7 +172,7 @@ enum pressure_verdict room_for_input(struct client *client) {
             room_enqueue(client); // For its command.
         if (verdict != PRESSURE_GO) return verdict;
     }
-    buffer_set_cap(in, cap);
+    client_grow_input(client, cap);
     make_resident(in);
     room_count_overdraft(client);
     return PRESSURE_GO;

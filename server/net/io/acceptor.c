@@ -12,9 +12,12 @@ enum { RETRY_MS = 100, WARN_EVERY_MS = 10000 };
 static void on_readable(struct ev_loop *ev, ev_io *watcher, int events) {
     (void)events;
     struct acceptor *acceptor = watcher->data;
-    if (acceptor->accept(acceptor->arg)) return;
-    ev_io_stop(ev, watcher);
-    ev_timer_set(&acceptor->retry, RETRY_MS / 1000.0, 0);
+    if (!acceptor->accept(acceptor->arg)) acceptor_rest(acceptor, ev, RETRY_MS);
+}
+
+void acceptor_rest(struct acceptor *acceptor, struct ev_loop *ev, uint32_t rest_ms) {
+    ev_io_stop(ev, &acceptor->watcher);
+    ev_timer_set(&acceptor->retry, rest_ms / 1000.0, 0);
     ev_timer_start(ev, &acceptor->retry);
 }
 

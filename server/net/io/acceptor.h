@@ -22,6 +22,8 @@ struct acceptor {
 void acceptor_start(struct acceptor *acceptor, struct ev_loop *ev, int fd,
                     bool (*accept)(void *arg), void *arg);
 void acceptor_stop(struct acceptor *acceptor, struct ev_loop *ev);
+/* Stops watching for so long. On the loop's thread. */
+void acceptor_rest(struct acceptor *acceptor, struct ev_loop *ev, uint32_t rest_ms);
 
 /* Whether this errno of accept means that a resource is exhausted. */
 bool acceptor_is_shortage(int error);

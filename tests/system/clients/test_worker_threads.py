@@ -1,4 +1,5 @@
 """The default number of worker threads, and that idle threads use no processor time."""
+import contextlib
 import os
 import pathlib
 import re
@@ -60,3 +61,15 @@ def test_eight_that_rest(lab):
         return len(before) == 7 and wakeups(node) == before
     wait_for(rest, 'the start is over, and no worker wakes up')
     assert node.rss_bytes() <= 12 << 20
+
+
+def test_lasting_connections_are_spread_while_others_come_and_go(lab):
+    node = lab.node(workers=4)
+    ids, counts = [], [0] * 4
+    with contextlib.ExitStack() as stack:
+        for _ in range(80):
+            ids += [node.call('CLIENT', 'ID') for _ in range(8)]
+            ids.append(stack.enter_context(node.connect()).call('CLIENT', 'ID'))
+            counts[ids[-1] % 4] += 1
+    assert ids == sorted(set(ids))
+    assert max(counts) <= 40 and min(counts) >= 5, counts
