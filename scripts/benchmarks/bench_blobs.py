@@ -19,7 +19,7 @@ from bench_turns import Figures, Steps, alternate, turn_count  # noqa: E402
 from cgroup import Cgroup  # noqa: E402
 
 KB, MB = 1000, 1000_000
-SIZES = (8 * KB, 8 << 10, 10 * KB, 16 << 10, 20 * KB, 32 << 10, 50 * KB, 64 << 10, 100 * KB, 256 << 10, MB, 1 << 20, 5 * MB)
+SIZES = (8 * KB, 16 << 10, 20 * KB, 64 << 10, 100 * KB, 1 << 20, 5 * MB)
 CONTAINER_BYTES = 1 << 30  # In half of that, the kernel may kill a peer's full cache of large values.
 CACHE_LINES = (f'maxmemory {CONTAINER_BYTES * 3 // 4}', 'maxmemory-policy allkeys-lru')
 RESIDENT, P99 = 'resident bytes a byte of values', 'p99 ms'
@@ -72,21 +72,18 @@ def resident(run: Run) -> Steps:
         with Server(run.product, run.port, os.sched_getaffinity(0)) as server:
             value_bytes(server)  # The first script takes memory.
             idle = settled_bytes(server)
-            for title, passes in (RESIDENT, 1), (f'{RESIDENT}, overwritten twice', 2):
-                for _ in range(passes):
-                    server.fill(writes(numbers, 2 * total // (least + most), least, most))
+            for title in RESIDENT, f'{RESIDENT}, overwritten':
+                server.fill(writes(numbers, 2 * total // (least + most), least, most))
                 run.note(row, title, (settled_bytes(server) - idle) / value_bytes(server))
 
 
 def capacity(run: Run) -> Steps:
     server = start_on_all_cpus(run, *CACHE_LINES, is_in_container=True)
     row = 'a full cache of 20 to 500 KB'
-    numbers = random.Random(run.bench.seed)
-    for _ in range(run.bench.repeats):
-        yield
-        server.fill(writes(numbers, 5000, 20 * KB, 500 * KB))
-        run.note(row, 'MB of values in maxmemory', value_bytes(server) / MB)
-        run.note(row, f'{RESIDENT}, after evictions', settled_bytes(server) / value_bytes(server))
+    yield
+    server.fill(writes(random.Random(run.bench.seed), 6000, 20 * KB, 500 * KB))
+    run.note(row, 'MB of values in maxmemory', value_bytes(server) / MB)
+    run.note(row, f'{RESIDENT}, after evictions', settled_bytes(server) / value_bytes(server))
 
 
 def full_cache(run: Run) -> Steps:
