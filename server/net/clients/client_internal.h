@@ -25,6 +25,12 @@ static inline bool client_may_run(const struct client *client) {
            LIKELY(client->session.long_reply == NULL);
 }
 
+/* The most that it has really sent of one request: of the arriving one, or of a recent one. */
+static inline size_t client_proven_bytes(const struct client *client) {
+    size_t recent = (size_t)client->long_request_kb << 10;
+    return client->in.len > recent ? client->in.len : recent;
+}
+
 static inline const struct output_limit *client_output_limit(const struct client *client) {
     bool is_subscriber = session_is_subscriber(&client->session);
     return &client->worker->network->options->output_limits[is_subscriber ? 2 : 0];
@@ -295,9 +301,6 @@ void client_run_busy(struct client *client, struct dispatch_worker *stand_in,
                      struct request *request);
 
 /* -- input.c -- */
-
-/* The most that it has really sent of one request: of the arriving one, or of a recent one. */
-size_t client_proven_bytes(const struct client *client);
 
 /* False: nothing can be read into the client's own buffer now. */
 bool client_ask_for_input_room(struct client *client);

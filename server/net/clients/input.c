@@ -35,10 +35,6 @@ static void note_read(struct client *client, size_t len) {
     worker->read_bytes += len;
 }
 
-size_t client_proven_bytes(const struct client *client) {
-    return max_u64(client->in.len, (size_t)client->long_request_kb << 10);
-}
-
 /* Makes room in the client's own buffer, and returns how much to read into it. The announced size
  * can't be trusted, so the buffer grows only with what arrives. */
 static size_t make_input_room(struct client *client) {
