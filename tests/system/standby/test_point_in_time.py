@@ -1,4 +1,5 @@
 """restore --at and --before, and history."""
+import contextlib
 import os
 import re
 import time
@@ -11,7 +12,7 @@ from archiving import Archive, moment
 from harness import wait_for
 from json_lines import read_lines
 from resp import slot_of
-from standby_pair import call_all, make_cluster, move_slot, picture
+from standby_pair import Line, call_all, make_cluster, move_slot, picture
 
 LIBRARY = "#!lua name=mine\nredis.register_function('answer', function() return %d end)"
 
@@ -150,3 +151,29 @@ def test_a_refusal_says_what_to_do_and_changes_nothing(lab):
         assert path.name in archive.restore(target, '--at', good, status=1)
         path.write_bytes(intact)
     assert target.call('DBSIZE') == 0
+
+
+class FlushingLine(Line):
+    """Turns PUBLISH FLUSHSLOT into the command that a node writes only when it is out of memory."""
+
+    @staticmethod
+    def write(target, pieces):
+        Line.write(types.SimpleNamespace(sendall=lambda data: target.sendall(data.replace(b'PUBLISH', b'CLUSTER')),
+                                         shutdown=target.shutdown), pieces)
+
+
+def test_a_flushed_slot_and_expiry_times_that_have_passed_are_replayed(lab, clock):
+    source, target = lab.node(), lab.node()
+    source.call('MSET', '{a}old', 1, 'b', 2)
+    source.call('HSET', 'hash', 'field', 1)
+    line = FlushingLine(lab, source.port, 0)
+    with clock.stopped():
+        source.call('PEXPIRE', 'b', 5)
+        source.call('HPEXPIRE', 'hash', 5, 'FIELDS', 1, 'field')
+        source.call('CONFIG', 'SET', 'import-mode', 'yes')  # They stay for the snapshot.
+    with contextlib.closing(line), Archive(lab, line) as archive, source.connect() as connection:
+        connection.call_all([['CLIENT', 'IMPORT-SOURCE', 'ON'], ['PERSIST', 'b'], ['HPERSIST', 'hash', 'FIELDS', 1, 'field']])
+        source.call('PUBLISH', 'FLUSHSLOT', slot_of('a'))
+        source.call('SET', '{a}new', 1)
+        at = moment()
+    assert {key for _, key in restored(archive, [target], '--at', at)} == {b'{a}new', b'b', b'hash'}

@@ -449,7 +449,7 @@ static void move_to_cut(const struct timeline *timeline, struct shard *shards, s
     for (size_t left = timeline->span_count; span != NULL && left-- > 0; span = span->previous)
         for (size_t i = 0; i < count; i++) {
             if (shards[i].span != span) continue;
-            // After a failover a shard may have two cuts, and the first one counts.
+            // Of two cuts of one shard, the first counts.
             if (shards[i].cut == NEVER)
                 shards[i] = (struct shard){goal, shards[i].time_ms, cut.offset};
             return;

@@ -65,26 +65,47 @@ void events_add_flush(struct events *events, const struct write_reader *write) {
     flush.db = flush.is_all ? 0 : write->db;
     bytes_to_text(write->user, flush.user, sizeof(flush.user));
     bytes_to_text(write->address, flush.address, sizeof(flush.address));
+    // A transaction can't be cut between two flushes, so a repeated one is no event of its own.
+    const struct flush *known = (const void *)events->flushes.data;
+    for (size_t i = events->flushes.len / sizeof(flush);
+         i-- > 0 && event_id_equal(known[i].id, flush.id);)
+        if (known[i].is_all == flush.is_all && known[i].db == flush.db) return;
     buffer_append(&events->flushes, &flush, sizeof(flush));
 }
 
-static bool has_shard_of(const struct flush *flushes, size_t first, size_t index) {
+/* How many earlier parts of a flush are on the shard of the part `index`. */
+static size_t count_repeats(const struct flush *flushes, size_t first, size_t index) {
+    size_t count = 0;
     for (size_t i = first; i < index; i++)
-        if (flushes[i].first == first &&
-            flushes[i].id.position.history == flushes[index].id.position.history)
+        count += flushes[i].first == first &&
+                 flushes[i].id.position.history == flushes[index].id.position.history;
+    return count;
+}
+
+/* The forwarding port flushes each shard twice. Only there can one connection reach several shards. */
+static bool can_join(const struct flush *flushes, size_t count, size_t first, size_t index) {
+    const struct flush *part = &flushes[index];
+    size_t repeats = count_repeats(flushes, first, index);
+    if (repeats != 1 || part->address[0] == '\0' ||
+        strcmp(part->address, flushes[first].address) != 0)
+        return repeats == 0;
+    for (size_t i = first;
+         i < count && flushes[i].id.time_ms <= part->id.time_ms + TIMELINE_SKEW_MAX_MS; i++)
+        if (flushes[i].id.position.history != part->id.position.history &&
+            strcmp(flushes[i].address, part->address) == 0)
             return true;
     return false;
 }
 
-/* A part belongs to the last flush of the same user and database, unless that has reached its shard. */
-static size_t find_first_part(const struct flush *flushes, size_t index) {
+/* A part belongs to the last flush of the same user and database, unless that is done with its shard. */
+static size_t find_first_part(const struct flush *flushes, size_t count, size_t index) {
     const struct flush *part = &flushes[index];
     for (size_t i = index; i-- > 0;) {
         const struct flush *other = &flushes[i];
         if (other->id.time_ms + TIMELINE_SKEW_MAX_MS < part->id.time_ms) break;
         if (other->is_all == part->is_all && other->db == part->db &&
             strcmp(other->user, part->user) == 0)
-            return has_shard_of(flushes, other->first, index) ? index : other->first;
+            return can_join(flushes, count, other->first, index) ? other->first : index;
     }
     return index;
 }
@@ -92,8 +113,8 @@ static size_t find_first_part(const struct flush *flushes, size_t index) {
 static void join_flushes(struct flush *flushes, size_t count) {
     qsort(flushes, count, sizeof(*flushes), compare_ids);
     for (size_t i = 0; i < count; i++) {
-        flushes[i].first = find_first_part(flushes, i);
-        flushes[flushes[i].first].shard_count++;
+        flushes[i].first = find_first_part(flushes, count, i);
+        flushes[flushes[i].first].shard_count += count_repeats(flushes, flushes[i].first, i) == 0;
     }
 }
 

@@ -42,7 +42,7 @@ static const struct deletions *find_bursts(size_t count) {
 }
 
 Test(events, a_flush_of_several_shards_is_one_event) {
-    read_flushes(1, "ping 10\nMULTI\nSET k v\nFLUSHALL\nEXEC\nping 30\nFLUSHALL\n");
+    read_flushes(1, "ping 10\nMULTI\nSET k v\nFLUSHALL\nFLUSHALL\nEXEC\nping 30\nFLUSHALL\n");
     read_flushes(2, "ping 15\nSELECT 3\nFLUSHDB\nping 20\nflushall\nping 90000\nFLUSHALL\n");
     events_finish(&events, 0);
     const struct flush *flushes = (const void *)events.flushes.data;
@@ -52,6 +52,17 @@ Test(events, a_flush_of_several_shards_is_one_event) {
         cr_assert_eq(flushes[i].shard_count, shard_counts[i]);
     cr_assert_eq(flushes[0].id.position.offset, strlen("*2\r\n$4\r\nping\r\n$2\r\n10\r\n"));
     cr_assert_eq(flushes[1].db, 3);
+}
+
+Test(events, both_rounds_of_a_forwarded_flush_are_one_event) {
+    for (uint64_t history = 1; history <= 2; history++)
+        read_flushes(history,
+                     "REPLCONF GETACK * FLUSHER app FROM host:1\n"
+                     "ping 10\nFLUSHALL\nFLUSHALL\nping 20\nFLUSHALL\nping 21\nFLUSHALL\n");
+    events_finish(&events, 0);
+    const struct flush *flushes = (const void *)events.flushes.data;
+    for (size_t i = 0; i < 8; i++)
+        cr_assert_eq(flushes[i].shard_count, i % 4 == 0 ? 2 : 0);
 }
 
 Test(events, a_burst_begins_with_its_first_deletion_on_any_shard) {
