@@ -1,4 +1,6 @@
 /* The archiver's main thread. */
+#include "tools/cluster/archive/archiver.h"
+
 #include <errno.h>
 #include <signal.h>
 #include <sys/stat.h>
