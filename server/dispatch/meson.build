@@ -8,7 +8,7 @@ dispatch_lib = static_library(
   'execution/busy.c', 'execution/clock.c', 'execution/commit.c', 'execution/execute.c', 'execution/forward.c', 'execution/guard.c',
   'execution/consume.c', 'execution/continuation.c', 'execution/foreign_effect.c', 'execution/held_messages.c', 'execution/linked_keys.c',
   'execution/invoke.c', 'execution/keys.c', 'execution/resolve.c', 'execution/running.c', 'execution/script_waits.c', 'execution/scripted.c',
-  'execution/command_room.c', 'execution/own_commands.c', 'execution/serial_order.c',
+  'execution/command_room.c', 'execution/own_commands.c', 'execution/serial_order.c', 'execution/held_guard.c',
 
   # What a session holds from one command to the next.
   'session/blocking.c', 'session/kept_bytes.c', 'session/long_reply.c', 'session/monitor.c', 'session/noted_keys.c',

@@ -7,8 +7,6 @@
 
 /* -- slots -- */
 
-_Thread_local struct guard *held_guard;
-
 struct wait {
     struct dispatch_worker *worker;
     struct session *session;
