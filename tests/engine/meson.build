@@ -10,7 +10,7 @@ foreach name : [
   schedule_wraps += '-Wl,--wrap=' + name
 endforeach
 reference_wraps = []
-foreach name : ['running_exchange', 'dispatch_drop_key', 'dispatch_expire_parts']
+foreach name : ['running_exchange', 'dispatch_drop_key', 'dispatch_expire_parts', 'counts_read', 'counts_publish_pending']
   reference_wraps += '-Wl,--wrap=' + name
 endforeach
 

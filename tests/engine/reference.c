@@ -11,11 +11,12 @@
 #include "server/dispatch/execution/between_commands.h"
 #include "server/dispatch/execution/running.h"
 #include "server/dispatch/session/transaction.h"
+#include "server/keyspace/counts.h"
 #include "server/keyspace/key.h"
 #include "tests/engine/schedule.h"
 #include "tests/engine/talk.h"
 
-enum { TRACE_LENGTH = 8192, TRACE_SHOWN = 100, TRACE_LINE = 160 };
+enum { TRACE_LENGTH = 8192, TRACE_SHOWN = 100, TRACE_LINE = 160, DATABASES_MAX = 16 };
 
 struct reference_session {
     struct session session;
@@ -30,6 +31,7 @@ struct reference {
     struct reference_session *sessions; /* By the client's number. */
     uint32_t session_count;
     uint64_t shared_reads;
+    int64_t keys_ahead[DATABASES_MAX]; /* The sum of own_keys_ahead of all threads. */
     uint64_t command_count;
     char trace[TRACE_LENGTH][TRACE_LINE]; /* By the command's number. */
 };
@@ -52,9 +54,13 @@ static bool make_room(void *state, struct dispatch_worker *worker, uint64_t writ
 static _Thread_local uint32_t slots_locked_outside;
 #endif
 
+static _Thread_local struct count_changes counts_outside;
+
 /* The thread works on the reference, whose locks have nothing to do with those that it has. */
 static void enter_reference(int64_t wall_ms) {
     schedule_freeze(wall_ms);
+    counts_outside = counts_pending;
+    counts_pending = (struct count_changes){0};
 #ifdef DUNLIN_DEBUG_ASSERTS
     slots_locked_outside = locked_slots;
     locked_slots = 0;
@@ -65,8 +71,60 @@ static void leave_reference(void) {
 #ifdef DUNLIN_DEBUG_ASSERTS
     locked_slots = slots_locked_outside;
 #endif
+    counts_pending = counts_outside;
     schedule_thaw();
 }
+
+/* -- DBSIZE --
+ *
+ * The reference repeats a command when its handler returns. DBSIZE takes no lock, and sees the command
+ * only when its slots are unlocked. So it must answer the reference's count without such commands. */
+
+static _Thread_local int64_t own_keys_ahead[DATABASES_MAX];
+static _Thread_local int64_t expected_keys;
+
+static int64_t keys_of(unsigned db) {
+    ASSERT(db < DATABASES_MAX);
+    return (int64_t)databases_key_count(reference->engine->databases, db);
+}
+
+/* Called with -1 before the reference repeats a change, and with 1 after it. */
+static void count_keys_ahead(int sign) {
+    if (exclusive_is_mine()) return;
+    DATABASES_EACH (reference->engine->databases, db) {
+        int64_t keys = sign * keys_of(db);
+        own_keys_ahead[db] += keys;
+        reference->keys_ahead[db] += keys;
+    }
+}
+
+// NOLINTBEGIN(bugprone-reserved-identifier,readability-identifier-naming): the linker sets these names.
+void __real_counts_publish_pending(void);
+void __wrap_counts_publish_pending(void);
+
+void __wrap_counts_publish_pending(void) {
+    for (unsigned db = 0; reference != NULL && schedule_is_on() && db < DATABASES_MAX; db++) {
+        reference->keys_ahead[db] -= own_keys_ahead[db];
+        own_keys_ahead[db] = 0;
+    }
+    __real_counts_publish_pending();
+}
+
+struct key_counts __real_counts_read(const struct databases *databases, unsigned db);
+struct key_counts __wrap_counts_read(const struct databases *databases, unsigned db);
+
+struct key_counts __wrap_counts_read(const struct databases *databases, unsigned db) {
+    if (reference == NULL || exclusive_is_mine()) return __real_counts_read(databases, db);
+    if (databases == reference->engine->databases)
+        return (struct key_counts){.keys = expected_keys};
+    schedule_freeze(0);
+    expected_keys = keys_of(db) - reference->keys_ahead[db];
+    const struct key_counts counts = __real_counts_read(databases, db);
+    schedule_thaw();
+    return counts;
+}
+
+// NOLINTEND(bugprone-reserved-identifier,readability-identifier-naming)
 
 /* -- life -- */
 
@@ -178,7 +236,9 @@ static void run(uint64_t session_id, int64_t now_ms, const struct bytes *argv, u
     buffer_clear(&own->out);
     struct dispatch_worker *worker = engine_begin_turn(reference->engine, 0);
     rng_seed(dispatch_worker_rng(worker), chance);
+    count_keys_ahead(-1);
     dispatch_run(worker, &own->session, argv, argc);
+    count_keys_ahead(1);
     engine_end_turn(reference->engine, 0);
     note(session_id, now_ms, argv, argc);
     own->has_run = true;
@@ -192,8 +252,10 @@ static void repeat_read(const struct command_context *context) {
     enter_reference(context->now_ms);
     init_session(&own);
     own.session.db = context->session->db;
+    count_keys_ahead(-1);
     dispatch_run(engine_begin_turn(reference->engine, 0), &own.session, context->argv,
                  context->argc);
+    count_keys_ahead(1);
     engine_end_turn(reference->engine, 0);
     deinit_session(reference, &own);
     buffer_deinit(&own.out);
@@ -298,12 +360,14 @@ static struct dispatch_worker *find_same(uint32_t db, const struct key *key,
                                          struct table_entry *out) {
     struct dispatch_worker *worker = engine_begin_turn(reference->engine, 0);
     dispatch_lock_slots(worker, &key->slot, 1);
+    count_keys_ahead(-1);
     *out =
         keyspace_find_entry(databases_keyspace(reference->engine->databases, db, key->slot), key);
     return worker;
 }
 
 static void leave(struct dispatch_worker *worker) {
+    count_keys_ahead(1);
     dispatch_unlock_slots(worker);
     engine_end_turn(reference->engine, 0);
     leave_reference();
