@@ -76,7 +76,7 @@ bool index_next(const struct index *index, uint32_t from, struct index_entry *ou
 /* Visits the documents whose expiry time is at or before `now_ms`, the earliest first, until `visit` returns
  * false. Queries find such documents until the owner removes them. */
 void index_each_stale(const struct index *index, int64_t now_ms,
-                      bool (*visit)(void *arg, struct bytes key), void *arg);
+                      bool (*visit)(void *arg, const struct index_entry *entry), void *arg);
 
 struct index_value {
     enum { INDEX_NO_VALUE, INDEX_NUMBER, INDEX_TEXT } kind;

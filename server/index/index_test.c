@@ -41,6 +41,10 @@ static bool append_text(void *out, struct bytes text) {
     return true;
 }
 
+static bool append_key(void *out, const struct index_entry *entry) {
+    return append_text(out, entry->key);
+}
+
 Test(index, lists_stale_documents_by_their_latest_expiry_times) {
     struct fixture fixture = fixture_open("SCHEMA t TEXT");
     const struct {
@@ -51,7 +55,7 @@ Test(index, lists_stale_documents_by_their_latest_expiry_times) {
         fixture.head.expires_at_ms = puts[i].at_ms;
         fixture_put(&fixture, puts[i].key, "");
     }
-    index_each_stale(fixture.index, 20, append_text, &fixture.answer);
+    index_each_stale(fixture.index, 20, append_key, &fixture.answer);
     cr_assert_str_eq(fixture_answer(&fixture), "[b][a]");
     fixture_close(&fixture);
 }

@@ -30,13 +30,14 @@ bool index_next(const struct index *index, uint32_t from, struct index_entry *ou
 }
 
 void index_each_stale(const struct index *index, int64_t now_ms,
-                      bool (*visit)(void *arg, struct bytes key), void *arg) {
+                      bool (*visit)(void *arg, const struct index_entry *entry), void *arg) {
     struct ordered_cursor cursor;
     ordered_set_seek(&index->expiries, &(struct range_entry){0}, &cursor);
     for (; cursor.item != NULL; ordered_cursor_next(&cursor)) {
         const struct range_entry *entry = (const struct range_entry *)cursor.item;
         if ((int64_t)entry->key > now_ms) return;
-        if (!visit(arg, document_key(documents_row(&index->documents, entry->document)))) return;
+        struct index_entry stale;
+        if (describe(index, entry->document, &stale) && !visit(arg, &stale)) return;
     }
 }
 

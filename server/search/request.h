@@ -43,8 +43,7 @@ struct search_request {
 /* Each function returns false if it has failed, with the reason in the request's `error`. */
 struct search_command {
     const char *name;
-    bool
-        is_about_index; /* And not about its documents, so it does not wait until they are indexed. */
+    bool is_about_index; /* It waits only until the documents are counted, not indexed. */
 
     bool (*parse)(struct search_request *request); /* May be NULL. */
     /* May fail, and be called again with an empty part. So it must leave the plan as it is.

@@ -14,7 +14,11 @@
 #include "server/index/text/tokenizer.h"
 #include "server/structs/geohash.h"
 
-enum { BUCKETS_MIN = 16 };
+enum {
+    BUCKETS_MIN = 16,
+    METERED_TERMS = 8, /* So many are reported at once. */
+    TERM_BYTES = 128,  /* Without its name. */
+};
 
 #define STEM_UNKNOWN UINT32_MAX
 #define STEM_NONE (UINT32_MAX - 1)
@@ -34,6 +38,9 @@ struct analyzer {
     bool has_sort_text; /* Of the last of them. */
     size_t value_bytes;
     uint32_t length;
+    const char *failure; /* Why it can take no more terms, or NULL. */
+    bool (*may_grow)(void *arg, size_t bytes);
+    void *meter;
 
     struct buffer names;   /* The key, and then the names of the terms. */
     struct buffer terms;   /* struct draft_term */
@@ -114,6 +121,15 @@ static struct bytes draft_name(struct analyzer *analyzer, size_t space, struct b
     return name;
 }
 
+static void check_term_count(struct analyzer *analyzer) {
+    if (term_count(analyzer) > ANALYZER_TERMS_MAX) {
+        analyzer->failure = "The document has more than 1048576 different terms";
+    } else if (term_count(analyzer) % METERED_TERMS == 0 && analyzer->may_grow != NULL &&
+               !analyzer->may_grow(analyzer->meter, (size_t)METERED_TERMS * TERM_BYTES)) {
+        analyzer->failure = ANALYZER_NO_MEMORY;
+    }
+}
+
 /* Returns the number of the term with the name that was drafted last. */
 static uint32_t intern(struct analyzer *analyzer, struct bytes name) {
     if (term_count(analyzer) >= analyzer->buckets.len / sizeof(uint32_t) / 2)
@@ -130,12 +146,9 @@ static uint32_t intern(struct analyzer *analyzer, struct bytes name) {
         analyzer->names.len += name.len;
         buffer_append(&analyzer->terms, &draft, sizeof(draft));
         *bucket = term_count(analyzer);
+        check_term_count(analyzer);
     }
     return *bucket - 1;
-}
-
-static bool has_too_many_terms(const struct analyzer *analyzer) {
-    return term_count(analyzer) > ANALYZER_TERMS_MAX;
 }
 
 /* -- Words and tags -- */
@@ -184,7 +197,7 @@ static void add_word(struct analyzer *analyzer, const struct schema_field *field
 static void add_text(struct analyzer *analyzer, size_t position, struct bytes text) {
     const struct schema_field *field = &analyzer->schema->fields[position];
     if (text.len == 0 && (field->flags & FIELD_INDEXEMPTY)) add_word(analyzer, field, text);
-    for (struct bytes word; !has_too_many_terms(analyzer) && tokenizer_next(&text, &word);)
+    for (struct bytes word; analyzer->failure == NULL && tokenizer_next(&text, &word);)
         add_word(analyzer, field, word);
     if (analyzer->contents.len > 0) end_section(analyzer, position, SECTION_WORDS);
 }
@@ -207,7 +220,7 @@ static void add_tag(struct analyzer *analyzer, size_t position, struct bytes tag
 
 static void add_tags(struct analyzer *analyzer, size_t position, struct bytes tags) {
     char separator = analyzer->schema->fields[position].separator;
-    while (separator != 0 && tags.len > 0 && !has_too_many_terms(analyzer)) {
+    while (separator != 0 && tags.len > 0 && analyzer->failure == NULL) {
         const uint8_t *end = memchr(tags.data, separator, tags.len);
         if (end == NULL) break;
         size_t len = (size_t)(end - tags.data);
@@ -276,8 +289,16 @@ void analyzer_begin(struct analyzer *analyzer, const struct schema *schema,
     each_buffer(analyzer, scratch_clear);
     analyzer->schema = schema;
     analyzer->head = *head;
+    analyzer->failure = NULL;
+    analyzer->may_grow = NULL;
     analyzer->field_end = analyzer->value_bytes = analyzer->length = 0;
     buffer_append_bytes(&analyzer->names, head->key);
+}
+
+void analyzer_meter(struct analyzer *analyzer, bool (*may_grow)(void *arg, size_t bytes),
+                    void *arg) {
+    analyzer->may_grow = may_grow;
+    analyzer->meter = arg;
 }
 
 void analyzer_add_null(struct analyzer *analyzer, size_t field) {
@@ -313,8 +334,7 @@ const char *analyzer_add(struct analyzer *analyzer, size_t position, struct byte
     if (field->type == FIELD_GEO) return add_point(analyzer, value);
     if (field->type == FIELD_TEXT) add_text(analyzer, position, value);
     if (field->type == FIELD_TAG) add_tags(analyzer, position, value);
-    return has_too_many_terms(analyzer) ? "The document has more than 1048576 different terms"
-                                        : NULL;
+    return analyzer->failure;
 }
 
 struct index_document *analyzer_finish(struct analyzer *analyzer) {

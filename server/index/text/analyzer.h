@@ -15,6 +15,8 @@
 #define ANALYZER_TERMS_MAX (1u << 20)  /* Different words, stems and tags of one document. */
 #define ANALYZER_BYTES_MAX (64u << 20) /* Of all its indexed values. */
 
+#define ANALYZER_NO_MEMORY "The document does not fit into memory"
+
 struct analyzer;
 struct index_document; /* One block of memory, which borrows nothing. */
 
@@ -32,6 +34,11 @@ void analyzer_destroy(struct analyzer *analyzer); /* NULL is fine. */
 /* Begins a document, and forgets an unfinished one. The schema is borrowed until analyzer_finish. */
 void analyzer_begin(struct analyzer *analyzer, const struct schema *schema,
                     const struct document_head *head);
+
+/* Until the next analyzer_begin, `may_grow` is told what the document's different terms will cost here
+ * and in an index. Once it has returned false, analyzer_add fails. */
+void analyzer_meter(struct analyzer *analyzer, bool (*may_grow)(void *arg, size_t bytes),
+                    void *arg);
 
 /* The next three add a value to the field at a position of the schema. Positions must not descend, and
  * repeat for a field with several values. A field without any call is missing.

@@ -6,13 +6,12 @@
 #include "server/base/ledger.h"
 #include "server/base/mem.h"
 #include "server/base/murmur.h"
-#include "server/base/pressure/pressure.h"
 #include "server/base/rng.h"
 #include "server/dispatch/context.h"
-#include "server/dispatch/execution/command_room.h"
 #include "server/fanout/fanout.h"
 #include "server/index/expression/value_codec.h"
 #include "server/search/catalog/catalog.h"
+#include "server/search/room.h"
 #include "server/structs/arena.h"
 
 enum { ID_NODE_BITS = 20, ID_RANDOM_BITS = 32, UNASKED_BYTES = 256 * 1024 };
@@ -119,7 +118,7 @@ static uint64_t new_id(struct cursors *cursors, const struct node_id *node) {
 static bool is_within_limits(const struct cursors *cursors, const struct cursor_spec *spec,
                              struct buffer *error) {
     // Closing clients frees no cursor, so abandoned ones must leave the clients some of their memory.
-    size_t bytes_max = pressure_cap(SHARE_UNREAD_OUTPUT, CURSORS_BYTES_MAX);
+    size_t bytes_max = search_room_bound(CURSORS_BYTES_MAX);
     if (cursors->held_bytes > bytes_max) {
         buffer_append_format(error, "The cursors of this node would exceed %zu bytes", bytes_max);
         return false;

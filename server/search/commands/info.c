@@ -66,7 +66,7 @@ static void write_figures(const struct search_request *request, struct live_inde
 
 static bool run(struct search_request *request, struct search_shard *shard, struct buffer *part) {
     struct live_index *index = shard->view.index;
-    value_write_count(part, index_count(index->contents, &shard->scope));
+    value_write_count(part, view_count(&shard->view, &shard->scope));
     value_write_count(part, request->search->process_id);
     write_figures(request, index, part);
     for (size_t i = 0; i < request->schema->field_count; i++) {

@@ -12,17 +12,18 @@ struct audit {
     void *arg;
 };
 
-static void begin(struct audit *audit, struct indexer *indexer, struct live_index *index) {
+/* False: memory is short. */
+static bool begin(struct audit *audit, struct indexer *indexer, struct live_index *index,
+                  enum view_need need) {
     keyspace_settle();
     audit->view = (struct index_view){
         .indexer = indexer,
         .index = index,
         .thread = VIEW_PARKED,
         .now_ms = (int64_t)clock_wall_ms(),
-        .may_be_unbuilt = true,
+        .need = need,
     };
-    enum view_status status = view_open(&audit->view, UINT64_MAX);
-    ASSERT(status == VIEW_OK);
+    return view_open(&audit->view, UINT64_MAX) == VIEW_OK;
 }
 
 static bool has_key(const struct index *index, struct bytes key) {
@@ -35,8 +36,8 @@ static void read_key(void *arg, const struct key *key, const struct record *reco
     const struct live_index *index = audit->view.index;
     if (!schema_covers_key(index->schema, key->name)) return;
     struct index_document *document =
-        extractor_read(index->extractor, audit->analyzer, &(struct extraction_budget){0}, key,
-                       record, audit->view.now_ms)
+        extractor_read(index->extractor, audit->analyzer, &(struct extraction_budget){0},
+                       &(struct key_state){key, record, .now_ms = audit->view.now_ms})
             .document;
     if (document != NULL) audit->visit(audit->arg, document);
     index_document_destroy(document);
@@ -87,9 +88,10 @@ static void verify_index(struct indexer *indexer, struct live_index *live, struc
     struct index *fresh = index_create(live->schema, databases_seed(live->databases));
     struct comparison comparison = {.live = live, .fresh = fresh, .out = out};
     struct audit audit = {.visit = put_fresh, .arg = &comparison};
-    begin(&audit, indexer, live);
-    read_keys(&audit);
-    if (comparison.lacks_room) {
+    bool is_open = begin(&audit, indexer, live,
+                         indexer_slots_left(live) == 0 ? VIEW_NEEDS_DOCUMENTS : VIEW_NEEDS_NOTHING);
+    if (is_open) read_keys(&audit);
+    if (!is_open || comparison.lacks_room) {
         buffer_append_format(out, "index %.*s was not compared: a copy does not fit into memory\n",
                              BYTES_PRINTED(live->schema->name));
     } else if (index_digest(fresh) != index_digest(live->contents)) {
@@ -98,7 +100,7 @@ static void verify_index(struct indexer *indexer, struct live_index *live, struc
         name_keys_only_in(&comparison, fresh, live->contents, "lacks");
         name_keys_only_in(&comparison, live->contents, fresh, "should not have");
     }
-    view_close(&audit.view);
+    if (is_open) view_close(&audit.view);
     index_destroy(fresh);
 }
 
@@ -127,7 +129,7 @@ void audit_each_key(struct indexer *indexer, uint32_t db, const struct schema *s
     struct live_index *index = indexer_find(indexer, db, schema->name);
     if (index == NULL) return;
     struct audit audit = {.visit = show_key, .arg = &(struct key_visitor){visit, arg}};
-    begin(&audit, indexer, index);
+    begin(&audit, indexer, index, VIEW_NEEDS_NOTHING);
     if (indexer_slots_left(index) > 0) {
         read_keys(&audit);
     } else {

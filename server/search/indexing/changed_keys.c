@@ -2,17 +2,16 @@
 
 #include "server/base/ledger.h"
 #include "server/base/mem.h"
-#include "server/base/pressure/pressure.h"
+#include "server/search/room.h"
 
 enum {
     OLD_VALUES_BYTES_MAX = 1 << 30,
-    UNASKED_BYTES = 256 << 10,
     SIZE_SAMPLES = 5,
 };
 
 struct kept_value *kept_value_create(const struct data_type *type, const struct record *record) {
     size_t estimate = type->memory_used(record, SIZE_SAMPLES);
-    if (estimate > UNASKED_BYTES && !pressure_fits(PRESSURE_RETAIN, estimate)) return NULL;
+    if (estimate > COMMAND_ROOM_LONG_BYTES && !search_room_fits(estimate)) return NULL;
     // The copy may share parts with keys, so it is allocated and freed as data, and only moved.
     enum ledger_account account = ledger_enter(LEDGER_DATA);
     struct kept_value *value = mem_alloc(sizeof(*value));
@@ -48,8 +47,7 @@ void changed_keys_add(struct changed_keys *changed, struct bytes key, struct kep
     ledger_leave(account);
     if (value != NULL) atomic_fetch_add(&value->references, 1);
     changed->bytes += record_memory_used(entry) + (value != NULL ? value->bytes : 0);
-    changed->has_overflowed =
-        changed->bytes > pressure_cap(SHARE_HEAVY_CLIENT, OLD_VALUES_BYTES_MAX);
+    changed->has_overflowed = changed->bytes > search_room_bound(OLD_VALUES_BYTES_MAX);
 }
 
 enum key_history changed_keys_find(const struct changed_keys *changed, struct bytes key,

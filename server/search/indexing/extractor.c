@@ -3,17 +3,15 @@
 #include <math.h>
 
 #include "server/base/mem.h"
-#include "server/base/pressure/pressure.h"
-#include "server/dispatch/execution/command_room.h"
 #include "server/index/expression/expression.h"
 #include "server/index/vector/vector_index.h"
+#include "server/search/room.h"
 #include "server/structs/arena.h"
 #include "server/types/json/json.h"
 
-/* Analysis and postings take up to about these multiples of a value. */
-enum { TEXT_GROWTH = 16, VECTOR_GROWTH = 3, NUMBER_BYTES = 64 };
-
-#define NO_MEMORY "The document does not fit into the server's memory limit"
+/* A value's tokens, its sort key or its vector exist about so often on their way into the index. The
+ * analyzer reports what different terms add. */
+enum { VALUE_COPIES = 4, NUMBER_BYTES = 64 };
 
 struct extractor {
     const struct schema *schema;
@@ -70,8 +68,12 @@ bool extraction_budget_add(struct extraction_budget *budget, size_t bytes) {
     budget->needed_bytes += bytes;
     if (LIKELY(budget->needed_bytes <= budget->granted_bytes + COMMAND_ROOM_STEP)) return true;
     budget->granted_bytes = budget->needed_bytes;
-    budget->is_refused = !pressure_fits(PRESSURE_WORK, budget->needed_bytes);
+    budget->is_refused = !search_room_fits(budget->needed_bytes);
     return !budget->is_refused;
+}
+
+static bool may_grow(void *budget, size_t bytes) {
+    return extraction_budget_add(budget, bytes);
 }
 
 struct reading {
@@ -79,6 +81,7 @@ struct reading {
     const struct field_reader *reader;
     const struct record *record;
     int64_t now_ms;
+    bool is_only_counted;
     struct analyzer *analyzer;
     size_t position; /* Of the field that is being read. */
     struct extraction_budget *budget;
@@ -174,10 +177,12 @@ static void fail(struct reading *reading, const char *failure) {
 
 static void add_bytes(struct reading *reading, struct bytes value) {
     if (reading->failure != NULL) return;
-    size_t growth = current_field(reading)->type == FIELD_VECTOR ? VECTOR_GROWTH : TEXT_GROWTH;
-    fail(reading, extraction_budget_add(reading->budget, growth * value.len)
+    const struct schema_field *field = current_field(reading);
+    if (reading->is_only_counted && (field->type == FIELD_TEXT || field->type == FIELD_TAG)) return;
+    size_t copies = field->flags & FIELD_SORTABLE ? 2 * VALUE_COPIES : VALUE_COPIES;
+    fail(reading, extraction_budget_add(reading->budget, NUMBER_BYTES + copies * value.len)
                       ? analyzer_add(reading->analyzer, reading->position, value)
-                      : NO_MEMORY);
+                      : ANALYZER_NO_MEMORY);
 }
 
 static void add_hash_value(void *reading, const struct field_item *item) {
@@ -196,7 +201,7 @@ static void add_json_scalar(void *arg, const struct field_item *item) {
     } else if (extraction_budget_add(reading->budget, NUMBER_BYTES)) {
         analyzer_add_number(reading->analyzer, reading->position, item->number);
     } else {
-        fail(reading, NO_MEMORY);
+        fail(reading, ANALYZER_NO_MEMORY);
     }
 }
 
@@ -236,10 +241,12 @@ static void add_json_match(void *arg, const struct field_item *item) {
     }
 }
 
-static struct extraction placeholder_for(const struct reading *reading, struct document_head head) {
-    head.expires_at_ms = PLACEHOLDER_EXPIRY_MS;
+static struct extraction without_fields(const struct reading *reading, struct document_head head) {
+    bool is_placeholder = !reading->is_only_counted;
+    if (is_placeholder) head.expires_at_ms = PLACEHOLDER_EXPIRY_MS;
     analyzer_begin(reading->analyzer, reading->extractor->schema, &head);
-    return (struct extraction){.document = analyzer_finish(reading->analyzer)};
+    return (struct extraction){.document = analyzer_finish(reading->analyzer),
+                               .is_placeholder = is_placeholder};
 }
 
 static struct extraction read_document(struct reading *reading, const struct key *key) {
@@ -256,6 +263,7 @@ static struct extraction read_document(struct reading *reading, const struct key
         .language = read_language(reading),
     };
     analyzer_begin(reading->analyzer, schema, &head);
+    analyzer_meter(reading->analyzer, may_grow, reading->budget);
     field_visit_fn *add = schema->is_json ? add_json_match : add_hash_value;
     for (size_t i = 0; i < schema->field_count; i++) {
         reading->position = i;
@@ -263,27 +271,27 @@ static struct extraction read_document(struct reading *reading, const struct key
                                      add, reading))
             fail(reading, "The JSON path takes too much work, or has too many matches");
         if (reading->failure == NULL) continue;
-        if (reading->budget->is_refused && reading->now_ms == BEFORE_ALL_EXPIRY)
-            return placeholder_for(reading, head);
+        if (reading->budget->is_refused) return without_fields(reading, head);
         return (struct extraction){.failure = reading->failure, .failed_field = i};
     }
+    if (reading->is_only_counted) return without_fields(reading, head);
     return (struct extraction){.document = analyzer_finish(reading->analyzer)};
 }
 
 struct extraction extractor_read(const struct extractor *extractor, struct analyzer *analyzer,
-                                 struct extraction_budget *budget, const struct key *key,
-                                 const struct record *record, int64_t now_ms) {
-    if (record == NULL || record_type(record) != extractor->type->code)
+                                 struct extraction_budget *budget, const struct key_state *state) {
+    if (state->record == NULL || record_type(state->record) != extractor->type->code)
         return (struct extraction){0};
     struct reading reading = {
         .extractor = extractor,
         .reader = extractor->type->fields,
-        .record = record,
-        .now_ms = now_ms,
+        .record = state->record,
+        .now_ms = state->now_ms,
+        .is_only_counted = state->is_only_counted,
         .analyzer = analyzer,
         .budget = budget,
     };
-    struct extraction extraction = read_document(&reading, key);
+    struct extraction extraction = read_document(&reading, state->key);
     if (reading.vector.data != NULL) buffer_deinit(&reading.vector);
     if (reading.texts.block != NULL) arena_deinit(&reading.texts);
     return extraction;

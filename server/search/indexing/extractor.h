@@ -36,16 +36,23 @@ const struct data_type *schema_data_type(const struct schema *schema,
 struct extractor *extractor_create(const struct schema *schema, const struct data_type *type);
 void extractor_destroy(struct extractor *extractor);
 
+struct key_state {
+    const struct key *key;
+    const struct record *record; /* Of any type. NULL: the key is gone. */
+    int64_t now_ms;
+    bool is_write;        /* False: the key is as it was, and is only read again. */
+    bool is_only_counted; /* Its values are checked, but its document gets no fields. */
+};
+
 /* With neither a document nor a failure, the key does not belong into the index. */
 struct extraction {
     struct index_document *document; /* The caller owns it. */
-    const char *failure;             /* A constant text. */
-    size_t failed_field;             /* Its position in the schema. */
+    bool is_placeholder;
+    const char *failure; /* A constant text. */
+    size_t failed_field; /* Its position in the schema. */
 };
 
 /* Reads the record as of `now_ms`. The document's expiry time is when it must be read again, since the
- * key or a field expires then. `record` may be NULL, or of any type. The key's slot is locked.
- * A lack of memory gives a placeholder with BEFORE_ALL_EXPIRY, and otherwise a failure. */
+ * key or a field expires then. The key's slot is locked. */
 struct extraction extractor_read(const struct extractor *extractor, struct analyzer *analyzer,
-                                 struct extraction_budget *budget, const struct key *key,
-                                 const struct record *record, int64_t now_ms);
+                                 struct extraction_budget *budget, const struct key_state *state);

@@ -4,11 +4,10 @@
 #include "server/base/ledger.h"
 #include "server/base/mem.h"
 #include "server/base/minmax.h"
-#include "server/base/pressure/pressure.h"
-#include "server/dispatch/execution/command_room.h"
 #include "server/search/catalog/catalog.h"
 #include "server/search/indexing/prefix_map.h"
 #include "server/search/indexing/scan.h"
+#include "server/search/room.h"
 
 enum { BUILD_SLICE_US = 1000 };
 
@@ -71,6 +70,7 @@ struct delivery {
     struct key_state state;
     uint32_t db;
     uint64_t scan_position;
+    const struct live_index *counted; /* The one index that a scan counts for, or NULL. */
 };
 
 static void deliver(struct delivery *delivery, void (*to)(void *delivery, void *index)) {
@@ -128,21 +128,32 @@ uint32_t indexer_slots_left(const struct live_index *index) {
                              SLOT_COUNT);
 }
 
+bool indexer_has_counted(const struct live_index *index) {
+    return indexer_slots_left(index) == 0 || key_scan_position(index->count_scan) == SLOT_COUNT;
+}
+
+static bool is_counting(const struct live_index *index) {
+    return atomic_load(&index->is_count_wanted) && !indexer_has_counted(index);
+}
+
 bool indexer_has_room(void) {
-    return !pressure_is_limited() || pressure_fits(PRESSURE_WORK, COMMAND_ROOM_STEP);
+    return search_room_fits(COMMAND_ROOM_STEP);
 }
 
 static void add_if_building(void *arg, void *owner) {
     struct delivery *delivery = arg;
     const struct live_index *index = owner;
-    if (delivery->scan_position < index->scan_end) add_to_index(delivery, owner);
+    if (delivery->counted != NULL ? index == delivery->counted
+                                  : delivery->scan_position < index->scan_end)
+        add_to_index(delivery, owner);
 }
 
 static void visit_scanned(void *arg, uint64_t position, const struct key *key,
                           const struct record *record) {
     struct delivery *delivery = arg;
     if ((delivery->indexer->observer.types >> record_type(record) & 1) == 0) return;
-    delivery->state = (struct key_state){key, record, BEFORE_ALL_EXPIRY, .is_write = false};
+    delivery->state = (struct key_state){key, record, BEFORE_ALL_EXPIRY,
+                                         .is_only_counted = delivery->counted != NULL};
     delivery->scan_position = position;
     deliver(delivery, add_if_building);
 }
@@ -155,11 +166,12 @@ static void publish_scanned(void *arg) {
 bool indexer_build(struct indexer *indexer, const struct live_index *index, struct turn *turn,
                    uint64_t until_us) {
     struct delivery delivery = {.indexer = indexer, .db = index->db};
+    if (is_counting(index)) delivery.counted = index;
+    struct key_scan *scan = delivery.counted != NULL ? index->count_scan : index->scan;
     const struct scan_visitor visitor = {visit_scanned, publish_scanned, &delivery};
     enum ledger_account account = ledger_enter(LEDGER_DATA);
     bool has_worked = false;
-    while (indexer_slots_left(index) > 0 && indexer_has_room() &&
-           key_scan_step(index->scan, &visitor)) {
+    while (indexer_slots_left(index) > 0 && indexer_has_room() && key_scan_step(scan, &visitor)) {
         has_worked = true;
         if (clock_monotonic_us() >= until_us || (turn != NULL && turn_should_yield(turn))) break;
     }
@@ -238,7 +250,6 @@ static struct live_index *index_for(const struct renewal *renewal, uint32_t db,
         return live_index_ref(old);
     struct live_index *index = live_index_create(indexer->modules->databases, db, schema);
     index->skips_old_keys = schema->skips_initial_scan && old == NULL && !renewal->is_load;
-    index->is_after_load = renewal->is_load;
     index->scan = scan_of(indexer, db);
     if (!index->skips_old_keys) index->scan_end = key_scan_extend(index->scan);
     return index;

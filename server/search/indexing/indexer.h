@@ -42,10 +42,14 @@ void indexer_demand_old_values(struct indexer *indexer, struct live_index *index
 /* How many slots of SLOT_COUNT the index has yet to see. 0: it is built. Any thread. */
 uint32_t indexer_slots_left(const struct live_index *index);
 
+/* Whether each of its documents is in the contents, or pending. Any thread. */
+bool indexer_has_counted(const struct live_index *index);
+
 /* Whether the process has the memory to go on building. Any thread. */
 bool indexer_has_room(void);
 
 /* Builds this index, and others of its database, until that monotonic time or until the turn is wanted.
+ * If its count is wanted, it counts the documents first, and returns when that is done.
  * False: it could do nothing. `turn` is held, or NULL if everything is parked. */
 bool indexer_build(struct indexer *indexer, const struct live_index *index, struct turn *turn,
                    uint64_t until_us);

@@ -6,10 +6,11 @@
 #include "server/base/ledger.h"
 #include "server/base/mem.h"
 #include "server/base/minmax.h"
-#include "server/base/pressure/pressure.h"
 #include "server/base/processor.h"
 #include "server/base/thread.h"
 #include "server/index/vector/vector_index.h"
+#include "server/search/indexing/scan.h"
+#include "server/search/room.h"
 
 enum {
     QUEUE_BYTES_MAX = 64 << 20,
@@ -42,6 +43,8 @@ struct live_index *live_index_create(struct databases *databases, uint32_t db,
     index->schema = schema; // The extractor keeps the reference.
     index->extractor = extractor_create(schema, schema_data_type(schema, databases));
     index->references = 1;
+    index->count_scan = key_scan_create(databases, db);
+    key_scan_extend(index->count_scan);
     index->contents = index_create(schema, databases_seed(databases));
     for (size_t i = 0; i < schema->field_count; i++) {
         const struct schema_field *field = &schema->fields[i];
@@ -69,17 +72,23 @@ static void free_contents(void *contents) {
     ledger_leave(account);
 }
 
+static void release_contents(const struct live_index *index, struct index *contents) {
+    size_t bytes = index_info(contents).total_bytes;
+    if (index->is_dropped && bytes > LAZY_FREE_BYTES && !pressure_frees_at_once()) {
+        ledger_move(LEDGER_DATA, LEDGER_FREEING, bytes);
+        databases_defer(index->databases, free_contents, contents);
+    } else {
+        index_destroy(contents);
+    }
+}
+
 void live_index_unref(struct live_index *index) {
     if (index == NULL || atomic_fetch_sub(&index->references, 1) > 1) return;
     ASSERT(index->queue.changes.len == 0);
     enum ledger_account account = ledger_enter(LEDGER_DATA);
-    size_t bytes = index_info(index->contents).total_bytes;
-    if (index->is_dropped && bytes > LAZY_FREE_BYTES && !pressure_frees_at_once()) {
-        ledger_move(LEDGER_DATA, LEDGER_FREEING, bytes);
-        databases_defer(index->databases, free_contents, index->contents);
-    } else {
-        index_destroy(index->contents);
-    }
+    release_contents(index, index->contents);
+    if (index->pending != NULL) release_contents(index, index->pending);
+    key_scan_destroy(index->count_scan);
     extractor_destroy(index->extractor);
     pthread_mutex_destroy(&index->mutex);
     pthread_cond_destroy(&index->drained);
@@ -91,21 +100,44 @@ void live_index_unref(struct live_index *index) {
 /* -- the queue; the mutex is held -- */
 
 static size_t change_bytes(const struct change *change) {
-    if (change->kind == CHANGE_PUT) return sizeof(*change) + index_document_bytes(change->document);
+    if (change->kind == CHANGE_PUT || change->kind == CHANGE_COUNT)
+        return sizeof(*change) + index_document_bytes(change->document);
     return sizeof(*change) + (change->kind == CHANGE_LINK ? 0 : change->key.len);
+}
+
+static void add_pending(struct live_index *index, const struct index_document *document) {
+    struct index_entry entry;
+    if (index_find(index->contents, index_document_key(document), &entry)) return;
+    if (index->pending == NULL)
+        index->pending = index_create(index->schema, databases_seed(index->databases));
+    index_put(index->pending, document);
+}
+
+static void remove_pending(struct live_index *index, struct bytes key) {
+    if (!index_remove(index->pending, key) ||
+        index_count(index->pending, &(struct index_scope){0}) > 0)
+        return;
+    index_destroy(index->pending);
+    index->pending = NULL;
 }
 
 /* Takes the change. */
 static void apply(struct live_index *index, const struct change *change) {
     switch (change->kind) {
     case CHANGE_PUT:
+        if (index->pending != NULL) remove_pending(index, index_document_key(change->document));
         index_put(index->contents, change->document);
         index_document_destroy(change->document);
         break;
     case CHANGE_REMOVE:
+        if (index->pending != NULL) remove_pending(index, change->key);
         index_remove(index->contents, change->key);
         mem_free((void *)change->key.data);
         break;
+    case CHANGE_COUNT:
+        add_pending(index, change->document);
+        index_document_destroy(change->document);
+        return;
     case CHANGE_OLD_VALUE:
         kept_value_unref(change->old_value);
         mem_free((void *)change->key.data);
@@ -164,8 +196,7 @@ static void tell_snapshots(struct live_index *index, const struct change *change
 
 void live_index_publish(struct live_index *index, const struct change *changes, size_t count) {
     lock(index);
-    while (index->reader_count > 0 &&
-           index->queue.bytes > pressure_cap(SHARE_SMALL_BUFFER, QUEUE_BYTES_MAX))
+    while (index->reader_count > 0 && index->queue.bytes > search_room_bound(QUEUE_BYTES_MAX))
         pthread_cond_wait(&index->drained, &index->mutex);
     if (changes[0].is_write && exclusive_is_mine()) index->parked_writes++;
     bool is_idle = index->reader_count == 0 && index->queue.changes.len == 0;

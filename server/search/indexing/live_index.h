@@ -20,6 +20,7 @@ struct vector_plan;
 enum change_kind {
     CHANGE_PUT,
     CHANGE_REMOVE,
+    CHANGE_COUNT,     /* Adds a document to `pending`, unless the contents have it. */
     CHANGE_OLD_VALUE, /* Only for snapshots. It precedes the key's other changes in a unit. */
     CHANGE_LINK,      /* Adds vectors to their graph. */
 };
@@ -70,9 +71,9 @@ struct live_index {
     struct extractor *extractor;
     bool has_graphs;
     bool skips_old_keys;
-    bool is_after_load;    /* Its keys were loaded or swapped in, while its definition stayed. */
     struct key_scan *scan; /* The index is built when this has reached `scan_end` (scan.h). */
     uint64_t scan_end;
+    struct key_scan *count_scan; /* Its own. One lap of it fills `pending`. */
 
     bool is_dropped; /* It follows the keys no longer. Set while everything is parked. */
 
@@ -80,13 +81,15 @@ struct live_index {
     _Atomic uint32_t old_value_demand; /* Queries for which writers copy old values. */
     _Atomic uint64_t parked_writes;    /* Units that were published with everything parked. */
     _Atomic bool may_have_unlinked;    /* Vectors that are not in their graph yet. */
+    _Atomic bool is_count_wanted;      /* FT.INFO has asked while it was being built. */
     _Atomic bool was_slow;             /* The last query was too long for a worker. */
     _Atomic uint64_t dialect_uses[4];
 
-    /* The mutex covers the rest. A snapshot that is reading may use `contents` without it. */
+    /* The mutex covers the rest. A snapshot that is reading may use both indexes without it. */
     pthread_mutex_t mutex;
     pthread_cond_t drained;
     struct index *contents;
+    struct index *pending; /* Counted documents that the contents lack so far. NULL: none. */
     uint64_t compaction_cursor;
     uint32_t reader_count;
     struct index_snapshot *waiting;

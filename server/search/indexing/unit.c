@@ -80,22 +80,29 @@ void index_unit_keep(struct index_unit *unit, struct live_index *index, struct b
     ledger_leave(account);
 }
 
-void index_unit_add(struct index_unit *unit, struct live_index *index,
-                    const struct key_state *state) {
-    enum ledger_account account = ledger_enter(LEDGER_DATA);
-    extraction_budget_add(&unit->budget, KEY_OVERHEAD_BYTES + 2 * state->key->name.len);
-    const struct extraction extraction = extractor_read(
-        index->extractor, unit->analyzer, &unit->budget, state->key, state->record, state->now_ms);
-    if (extraction.failure != NULL) live_index_note_failure(index, state->key->name, &extraction);
+static void add_extraction(struct index_unit *unit, struct live_index *index,
+                           const struct key_state *state, const struct extraction *extraction) {
+    if (extraction->failure != NULL) live_index_note_failure(index, state->key->name, extraction);
     struct change *change = add_change(unit, index);
     change->is_write = state->is_write;
-    if (extraction.document != NULL) {
-        change->kind = CHANGE_PUT;
-        change->document = extraction.document;
+    if (extraction->document != NULL) {
+        change->kind = state->is_only_counted ? CHANGE_COUNT : CHANGE_PUT;
+        change->document = extraction->document;
     } else {
         set_key(change, CHANGE_REMOVE, state->key->name);
     }
+}
+
+bool index_unit_add(struct index_unit *unit, struct live_index *index,
+                    const struct key_state *state) {
+    enum ledger_account account = ledger_enter(LEDGER_DATA);
+    extraction_budget_add(&unit->budget, KEY_OVERHEAD_BYTES + 2 * state->key->name.len);
+    const struct extraction extraction =
+        extractor_read(index->extractor, unit->analyzer, &unit->budget, state);
+    if (extraction.document != NULL || !state->is_only_counted)
+        add_extraction(unit, index, state, &extraction);
     ledger_leave(account);
+    return !extraction.is_placeholder;
 }
 
 static int keep_order(const void *left, const void *right, void *arg) {

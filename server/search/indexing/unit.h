@@ -17,15 +17,8 @@ bool index_unit_is_keeping(struct index_unit *unit, uint32_t db, struct bytes ke
 void index_unit_keep(struct index_unit *unit, struct live_index *index, struct bytes key,
                      const struct record *record);
 
-struct key_state {
-    const struct key *key;
-    const struct record *record; /* NULL: the key is gone. */
-    int64_t now_ms;
-    bool is_write; /* As in struct change. */
-};
-
-/* Prepares the key's document, or its removal. */
-void index_unit_add(struct index_unit *unit, struct live_index *index,
+/* Prepares the key's document, or its removal. False: that is only a placeholder. */
+bool index_unit_add(struct index_unit *unit, struct live_index *index,
                     const struct key_state *state);
 
 void index_unit_publish(struct index_unit *unit);

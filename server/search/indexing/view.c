@@ -70,52 +70,58 @@ enum view_status view_read(struct index_view *view, struct bytes name,
 
 /* -- expiry: an expired key may stay for a while, and on a replica until its primary deletes it -- */
 
-struct expired_keys {
-    const struct index *contents;
-    bool lacks_room; /* For the document of a placeholder. */
+struct stale_keys {
+    bool skips_placeholders;
     bool has_placeholder;
     struct arena arena;
     struct bytes *names;
     size_t count;
 };
 
-static bool collect_expired(void *arg, struct bytes name) {
-    struct expired_keys *keys = arg;
-    struct index_entry entry;
-    if (index_find(keys->contents, name, &entry) && entry.expires_at_ms == PLACEHOLDER_EXPIRY_MS) {
-        if (!keys->has_placeholder) keys->lacks_room = !indexer_has_room();
+static bool collect_stale(void *arg, const struct index_entry *entry) {
+    struct stale_keys *keys = arg;
+    if (entry->expires_at_ms == PLACEHOLDER_EXPIRY_MS) {
+        if (keys->skips_placeholders) return true;
         keys->has_placeholder = true;
-        if (keys->lacks_room) return true;
     }
-    keys->names = arena_extend(&keys->arena, keys->names, keys->count, sizeof(name));
-    keys->names[keys->count++] = arena_copy(&keys->arena, name);
+    keys->names = arena_extend(&keys->arena, keys->names, keys->count, sizeof(*keys->names));
+    keys->names[keys->count++] = arena_copy(&keys->arena, entry->key);
     return keys->count < EXPIRED_BATCH;
 }
 
-static enum view_status read_again(const struct index_view *view, struct bytes name) {
+static enum view_status read_again(struct index_view *view, struct bytes name) {
     struct key key;
     struct key_state state = {.key = &key, .now_ms = view->now_ms};
     enum view_status status = lock_key(view, name, &key, &state.record);
     if (status != VIEW_OK) return status;
     struct index_unit *unit = indexer_unit(view->indexer);
-    index_unit_add(unit, view->index, &state);
+    bool is_whole = index_unit_add(unit, view->index, &state);
     index_unit_publish(unit);
     unlock_key(view, &key);
-    return VIEW_OK;
+    if (is_whole || view->need != VIEW_NEEDS_DOCUMENTS) return VIEW_OK;
+    bytes_to_text(name, view->unfit_key, sizeof(view->unfit_key));
+    return VIEW_NO_ROOM;
 }
 
-/* If documents have expired, it closes the view, updates some of them, and returns VIEW_CONFLICT. */
+/* A placeholder may stand for a text of megabytes, which would hold up a worker's other clients. */
+static enum view_status fill_placeholder(struct index_view *view, struct bytes name) {
+    if (view->thread != VIEW_ON_WORKER && indexer_has_room()) return read_again(view, name);
+    if (view->thread == VIEW_ON_POOL) usleep(RETRY_US);
+    return VIEW_BUSY;
+}
+
+/* If documents are overdue, it closes the view, updates some of them, and returns VIEW_CONFLICT. */
 static enum view_status check_expiry(struct index_view *view, uint64_t until_us) {
-    struct expired_keys keys = {.contents = view->index->contents};
-    index_each_stale(view->index->contents, view->now_ms, collect_expired, &keys);
-    if (keys.count == 0 && (!keys.lacks_room || view->may_be_unbuilt)) return VIEW_OK;
+    struct stale_keys keys = {.skips_placeholders = view->need != VIEW_NEEDS_DOCUMENTS};
+    index_each_stale(view->index->contents, view->now_ms, collect_stale, &keys);
+    if (view->pending != NULL) index_each_stale(view->pending, view->now_ms, collect_stale, &keys);
+    if (keys.count == 0) return VIEW_OK;
     view_close(view);
-    if (keys.count == 0 && view->thread == VIEW_ON_POOL) usleep(RETRY_US);
-    enum view_status status = keys.count > 0 ? VIEW_OK : VIEW_BUSY;
+    enum view_status status = VIEW_OK;
     for (size_t i = 0; i < keys.count && status == VIEW_OK; i++) {
-        status = read_again(view, keys.names[i]);
+        status = keys.has_placeholder ? fill_placeholder(view, keys.names[i])
+                                      : read_again(view, keys.names[i]);
         if (status == VIEW_OK && clock_monotonic_us() >= until_us) status = VIEW_BUSY;
-        if (keys.has_placeholder && !keys.lacks_room && !indexer_has_room()) break;
     }
     arena_deinit(&keys.arena);
     return status == VIEW_OK ? VIEW_CONFLICT : status;
@@ -123,11 +129,17 @@ static enum view_status check_expiry(struct index_view *view, uint64_t until_us)
 
 /* -- opening -- */
 
+static bool is_ready(const struct index_view *view) {
+    if (view->need == VIEW_NEEDS_COUNT) return indexer_has_counted(view->index);
+    return view->need == VIEW_NEEDS_NOTHING || indexer_slots_left(view->index) == 0;
+}
+
 /* The turn is held. */
 static enum view_status complete(const struct index_view *view, uint64_t until_us) {
     const struct live_index *index = view->index;
     if (index->is_dropped) return VIEW_DROPPED;
-    if (view->may_be_unbuilt || indexer_slots_left(index) == 0) return VIEW_OK;
+    if (is_ready(view)) return VIEW_OK;
+    if (view->need == VIEW_NEEDS_COUNT) atomic_store(&view->index->is_count_wanted, true);
     if (view->thread == VIEW_ON_WORKER) return VIEW_BUSY;
     if (!indexer_build(view->indexer, index, view->turn, until_us) &&
         view->thread == VIEW_ON_POOL) {
@@ -136,7 +148,7 @@ static enum view_status complete(const struct index_view *view, uint64_t until_u
         begin_turn(view);
     }
     if (index->is_dropped) return VIEW_DROPPED;
-    return indexer_slots_left(index) == 0 ? VIEW_OK : VIEW_BUSY;
+    return is_ready(view) ? VIEW_OK : VIEW_BUSY;
 }
 
 static enum view_status try_open(struct index_view *view, uint64_t until_us) {
@@ -145,12 +157,14 @@ static enum view_status try_open(struct index_view *view, uint64_t until_us) {
     uint64_t parked_writes = atomic_load(&view->index->parked_writes);
     end_turn(view);
     if (status != VIEW_OK) return status;
+    bool is_built = indexer_slots_left(view->index) == 0;
     if (!index_snapshot_open(&view->snapshot, view->index, until_us)) return VIEW_BUSY;
     // A transaction that contains a query has published its first half, and may still be running.
     if (view->snapshot.parked_writes != parked_writes) {
         view_close(view);
         return VIEW_CONFLICT;
     }
+    view->pending = is_built ? NULL : view->index->pending;
     return check_expiry(view, until_us);
 }
 
@@ -160,6 +174,11 @@ enum view_status view_open(struct index_view *view, uint64_t until_us) {
         status = try_open(view, until_us);
     } while (status == VIEW_CONFLICT && clock_monotonic_us() < until_us);
     return status == VIEW_CONFLICT ? VIEW_BUSY : status;
+}
+
+uint64_t view_count(const struct index_view *view, const struct index_scope *scope) {
+    return index_count(view->index->contents, scope) +
+           (view->pending != NULL ? index_count(view->pending, scope) : 0);
 }
 
 void view_close(struct index_view *view) {

@@ -16,11 +16,19 @@ enum view_thread {
     VIEW_PARKED,    /* It has everything parked. */
 };
 
+/* What view_open waits for. */
+enum view_need {
+    VIEW_NEEDS_DOCUMENTS,
+    VIEW_NEEDS_COUNT, /* Only view_count is exact. */
+    VIEW_NEEDS_NOTHING,
+};
+
 enum view_status {
     VIEW_OK,
     VIEW_BUSY,     /* Try again later, and not on a worker. */
     VIEW_CONFLICT, /* Try again with old values. */
     VIEW_DROPPED,  /* The index has been dropped or replaced. */
+    VIEW_NO_ROOM,  /* The document of `unfit_key` does not fit into memory. */
 };
 
 struct index_view {
@@ -29,13 +37,19 @@ struct index_view {
     enum view_thread thread;
     struct turn *turn;
     int64_t now_ms;
-    bool may_be_unbuilt;
-    struct index_snapshot snapshot; /* Set by view_open. */
+    enum view_need need;
+
+    /* These are set by view_open. */
+    struct index_snapshot snapshot;
+    const struct index *pending; /* As in struct live_index. */
+    char unfit_key[128];
 };
 
 /* Helps to build the index, and waits for its readers, until that monotonic time. After VIEW_OK the
  * caller may read the index's contents, and must call view_close. */
 MUST_USE enum view_status view_open(struct index_view *view, uint64_t until_us);
+
+uint64_t view_count(const struct index_view *view, const struct index_scope *scope);
 
 /* Shows the value of a document. The contents must not be read afterwards. */
 MUST_USE enum view_status view_read(struct index_view *view, struct bytes key,

@@ -5,9 +5,8 @@
 #include "server/base/mem.h"
 #include "server/base/minmax.h"
 #include "server/base/number.h"
-#include "server/base/pressure/pressure.h"
-#include "server/dispatch/execution/command_room.h"
 #include "server/search/indexing/extractor.h"
+#include "server/search/room.h"
 
 enum {
     ROUNDS_PER_CHECK = 32,
@@ -109,12 +108,11 @@ struct request_bounds parsed_request_timeout(const struct parsed_request *reques
     return (struct request_bounds){.until_us = request->timeout_ms > 0 ? until_us : UINT64_MAX};
 }
 
-/* It must not evict, as command_room_grow would: the victim might be the value that is being read. */
 static bool has_room(struct parsed_request *request, size_t bytes) {
     int64_t needed = mem_thread_allocated_bytes() + (int64_t)bytes;
     if (needed <= request->granted_bytes) return true;
     request->granted_bytes = needed + COMMAND_ROOM_STEP;
-    return pressure_fits(PRESSURE_WORK, bytes + COMMAND_ROOM_STEP);
+    return search_room_fits(bytes + COMMAND_ROOM_STEP);
 }
 
 bool parsed_request_check(struct parsed_request *request, size_t bytes) {

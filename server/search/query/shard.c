@@ -132,24 +132,26 @@ static void forget_attempt(struct search_shard *shard) {
     shard->match_count = 0;
 }
 
-static enum shard_outcome after_conflict(struct search_shard *shard, bool has_overflowed) {
+static enum shard_outcome after_conflict(struct search_shard *shard) {
     struct search_request *request = &shard->request->base;
     atomic_fetch_add(&request->search->conflict_count, 1);
-    if (!has_overflowed && ++shard->conflict_count < CONFLICTS_MAX) return SHARD_UNFINISHED;
-    buffer_clear(&request->error);
+    if (!shard->view.snapshot.changed_keys.has_overflowed &&
+        ++shard->conflict_count < CONFLICTS_MAX)
+        return SHARD_UNFINISHED;
     request_fail(request, "OOM the documents that changed during the query do not fit into memory");
     return SHARD_FAILED;
 }
 
-/* Redis indexes while it loads, so programs trust FT.INFO's count right after a restart. FT.INFO
- * therefore waits a little for such an index, before it shows the progress instead. */
-static bool awaits_rebuild(struct search_shard *shard, uint64_t now_us) {
-    enum { PATIENCE_MS = 1000 };
-    if (!shard->view.index->is_after_load || shard->view.thread == VIEW_PARKED) return false;
-    if (shard->first_attempt_us == 0) shard->first_attempt_us = now_us;
-    uint64_t waited_ms = (now_us - shard->first_attempt_us) / 1000;
-    uint64_t timeout_ms = shard->request->timeout_ms;
-    return waited_ms < PATIENCE_MS && (timeout_ms == 0 || waited_ms < timeout_ms / 2);
+/* For any status but VIEW_OK. */
+static enum shard_outcome outcome_of_status(struct search_shard *shard) {
+    struct search_request *request = &shard->request->base;
+    buffer_clear(&request->error);
+    if (shard->status == VIEW_CONFLICT) return after_conflict(shard);
+    if (shard->status == VIEW_DROPPED) return SHARD_DROPPED;
+    if (shard->status == VIEW_BUSY) return SHARD_UNFINISHED;
+    request_fail(request, "OOM indexing the key '%s' does not fit into the server's memory limit",
+                 shard->view.unfit_key);
+    return SHARD_FAILED;
 }
 
 static enum shard_outcome attempt(struct search_shard *shard, uint64_t wait_us,
@@ -157,20 +159,16 @@ static enum shard_outcome attempt(struct search_shard *shard, uint64_t wait_us,
     struct parsed_request *request = shard->request;
     struct index_view *view = &shard->view;
     uint64_t began_us = clock_monotonic_us();
-    view->may_be_unbuilt = request->command->is_about_index && !awaits_rebuild(shard, began_us);
+    view->need = request->command->is_about_index ? VIEW_NEEDS_COUNT : VIEW_NEEDS_DOCUMENTS;
     shard->status = view_open(view, began_us + wait_us);
-    if (shard->status != VIEW_OK)
-        return shard->status == VIEW_DROPPED ? SHARD_DROPPED : SHARD_UNFINISHED;
+    if (shard->status != VIEW_OK) return outcome_of_status(shard);
     buffer_clear(part);
     bool is_answered = shard->gathers_statistics
                            ? gather_statistics(shard, part)
                            : request->command->run(&request->base, shard, part);
     view_close(view);
     forget_attempt(shard);
-    if (shard->status == VIEW_CONFLICT)
-        return after_conflict(shard, view->snapshot.changed_keys.has_overflowed);
-    if (shard->status != VIEW_OK)
-        return shard->status == VIEW_DROPPED ? SHARD_DROPPED : SHARD_UNFINISHED;
+    if (shard->status != VIEW_OK) return outcome_of_status(shard);
     if (!is_answered) return SHARD_FAILED;
     uint64_t duration_us = clock_monotonic_us() - began_us;
     if (view->thread == VIEW_ON_POOL && is_query(shard))

@@ -15,7 +15,6 @@ struct search_shard {
 
     bool demands_old_values;
     unsigned conflict_count;
-    uint64_t first_attempt_us; /* Set only while FT.INFO waits for an index. */
 
     /* Of one attempt. */
     enum view_status status; /* Of the last load. */

@@ -1,7 +1,7 @@
 """A full cache under a memory limit builds an index, indexes a script's writes, and refuses only results that don't fit."""
 import random
 
-from forwarding import error_of
+from forwarding import error_of, pipeline
 from searching import count, info
 from test_memory_accounts import MB
 from test_memory_limit import Container
@@ -9,11 +9,15 @@ from test_memory_limit import Container
 REWRITE = "for i = 1, 4000 do redis.call('HSET', 'd' .. i, 't', ARGV[1]) end"
 
 
+def fill_cache(client):
+    client.call_all(['EVAL', "redis.call('SET', KEYS[1], string.rep('x', 1e5), 'EX', 9999)", 1, n] for n in range(900))
+
+
 def test_no_document_is_left_out_for_lack_of_memory(lab):
     node = Container(lab).node(96 * MB, {'maxmemory': '75%', 'maxmemory-policy': 'volatile-lru', 'search-timeout': 0})
     with node.connect(timeout=120) as client:
         client.call('EVAL', REWRITE, 0, 'old')
-        client.call_all(['EVAL', "redis.call('SET', KEYS[1], string.rep('x', 1e5), 'EX', 9999)", 1, n] for n in range(900))
+        fill_cache(client)
         client.call('FT.CREATE', 'i', 'SCHEMA', 't', 'TEXT', 'NOSTEM')
         assert count(client, 'old') == 4000
         client.call('EVAL', REWRITE, 0, 'new ' + random.Random(1).randbytes(400).hex(' ', 2))
@@ -21,3 +25,31 @@ def test_no_document_is_left_out_for_lack_of_memory(lab):
         copies = [word for number in range(30) for word in ('t', 'AS', number)]
         assert error_of(client, 'FT.SEARCH', 'i', '*', 'LIMIT', 0, 4000, 'RETURN', len(copies), *copies).startswith('OOM')
         assert len(client.call('FT.SEARCH', 'i', '*')) == 21
+
+
+def test_a_large_text_is_found_or_queries_fail(lab):
+    node = Container(lab).node(96 * MB, {'maxmemory': '70%', 'maxmemory-policy': 'volatile-lru', 'search-timeout': 0})
+    with node.connect(timeout=120) as client:
+        client.call('FT.CREATE', 'i', 'SCHEMA', 't', 'TEXT', 'NOSTEM')
+        fill_cache(client)
+        client.call('HSET', 'prose', 't', 'common ' + ' '.join(f'word{n % 5000}' for n in range(170000)))
+        assert count(client, 'common') == 1
+        client.call('HSET', 'noise', 't', 'common ' + ' '.join(map(str, range(250000))))
+        assert error_of(client, 'FT.SEARCH', 'i', 'common').startswith("OOM indexing the key 'noise'")
+        assert (info(client)['num_docs'], info(client)['hash_indexing_failures']) == (2, 0)
+        assert client.call('HSET', 'small', 't', 'common') == 1
+        client.call('DEL', *range(900))
+        assert (count(client, 'common'), count(client, '249999')) == (3, 1)
+
+
+def test_cursors_leave_clients_their_memory(lab):
+    node = Container(lab).node(96 * MB, {'maxmemory': '50%'})
+    query = ('FT.AGGREGATE', 'i', '*', 'LOAD', 1, 'blob', 'WITHCURSOR', 'COUNT', 1)
+    with node.connect() as client:
+        client.call('FT.CREATE', 'i', 'SCHEMA', 'n', 'NUMERIC')
+        client.call_all(('HSET', n, 'blob', bytes(10000)) for n in range(100))
+        replies = pipeline(client, [query] * 40)
+        assert 'The cursors of this node would exceed' in str(replies[-1])
+        for _, cursor in replies[:4]:
+            assert client.call('FT.CURSOR', 'DEL', 'i', cursor) == b'OK'
+        assert client.call(*query)[1] != 0

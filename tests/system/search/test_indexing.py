@@ -6,6 +6,7 @@ import pytest
 
 from forwarding import pipeline
 from harness import wait_for
+from resp import Closed, ReplyError
 from searching import DEBUG, as_dict, count, fill, found, info, meanwhile, metric, vector, verify
 
 SCHEMA = ('SCHEMA', 't', 'TEXT', 'g', 'TAG', 'n', 'NUMERIC')
@@ -72,12 +73,55 @@ def test_queries_wait_for_an_index_that_is_built_beside_writes(lab, workers):
     assert metric(node, 'threads') == 0
     with node.connect() as client, meanwhile(lambda: node.call('HINCRBY', f'd{rng.randrange(total)}', 'n', 1)):
         early = as_dict(client.call_all([['MULTI'], ['FT.CREATE', 'i', *SCHEMA], ['FT.INFO', 'i'], ['EXEC']])[-1][1])
-        assert early['indexing'] == 1 and float(early['percent_indexed']) < 1
+        assert early['indexing'] == 1 and float(early['percent_indexed']) < 1 and early['num_docs'] == total
         client.call('FT.CREATE', 'late', 'SCHEMA', 'n', 'NUMERIC')
         assert count(client, 'common', 'TIMEOUT', 0) == total
     wait_for(lambda: info(node, 'late')['percent_indexed'] == b'1', 'the other index is built without a query')
     assert info(node, 'late')['num_docs'] == total
     verify(node)
+
+
+def test_the_count_follows_writes_while_an_index_is_built(lab):
+    node, total = lab.node(DEBUG), 20000
+    fill(node, total)
+    node.call('DEBUG', 'SET-ACTIVE-EXPIRE', 0)
+    node.call('HSET', 'd0', 'n', 'no number')
+    node.call('PEXPIRE', 'd1', 1)
+    fill(node, 1000, prefix='other')
+    steps = [(('FT.CREATE', 'i', 'PREFIX', 1, 'd', 'FILTER', '@g != "g9"', *SCHEMA), 17998),
+             (('HSET', 'd2', 't', 'changed'), 17998), (('DEL', 'd3', 'd4'), 17996), (('HSET', 'd9', 'g', 'x'), 17997),
+             (('RENAME', 'd5', 'd6'), 17996), (('HSET', 'd7', 'n', 'no number'), 17995),
+             (('FT.ALTER', 'i', 'SCHEMA', 'ADD', 'more', 'TAG'), 17995)]
+    with node.connect() as client:
+        replies = client.call_all([['MULTI'], *(words for step, _ in steps for words in (step, ('FT.INFO', 'i'))), ['EXEC']])[-1]
+    assert [(each['indexing'], each['num_docs']) for each in map(as_dict, replies[1::2])] == [(1, docs) for _, docs in steps]
+    assert count(node) == info(node)['num_docs'] == 17995 and info(node)['hash_indexing_failures'] == 2
+    verify(node)
+
+
+@pytest.mark.parametrize('total', [10000, pytest.param(400000, marks=pytest.mark.deep)])
+def test_info_is_exact_or_loading_all_through_a_restart_and_a_full_synchronisation(lab, total):
+    node, primary = (lab.node({'repl-diskless-sync-delay': 0, 'search-timeout': 0}, workers=2) for _ in range(2))
+    for each in node, primary:
+        each.call('FT.CREATE', 'i', *SCHEMA)
+        fill(each, total)
+    node.call('SAVE')
+    counts = set()
+
+    def poll():
+        try:
+            counts.add(info(node)['num_docs'])
+        except ReplyError as error:
+            assert str(error).startswith('LOADING')
+        except (Closed, OSError):
+            pass  # The server is restarting.
+
+    with meanwhile(poll):
+        for load in node.restart, lambda: node.follow(primary):
+            load()
+            assert info(node)['num_docs'] == total
+            wait_for(lambda: info(node)['indexing'] == 0, 'the index is built', timeout=120)
+    assert counts == {total}
 
 
 @pytest.mark.parametrize('way', ['dump', 'append-only file', 'full synchronisation'])
