@@ -6,6 +6,8 @@
 
 struct definitions;
 
+enum fork_phase { FORK_BEFORE, FORK_IN_PARENT, FORK_IN_CHILD };
+
 struct catalog_hooks {
     const struct definitions *(*view)(const struct catalog *catalog);
     bool (*has_indexes)(const struct catalog *catalog);
@@ -17,6 +19,8 @@ struct catalog_hooks {
     void (*source_flushed)(struct command_context *context, uint32_t db);
     /* The command has taken this node out of its cluster. */
     void (*reset)(struct command_context *context);
+    /* Search threads do not park, so a child could otherwise inherit a lock that one of them holds. */
+    void (*at_fork)(struct catalog *catalog, enum fork_phase phase);
 };
 
 #define CATALOG_ALL_DATABASES UINT32_MAX

@@ -31,6 +31,7 @@ struct call {
     struct buffer user;      /* and of the other texts in owner.request. */
     struct buffer readable;
 
+    uint64_t began_ticks;
     bool is_muted;
     _Atomic bool has_replied; /* The reply has begun, so no error can take its place. */
     uint64_t drained_ms;      /* When the client last had little to read. */
@@ -157,8 +158,9 @@ static void step_for_client(struct call *call) {
     step(call, client);
     client->reply.is_muted = is_muted;
     bool has_ended = call->stage == CALL_ENDED;
-    if (has_ended)
-        continuation_account(call->job.worker->dispatch, client, &call->command, call->owner.ticks);
+    uint64_t ticks =
+        call->caller.counts_elapsed_time ? clock_ticks() - call->began_ticks : call->owner.ticks;
+    if (has_ended) continuation_account(call->job.worker->dispatch, client, &call->command, ticks);
     if (has_ended || !call->has_replied) session_answered(client);
     if (has_ended) session_host_unblock(host_of(call), client);
     if (client->out->len > 0 || client->reply.is_cut) session_host_pushed(host_of(call), client);
@@ -209,6 +211,7 @@ static struct call *call_create(struct fanout_worker *worker, uint32_t db,
     bool has_timeout = caller->timeout_ms > 0 && caller->timeout_ms <= UINT32_MAX;
     call->job = (struct job){.worker = worker, .run = run, .destroy = destroy};
     call->caller = *caller;
+    call->began_ticks = clock_ticks();
     call->public.state = caller->state;
     call->stage = CALL_MERGING;
     call->owner.job = &call->job;

@@ -137,6 +137,8 @@ struct fanout_caller {
      * awaited for cluster-forwarding-timeout. */
     uint64_t timeout_ms;
     const char *timeout_error; /* A literal; NULL: a general text. */
+    /* Other threads do its work, so the slow log gets the time until the reply instead of the steps'. */
+    bool counts_elapsed_time;
 };
 
 /* Takes over the reply of the handler, which then returns. The handler's own `argv` ends with it.

@@ -23,8 +23,26 @@ struct index *index_create(const struct schema *schema, uint64_t seed) {
     documents_init(&index->documents, seed);
     dictionary_init(&index->dictionary, seed);
     index->expiries = empty_range();
-    index_set_schema(index, schema);
+    index->schema = schema_ref(schema);
+    if (schema->field_count > 0)
+        index->fields = mem_alloc(schema->field_count * sizeof(*index->fields));
+    for (size_t i = 0; i < schema->field_count; i++) {
+        const struct schema_field *field = &schema->fields[i];
+        index->fields[i] = (struct field_contents){
+            .range = empty_range(),
+            .vectors = field->type == FIELD_VECTOR ? vector_index_create(&field->vector) : NULL,
+        };
+    }
     return index;
+}
+
+struct index *index_create_overlay(const struct index *base) {
+    ASSERT(base->base == NULL);
+    struct index *overlay = index_create(base->schema, base->documents.rows.seed);
+    overlay->base = base;
+    overlay->hidden.pages =
+        mem_alloc_zero((documents_page_count(&base->documents) + 1) * sizeof(struct page_bits));
+    return overlay;
 }
 
 void index_destroy(struct index *index) {
@@ -34,6 +52,7 @@ void index_destroy(struct index *index) {
         vector_index_destroy(index->fields[i].vectors);
     }
     mem_free(index->fields);
+    mem_free(index->hidden.pages);
     ordered_set_deinit(&index->expiries);
     documents_deinit(&index->documents);
     dictionary_deinit(&index->dictionary);
@@ -42,23 +61,6 @@ void index_destroy(struct index *index) {
     buffer_deinit(&index->body);
     schema_unref(index->schema);
     mem_free(index);
-}
-
-void index_set_schema(struct index *index, const struct schema *schema) {
-    const struct schema *old = index->schema;
-    size_t known = old != NULL ? old->field_count : 0;
-    ASSERT(schema->field_count >= known);
-    if (schema->field_count > known)
-        index->fields = mem_realloc(index->fields, schema->field_count * sizeof(*index->fields));
-    for (size_t i = known; i < schema->field_count; i++) {
-        const struct schema_field *field = &schema->fields[i];
-        index->fields[i] = (struct field_contents){
-            .range = empty_range(),
-            .vectors = field->type == FIELD_VECTOR ? vector_index_create(&field->vector) : NULL,
-        };
-    }
-    index->schema = schema_ref(schema);
-    schema_unref(old);
 }
 
 /* -- Terms -- */
@@ -196,7 +198,12 @@ static void update_expiry(struct index *index, uint32_t number, int64_t at_ms) {
                  bytes_of(&at_ms, at_ms > 0 ? sizeof(at_ms) : 0));
 }
 
+static bool hide_in_base(struct index *index, struct bytes key) {
+    return index->base != NULL && documents_hide(&index->base->documents, key, &index->hidden);
+}
+
 void index_put(struct index *index, const struct index_document *document) {
+    hide_in_base(index, document->head.key);
     struct change change = {
         .document = document,
         .number = documents_intern(&index->documents, document->head.key),
@@ -219,7 +226,7 @@ void index_put(struct index *index, const struct index_document *document) {
 
 bool index_remove(struct index *index, struct bytes key) {
     uint32_t number = documents_find(&index->documents, key);
-    if (number == NO_NUMBER) return false;
+    if (number == NO_NUMBER) return hide_in_base(index, key);
     struct bytes body = document_body(documents_row(&index->documents, number));
     remove_postings(index, number, body, SECTION_WORDS);
     remove_postings(index, number, body, SECTION_TAGS);

@@ -22,6 +22,7 @@
 #include "server/base/slot_set.h"
 #include "server/index/schema/schema.h"
 
+struct hidden_documents;
 struct index;
 struct index_document;
 struct vector_index;
@@ -33,16 +34,20 @@ struct index_scope {
     /* NULL, or asked about each document of these slots. It makes counting O(documents). */
     bool (*admits)(void *arg, struct bytes key, uint16_t slot);
     void *arg;
+
+    const struct hidden_documents
+        *hidden; /* Only the library sets it, for the base of an overlay. */
 };
 
 /* Keeps a reference to the schema. `seed` keys the hash tables, so clients must not know it. */
 struct index *index_create(const struct schema *schema, uint64_t seed);
 void index_destroy(struct index *index); /* NULL is fine. O(documents + terms) */
 
-/* Follows FT.ALTER or FT.SYNUPDATE. A document lacks the new fields until it is put again. Documents and
- * queries that were made with an older schema stay usable. */
-void index_set_schema(struct index *index, const struct schema *schema);
-const struct schema *index_schema(const struct index *index);
+/* An *overlay* is an index that begins as a copy of `base`, but stores only its differences from it. The
+ * base is no overlay, and must not change while the overlay is used. Documents have no unique numbers
+ * there, so index_vectors, index_find, index_next, index_value, index_info and index_digest see only the
+ * differences. It takes a bit for each document of the base. */
+struct index *index_create_overlay(const struct index *base);
 
 /* -- Writing. The cost is that of the one document. -- */
 
@@ -73,8 +78,8 @@ bool index_find(const struct index *index, struct bytes key, struct index_entry 
 /* The document with the lowest number at or after `from`. False: there is none. */
 bool index_next(const struct index *index, uint32_t from, struct index_entry *out);
 
-/* Visits the documents whose expiry time is at or before `now_ms`, the earliest first, until `visit` returns
- * false. Queries find such documents until the owner removes them. */
+/* Visits the documents whose expiry time is at or before `now_ms`, until `visit` returns false.
+ * Queries find such documents until the owner removes them. */
 void index_each_stale(const struct index *index, int64_t now_ms,
                       bool (*visit)(void *arg, const struct index_entry *entry), void *arg);
 
@@ -93,10 +98,10 @@ struct index_value index_value(const struct index *index, uint32_t number, size_
 /* O(1), unless the scope hides documents: then a nanosecond for each. */
 uint64_t index_count(const struct index *index, const struct index_scope *scope);
 
-/* Visits the tags of a field that documents of the scope have, in ascending order, beginning at the tag
- * `from`, until `visit` returns false. */
+/* Visits the tags of a field that documents of the scope have, in ascending order, until `visit` returns
+ * false. */
 void index_visit_tags(const struct index *index, size_t field, const struct index_scope *scope,
-                      struct bytes from, bool (*visit)(void *arg, struct bytes tag), void *arg);
+                      bool (*visit)(void *arg, struct bytes tag), void *arg);
 
 struct index_info {
     uint64_t document_count;

@@ -66,7 +66,7 @@ Test(index, lists_the_tags_of_one_field_and_scope) {
     fixture.head.slot = 1;
     fixture_put(&fixture, "b", "g=hidden,B");
     struct index_scope scope = {.slots = &(struct slot_set){{1}}};
-    index_visit_tags(fixture.index, 0, &scope, BYTES_LITERAL(""), append_text, &fixture.answer);
+    index_visit_tags(fixture.index, 0, &scope, append_text, &fixture.answer);
     cr_assert_str_eq(fixture_answer(&fixture), "[][b][new york]");
     cr_assert_eq(index_count(fixture.index, &scope), 1);
     fixture_close(&fixture);

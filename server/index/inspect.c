@@ -5,10 +5,6 @@
 #include "server/index/store/contents.h"
 #include "server/index/vector/vector_index.h"
 
-const struct schema *index_schema(const struct index *index) {
-    return index->schema;
-}
-
 struct vector_index *index_vectors(const struct index *index, size_t field) {
     return index->fields[field].vectors;
 }
@@ -29,16 +25,25 @@ bool index_next(const struct index *index, uint32_t from, struct index_entry *ou
     return describe(index, name_table_next(&index->documents.rows, from), out);
 }
 
-void index_each_stale(const struct index *index, int64_t now_ms,
-                      bool (*visit)(void *arg, const struct index_entry *entry), void *arg) {
+static bool each_stale(const struct index *index, struct index_scope scope, int64_t now_ms,
+                       bool (*visit)(void *arg, const struct index_entry *entry), void *arg) {
     struct ordered_cursor cursor;
     ordered_set_seek(&index->expiries, &(struct range_entry){0}, &cursor);
     for (; cursor.item != NULL; ordered_cursor_next(&cursor)) {
         const struct range_entry *entry = (const struct range_entry *)cursor.item;
-        if ((int64_t)entry->key > now_ms) return;
+        if ((int64_t)entry->key > now_ms) break;
+        if (!documents_is_visible(&index->documents, entry->document, &scope)) continue;
         struct index_entry stale;
-        if (describe(index, entry->document, &stale) && !visit(arg, &stale)) return;
+        if (describe(index, entry->document, &stale) && !visit(arg, &stale)) return false;
     }
+    return true;
+}
+
+void index_each_stale(const struct index *index, int64_t now_ms,
+                      bool (*visit)(void *arg, const struct index_entry *entry), void *arg) {
+    const struct index_scope all = {0};
+    if (each_stale(index, all, now_ms, visit, arg) && index->base != NULL)
+        each_stale(index->base, scope_of_base(index, all), now_ms, visit, arg);
 }
 
 bool index_keeps_value(const struct schema_field *field) {
@@ -59,9 +64,8 @@ struct index_value index_value(const struct index *index, uint32_t number, size_
     return (struct index_value){.kind = INDEX_NUMBER, .number = number_of_key(key)};
 }
 
-uint64_t index_count(const struct index *index, const struct index_scope *scope) {
-    const struct documents *documents = &index->documents;
-    struct index_scope simple = documents_simplify_scope(documents, scope);
+static uint64_t count_visible(const struct documents *documents, struct index_scope scope) {
+    struct index_scope simple = documents_simplify_scope(documents, &scope);
     if (scope_shows_all(&simple)) return documents->rows.count;
     uint64_t count = 0;
     for (uint32_t page = 0; page < documents_page_count(documents); page++) {
@@ -73,6 +77,12 @@ uint64_t index_count(const struct index *index, const struct index_scope *scope)
     return count;
 }
 
+uint64_t index_count(const struct index *index, const struct index_scope *scope) {
+    uint64_t own = count_visible(&index->documents, *scope);
+    if (index->base == NULL) return own;
+    return own + count_visible(&index->base->documents, scope_of_base(index, *scope));
+}
+
 static bool is_in_scope(const struct index *index, uint32_t term, const struct index_scope *scope) {
     struct posting_cursor cursor = posting_cursor_open(dictionary_term(&index->dictionary, term));
     for (; cursor.posting.document != NO_NUMBER; posting_cursor_next(&cursor))
@@ -80,20 +90,46 @@ static bool is_in_scope(const struct index *index, uint32_t term, const struct i
     return false;
 }
 
+struct tag_cursor {
+    const struct index *index;
+    struct index_scope scope;
+    struct bytes prefix;
+    struct ordered_cursor terms;
+    struct bytes name; /* Empty at the end. */
+};
+
+static void next_tag(struct tag_cursor *cursor) {
+    const struct dictionary *dictionary = &cursor->index->dictionary;
+    uint32_t term;
+    do {
+        term = dictionary_next(dictionary, &cursor->terms, cursor->prefix);
+    } while (term != NO_NUMBER && !is_in_scope(cursor->index, term, &cursor->scope));
+    cursor->name = term != NO_NUMBER ? dictionary_name(dictionary, term) : (struct bytes){0};
+}
+
+static struct tag_cursor first_tag(const struct index *index, struct index_scope scope,
+                                   struct bytes prefix) {
+    struct tag_cursor cursor = {.index = index, .scope = scope, .prefix = prefix};
+    if (index == NULL) return cursor;
+    dictionary_seek(&index->dictionary, prefix, &cursor.terms);
+    next_tag(&cursor);
+    return cursor;
+}
+
 void index_visit_tags(const struct index *index, size_t field, const struct index_scope *scope,
-                      struct bytes from, bool (*visit)(void *arg, struct bytes tag), void *arg) {
-    const struct dictionary *dictionary = &index->dictionary;
-    struct buffer first = {0};
-    varint_append(&first, TERMS_TAGS + field);
-    buffer_append_bytes(&first, from);
-    struct bytes prefix = bytes_of(first.data, first.len - from.len);
-    struct ordered_cursor cursor;
-    dictionary_seek(dictionary, buffer_view(&first), &cursor);
-    for (uint32_t term; (term = dictionary_next(dictionary, &cursor, prefix)) != NO_NUMBER;) {
-        if (!is_in_scope(index, term, scope)) continue;
-        if (!visit(arg, term_name_text(dictionary_name(dictionary, term)))) break;
+                      bool (*visit)(void *arg, struct bytes tag), void *arg) {
+    uint8_t space[VARINT_BYTES_MAX];
+    struct bytes prefix = bytes_of(space, (size_t)(varint_put(space, TERMS_TAGS + field) - space));
+    struct tag_cursor own = first_tag(index, *scope, prefix);
+    struct tag_cursor base = first_tag(index->base, scope_of_base(index, *scope), prefix);
+    while (own.name.len > 0 || base.name.len > 0) {
+        int order = base.name.len == 0  ? -1
+                    : own.name.len == 0 ? 1
+                                        : bytes_compare(own.name, base.name);
+        if (!visit(arg, term_name_text(order < 0 ? own.name : base.name))) return;
+        if (order <= 0) next_tag(&own);
+        if (order >= 0) next_tag(&base);
     }
-    buffer_deinit(&first);
 }
 
 struct index_info index_info(const struct index *index) {

@@ -12,6 +12,7 @@
 
 #include "server/base/background.h"
 #include "server/base/log.h"
+#include "server/dispatch/catalog_hooks.h"
 #include "server/keyspace/keyspace.h"
 #include "server/script/debugger.h"
 #include "server/waiting/session_host.h"
@@ -67,6 +68,18 @@ static void begin_copy(struct command_context *context) {
     log_notice("Debugging a script in a copy of the server");
 }
 
+/* Threads that do not park are kept away from their locks meanwhile. */
+static pid_t fork_server(const struct command_modules *modules) {
+    background_hold(modules->background);
+    if (modules->catalog != NULL) modules->catalog_hooks->at_fork(modules->catalog, FORK_BEFORE);
+    pid_t pid = fork();
+    background_release(modules->background);
+    if (modules->catalog != NULL)
+        modules->catalog_hooks->at_fork(modules->catalog,
+                                        pid == 0 ? FORK_IN_CHILD : FORK_IN_PARENT);
+    return pid;
+}
+
 /* -- a session -- */
 
 static void run_session(struct command_context *context, bool is_copy) {
@@ -109,9 +122,7 @@ void debugger_eval(struct command_context *context) {
         reply_error(context->reply, "ERR Too many scripts are being debugged");
         return;
     }
-    background_hold(context_modules(context)->background);
-    pid_t pid = fork();
-    background_release(context_modules(context)->background);
+    pid_t pid = fork_server(context_modules(context));
     if (pid == 0) run_copy(context);
     if (pid < 0) {
         reply_error_format(context->reply, "ERR The server can't be copied for this: %s",

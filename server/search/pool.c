@@ -7,7 +7,7 @@
 #include "server/base/thread.h"
 #include "server/structs/compressed.h"
 
-enum { OWED_US_MAX = 20000, IDLE_US = 100000 };
+enum { OWED_US_MAX = 20000, IDLE_US = 100000, LONG_JOB_US = 20000, SPARE_THREADS = 4 };
 
 struct pool_thread {
     struct pool *pool;
@@ -16,6 +16,8 @@ struct pool_thread {
     /* Background work gets as much time as jobs. Unlinked vectors slow queries down, so a stream of
      * queries could otherwise keep itself slow for good. */
     uint64_t owed_us;
+    uint64_t job_began_us;
+    bool has_long_job;
 };
 
 struct pool {
@@ -26,6 +28,8 @@ struct pool {
     struct pool_job **last_link;
     uint32_t queued_count;
     uint32_t idle_count;
+    uint32_t busy_count;
+    uint32_t long_count; /* Of the busy threads. */
     bool has_work;
     _Atomic bool is_stopping;
     _Atomic uint32_t started_count;
@@ -33,13 +37,13 @@ struct pool {
 };
 
 struct pool *pool_create(const struct pool_setup *setup) {
-    struct pool *pool =
-        mem_alloc_zero(sizeof(*pool) + setup->thread_count * sizeof(struct pool_thread));
+    struct pool *pool = mem_alloc_zero(sizeof(*pool) + (setup->thread_count + SPARE_THREADS) *
+                                                           sizeof(struct pool_thread));
     pool->setup = *setup;
     pool->last_link = &pool->first;
     pthread_mutex_init(&pool->mutex, NULL);
     pthread_cond_init(&pool->woken, NULL);
-    for (uint32_t i = 0; i < setup->thread_count; i++) {
+    for (uint32_t i = 0; i < setup->thread_count + SPARE_THREADS; i++) {
         pool->threads[i].pool = pool;
         exclusive_add_turn(setup->exclusive, &pool->threads[i].turn);
     }
@@ -59,10 +63,13 @@ static void run_job(struct pool *pool, struct pool_thread *thread) {
     pool->first = job->next;
     if (--pool->queued_count == 0) pool->last_link = &pool->first;
     pthread_mutex_unlock(&pool->mutex);
-    uint64_t began_us = clock_monotonic_us();
+    job->thread = thread;
+    thread->job_began_us = clock_monotonic_us();
     bool has_finished = job->run(job->arg, &thread->turn);
-    thread->owed_us = min_u64(clock_monotonic_us() - began_us, OWED_US_MAX);
+    thread->owed_us = min_u64(clock_monotonic_us() - thread->job_began_us, OWED_US_MAX);
     pthread_mutex_lock(&pool->mutex);
+    pool->long_count -= thread->has_long_job;
+    thread->has_long_job = false;
     if (!has_finished) enqueue(pool, job);
 }
 
@@ -75,8 +82,13 @@ static void run_work(struct pool *pool, struct pool_thread *thread) {
     pool->has_work = has_worked;
 }
 
+static uint32_t allowed_threads(const struct pool *pool) {
+    return pool->setup.thread_count + (uint32_t)min_u64(pool->long_count, SPARE_THREADS);
+}
+
 static bool is_idle(const struct pool *pool) {
-    return pool->first == NULL && !pool->has_work && !pool->is_stopping;
+    if (pool->is_stopping) return false;
+    return (pool->first == NULL && !pool->has_work) || pool->busy_count >= allowed_threads(pool);
 }
 
 static void rest(struct pool *pool) {
@@ -99,18 +111,22 @@ static void *serve(void *arg) {
     while (pool->first != NULL || !pool->is_stopping) {
         if (is_idle(pool)) {
             rest(pool);
-        } else if (pool->has_work && (pool->first == NULL || thread->owed_us > 0)) {
+            continue;
+        }
+        pool->busy_count++;
+        if (pool->has_work && (pool->first == NULL || thread->owed_us > 0)) {
             run_work(pool, thread);
         } else {
             run_job(pool, thread);
         }
+        pool->busy_count--;
     }
     pthread_mutex_unlock(&pool->mutex);
     return NULL;
 }
 
 static bool start_thread(struct pool *pool) {
-    if (pool->is_stopping || pool->started_count == pool->setup.thread_count) return false;
+    if (pool->is_stopping || pool->started_count >= allowed_threads(pool)) return false;
     struct pool_thread *thread = &pool->threads[pool->started_count];
     if (!thread_start(&thread->id, "search", serve, thread)) return false;
     pool->started_count++;
@@ -136,8 +152,25 @@ void pool_announce_work(struct pool *pool) {
     pthread_cond_broadcast(&pool->woken);
 }
 
-bool pool_is_stopping(const struct pool *pool) {
+bool pool_job_should_stop(const struct pool_job *job) {
+    struct pool_thread *thread = job->thread;
+    struct pool *pool = thread->pool;
+    if (!thread->has_long_job && clock_monotonic_us() > thread->job_began_us + LONG_JOB_US) {
+        thread->has_long_job = true;
+        pthread_mutex_lock(&pool->mutex);
+        pool->long_count++;
+        if (pool->idle_count < pool->queued_count) start_thread(pool);
+        pthread_mutex_unlock(&pool->mutex);
+        pthread_cond_signal(&pool->woken);
+    }
     return pool->is_stopping;
+}
+
+void pool_at_fork(struct pool *pool, enum fork_phase phase) {
+    if (phase != FORK_IN_CHILD) return;
+    pthread_mutex_init(&pool->mutex, NULL);
+    pthread_cond_init(&pool->woken, NULL);
+    pool->is_stopping = true;
 }
 
 uint32_t pool_thread_count(const struct pool *pool) {

@@ -1,13 +1,16 @@
 /* The search threads. They run the queries that are too long for a worker, and background work.
  *
- * There are at most as many as workers. Each starts when it is first needed, so a server without
- * indexes has none. Each has a turn, which it holds only while it touches keys.
+ * As many run at once as there are workers. A thread with a long job does not count, and a few spare ones
+ * let short jobs pass it. Each starts when it is first needed, so a server without indexes has none. Each
+ * has a turn, which it holds only while it touches keys.
  */
 #pragma once
 
 #include "server/base/turn.h"
+#include "server/dispatch/catalog_hooks.h"
 
 struct pool;
+struct pool_thread;
 
 /* It is part of its owner's struct. */
 struct pool_job {
@@ -16,6 +19,7 @@ struct pool_job {
     bool (*run)(void *arg, struct turn *turn);
     void *arg;
     struct pool_job *next;
+    struct pool_thread *thread; /* While it runs. */
 };
 
 struct pool_setup {
@@ -36,5 +40,10 @@ void pool_destroy(struct pool *pool); /* It has been stopped. */
 MUST_USE bool pool_submit(struct pool *pool, struct pool_job *job);
 
 void pool_announce_work(struct pool *pool);
-bool pool_is_stopping(const struct pool *pool);
 uint32_t pool_thread_count(const struct pool *pool);
+
+/* A running job calls this regularly, on its thread. True: the pool is stopping. */
+bool pool_job_should_stop(const struct pool_job *job);
+
+/* Around a fork. The child's pool has no threads, and starts none. */
+void pool_at_fork(struct pool *pool, enum fork_phase phase);

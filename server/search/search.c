@@ -73,10 +73,18 @@ static void on_definitions_changed(void *state, bool is_load) {
     look_for_work(search, clock_monotonic_ms());
 }
 
-static void each_key(void *state, uint32_t db, const struct schema *schema,
-                     void (*visit)(void *arg, struct bytes key), void *arg) {
+static void list_keys(void *state, struct document_listing *listing) {
     const struct search *search = state;
-    audit_each_key(search->indexer, db, schema, visit, arg);
+    audit_list_keys(search->indexer, listing);
+}
+
+static void at_fork(void *state, enum fork_phase phase) {
+    struct search *search = state;
+    struct live_index *index;
+    for (size_t i = 0; (index = indexer_at(search->indexer, i)) != NULL; i++)
+        live_index_at_fork(index, phase);
+    cursors_at_fork(search->cursors, phase);
+    pool_at_fork(search->pool, phase);
 }
 
 /* -- life -- */
@@ -107,7 +115,7 @@ static bool create(struct command_modules *modules, struct start_error *error) {
     ASSERT(failure == 0);
     fanout_register(modules->fanout, &search_service, search);
     catalog_listen(modules->catalog,
-                   &(struct catalog_listener){search, on_definitions_changed, each_key});
+                   &(struct catalog_listener){search, on_definitions_changed, list_keys, at_fork});
     return true;
 }
 

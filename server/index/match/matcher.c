@@ -26,6 +26,13 @@ static double distance_of(const struct vector_hits *hits, uint32_t document) {
     return found != NULL ? found->distance : NAN;
 }
 
+static void add_sort_value(const struct index *index, const struct ranking *ranking,
+                           struct hit *hit) {
+    if (ranking == NULL) return;
+    const struct rank_order *order = ranking_order(ranking);
+    if (order->by == RANK_BY_VALUE) hit->value = index_value(index, hit->number, order->position);
+}
+
 static void deliver(struct plan *plan, uint32_t offset, double score) {
     const struct matcher_options *options = plan->options;
     const struct document_row *row = plan_row(plan, offset);
@@ -44,9 +51,7 @@ static void deliver(struct plan *plan, uint32_t offset, double score) {
         if (!options->visit(options->arg, &hit)) plan->state = MATCHER_STOPPED;
         return;
     }
-    const struct rank_order *order = ranking_order(options->ranking);
-    if (order->by == RANK_BY_VALUE)
-        hit.value = index_value(plan->index, hit.number, order->position);
+    add_sort_value(plan->index, options->ranking, &hit);
     ranking_offer(options->ranking, &hit);
 }
 
@@ -143,9 +148,10 @@ static void report_nearest(struct plan *plan, struct matcher_result *result) {
     }
 }
 
-enum matcher_state index_match(const struct index *index, const struct query *query,
-                               const struct matcher_options *options, struct matcher_result *out) {
-    *out = (struct matcher_result){0};
+/* Adds to the result. This and the next function leave out the base of an overlay. */
+static enum matcher_state match_own(const struct index *index, const struct query *query,
+                                    const struct matcher_options *options,
+                                    struct matcher_result *out) {
     struct plan plan;
     plan_init(&plan, index, query, options, wants_hits(options) ? options->scorer : SCORER_NONE);
     plan_prepare(&plan);
@@ -159,11 +165,78 @@ enum matcher_state index_match(const struct index *index, const struct query *qu
     return plan.state;
 }
 
-enum matcher_state index_gather(const struct index *index, const struct query *query,
-                                const struct matcher_options *options, struct statistics *sum) {
+static enum matcher_state gather_own(const struct index *index, const struct query *query,
+                                     const struct matcher_options *options,
+                                     struct statistics *sum) {
     struct plan plan;
     plan_init(&plan, index, query, options, SCORER_BM25STD); // All scorers need the same counts.
     if (plan.state == MATCHER_DONE) score_gather(&plan, sum);
     plan_deinit(&plan);
     return plan.state;
+}
+
+/* -- An overlay and its base are matched as two shards are. -- */
+
+static struct matcher_options options_of_base(const struct index *overlay,
+                                              struct matcher_options options) {
+    options.scope = scope_of_base(overlay, options.scope);
+    return options;
+}
+
+enum matcher_state index_gather(const struct index *index, const struct query *query,
+                                const struct matcher_options *options, struct statistics *sum) {
+    enum matcher_state state = gather_own(index, query, options, sum);
+    if (index->base == NULL || state != MATCHER_DONE) return state;
+    const struct matcher_options of_base = options_of_base(index, *options);
+    return gather_own(index->base, query, &of_base, sum);
+}
+
+static enum matcher_state match_both(const struct index *overlay, const struct query *query,
+                                     const struct matcher_options *options,
+                                     struct matcher_result *out) {
+    const struct matcher_options of_base = options_of_base(overlay, *options);
+    enum matcher_state state = match_own(overlay, query, options, out);
+    return state == MATCHER_DONE ? match_own(overlay->base, query, &of_base, out) : state;
+}
+
+/* Each of the two has its own k nearest, and only the k nearest of those are matches. */
+static enum matcher_state match_nearest_of_both(const struct index *overlay,
+                                                const struct query *query,
+                                                const struct matcher_options *options,
+                                                struct matcher_result *out) {
+    struct matcher_options nearest = *options;
+    nearest.visit = NULL;
+    nearest.ranking =
+        ranking_create((struct rank_order){.by = RANK_BY_DISTANCE}, query->nearest->vectors.k);
+    enum matcher_state state = match_both(overlay, query, &nearest, &(struct matcher_result){0});
+    out->total = ranking_finish(nearest.ranking);
+    for (size_t i = 0; i < out->total && state == MATCHER_DONE && wants_hits(options); i++) {
+        struct hit hit = *ranking_at(nearest.ranking, i);
+        bool is_own = documents_find(&overlay->documents, hit.key) != NO_NUMBER;
+        add_sort_value(is_own ? overlay : overlay->base, options->ranking, &hit);
+        out->best_score = fmax(out->best_score, hit.score);
+        if (options->ranking != NULL) ranking_offer(options->ranking, &hit);
+        if (options->visit != NULL && !options->visit(options->arg, &hit)) state = MATCHER_STOPPED;
+    }
+    ranking_destroy(nearest.ranking);
+    return state;
+}
+
+enum matcher_state index_match(const struct index *index, const struct query *query,
+                               const struct matcher_options *options, struct matcher_result *out) {
+    *out = (struct matcher_result){0};
+    if (index->base == NULL) return match_own(index, query, options, out);
+    struct matcher_options summed = *options;
+    struct statistics *sum = NULL;
+    enum matcher_state state = MATCHER_DONE;
+    if (options->statistics == NULL && wants_hits(options) &&
+        scorer_needs_statistics(options->scorer, query)) {
+        summed.statistics = sum = statistics_create();
+        state = index_gather(index, query, options, sum);
+    }
+    if (state == MATCHER_DONE)
+        state = query->nearest != NULL ? match_nearest_of_both(index, query, &summed, out)
+                                       : match_both(index, query, &summed, out);
+    statistics_destroy(sum);
+    return state;
 }

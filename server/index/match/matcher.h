@@ -59,7 +59,7 @@ struct matcher_result {
     double best_score; /* 0 if matches were only counted. */
 };
 
-/* The index has the query's schema, or a later one. Unless the state is MATCHER_DONE, the hits and the
+/* The index has the query's schema. Unless the state is MATCHER_DONE, the hits and the
  * result are incomplete and must be discarded. */
 MUST_USE enum matcher_state index_match(const struct index *index, const struct query *query,
                                         const struct matcher_options *options,

@@ -354,6 +354,22 @@ static void move_all_memory(struct index *index) {
     } while (cursor != 0);
 }
 
+/* The whole and one shard take further writes as overlays. */
+static void check_overlays(struct world *world, unsigned seed) {
+    struct index *whole = world->whole.index;
+    struct index *shard = world->shards[0].index;
+    world->whole.index = index_create_overlay(whole);
+    world->shards[0].index = index_create_overlay(shard);
+    for (unsigned i = 0; i < KEYS; i++) {
+        if (i % 50 == 0) check_query(world, seed);
+        unsigned k = draw(world, KEYS);
+        draw_write(world, k, draw(world, 3) > 0);
+    }
+    cr_assert_eq(index_count(world->whole.index, &(struct index_scope){0}), (uint64_t)world->count);
+    index_destroy(whole);
+    index_destroy(shard);
+}
+
 static void run_seed(unsigned seed) {
     struct world *world = mem_alloc_zero(sizeof(*world));
     rng_seed(&world->rng, seed);
@@ -374,6 +390,7 @@ static void run_seed(unsigned seed) {
     for (unsigned k = 0; k < KEYS; k++)
         store(&fresh, k, &world->documents[k]);
     cr_assert_eq(index_digest(world->whole.index), index_digest(fresh.index), "seed %u", seed);
+    check_overlays(world, seed);
 
     fixture_close(&fresh);
     fixture_close(&world->whole);

@@ -64,6 +64,10 @@ static struct corpus_size measure_corpus(struct plan *plan) {
     const struct documents *documents = &plan->index->documents;
     if (scope_shows_all(&plan->scope))
         return (struct corpus_size){documents->rows.count, documents->total_length};
+    const struct hidden_documents *hidden = plan->scope.hidden;
+    if (!scope_tests_rows(&plan->scope))
+        return (struct corpus_size){documents->rows.count - hidden->count,
+                                    documents->total_length - hidden->total_length};
     struct corpus_size size = {0};
     for (uint32_t page = 0;
          page < documents_page_count(documents) && plan_spend(plan, PAGE_DOCUMENTS); page++) {

@@ -26,8 +26,19 @@ struct index {
     struct field_contents *fields;
     struct ordered_set expiries; /* Of struct range_entry, whose keys are times. */
 
+    /* Of an overlay; otherwise zero. */
+    const struct index *base;
+    struct hidden_documents hidden;
+
     /* Scratch memory of index_put. */
     struct buffer term_numbers;
     struct buffer tokens;
     struct buffer body;
 };
+
+/* The documents of an overlay's base that are in the overlay's scope. */
+static inline struct index_scope scope_of_base(const struct index *overlay,
+                                               struct index_scope scope) {
+    scope.hidden = overlay->hidden.count > 0 ? &overlay->hidden : NULL;
+    return scope;
+}

@@ -111,6 +111,20 @@ void documents_remove(struct documents *documents, uint32_t number) {
 
 /* -- Pages and scopes -- */
 
+static bool is_hidden(const struct hidden_documents *hidden, uint32_t number) {
+    return page_has(&hidden->pages[number / PAGE_DOCUMENTS], number % PAGE_DOCUMENTS);
+}
+
+bool documents_hide(const struct documents *documents, struct bytes key,
+                    struct hidden_documents *hidden) {
+    uint32_t number = documents_find(documents, key);
+    if (number == NO_NUMBER || is_hidden(hidden, number)) return false;
+    page_add(&hidden->pages[number / PAGE_DOCUMENTS], number % PAGE_DOCUMENTS);
+    hidden->count++;
+    hidden->total_length += documents_row(documents, number)->length;
+    return true;
+}
+
 void documents_of_page(const struct documents *documents, uint32_t page, struct page_bits *out) {
     for (uint32_t i = 0; i < PAGE_WORDS; i++)
         out->words[i] = name_table_used(&documents->rows, page * PAGE_WORDS + i);
@@ -140,13 +154,15 @@ struct index_scope documents_simplify_scope(const struct documents *documents,
 bool documents_is_visible(const struct documents *documents, uint32_t number,
                           const struct index_scope *scope) {
     const struct document_row *row = documents_row(documents, number);
+    if (scope->hidden != NULL && is_hidden(scope->hidden, number)) return false;
     if (scope->slots != NULL && !slot_set_has(scope->slots, row->slot)) return false;
     return scope->admits == NULL || scope->admits(scope->arg, document_key(row), row->slot);
 }
 
 void documents_keep_visible(const struct documents *documents, uint32_t page,
                             const struct index_scope *scope, struct page_bits *bits) {
-    if (scope_shows_all(scope)) return;
+    if (scope->hidden != NULL) page_subtract(bits, &scope->hidden->pages[page]);
+    if (!scope_tests_rows(scope)) return;
     PAGE_FOR_EACH (offset, bits) {
         if (!documents_is_visible(documents, page * PAGE_DOCUMENTS + offset, scope))
             page_remove(bits, offset);

@@ -66,12 +66,27 @@ void documents_remove(struct documents *documents, uint32_t number);
 
 /* -- Pages and scopes -- */
 
+/* The documents that an overlay has replaced or removed. */
+struct hidden_documents {
+    struct page_bits *pages;
+    uint64_t count;
+    uint64_t total_length;
+};
+
+/* False: the key has no document, or that is hidden already. */
+bool documents_hide(const struct documents *documents, struct bytes key,
+                    struct hidden_documents *hidden);
+
 static inline uint32_t documents_page_count(const struct documents *documents) {
     return (name_table_end(&documents->rows) + PAGE_DOCUMENTS - 1) / PAGE_DOCUMENTS;
 }
 
+static inline bool scope_tests_rows(const struct index_scope *scope) {
+    return scope->slots != NULL || scope->admits != NULL;
+}
+
 static inline bool scope_shows_all(const struct index_scope *scope) {
-    return scope->slots == NULL && scope->admits == NULL;
+    return !scope_tests_rows(scope) && scope->hidden == NULL;
 }
 
 void documents_of_page(const struct documents *documents, uint32_t page, struct page_bits *out);

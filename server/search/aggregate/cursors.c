@@ -55,6 +55,14 @@ void cursors_destroy(struct cursors *cursors) {
     mem_free(cursors);
 }
 
+void cursors_at_fork(struct cursors *cursors, enum fork_phase phase) {
+    if (phase == FORK_BEFORE) {
+        pthread_mutex_lock(&cursors->mutex);
+    } else {
+        pthread_mutex_unlock(&cursors->mutex);
+    }
+}
+
 void cursors_tick(struct cursors *cursors, const struct catalog *catalog, uint64_t now_ms) {
     pthread_mutex_lock(&cursors->mutex);
     for (struct cursor **link = &cursors->first; *link != NULL;) {

@@ -10,6 +10,7 @@
 
 #include "clusterbus/node_id.h"
 #include "server/base/buffer.h"
+#include "server/dispatch/catalog_hooks.h"
 
 #define CURSORS_OF_INDEX_MAX 128u
 #define CURSORS_BYTES_MAX ((size_t)1 << 30) /* Of all together. */
@@ -24,6 +25,7 @@ struct fanout;
 /* Registers cursor_service, so call it in a module's `create` phase. */
 struct cursors *cursors_create(struct fanout *fanout);
 void cursors_destroy(struct cursors *cursors); /* NULL is fine. */
+void cursors_at_fork(struct cursors *cursors, enum fork_phase phase);
 
 /* Frees the cursors that were idle for too long, and those whose index is gone. In a turn. */
 void cursors_tick(struct cursors *cursors, const struct catalog *catalog, uint64_t now_ms);

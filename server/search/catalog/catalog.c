@@ -161,6 +161,10 @@ static bool has_indexes(const struct catalog *catalog) {
     return catalog->summary.index_count > 0;
 }
 
+static void at_fork(struct catalog *catalog, enum fork_phase phase) {
+    catalog->listener.at_fork(catalog->listener.state, phase);
+}
+
 const struct catalog_hooks catalog_hooks = {
     .view = view,
     .has_indexes = has_indexes,
@@ -168,4 +172,5 @@ const struct catalog_hooks catalog_hooks = {
     .flushed = flushed,
     .source_flushed = source_flushed,
     .reset = reset,
+    .at_fork = at_fork,
 };

@@ -14,6 +14,7 @@
  */
 #pragma once
 
+#include "server/dispatch/catalog_hooks.h"
 #include "server/dispatch/module.h"
 #include "server/index/schema/schema.h"
 
@@ -31,16 +32,31 @@ const struct schema *catalog_find(const struct catalog *catalog, uint32_t db, st
 void catalog_each(const struct catalog *catalog,
                   void (*visit)(void *arg, uint32_t db, const struct schema *schema), void *arg);
 
+/* A walk over the keys of an index's documents on this node, also while the index is being built. It visits
+ * every document that exists throughout. */
+struct document_listing {
+    uint32_t db;
+    struct bytes index_name;
+    void (*visit)(void *arg, struct bytes key); /* It changes nothing. */
+    void *arg;
+
+    /* The rest begins as zero. */
+    bool has_ended;
+    uint64_t generation; /* Of the index. */
+    bool reads_keys;     /* The index was not built when the walk began. */
+    uint32_t position;   /* A document's number, or a slot, */
+    uint64_t place;      /* and the place in its table. */
+};
+
 /* The module that keeps the contents of the indexes. Everything is parked during these calls. */
 struct catalog_listener {
     void *state;
     /* Definitions have changed. `is_load`: they came with a data set, or late, so all keys are indexed in
      * spite of SKIPINITIALSCAN. */
     void (*changed)(void *state, bool is_load);
-    /* Visits the key of each document on this node, also while the index is being built. `visit`
-     * changes nothing. */
-    void (*each_key)(void *state, uint32_t db, const struct schema *schema,
-                     void (*visit)(void *arg, struct bytes key), void *arg);
+    /* Visits the next few keys. The index exists. */
+    void (*list_keys)(void *state, struct document_listing *listing);
+    void (*at_fork)(void *state, enum fork_phase phase);
 };
 
 /* Before clients are served. */

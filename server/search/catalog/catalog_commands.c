@@ -26,7 +26,7 @@ static void edit_here(struct command_context *context, struct operation operatio
                         .is_lenient = operation.is_lenient};
     if (!edit_run(&edit, operation.edit)) {
         refuse(context, buffer_view(&edit.error));
-    } else if (edit.purged == NULL || purge_now(context, edit.purged)) {
+    } else if (edit.purged == NULL || purge_here(context, edit.purged)) {
         catalog_commit_take(context, &next);
         reply_ok(context->reply);
     }

@@ -87,9 +87,10 @@ extern const struct fanout_service catalog_unlock_service;
 
 /* -- purge.c -- */
 
-/* Deletes this node's documents of an index. False: it has replied with an error, and deleted none. */
-MUST_USE bool purge_now(struct command_context *context, const struct schema *schema);
+/* Deletes this node's documents of an index. False: it has taken over the reply. That is an error, or comes
+ * when it has deleted the rest in steps and has dropped the index. */
+MUST_USE bool purge_here(struct command_context *context, const struct schema *schema);
 
-/* The same for a task's slots, in steps. */
+/* Deletes those of a task's slots, in steps. */
 extern const struct fanout_service purge_service;
 void purge_encode_request(const struct schema *schema, struct buffer *out);

@@ -1,71 +1,63 @@
 /* Deletes the documents of an index, for FT.DROPINDEX with DD. */
 #include <endian.h>
 
+#include "server/base/clock.h"
 #include "server/base/mem.h"
 #include "server/dispatch/execution/command_room.h"
 #include "server/search/catalog/catalog_internal.h"
+#include "server/structs/arena.h"
 #include "server/types/json/json.h"
 
-enum { STEP_KEYS = 4096, DEL_FRAME_BYTES = 32 };
+enum { STEP_US = 1000 }; /* The world is stopped for about so long at a time. */
 
-/* The keys are listed first, because each deletion changes the index. */
-struct purge {
-    struct buffer keys; /* Each is a size_t, and so many bytes. */
-    size_t key_count;
-    size_t at;
-    unsigned type; /* Of the documents. */
+/* Keys are listed before they are deleted, because each deletion changes the index. */
+struct batch {
+    struct arena arena;
+    struct bytes *names;
+    size_t count;
+    size_t effect_bytes;
 };
 
 static void note_key(void *arg, struct bytes key) {
-    struct purge *purge = arg;
-    if (!command_room_grow_buffer(&purge->keys, sizeof(key.len) + key.len)) return;
-    buffer_append(&purge->keys, &key.len, sizeof(key.len));
-    buffer_append_bytes(&purge->keys, key);
-    purge->key_count++;
+    enum { EFFECT_COPIES = 3 };
+    struct batch *batch = arg;
+    batch->effect_bytes += EFFECT_COPIES * (key.len + DELETION_FRAME_BYTES);
+    if (!command_room_grow(key.len + batch->effect_bytes)) return;
+    batch->names = arena_extend(&batch->arena, batch->names, batch->count, sizeof(key));
+    batch->names[batch->count++] = arena_copy(&batch->arena, key);
 }
 
-/* False after an error reply. */
-static bool list_keys(struct purge *purge, struct command_context *context,
-                      const struct schema *schema) {
+static void delete_key(struct command_context *context, struct bytes name,
+                       const struct slot_set *slots) {
+    struct key key = context_key_anywhere(context, name);
+    struct table_entry entry;
+    if (slots != NULL && !slot_set_has(slots, key.slot)) return;
+    if (!context_find_for_write(context, &key, &entry)) return;
+    context_unlink(context, &key, &entry);
+    context_changed(context, &key, EVENT_GENERIC, "del");
+    context_propagate(context, (const struct bytes[]){BYTES_LITERAL("DEL"), name}, 2);
+}
+
+/* Goes on until that monotonic time. `slots` may be NULL for all. False after an error reply. */
+static bool delete_documents(struct command_context *context, struct document_listing *listing,
+                             const struct slot_set *slots, uint64_t until_us) {
     const struct catalog_listener *listener = &context_modules(context)->catalog->listener;
-    purge->type = schema->is_json ? RECORD_JSON : RECORD_HASH;
-    if (listener->each_key != NULL)
-        listener->each_key(listener->state, context->session->db, schema, note_key, purge);
-    return command_room_check(context);
+    context->keyspace = databases_whole(context->databases, listing->db);
+    listing->visit = note_key;
+    do {
+        struct batch batch = {0};
+        listing->arg = &batch;
+        listener->list_keys(listener->state, listing);
+        listing->arg = NULL;
+        for (size_t i = 0; i < batch.count; i++)
+            delete_key(context, batch.names[i], slots);
+        arena_deinit(&batch.arena);
+        if (!command_room_check(context)) return false;
+    } while (!listing->has_ended && clock_monotonic_us() < until_us);
+    return true;
 }
 
-/* `slots` may be NULL for all. */
-static void delete_keys(struct purge *purge, struct command_context *context,
-                        const struct slot_set *slots, size_t max) {
-    context->keyspace = databases_whole(context->databases, context->session->db);
-    for (; max > 0 && purge->at < purge->keys.len; max--) {
-        struct bytes name = {.data = purge->keys.data + purge->at + sizeof(name.len)};
-        memcpy(&name.len, purge->keys.data + purge->at, sizeof(name.len));
-        purge->at += sizeof(name.len) + name.len;
-        struct key key = context_key_anywhere(context, name);
-        struct table_entry entry;
-        if (slots != NULL && !slot_set_has(slots, key.slot)) continue;
-        // Between two steps the key may have got a value that is no document.
-        if (!context_find_for_write(context, &key, &entry) ||
-            record_type(entry.record) != purge->type)
-            continue;
-        context_unlink(context, &key, &entry);
-        context_changed(context, &key, EVENT_GENERIC, "del");
-        context_propagate(context, (const struct bytes[]){BYTES_LITERAL("DEL"), name}, 2);
-    }
-}
-
-bool purge_now(struct command_context *context, const struct schema *schema) {
-    struct purge purge = {0};
-    bool has_room = list_keys(&purge, context, schema) &&
-                    command_room_require_effects(
-                        context, purge.keys.len + purge.key_count * DEL_FRAME_BYTES, 0);
-    if (has_room) delete_keys(&purge, context, NULL, SIZE_MAX);
-    buffer_deinit(&purge.keys);
-    return has_room;
-}
-
-/* -- In a cluster. The request is the digest of the contents, and the index's name. -- */
+/* -- In steps. The request is the digest of the contents, and the index's name. -- */
 
 void purge_encode_request(const struct schema *schema, struct buffer *out) {
     uint64_t digest = htole64(schema->contents_digest);
@@ -83,26 +75,29 @@ static const struct schema *find_requested(const struct fanout_task *task) {
     return schema != NULL && schema->contents_digest == le64toh(digest) ? schema : NULL;
 }
 
-static enum fanout_progress serve_purge(struct fanout_task *task, struct command_context *context) {
-    if (task->state == NULL) {
-        const struct schema *schema = find_requested(task);
-        if (schema == NULL) {
-            reply_error(context->reply,
-                        "TRYAGAIN The index has changed while its documents were deleted");
-            return FANOUT_DONE;
-        }
-        task->state = mem_alloc_zero(sizeof(struct purge));
-        if (!list_keys(task->state, context, schema)) return FANOUT_DONE;
-    }
-    struct purge *purge = task->state;
-    delete_keys(purge, context, task->slots, STEP_KEYS);
-    return purge->at < purge->keys.len ? FANOUT_AGAIN : FANOUT_DONE;
+static void drop_definition(struct command_context *context, const struct schema *schema) {
+    struct definitions next = definitions_copy(&context_modules(context)->catalog->table);
+    definitions_drop(&next, context->session->db, schema->name, clock_wall_us());
+    catalog_commit_take(context, &next);
 }
 
-static void release_purge(void *state) {
-    struct purge *purge = state;
-    buffer_deinit(&purge->keys);
-    mem_free(purge);
+static enum fanout_progress serve_purge(struct fanout_task *task, struct command_context *context) {
+    const struct schema *schema = find_requested(task);
+    if (schema == NULL) {
+        reply_error(context->reply,
+                    "TRYAGAIN The index has changed while its documents were deleted");
+        return FANOUT_DONE;
+    }
+    if (task->state == NULL) task->state = mem_alloc_zero(sizeof(struct document_listing));
+    struct document_listing *listing = task->state;
+    listing->db = task->db;
+    listing->index_name = schema->name;
+    if (!delete_documents(context, listing, task->slots, clock_monotonic_us() + STEP_US))
+        return FANOUT_DONE;
+    if (!listing->has_ended) return FANOUT_AGAIN;
+    // In a cluster the coordinator drops the index, when all shards have come so far.
+    if (!context_modules(context)->is_cluster) drop_definition(context, schema);
+    return FANOUT_DONE;
 }
 
 const struct fanout_service purge_service = {
@@ -110,5 +105,31 @@ const struct fanout_service purge_service = {
     .types = 1u << RECORD_HASH | 1u << RECORD_JSON,
     .is_write = true,
     .step = serve_purge,
-    .release = release_purge,
+    .release = mem_free,
 };
+
+/* -- Without a coordinator -- */
+
+static enum fanout_progress reply_dropped(struct fanout_call *call UNUSED,
+                                          struct command_context *context) {
+    reply_ok(context->reply);
+    return FANOUT_DONE;
+}
+
+bool purge_here(struct command_context *context, const struct schema *schema) {
+    bool may_pause = !context->in_transaction && context->session->kind == SESSION_NORMAL &&
+                     !catalog_is_on_replica(context_modules(context)->catalog);
+    struct document_listing listing = {.db = context->session->db, .index_name = schema->name};
+    context_propagate_nothing(context);
+    if (!delete_documents(context, &listing, NULL,
+                          may_pause ? clock_monotonic_us() + STEP_US : UINT64_MAX))
+        return false;
+    if (listing.has_ended) return true;
+    struct buffer request = {0};
+    purge_encode_request(schema, &request);
+    fanout_begin(
+        context, &(struct fanout_caller){.merge = reply_dropped},
+        &(struct fanout_round){.service = &purge_service, .request = buffer_view(&request)});
+    buffer_deinit(&request);
+    return false;
+}

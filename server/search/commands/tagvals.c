@@ -11,6 +11,7 @@ static bool parse(struct search_request *request) {
 
 struct listing {
     struct search_request *request;
+    struct search_shard *shard;
     struct buffer *part;
 };
 
@@ -19,14 +20,14 @@ static bool write_tag(void *arg, struct bytes tag) {
     if (!request_proceed_writing(listing->request, listing->part, sizeof(uint64_t) + tag.len))
         return false;
     value_write_bytes(listing->part, tag);
-    return true;
+    return shard_may_read_on(listing->shard);
 }
 
 static bool run(struct search_request *request, struct search_shard *shard, struct buffer *part) {
     const struct schema *schema = request->schema;
     size_t field = (size_t)(schema_find_field(schema, request->argv[2]) - schema->fields);
-    index_visit_tags(shard->view.index->contents, field, &shard->scope, BYTES_LITERAL(""),
-                     write_tag, &(struct listing){request, part});
+    index_visit_tags(shard->view.snapshot.contents, field, &shard->scope, write_tag,
+                     &(struct listing){request, shard, part});
     return request->error.len == 0;
 }
 

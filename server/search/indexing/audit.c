@@ -1,13 +1,15 @@
 #include "server/search/indexing/audit.h"
 
 #include "server/base/clock.h"
+#include "server/keyspace/key.h"
 #include "server/search/indexing/view.h"
 
-enum { NAMED_KEYS_MAX = 10 };
+enum { NAMED_KEYS_MAX = 10, LISTED_KEYS = 32, LISTED_BUCKETS = 8 };
 
 struct audit {
     struct index_view view;
     struct analyzer *analyzer;
+    bool needs_only_keys;
     void (*visit)(void *arg, const struct index_document *document);
     void *arg;
 };
@@ -22,6 +24,7 @@ static bool begin(struct audit *audit, struct indexer *indexer, struct live_inde
         .thread = VIEW_PARKED,
         .now_ms = (int64_t)clock_wall_ms(),
         .need = need,
+        .policy = READER_INTERRUPTS,
     };
     return view_open(&audit->view, UINT64_MAX) == VIEW_OK;
 }
@@ -35,9 +38,10 @@ static void read_key(void *arg, const struct key *key, const struct record *reco
     const struct audit *audit = arg;
     const struct live_index *index = audit->view.index;
     if (!schema_covers_key(index->schema, key->name)) return;
+    const struct key_state state = {key, record, audit->view.now_ms,
+                                    .is_only_counted = audit->needs_only_keys};
     struct index_document *document =
-        extractor_read(index->extractor, audit->analyzer, &(struct extraction_budget){0},
-                       &(struct key_state){key, record, .now_ms = audit->view.now_ms})
+        extractor_read(index->extractor, audit->analyzer, &(struct extraction_budget){0}, &state)
             .document;
     if (document != NULL) audit->visit(audit->arg, document);
     index_document_destroy(document);
@@ -114,28 +118,54 @@ void audit_verify(void *indexer, struct keyspace *keyspace, void *derived, struc
 
 /* -- listing -- */
 
-struct key_visitor {
-    void (*visit)(void *arg, struct bytes key);
-    void *arg;
-};
-
 static void show_key(void *arg, const struct index_document *document) {
-    const struct key_visitor *visitor = arg;
-    visitor->visit(visitor->arg, index_document_key(document));
+    const struct document_listing *listing = arg;
+    listing->visit(listing->arg, index_document_key(document));
 }
 
-void audit_each_key(struct indexer *indexer, uint32_t db, const struct schema *schema,
-                    void (*visit)(void *arg, struct bytes key), void *arg) {
-    struct live_index *index = indexer_find(indexer, db, schema->name);
-    if (index == NULL) return;
-    struct audit audit = {.visit = show_key, .arg = &(struct key_visitor){visit, arg}};
-    begin(&audit, indexer, index, VIEW_NEEDS_NOTHING);
-    if (indexer_slots_left(index) > 0) {
-        read_keys(&audit);
+static void read_record(void *arg, struct record *record) {
+    const struct live_index *index = ((const struct audit *)arg)->view.index;
+    struct key key;
+    key_init(&key, index->databases, index->db, record_key(record));
+    read_key(arg, &key, record);
+}
+
+static void list_from_keys(struct audit *audit, struct document_listing *listing) {
+    const struct keyspace *keyspace = databases_whole(audit->view.index->databases, listing->db);
+    const struct table *table = keyspace_table(keyspace, (uint16_t)listing->position);
+    uint64_t end = table_place_after(table, listing->place, LISTED_BUCKETS);
+    audit->analyzer = analyzer_create();
+    table_walk(table, listing->place, end, keyspace_hasher(keyspace), read_record, audit);
+    analyzer_destroy(audit->analyzer);
+    listing->place = end;
+    if (end == 0) listing->position = keyspace_next_slot(keyspace, listing->position + 1);
+    listing->has_ended = listing->position == SLOT_COUNT;
+}
+
+static void list_from_contents(const struct index *contents, struct document_listing *listing) {
+    struct index_entry entry;
+    for (unsigned i = 0; i < LISTED_KEYS; i++) {
+        listing->has_ended = !index_next(contents, listing->position, &entry);
+        if (listing->has_ended) return;
+        listing->visit(listing->arg, entry.key);
+        listing->position = entry.number + 1;
+    }
+}
+
+void audit_list_keys(struct indexer *indexer, struct document_listing *listing) {
+    struct live_index *index = indexer_find(indexer, listing->db, listing->index_name);
+    if (listing->generation != index->generation) {
+        listing->generation = index->generation;
+        listing->reads_keys = indexer_slots_left(index) > 0;
+        listing->place = listing->position = 0;
+    }
+    struct audit audit = {.needs_only_keys = true, .visit = show_key, .arg = listing};
+    bool is_open = begin(&audit, indexer, index, VIEW_NEEDS_NOTHING);
+    ASSERT(is_open);
+    if (listing->reads_keys) {
+        list_from_keys(&audit, listing);
     } else {
-        struct index_entry entry;
-        for (uint32_t from = 0; index_next(index->contents, from, &entry); from = entry.number + 1)
-            visit(arg, entry.key);
+        list_from_contents(index->contents, listing);
     }
     view_close(&audit.view);
 }

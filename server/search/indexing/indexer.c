@@ -25,6 +25,7 @@ struct indexer {
     /* These change while everything is parked. */
     struct live_index **indexes; /* By database, and then by name. */
     size_t count;
+    uint64_t created_count;
     bool has_started;
     struct prefix_map *prefixes;
     struct database_scan *scans;
@@ -249,6 +250,7 @@ static struct live_index *index_for(const struct renewal *renewal, uint32_t db,
         old->schema->contents_digest == schema->contents_digest)
         return live_index_ref(old);
     struct live_index *index = live_index_create(indexer->modules->databases, db, schema);
+    index->generation = ++indexer->created_count;
     index->skips_old_keys = schema->skips_initial_scan && old == NULL && !renewal->is_load;
     index->scan = scan_of(indexer, db);
     if (!index->skips_old_keys) index->scan_end = key_scan_extend(index->scan);

@@ -14,9 +14,11 @@
 
 enum {
     QUEUE_BYTES_MAX = 64 << 20,
-    DRAIN_BATCH = 32,           /* Changes that are applied before others get the mutex. */
-    LAZY_FREE_BYTES = 1 << 20,  /* A larger index is freed in the background. */
-    LINKER_PATIENCE_US = 10000, /* Its thread may have a query to run instead. */
+    DRAIN_BATCH = 32,            /* Changes that are applied before others get the mutex. */
+    LAZY_FREE_BYTES = 1 << 20,   /* A larger index is freed in the background. */
+    LINKER_PATIENCE_US = 10000,  /* Its thread may have a query to run instead. */
+    READER_PATIENCE_US = 20000,  /* The age of the queue at which readers overtake, */
+    WRITER_PATIENCE_US = 100000, /* and at which writers interrupt if it is full. */
 };
 
 /* Most holders apply one document. A thread that slept for that would lose more time than it waits. */
@@ -51,7 +53,7 @@ struct live_index *live_index_create(struct databases *databases, uint32_t db,
         index->has_graphs |= field->type == FIELD_VECTOR && field->vector.algorithm == SCHEMA_HNSW;
     }
     pthread_mutex_init(&index->mutex, NULL);
-    pthread_cond_init(&index->drained, NULL);
+    pthread_cond_init(&index->changed, NULL);
     return index;
 }
 
@@ -91,7 +93,7 @@ void live_index_unref(struct live_index *index) {
     key_scan_destroy(index->count_scan);
     extractor_destroy(index->extractor);
     pthread_mutex_destroy(&index->mutex);
-    pthread_cond_destroy(&index->drained);
+    pthread_cond_destroy(&index->changed);
     mem_free(index->failures);
     mem_free(index);
     ledger_leave(account);
@@ -153,16 +155,37 @@ static size_t queued_count(const struct live_index *index) {
     return index->queue.changes.len / sizeof(struct change) - index->queue.applied_count;
 }
 
+static void unlink_snapshot(struct index_snapshot **list, const struct index_snapshot *snapshot) {
+    while (*list != snapshot)
+        list = &(*list)->next;
+    *list = snapshot->next;
+}
+
+static void admit(struct live_index *index, struct index_snapshot *snapshot) {
+    unlink_snapshot(&index->waiting, snapshot);
+    snapshot->next = index->admitted;
+    snapshot->is_reading = true;
+    snapshot->parked_writes = index->parked_writes;
+    index->admitted = snapshot;
+}
+
 static void admit_waiting(struct live_index *index) {
-    while (index->waiting != NULL) {
-        struct index_snapshot *snapshot = index->waiting;
-        index->waiting = snapshot->next;
-        snapshot->next = index->admitted;
-        snapshot->is_reading = true;
-        snapshot->parked_writes = index->parked_writes;
-        index->admitted = snapshot;
-        index->reader_count++;
+    for (; index->waiting != NULL; index->reader_count++)
+        admit(index, index->waiting);
+}
+
+static void interrupt_readers(struct live_index *index, enum interruption cause) {
+    for (struct index_snapshot *each = index->admitted; each != NULL; each = each->next)
+        if (each->is_reading) atomic_store(&each->interruption, cause);
+}
+
+static void enqueue(struct live_index *index, const struct change *change) {
+    if (index->queue.changes.len == 0) {
+        index->queue.since_us = clock_monotonic_us();
+        index->queue.is_closed = false;
     }
+    buffer_append(&index->queue.changes, change, sizeof(*change));
+    index->queue.bytes += change_bytes(change);
 }
 
 static bool can_drain(const struct live_index *index) {
@@ -180,7 +203,7 @@ static void drain(struct live_index *index, size_t most) {
     buffer_deinit(&index->queue.changes);
     index->queue.applied_count = 0;
     admit_waiting(index);
-    pthread_cond_broadcast(&index->drained);
+    pthread_cond_broadcast(&index->changed);
 }
 
 /* -- writing -- */
@@ -194,10 +217,21 @@ static void tell_snapshots(struct live_index *index, const struct change *change
     }
 }
 
+static void await_queue_room(struct live_index *index) {
+    while (index->reader_count > 0 && index->queue.bytes > search_room_bound(QUEUE_BYTES_MAX)) {
+        uint64_t until_us = index->queue.since_us + WRITER_PATIENCE_US;
+        if (clock_monotonic_us() < until_us) {
+            thread_wait_until(&index->changed, &index->mutex, until_us);
+        } else {
+            interrupt_readers(index, INTERRUPTED_BY_FULL_QUEUE);
+            pthread_cond_wait(&index->changed, &index->mutex);
+        }
+    }
+}
+
 void live_index_publish(struct live_index *index, const struct change *changes, size_t count) {
     lock(index);
-    while (index->reader_count > 0 && index->queue.bytes > search_room_bound(QUEUE_BYTES_MAX))
-        pthread_cond_wait(&index->drained, &index->mutex);
+    await_queue_room(index);
     if (changes[0].is_write && exclusive_is_mine()) index->parked_writes++;
     bool is_idle = index->reader_count == 0 && index->queue.changes.len == 0;
     for (const struct change *change = changes; change < changes + count; change++) {
@@ -205,8 +239,7 @@ void live_index_publish(struct live_index *index, const struct change *changes, 
         if (is_idle || change->kind == CHANGE_OLD_VALUE) {
             apply(index, change);
         } else {
-            buffer_append(&index->queue.changes, change, sizeof(*change));
-            index->queue.bytes += change_bytes(change);
+            enqueue(index, change);
         }
     }
     // Writers apply more than they add, or they could keep the queue from ever becoming empty.
@@ -230,15 +263,20 @@ void live_index_note_failure(struct live_index *index, struct bytes key,
 
 void live_index_link_vectors(struct live_index *index) {
     struct index_snapshot snapshot;
-    if (!index_snapshot_open(&snapshot, index, clock_monotonic_us() + LINKER_PATIENCE_US)) return;
+    if (!index_snapshot_open(&snapshot, index, READER_WAITS,
+                             clock_monotonic_us() + LINKER_PATIENCE_US))
+        return;
     struct change change = {.kind = CHANGE_LINK, .plan = NULL};
     for (size_t i = 0; i < index->schema->field_count && change.plan == NULL; i++) {
         change.vectors = index_vectors(index->contents, i);
         if (change.vectors != NULL) change.plan = vector_index_plan(change.vectors);
     }
     if (change.plan == NULL) atomic_store(&index->may_have_unlinked, false);
+    // A plan that came after the close would wait behind the next linker, so linkers would take turns.
+    lock(index);
+    if (change.plan != NULL) enqueue(index, &change);
+    unlock(index);
     index_snapshot_close(&snapshot);
-    if (change.plan != NULL) live_index_publish(index, &change, 1);
 }
 
 bool live_index_compact(struct live_index *index, struct mem_mover *mover) {
@@ -251,36 +289,96 @@ bool live_index_compact(struct live_index *index, struct mem_mover *mover) {
     return has_ended;
 }
 
-/* -- reading -- */
+/* -- overtaking -- */
 
-static void unlink_snapshot(struct index_snapshot **list, const struct index_snapshot *snapshot) {
-    while (*list != snapshot)
-        list = &(*list)->next;
-    *list = snapshot->next;
+/* The mutex is held. */
+static struct overlay *find_overlay(struct live_index *index, bool is_taken) {
+    for (size_t i = 0; i < OVERLAYS_MAX; i++)
+        if (index->overlays[i].is_taken == is_taken) return &index->overlays[i];
+    return NULL;
 }
 
+/* The mutex is held. */
+static bool try_overtaking(struct live_index *index, struct index_snapshot *snapshot) {
+    if (index->queue.is_closed || clock_monotonic_us() < index->queue.since_us + READER_PATIENCE_US)
+        return false;
+    snapshot->overlay = find_overlay(index, false);
+    if (snapshot->overlay == NULL) return false;
+    snapshot->overlay->is_taken = true;
+    admit(index, snapshot);
+    return true;
+}
+
+/* Applies the next change of the queue. False: memory is short. */
+static bool advance_overlay(struct live_index *index, struct overlay *overlay,
+                            struct extraction_budget *budget) {
+    enum { GROWTH = 4 }; // A document's new terms take more in an index than in the queue.
+    lock(index);
+    struct change change =
+        ((const struct change *)index->queue.changes.data)[overlay->applied_count];
+    unlock(index);
+    if (!extraction_budget_add(budget, GROWTH * change_bytes(&change))) return false;
+    if (change.kind == CHANGE_PUT) index_put(overlay->contents, change.document);
+    if (change.kind == CHANGE_REMOVE) index_remove(overlay->contents, change.key);
+    overlay->applied_count++;
+    return true;
+}
+
+/* Gives the snapshot's overlay the first `count` changes. After false, its next reader continues. */
+static bool catch_up(struct index_snapshot *snapshot, size_t count, uint64_t until_us) {
+    struct overlay *overlay = snapshot->overlay;
+    struct extraction_budget budget = {0};
+    enum ledger_account account = ledger_enter(LEDGER_CLIENTS);
+    if (overlay->contents == NULL) overlay->contents = index_create_overlay(snapshot->contents);
+    snapshot->contents = overlay->contents;
+    bool may_go_on = search_room_fits(COMMAND_ROOM_STEP);
+    while (may_go_on && overlay->applied_count < count)
+        may_go_on =
+            advance_overlay(snapshot->index, overlay, &budget) && clock_monotonic_us() < until_us;
+    ledger_leave(account);
+    return overlay->applied_count == count;
+}
+
+/* Overtakers could follow each other for ever, so they end with the last reader that they overtook. The
+ * mutex is held. The caller destroys `out_contents` without it. */
+static void end_overtaking(struct live_index *index, struct index *out_contents[OVERLAYS_MAX]) {
+    index->queue.is_closed = true;
+    interrupt_readers(index, INTERRUPTED_BY_READER);
+    while (find_overlay(index, true) != NULL)
+        pthread_cond_wait(&index->changed, &index->mutex);
+    for (size_t i = 0; i < OVERLAYS_MAX; i++) {
+        out_contents[i] = index->overlays[i].contents;
+        index->overlays[i] = (struct overlay){0};
+    }
+}
+
+/* -- reading -- */
+
 bool index_snapshot_open(struct index_snapshot *snapshot, struct live_index *index,
-                         uint64_t until_us) {
+                         enum reader_policy policy, uint64_t until_us) {
     *snapshot = (struct index_snapshot){.index = index,
+                                        .contents = index->contents,
                                         .changed_keys.hasher = databases_hasher(index->databases)};
     lock(index);
     snapshot->next = index->waiting;
     index->waiting = snapshot;
     if (index->queue.changes.len == 0) admit_waiting(index);
-    while (!snapshot->is_reading && clock_monotonic_us() < until_us)
-        thread_wait_until(&index->drained, &index->mutex, until_us);
+    while (!snapshot->is_reading && clock_monotonic_us() < until_us) {
+        if (policy == READER_OVERTAKES && try_overtaking(index, snapshot)) break;
+        if (policy == READER_INTERRUPTS) interrupt_readers(index, INTERRUPTED_BY_READER);
+        thread_wait_until(&index->changed, &index->mutex, until_us);
+    }
     bool is_admitted = snapshot->is_reading;
+    size_t count = queued_count(index);
     if (!is_admitted) unlink_snapshot(&index->waiting, snapshot);
     unlock(index);
-    return is_admitted;
+    if (snapshot->overlay == NULL || catch_up(snapshot, count, until_us)) return is_admitted;
+    index_snapshot_close(snapshot);
+    return false;
 }
 
-void index_snapshot_stop_reading(struct index_snapshot *snapshot) {
-    struct live_index *index = snapshot->index;
-    if (!snapshot->is_reading) return;
-    lock(index);
-    snapshot->is_reading = false;
-    index->reader_count--;
+/* The mutex is held. */
+static void drain_in_batches(struct live_index *index) {
     while (can_drain(index)) {
         enum ledger_account account = ledger_enter(LEDGER_DATA);
         drain(index, DRAIN_BATCH);
@@ -290,6 +388,39 @@ void index_snapshot_stop_reading(struct index_snapshot *snapshot) {
         unlock(index);
         sched_yield();
         lock(index);
+    }
+}
+
+void index_snapshot_stop_reading(struct index_snapshot *snapshot) {
+    struct live_index *index = snapshot->index;
+    struct index *outdated[OVERLAYS_MAX] = {NULL};
+    if (!snapshot->is_reading) return;
+    lock(index);
+    snapshot->is_reading = false;
+    if (snapshot->overlay != NULL) {
+        snapshot->overlay->is_taken = false;
+    } else {
+        if (index->reader_count == 1 && queued_count(index) > 0) end_overtaking(index, outdated);
+        index->reader_count--;
+    }
+    pthread_cond_broadcast(&index->changed);
+    drain_in_batches(index);
+    unlock(index);
+    for (size_t i = 0; i < OVERLAYS_MAX && outdated[i] != NULL; i++) {
+        enum ledger_account account = ledger_enter(LEDGER_CLIENTS);
+        index_destroy(outdated[i]);
+        ledger_leave(account);
+    }
+}
+
+void live_index_at_fork(struct live_index *index, enum fork_phase phase) {
+    if (phase == FORK_BEFORE) return lock(index);
+    if (phase == FORK_IN_CHILD) {
+        pthread_cond_init(&index->changed, NULL);
+        index->waiting = index->admitted = NULL;
+        index->reader_count = 0;
+        memset(index->overlays, 0, sizeof(index->overlays));
+        drain_in_batches(index);
     }
     unlock(index);
 }

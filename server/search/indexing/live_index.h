@@ -4,12 +4,16 @@
  * queued while the contents have readers. A reader is admitted only when that queue is empty, so it
  * sees every earlier write, and no part of a later one. All readers that wait are admitted together.
  *
+ * A long query would thus hold up all later ones. These may *overtake* it instead: they apply the queue to
+ * an overlay (index.h), and read that. An *interrupted* reader gives up soon, so that the queue can be applied.
+ *
  * The mutex is a leaf lock. A reader of the contents never waits for a turn or a slot.
  */
 #pragma once
 
 #include <pthread.h>
 
+#include "server/dispatch/catalog_hooks.h"
 #include "server/index/index.h"
 #include "server/search/indexing/changed_keys.h"
 #include "server/search/indexing/extractor.h"
@@ -43,11 +47,28 @@ struct change {
     };
 };
 
+/* What a reader does while changes are queued behind other readers. */
+enum reader_policy { READER_WAITS, READER_OVERTAKES, READER_INTERRUPTS };
+
+enum interruption { NOT_INTERRUPTED, INTERRUPTED_BY_READER, INTERRUPTED_BY_FULL_QUEUE };
+
+enum { OVERLAYS_MAX = 4 };
+
+/* The contents with the beginning of the queue. One reader has it at a time. */
+struct overlay {
+    struct index *contents; /* NULL until it is first used. It counts as memory of clients. */
+    size_t applied_count;
+    bool is_taken;
+};
+
 /* The index and its keys at one moment. Only live_index.c writes the members. */
 struct index_snapshot {
     struct live_index *index;
     struct index_snapshot *next;
     bool is_reading; /* The contents stand still for it. */
+    const struct index *contents;
+    struct overlay *overlay; /* NULL unless it overtakes. */
+    _Atomic enum interruption interruption;
     uint64_t parked_writes;
     _Atomic bool has_changes;
     struct changed_keys changed_keys;
@@ -67,6 +88,7 @@ struct live_index {
     /* These never change. */
     struct databases *databases;
     uint32_t db;
+    uint64_t generation;         /* It tells the index from earlier ones of its name. Never 0. */
     const struct schema *schema; /* Its aliases and synonyms may be outdated. */
     struct extractor *extractor;
     bool has_graphs;
@@ -87,18 +109,21 @@ struct live_index {
 
     /* The mutex covers the rest. A snapshot that is reading may use both indexes without it. */
     pthread_mutex_t mutex;
-    pthread_cond_t drained;
+    pthread_cond_t changed; /* A reader has left, or the queue has become empty. */
     struct index *contents;
     struct index *pending; /* Counted documents that the contents lack so far. NULL: none. */
     uint64_t compaction_cursor;
-    uint32_t reader_count;
+    uint32_t reader_count; /* Without those that overtake. The last one outlasts them. */
     struct index_snapshot *waiting;
     struct index_snapshot *admitted;
     struct {
         struct buffer changes;
         size_t applied_count;
         size_t bytes;
+        uint64_t since_us; /* Monotonic. */
+        bool is_closed;    /* To overtaking, since it is about to be applied. */
     } queue;
+    struct overlay overlays[OVERLAYS_MAX];
     struct field_failures *failures; /* For each field; NULL until the first one. */
 };
 
@@ -108,9 +133,13 @@ struct live_index *live_index_create(struct databases *databases, uint32_t db,
 struct live_index *live_index_ref(struct live_index *index);
 void live_index_unref(struct live_index *index); /* NULL is fine. */
 
+/* Around a fork, while everything is parked. The child has none of the readers. */
+void live_index_at_fork(struct live_index *index, enum fork_phase phase);
+
 /* -- writing -- */
 
-/* Takes the changes. It waits for readers only if the queue is full. The keys' slots are locked. */
+/* Takes the changes. If the queue is full, it waits briefly and then interrupts the readers.
+ * The keys' slots are locked. */
 void live_index_publish(struct live_index *index, const struct change *changes, size_t count);
 
 void live_index_note_failure(struct live_index *index, struct bytes key,
@@ -126,7 +155,7 @@ bool live_index_compact(struct live_index *index, struct mem_mover *mover);
 
 /* Begins a snapshot that is reading. False: it was not admitted by that monotonic time. */
 MUST_USE bool index_snapshot_open(struct index_snapshot *snapshot, struct live_index *index,
-                                  uint64_t until_us);
+                                  enum reader_policy policy, uint64_t until_us);
 
 /* Lets the contents change again. The last reader applies the queue. It may be called twice. */
 void index_snapshot_stop_reading(struct index_snapshot *snapshot);

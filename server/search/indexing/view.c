@@ -113,7 +113,7 @@ static enum view_status fill_placeholder(struct index_view *view, struct bytes n
 /* If documents are overdue, it closes the view, updates some of them, and returns VIEW_CONFLICT. */
 static enum view_status check_expiry(struct index_view *view, uint64_t until_us) {
     struct stale_keys keys = {.skips_placeholders = view->need != VIEW_NEEDS_DOCUMENTS};
-    index_each_stale(view->index->contents, view->now_ms, collect_stale, &keys);
+    index_each_stale(view->snapshot.contents, view->now_ms, collect_stale, &keys);
     if (view->pending != NULL) index_each_stale(view->pending, view->now_ms, collect_stale, &keys);
     if (keys.count == 0) return VIEW_OK;
     view_close(view);
@@ -158,7 +158,11 @@ static enum view_status try_open(struct index_view *view, uint64_t until_us) {
     end_turn(view);
     if (status != VIEW_OK) return status;
     bool is_built = indexer_slots_left(view->index) == 0;
-    if (!index_snapshot_open(&view->snapshot, view->index, until_us)) return VIEW_BUSY;
+    // An overlay does not follow the pending documents.
+    bool must_wait = view->policy == READER_OVERTAKES && !is_built;
+    if (!index_snapshot_open(&view->snapshot, view->index, must_wait ? READER_WAITS : view->policy,
+                             until_us))
+        return VIEW_BUSY;
     // A transaction that contains a query has published its first half, and may still be running.
     if (view->snapshot.parked_writes != parked_writes) {
         view_close(view);
@@ -177,7 +181,7 @@ enum view_status view_open(struct index_view *view, uint64_t until_us) {
 }
 
 uint64_t view_count(const struct index_view *view, const struct index_scope *scope) {
-    return index_count(view->index->contents, scope) +
+    return index_count(view->snapshot.contents, scope) +
            (view->pending != NULL ? index_count(view->pending, scope) : 0);
 }
 

@@ -38,6 +38,7 @@ struct index_view {
     struct turn *turn;
     int64_t now_ms;
     enum view_need need;
+    enum reader_policy policy;
 
     /* These are set by view_open. */
     struct index_snapshot snapshot;
@@ -46,7 +47,7 @@ struct index_view {
 };
 
 /* Helps to build the index, and waits for its readers, until that monotonic time. After VIEW_OK the
- * caller may read the index's contents, and must call view_close. */
+ * caller may read the snapshot's contents, and must call view_close. */
 MUST_USE enum view_status view_open(struct index_view *view, uint64_t until_us);
 
 uint64_t view_count(const struct index_view *view, const struct index_scope *scope);

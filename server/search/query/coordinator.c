@@ -1,12 +1,9 @@
 #include "server/search/query/coordinator.h"
 
-#include <math.h>
-
 #include "server/acl/acl.h"
 #include "server/base/clock.h"
 #include "server/base/ledger.h"
 #include "server/base/mem.h"
-#include "server/dispatch/execution/continuation.h"
 #include "server/search/catalog/catalog.h"
 #include "server/search/pool.h"
 #include "server/search/query/shard.h"
@@ -122,7 +119,7 @@ static void merge(struct call *call, struct request_bounds bounds) {
 
 static bool is_cancelled(void *arg) {
     const struct call *call = arg;
-    return fanout_call_is_cancelled(call->fanout) || pool_is_stopping(call->search->pool);
+    return fanout_call_is_cancelled(call->fanout) || pool_job_should_stop(&call->job);
 }
 
 static bool run_merge_job(void *arg, struct turn *turn) {
@@ -278,17 +275,6 @@ static enum fanout_progress advance(struct call *call, const struct command_cont
     return FANOUT_DONE;
 }
 
-/* The fan-out counts only this worker's time, so the slow log would miss every long query. */
-static void account_slowest_shard(const struct call *call, const struct command_context *context) {
-    double slowest_us = 0;
-    for (size_t i = 0; i < call->part_count; i++)
-        slowest_us = fmax(slowest_us, 1000 * call->durations_ms[i]);
-    slowest_us = fmin(slowest_us, (double)(clock_monotonic_us() - call->began_us));
-    if (slowest_us <= WORKER_SLICE_US || context->is_exclusive) return;
-    continuation_account(context->worker, context->session, context->request,
-                         (uint64_t)(slowest_us * clock_ticks_per_us()));
-}
-
 static enum fanout_progress continue_call(struct fanout_call *fanout,
                                           struct command_context *context) {
     struct call *call = fanout->state;
@@ -297,7 +283,6 @@ static enum fanout_progress continue_call(struct fanout_call *fanout,
     enum fanout_progress progress = advance(call, context);
     ledger_leave(account);
     if (progress != FANOUT_DONE) return progress;
-    if (call->stage == STAGE_MERGED) account_slowest_shard(call, context);
     send_reply(call, context->reply);
     return FANOUT_DONE;
 }
@@ -396,6 +381,7 @@ static void execute(struct command_context *context, struct call *call) {
         .state = call,
         .timeout_ms = timeout_ms_of(call),
         .timeout_error = SEARCH_TIMEOUT_ERROR,
+        .counts_elapsed_time = true,
     };
     fanout_begin(context, &caller, NULL);
 }

@@ -7,7 +7,10 @@ enum {
     WORKER_WAIT_US = 100, /* The part of a worker's slice for waiting and for expired documents. */
     POOL_WAIT_US = 5000,
     CONFLICTS_MAX = 16,
+    FULL_QUEUES_MAX = 3, /* Writers may have waited for each. */
 };
+
+#define TOO_MANY_CHANGES "OOM the documents that changed during the query do not fit into memory"
 
 /* -- matching -- */
 
@@ -17,9 +20,19 @@ static void demand_old_values(struct search_shard *shard, bool is_on) {
     indexer_demand_old_values(shard->view.indexer, shard->view.index, is_on);
 }
 
+bool shard_may_read_on(struct search_shard *shard) {
+    enum interruption cause = atomic_load(&shard->view.snapshot.interruption);
+    if (LIKELY(cause == NOT_INTERRUPTED)) return true;
+    shard->was_interrupted = true;
+    shard->full_queue_count += cause == INTERRUPTED_BY_FULL_QUEUE;
+    // The attempt is repeated then, and its error is discarded.
+    if (shard->full_queue_count < FULL_QUEUES_MAX) shard->status = VIEW_BUSY;
+    return request_fail(&shard->request->base, TOO_MANY_CHANGES);
+}
+
 static bool should_stop(void *arg) {
     struct search_shard *shard = arg;
-    return !parsed_request_check(shard->request, 0);
+    return !parsed_request_check(shard->request, 0) || !shard_may_read_on(shard);
 }
 
 static struct matcher_options options_for(struct search_shard *shard,
@@ -47,7 +60,7 @@ static bool end_match(struct search_shard *shard, enum matcher_state state) {
 
 static bool match(struct search_shard *shard, const struct search_query *query,
                   const struct matcher_options *options, struct matcher_result *out) {
-    return end_match(shard, index_match(shard->view.index->contents, query->query, options, out));
+    return end_match(shard, index_match(shard->view.snapshot.contents, query->query, options, out));
 }
 
 bool shard_rank(struct search_shard *shard, const struct search_query *query,
@@ -106,7 +119,7 @@ static bool gather_statistics(struct search_shard *shard, struct buffer *part) {
         struct statistics *statistics = statistics_create();
         const struct matcher_options options = options_for(shard, query);
         if (scorer_needs_statistics(query->scorer, query->query))
-            is_fine = end_match(shard, index_gather(shard->view.index->contents, query->query,
+            is_fine = end_match(shard, index_gather(shard->view.snapshot.contents, query->query,
                                                     &options, statistics));
         struct buffer encoded = {0};
         statistics_encode(statistics, &encoded);
@@ -138,7 +151,7 @@ static enum shard_outcome after_conflict(struct search_shard *shard) {
     if (!shard->view.snapshot.changed_keys.has_overflowed &&
         ++shard->conflict_count < CONFLICTS_MAX)
         return SHARD_UNFINISHED;
-    request_fail(request, "OOM the documents that changed during the query do not fit into memory");
+    request_fail(request, TOO_MANY_CHANGES);
     return SHARD_FAILED;
 }
 
@@ -160,6 +173,8 @@ static enum shard_outcome attempt(struct search_shard *shard, uint64_t wait_us,
     struct index_view *view = &shard->view;
     uint64_t began_us = clock_monotonic_us();
     view->need = request->command->is_about_index ? VIEW_NEEDS_COUNT : VIEW_NEEDS_DOCUMENTS;
+    // A long query that always overtook might always be interrupted.
+    view->policy = shard->was_interrupted ? READER_WAITS : READER_OVERTAKES;
     shard->status = view_open(view, began_us + wait_us);
     if (shard->status != VIEW_OK) return outcome_of_status(shard);
     buffer_clear(part);

@@ -15,9 +15,11 @@ struct search_shard {
 
     bool demands_old_values;
     unsigned conflict_count;
+    unsigned full_queue_count;
+    bool was_interrupted;
 
     /* Of one attempt. */
-    enum view_status status; /* Of the last load. */
+    enum view_status status; /* Why it must be given up, or VIEW_OK. */
     size_t match_count;
     struct arena arena;
     struct buffer hits[REQUEST_QUERIES_MAX];
@@ -41,6 +43,9 @@ enum shard_outcome shard_run_on_pool(struct search_shard *shard, struct turn *tu
                                      struct request_bounds bounds, struct buffer *part);
 
 /* -- for `run`, beside the functions of request.h -- */
+
+/* For a loop over the contents. False: other clients wait for the index, so `run` must fail. */
+MUST_USE bool shard_may_read_on(struct search_shard *shard);
 
 /* Instead of shard_match. Without a ranking it only counts. */
 MUST_USE bool shard_rank(struct search_shard *shard, const struct search_query *query,

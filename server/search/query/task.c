@@ -20,7 +20,7 @@ struct task {
 
 static bool is_cancelled(void *arg) {
     const struct task *task = arg;
-    return fanout_task_is_cancelled(task->fanout) || pool_is_stopping(task->search->pool);
+    return fanout_task_is_cancelled(task->fanout) || pool_job_should_stop(&task->job);
 }
 
 static bool run_job(void *arg, struct turn *turn) {

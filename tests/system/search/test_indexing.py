@@ -144,6 +144,20 @@ def test_the_first_answer_after_a_load_is_whole(lab, way):
     verify(node)
 
 
+@pytest.mark.parametrize('is_built', [True, False])
+def test_other_clients_are_served_while_documents_are_dropped(lab, is_built):
+    node, total, sizes = lab.node({'appendonly': 'yes'}), 20000, set()
+    fill(node, total)
+    node.call('HSET', 'd0', 'n', 'no number')
+    node.call('HSET', 'other', 'n', 1)
+    steps = [('FT.CREATE', 'i', 'PREFIX', 1, 'd', *SCHEMA), *[('FT.SEARCH', 'i', '*')] * is_built, ('FT.DROPINDEX', 'i', 'DD')]
+    with node.connect() as client, meanwhile(lambda: sizes.add(node.call('DBSIZE'))):
+        assert client.call_all([*steps, ['FT._LIST'], ['DBSIZE']])[-3:] == [b'OK', [], 2]
+    assert sizes - {total + 1, 2}
+    node.restart()
+    assert (node.call('FT._LIST'), sorted(node.call('KEYS', '*'))) == ([], [b'd0', b'other'])
+
+
 def test_a_thousand_indexes_are_small(lab):
     node = lab.node()
     before = node.used_memory()

@@ -1,4 +1,5 @@
 """FT.SEARCH and its neighbours on one server: what the recordings do not show."""
+import contextlib
 import random
 import re
 
@@ -117,10 +118,68 @@ def test_a_long_query_times_out_and_holds_up_no_other_client(lab):
         wait_for(lambda: node.call('HINCRBY', 'd1', 'n', -1) < 0 < metric(node, 'queued_changes'), 'a write passes the query')
         assert node.call('DBSIZE') == 10000 and slow.is_silent(0.01)
     assert found(node, '@n:[-inf (0]') == ['d1']
-    node.call('CONFIG', 'SET', 'slowlog-log-slower-than', 1000)
+
+
+def test_the_slow_log_has_each_long_query_once(lab):
+    node = lab.node({'slowlog-log-slower-than': 0})
+    node.call('FT.CREATE', 'i', *SCHEMA)
+    fill(node, 10000)
     profile = node.call('FT.PROFILE', 'i', 'SEARCH', 'QUERY', ENDLESS[:ENDLESS.index('|', 1000)] + '|common', 'SORTBY', 't')[1]
-    logged_us = max(entry[2] for entry in node.call('SLOWLOG', 'GET') if entry[3][0] == b'FT.PROFILE')
-    assert logged_us >= 900 * float(as_dict(as_dict(profile)['Shards'][0])['Total profile time'])
+    with node.connect() as client:
+        assert error_of(client, 'FT.SEARCH', 'i', ENDLESS, 'DIALECT', 2, 'TIMEOUT', 200) == 'Timeout limit was reached'
+    timed_out_us, profiled_us = (entry[2] for entry in node.call('SLOWLOG', 'GET') if entry[3][0] in (b'FT.PROFILE', b'FT.SEARCH'))
+    assert timed_out_us >= 180000
+    assert profiled_us >= 900 * float(as_dict(as_dict(profile)['Shards'][0])['Total profile time'])
+
+
+@contextlib.contextmanager
+def long_query(node):
+    """Changes of the index are queued meanwhile. The document `long` has so many positions that the query does not end."""
+    node.call('HSET', 'long', 't', 'common other ' * 100000)
+    with node.connect() as slow:
+        slow.send('FT.SEARCH', 'i', ENDLESS, 'DIALECT', 2, 'TIMEOUT', 0)
+        wait_for(lambda: node.call('HINCRBY', 'd0', 'writes', 1) and metric(node, 'queued_changes') > 1, 'the query runs')
+        yield slow
+
+
+def test_queries_overtake_a_long_one_and_find_every_write(lab):
+    busy, calm, rng = lab.node(DEBUG, workers=1), lab.node(), random.Random(1)
+    near = ('PARAMS', 2, 'q', vector(20), 'DIALECT', 2)
+    queries = [('FT.SEARCH', 'i', 'common|fresh*', 'WITHSCORES', 'RETURN', 1, 'n'), ('FT.TAGVALS', 'i', 'g'),
+               ('FT.SEARCH', 'i', '-@g:{g3} @n:[1 40]', 'SORTBY', 'n', 'DESC'),
+               ('FT.SEARCH', 'i', '*=>[KNN 5 @v $q]', 'SORTBY', 'n', *near),
+               ('FT.AGGREGATE', 'i', '(common)=>[KNN 5 @v $q]', 'ADDSCORES', 'SORTBY', 1, '@n', *near),
+               ('FT.AGGREGATE', 'i', '*', 'GROUPBY', 0, 'REDUCE', 'SUM', 1, 'n')]
+    for node in busy, calm:
+        node.call('FT.CREATE', 'i', *SCHEMA, 'v', 'VECTOR', 'FLAT', 6, 'TYPE', 'FLOAT32', 'DIM', 1, 'DISTANCE_METRIC', 'L2')
+        fill(node, 1000)
+        for number in range(1, 40):
+            node.call('HSET', f'd{number}', 'v', vector(number), 'g', f'g{number}')
+    with long_query(busy) as slow:
+        calm.call('HSET', 'long', 't', busy.call('HGET', 'long', 't'))
+        for number in range(1, 30):
+            key = f'd{rng.randrange(10, 30)}'
+            write = rng.choice([('DEL', key), ('RENAME', f'd{100 + number}', key), ('HSET', key, 't', f'common fresh{number}'),
+                                ('HSET', key, 'n', number, 'g', f'g{number}', 'v', vector(number))])
+            for words in write, *queries:
+                assert busy.call(*words) == calm.call(*words)
+            assert info(busy)['num_docs'] == calm.call('DBSIZE')
+        assert busy.call('EVAL', "redis.call('DEL', 'd500') return redis.call('FT.SEARCH', 'i', 'word500')", 0) == [0]
+        assert metric(busy, 'queued_changes') > 20 and slow.is_silent(0.01)
+        verify(busy)
+        assert busy.call('FT.DROPINDEX', 'i', 'DD') == b'OK' and busy.call('DBSIZE') == 0
+
+
+def test_a_debugged_script_searches_beside_a_long_query(lab):
+    node = lab.node()
+    node.call('FT.CREATE', 'i', *SCHEMA)
+    fill(node, 100)
+    with long_query(node), node.connect() as client:
+        client.call('SCRIPT', 'DEBUG', 'YES')
+        client.call('EVAL', "redis.call('DEL', 'd1') local total = redis.call('FT.SEARCH', 'i', '*', 'LIMIT', 0, 0)[1] "
+                    "redis.call('FT.DROPINDEX', 'i', 'DD') return {total, redis.call('DBSIZE')}", 0)
+        client.call('continue')
+        assert client.read() == [100, 0] and count(node) == 101
 
 
 @pytest.mark.deep
@@ -129,12 +188,13 @@ def test_changes_behind_a_query_have_a_limit(lab):
     node.call('FT.CREATE', 'i', *SCHEMA, 'v', 'VECTOR', 'FLAT', 6, 'TYPE', 'FLOAT64', 'DIM', 32768, 'DISTANCE_METRIC', 'L2')
     fill(node, 10000)
     node.call('HSET', 'large', 'v', bytes(256 << 10))
-    with node.connect() as slow, node.connect() as writer:
-        slow.send('FT.SEARCH', 'i', ENDLESS, 'DIALECT', 2, 'TIMEOUT', 10000)
-        wait_for(lambda: writer.call('HINCRBY', 'large', 'n', 1) and metric(node, 'queued_changes'), 'the query runs')
-        replies = writer.call_all(words for n in range(1001) for words in (('HSET', 'large', 'n', -n), ('INFO', 'modules')))
-    queued = [int(re.search(rb'search_queued_changes:(\d+)', text)[1]) for text in replies[1::2]]
-    assert max(queued) == 256 and found(node, '@n:[-1000 -1000]') == ['large']
+    with long_query(node) as slow, node.connect() as writer:
+        queued = []
+        while slow.is_silent(0.001) and len(queued) < 20000:
+            replies = writer.call_all([('HINCRBY', 'large', 'n', -1), ('INFO', 'modules')] * 100)
+            queued += [int(re.search(rb'search_queued_changes:(\d+)', text)[1]) for text in replies[1::2]]
+        assert 'changed during the query' in str(slow.read())
+    assert 256 <= max(queued) <= 258 and found(node, f'@n:[-inf {-len(queued)}]') == ['large']
 
 
 def test_a_query_sees_whole_transactions(node, client):
