@@ -69,6 +69,7 @@ static uint64_t defragment(struct command_modules *modules) {
 
 static void on_definitions_changed(void *state, bool is_load) {
     struct search *search = state;
+    search->lacks_stemmer = search->lacks_stemmer || !stemmer_load();
     indexer_follow_catalog(search->indexer, is_load);
     look_for_work(search, clock_monotonic_ms());
 }

@@ -32,6 +32,7 @@ struct search {
     struct cursors *cursors;
     uint64_t process_id;        /* Random. It tells the parts of one node from those of another. */
     pthread_key_t analyzer_key; /* Each thread's analyzer for queries. */
+    bool lacks_stemmer; /* Documents may lack their stems. Set while everything is parked. */
 
     _Atomic uint64_t query_count;
     _Atomic uint64_t failure_count;

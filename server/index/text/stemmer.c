@@ -1,59 +1,57 @@
 #include "server/index/text/stemmer.h"
 
-#include <dlfcn.h>
 #include <libstemmer.h>
 
 #include "server/base/check.h"
 #include "server/base/mem.h"
+#include "server/base/shared_library.h"
 
 enum { WORD_BYTES_MAX = 128 }; /* The library keeps a buffer as long as its longest word. */
 
 struct stemmer {
     struct sb_stemmer *state; /* NULL: the library lacks the language. */
+    __typeof__(sb_stemmer_new) *create;
     __typeof__(sb_stemmer_stem) *stem;
     __typeof__(sb_stemmer_length) *length;
     __typeof__(sb_stemmer_delete) *destroy;
 };
 
 /* Each distribution numbers the library in its own way, although the interface is the same. */
-static void *open_library(int flags) {
-    static const char *const names[] = {"libstemmer.so.0d", "libstemmer.so.3", "libstemmer.so.2",
-                                        "libstemmer.so.0", "libstemmer.so"};
-    void *library = NULL;
-    for (size_t i = 0; i < ARRAY_COUNT(names) && library == NULL; i++)
-        library = dlopen(names[i], RTLD_NOW | RTLD_LOCAL | flags);
-    return library;
-}
+static const char files[][20] = {"libstemmer.so.0d", "libstemmer.so.3", "libstemmer.so.2",
+                                 "libstemmer.so.0", "libstemmer.so"};
 
 bool stemmer_is_installed(void) {
-    void *library = open_library(0);
-    return library != NULL && dlclose(library) == 0;
+    for (size_t i = 0; i < ARRAY_COUNT(files); i++)
+        if (shared_library_exists(files[i])) return true;
+    return false;
 }
 
-static void *find(void *library, const char *name) {
-    void *function = dlsym(library, name);
-    ASSERT(function != NULL);
-    return function;
+static bool find_functions(struct stemmer *out) {
+    const struct library_function functions[] = {
+        {"sb_stemmer_new", &out->create},
+        {"sb_stemmer_stem", &out->stem},
+        {"sb_stemmer_length", &out->length},
+        {"sb_stemmer_delete", &out->destroy},
+        {0},
+    };
+    for (size_t i = 0; i < ARRAY_COUNT(files); i++)
+        if (shared_library_load(files[i], functions) == NULL) return true;
+    return false;
+}
+
+bool stemmer_load(void) {
+    return find_functions(&(struct stemmer){0});
 }
 
 struct stemmer *stemmer_create(const char *language) {
-    void *library = open_library(RTLD_NODELETE);
-    ASSERT(library != NULL);
-    __typeof__(sb_stemmer_new) *create = find(library, "sb_stemmer_new");
-    struct stemmer *stemmer = mem_alloc(sizeof(*stemmer));
-    *stemmer = (struct stemmer){
-        .state = create(language, NULL),
-        .stem = find(library, "sb_stemmer_stem"),
-        .length = find(library, "sb_stemmer_length"),
-        .destroy = find(library, "sb_stemmer_delete"),
-    };
-    dlclose(library);
+    struct stemmer *stemmer = mem_alloc_zero(sizeof(*stemmer));
+    if (find_functions(stemmer)) stemmer->state = stemmer->create(language, NULL);
     return stemmer;
 }
 
 void stemmer_destroy(struct stemmer *stemmer) {
     if (stemmer == NULL) return;
-    stemmer->destroy(stemmer->state);
+    if (stemmer->state != NULL) stemmer->destroy(stemmer->state);
     mem_free(stemmer);
 }
 

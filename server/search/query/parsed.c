@@ -63,6 +63,10 @@ bool parsed_request_init(struct parsed_request *request, struct search *search,
         .timeout_ms = search->options->timeout_ms,
     };
     parsed_request_bound(request, (struct request_bounds){.until_us = UINT64_MAX});
+    if (search->lacks_stemmer)
+        return request_fail(
+            &request->base,
+            "ERR libstemmer could not be loaded. Install it, and restart the server");
     if (!copy_arguments(&request->base, message)) return false;
     request->command = command;
     return command->parse == NULL || command->parse(&request->base);

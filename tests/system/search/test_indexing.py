@@ -4,7 +4,7 @@ import random
 
 import pytest
 
-from forwarding import pipeline
+from forwarding import error_of, pipeline
 from harness import wait_for
 from resp import Closed, ReplyError
 from searching import DEBUG, as_dict, count, fill, found, info, meanwhile, metric, vector, verify
@@ -156,6 +156,17 @@ def test_other_clients_are_served_while_documents_are_dropped(lab, is_built):
     assert sizes - {total + 1, 2}
     node.restart()
     assert (node.call('FT._LIST'), sorted(node.call('KEYS', '*'))) == ([], [b'd0', b'other'])
+
+
+def test_queries_fail_if_the_stemmer_has_gone_since_the_start(lab, tmp_path, monkeypatch):
+    monkeypatch.setenv('LD_LIBRARY_PATH', str(tmp_path), prepend=':')
+    node = lab.node()
+    for suffix in '.0d', '.3', '.2', '.0', '':
+        (tmp_path / f'libstemmer.so{suffix}').write_text('no library')
+    with node.connect() as client:
+        client.call('FT.CREATE', 'i', *SCHEMA)
+        assert client.call('HSET', 'd', 't', 'running') == 1
+        assert 'libstemmer' in error_of(client, 'FT.SEARCH', 'i', 'run')
 
 
 def test_a_thousand_indexes_are_small(lab):
