@@ -115,17 +115,6 @@ void vector_index_set(struct vector_index *index, uint32_t document, struct byte
     }
 }
 
-void vector_index_renumber(struct vector_index *index, uint32_t from, uint32_t to) {
-    uint32_t handle = first_handle(index, from);
-    if (handle == NO_HANDLE || from == to) return;
-    ASSERT(first_handle(index, to) == NO_HANDLE);
-    reserve_document(index, to);
-    index->first_handles[from] = NO_HANDLE;
-    index->first_handles[to] = handle;
-    for (; handle != NO_HANDLE; handle = node_at(index, handle)->next_of_document)
-        node_at(index, handle)->document = to;
-}
-
 /* -- linking -- */
 
 enum { PLAN_VECTORS_MAX = 8 };
@@ -204,11 +193,7 @@ void vector_index_link(struct vector_index *index, struct vector_plan *plan) {
         drop_node(index, handle, handle_of(LINKED, node));
     }
     atomic_fetch_sub(&index->planned_count, plan->count);
-    vector_plan_destroy(plan);
-}
-
-void vector_plan_destroy(struct vector_plan *plan) {
-    for (uint32_t i = 0; plan != NULL && i < plan->count; i++) {
+    for (uint32_t i = 0; i < plan->count; i++) {
         mem_free(plan->vectors[i].stored);
         mem_free(plan->vectors[i].neighbours);
     }

@@ -34,9 +34,6 @@ void vector_index_set(struct vector_index *index, uint32_t document, struct byte
 /* Frees the document's vectors, if it has any. Repairing the graph takes tens of microseconds. */
 void vector_index_remove(struct vector_index *index, uint32_t document);
 
-/* Gives the vectors of `from`, if it has any, to the document `to`, which has none. */
-void vector_index_renumber(struct vector_index *index, uint32_t from, uint32_t to);
-
 /* -- linking -- */
 
 struct vector_plan;
@@ -50,7 +47,6 @@ struct vector_plan *vector_index_plan(const struct vector_index *index);
 
 /* Links the plan's vectors, and destroys it. The index may have changed in any way meanwhile. */
 void vector_index_link(struct vector_index *index, struct vector_plan *plan);
-void vector_plan_destroy(struct vector_plan *plan); /* For a plan whose index is gone. */
 
 /* -- searching -- */
 

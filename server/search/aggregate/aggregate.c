@@ -148,10 +148,10 @@ static bool answer(struct search_request *request, struct aggregation *aggregati
     bool has_more = aggregate->has_cursor && result.row_count > aggregate->page_rows;
     size_t count = has_more ? aggregate->page_rows : result.row_count;
     if (aggregate->has_cursor) reply_array(reply, 2);
-    aggregate_reply_head(reply, result.total, count);
+    results_reply_head(reply, result.total, count, 1);
     if (!aggregate_reply_rows(request, aggregation, count, reply, aggregate_reply_row))
         return false;
-    aggregate_reply_tail(reply, result.total);
+    results_reply_tail(reply, result.total);
     uint64_t id = has_more ? open_cursor(request, aggregation, result) : 0;
     if (aggregate->has_cursor) reply_integer(reply, (int64_t)id);
     return !has_more || id != 0;

@@ -3,6 +3,7 @@
 
 #include "server/index/aggregate/aggregation.h"
 #include "server/search/aggregate/aggregate.h"
+#include "server/search/query/results.h"
 
 /* -- steps.c -- */
 
@@ -42,12 +43,7 @@ bool steps_load(void *arg, struct value *row, struct arena *arena);
 
 /* -- replies.c. A row is a list of names and values in turn. -- */
 
-/* FT.AGGREGATE's reply is a head, its rows and a tail. */
-void aggregate_reply_head(struct reply_writer *reply, uint64_t total, size_t row_count);
 void aggregate_reply_row(struct reply_writer *reply, struct value row);
-void aggregate_reply_tail(struct reply_writer *reply, uint64_t total);
-
-void aggregate_reply_pairs(struct reply_writer *reply, struct value row); /* As a plain map. */
 
 /* Writes the first rows of a finished aggregation, within the request's limits. */
 MUST_USE bool aggregate_reply_rows(struct search_request *request, struct aggregation *aggregation,

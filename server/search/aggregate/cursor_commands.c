@@ -6,26 +6,13 @@
 #include "server/dispatch/execution/command_room.h"
 #include "server/fanout/fanout.h"
 #include "server/search/aggregate/aggregate_internal.h"
+#include "server/search/query/messages.h"
 
 enum { ARG_INDEX = 2, ARG_ID, ARG_COUNT_KEYWORD, ARG_COUNT };
 enum { HOLDERS_MAX = 8, TIMEOUT_MS = 10000 };
 
 /* The holder may have turned the page, so reading again could skip rows. */
 #define HOLDER_IS_AWAY "ERR The node that holds the cursor does not answer; run the query again"
-
-static bool is_page(struct bytes part) {
-    struct value_reader reader = {.rest = part};
-    struct arena scratch = {0};
-    value_read_count(&reader);
-    value_read_count(&reader);
-    for (size_t left = value_read_length(&reader); left > 0; left--) {
-        arena_reset(&scratch);
-        struct value row = value_read(&reader, &scratch);
-        if (row.kind != VALUE_LIST || row.len % 2 != 0) value_reader_fail(&reader);
-    }
-    arena_deinit(&scratch);
-    return !reader.has_failed;
-}
 
 static void reply_page(struct reply_writer *reply, struct bytes part) {
     struct value_reader reader = {.rest = part};
@@ -34,12 +21,12 @@ static void reply_page(struct reply_writer *reply, struct bytes part) {
     uint64_t id = value_read_count(&reader);
     size_t count = value_read_length(&reader);
     reply_array(reply, 2);
-    aggregate_reply_head(reply, total, count);
+    results_reply_head(reply, total, count, 1);
     for (size_t i = 0; i < count; i++) {
         arena_reset(&scratch);
         aggregate_reply_row(reply, value_read(&reader, &scratch));
     }
-    aggregate_reply_tail(reply, total);
+    results_reply_tail(reply, total);
     reply_integer(reply, (int64_t)id);
     arena_deinit(&scratch);
 }
@@ -69,7 +56,7 @@ static enum fanout_progress merge(struct fanout_call *call, struct command_conte
                            BYTES_PRINTED(context->argv[ARG_ID]));
     } else if (is_delete) {
         reply_ok(context->reply);
-    } else if (is_page(part.bytes)) {
+    } else if (cursor_page_is_valid(part.bytes)) {
         reply_page(context->reply, part.bytes);
     } else {
         reply_error(context->reply, "ERR The node that holds the cursor has sent a malformed page");

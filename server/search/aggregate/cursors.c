@@ -11,6 +11,8 @@
 #include "server/fanout/fanout.h"
 #include "server/index/expression/value_codec.h"
 #include "server/search/catalog/catalog.h"
+#include "server/search/query/messages.h"
+#include "server/search/query/task.h"
 #include "server/search/room.h"
 #include "server/structs/arena.h"
 
@@ -160,30 +162,6 @@ uint64_t cursors_take(struct cursors *cursors, const struct cursor_spec *spec, u
 
 /* -- serving FT.CURSOR -- */
 
-void cursor_request_write(const struct cursor_request *request, struct buffer *out) {
-    value_write_count(out, request->id);
-    value_write_count(out, request->is_delete);
-    value_write_count(out, request->page_rows);
-    value_write_bytes(out, request->index_name);
-    value_write_bytes(out, request->user);
-}
-
-static bool read_request(struct bytes bytes, struct cursor_request *out) {
-    struct value_reader reader = {.rest = bytes};
-    out->id = value_read_count(&reader);
-    out->is_delete = value_read_count(&reader) != 0;
-    out->page_rows = value_read_count(&reader);
-    out->index_name = value_read_bytes(&reader);
-    out->user = value_read_bytes(&reader);
-    return !reader.has_failed;
-}
-
-static bool may_read_index(const struct fanout_task *task, const struct schema *schema) {
-    for (size_t i = 0; i < schema->prefix_count; i++)
-        if (!fanout_task_may_read_prefix(task, schema->prefixes[i])) return false;
-    return true;
-}
-
 /* The next page of the cursor that a request names. */
 struct page {
     struct cursor **link; /* NULL: the user has no such cursor. */
@@ -232,14 +210,13 @@ static void turn_page(struct cursors *cursors, const struct page *page, struct b
 static enum fanout_progress serve(struct fanout_task *task, struct command_context *context) {
     struct cursors *cursors = task->service_state;
     struct cursor_request request;
-    if (!read_request(task->request, &request)) return FANOUT_DONE;
+    if (!cursor_request_read(task->request, &request)) return FANOUT_DONE;
     const struct schema *schema =
         catalog_find(context_modules(context)->catalog, task->db, request.index_name);
     if (schema == NULL) return FANOUT_DONE;
     request.index_name = schema->name; // It may have been an alias.
-    if (!request.is_delete && !may_read_index(task, schema)) {
-        reply_error(context->reply,
-                    "NOPERM User does not have the required permissions to query the index");
+    if (!request.is_delete && !search_task_may_read(task, schema)) {
+        reply_error(context->reply, CATALOG_NOT_PERMITTED);
         return FANOUT_DONE;
     }
     // Asking for memory may sleep, so it happens outside the lock, and the page is then found again.

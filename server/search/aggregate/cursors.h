@@ -48,16 +48,5 @@ uint64_t cursors_take(struct cursors *cursors, const struct cursor_spec *spec, u
 
 bool cursor_may_be_on(uint64_t id, const struct node_id *node);
 
-/* What FT.CURSOR asks the holder. It travels in this order, in the forms of value_codec.h. */
-struct cursor_request {
-    uint64_t id;
-    bool is_delete;
-    uint64_t page_rows; /* 0: as before. */
-    struct bytes index_name;
-    struct bytes user;
-};
-void cursor_request_write(const struct cursor_request *request, struct buffer *out);
-
-/* Its part is empty if the node has no such cursor. Otherwise it has three counts (the total, the id
- * or 0 at the end, and the number of rows) and the rows. */
+/* Its part is empty if the node has no such cursor. Otherwise it is a page (query/messages.h). */
 extern const struct fanout_service cursor_service;

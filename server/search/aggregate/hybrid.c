@@ -331,7 +331,7 @@ static bool answer(struct search_request *request, struct aggregation *aggregati
     reply_integer(reply, (int64_t)result.total);
     reply_simple(reply, "results");
     reply_array(reply, result.row_count);
-    if (!aggregate_reply_rows(request, aggregation, result.row_count, reply, aggregate_reply_pairs))
+    if (!aggregate_reply_rows(request, aggregation, result.row_count, reply, results_reply_pairs))
         return false;
     reply_simple(reply, "warnings");
     reply_empty_array(reply);

@@ -120,7 +120,7 @@ static void reply_synonyms(struct command_context *context, const struct definit
     if (found == NULL)
         reply_error(context->reply, CATALOG_UNKNOWN_INDEX);
     else if (!edit_is_permitted(context, found->schema, KEY_ACCESS))
-        reply_error(context->reply, EDIT_NOT_PERMITTED);
+        reply_error(context->reply, CATALOG_NOT_PERMITTED);
     else
         schema_reply_synonyms(found->schema, context->reply);
 }
@@ -139,7 +139,7 @@ static void dump(struct command_context *context) {
     struct buffer encoded = {0};
     DEFINITIONS_EACH (item, table)
         if (!edit_is_permitted(context, item->schema, KEY_ACCESS))
-            return reply_error(context->reply, EDIT_NOT_PERMITTED);
+            return reply_error(context->reply, CATALOG_NOT_PERMITTED);
     definitions_encode(table, &encoded);
     reply_bulk(context->reply, buffer_view(&encoded));
     buffer_deinit(&encoded);

@@ -39,7 +39,8 @@ bool edit_is_permitted(const struct command_context *context, const struct schem
 }
 
 static bool check_user(struct edit *edit, const struct schema *schema) {
-    return edit_is_permitted(edit->context, schema, KEY_ACCESS) || fail(edit, EDIT_NOT_PERMITTED);
+    return edit_is_permitted(edit->context, schema, KEY_ACCESS) ||
+           fail(edit, CATALOG_NOT_PERMITTED);
 }
 
 static bool check_filter(struct edit *edit, struct bytes filter) {

@@ -32,4 +32,3 @@ void edit_deinit(struct edit *edit);
 /* Whether the user has a right (KEY_ACCESS or KEY_DELETE) to all keys that the index covers. */
 bool edit_is_permitted(const struct command_context *context, const struct schema *schema,
                        uint32_t key_flags);
-#define EDIT_NOT_PERMITTED "NOPERM User does not have the required permissions to query the index"

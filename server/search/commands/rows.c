@@ -259,7 +259,10 @@ static const struct command config_subcommands[] = {
     COMMAND_END,
 };
 
-#define QUERY_FLAGS (COMMAND_FANS_OUT | COMMAND_MODULE | COMMAND_READONLY)
+#define QUERY(command, words, function)                                                            \
+    .name = (command), .arity = (words), .handler = (function), .group = GROUP_MODULE,             \
+    .flags = COMMAND_FANS_OUT | COMMAND_MODULE | COMMAND_READONLY, .categories = CATEGORY_SEARCH,  \
+    .since = "8.0.0"
 
 const struct command search_command_rows[] = {
     {
@@ -273,74 +276,38 @@ const struct command search_command_rows[] = {
         .complexity = "Depends on the subcommand.",
     },
     {
-        .name = "ft.explain",
-        .arity = -3,
-        .group = GROUP_MODULE,
-        .flags = QUERY_FLAGS,
-        .categories = CATEGORY_SEARCH,
-        .handler = ft_explain,
-        .since = "8.0.0",
+        QUERY("ft.explain", -3, ft_explain),
         .summary = "Shows how a query is parsed.",
         .complexity = "O(N) in the length of the query.",
         .arguments = explain_arguments,
     },
     {
-        .name = "ft.explaincli",
-        .arity = -3,
-        .group = GROUP_MODULE,
-        .flags = QUERY_FLAGS,
-        .categories = CATEGORY_SEARCH,
-        .handler = ft_explaincli,
-        .since = "8.0.0",
+        QUERY("ft.explaincli", -3, ft_explaincli),
         .summary = "Shows how a query is parsed, as a list of lines.",
         .complexity = "O(N) in the length of the query.",
         .arguments = explain_arguments,
     },
     {
-        .name = "ft.info",
-        .arity = 2,
-        .group = GROUP_MODULE,
-        .flags = QUERY_FLAGS,
-        .categories = CATEGORY_SEARCH,
-        .handler = ft_info,
-        .since = "8.0.0",
+        QUERY("ft.info", 2, ft_info),
         .summary =
             "Returns an index's definition, size, progress and failures, for the whole cluster.",
         .complexity = "O(N) in the number of fields.",
         .arguments = info_arguments,
     },
     {
-        .name = "ft.profile",
-        .arity = -5,
-        .group = GROUP_MODULE,
-        .flags = QUERY_FLAGS,
-        .categories = CATEGORY_SEARCH,
-        .handler = ft_profile,
-        .since = "8.0.0",
+        QUERY("ft.profile", -5, ft_profile),
         .summary = "Runs a query, and adds the time that each shard took.",
         .complexity = "That of the query.",
         .arguments = profile_arguments,
     },
     {
-        .name = "ft.search",
-        .arity = -3,
-        .group = GROUP_MODULE,
-        .flags = QUERY_FLAGS,
-        .categories = CATEGORY_SEARCH,
-        .handler = ft_search,
-        .since = "8.0.0",
+        QUERY("ft.search", -3, ft_search),
         .summary = "Returns the documents that match a query, from the whole cluster.",
         .complexity = "O(N) in the number of matches.",
         .arguments = search_arguments,
     },
     {
-        .name = "ft.tagvals",
-        .arity = 3,
-        .group = GROUP_MODULE,
-        .flags = QUERY_FLAGS,
-        .categories = CATEGORY_SEARCH,
-        .handler = ft_tagvals,
-        .since = "8.0.0",
+        QUERY("ft.tagvals", 3, ft_tagvals),
         .summary = "Returns the distinct tags of a field, from the whole cluster.",
         .complexity = "O(N) in the number of tags.",
         .arguments = tagvals_arguments,

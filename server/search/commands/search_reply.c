@@ -5,6 +5,7 @@
 #include "server/base/minmax.h"
 #include "server/search/commands/commands.h"
 #include "server/search/commands/search_plan.h"
+#include "server/search/query/results.h"
 
 struct results {
     struct buffer memory;
@@ -54,17 +55,6 @@ static void keep_nearest(struct results *results, uint64_t k) {
 
 /* -- the reply -- */
 
-static void reply_field(struct reply_writer *reply, struct value value) {
-    char digits[VALUE_NUMBER_TEXT_MAX];
-    if (value.kind == VALUE_TEXT) {
-        reply_bulk(reply, value_text(value));
-    } else if (value.kind == VALUE_NUMBER) {
-        reply_bulk(reply, value_format_number(value.number, digits));
-    } else {
-        reply_null(reply);
-    }
-}
-
 static void reply_sort_key(struct reply_writer *reply, const struct rank_order *order,
                            const struct hit *hit) {
     struct index_value value = hit->value;
@@ -104,7 +94,7 @@ static void reply_row(struct reply_writer *reply, const struct search_plan *plan
     }
     if (plan->has_payloads) {
         label(reply, "payload");
-        reply_field(reply, row->payload);
+        results_reply_value(reply, row->payload);
     }
     if (plan->has_sort_keys) {
         label(reply, "sortkey");
@@ -112,9 +102,7 @@ static void reply_row(struct reply_writer *reply, const struct search_plan *plan
     }
     if (plan->has_fields) {
         label(reply, "extra_attributes");
-        reply_map(reply, row->fields.len / 2);
-        for (size_t i = 0; i < row->fields.len; i++)
-            reply_field(reply, row->fields.items[i]);
+        results_reply_pairs(reply, row->fields);
     }
     label(reply, "values");
     if (reply_is_resp3(reply)) reply_empty_array(reply);
@@ -132,18 +120,7 @@ static bool reply_page(struct search_request *request, struct results *results,
                        struct reply_writer *reply) {
     const struct search_plan *plan = request->plan;
     size_t count = min_u64(sub_or_zero(results->count, plan->offset), plan->limit);
-    if (reply_is_resp3(reply)) {
-        reply_map(reply, 5);
-        reply_simple(reply, "attributes");
-        reply_empty_array(reply);
-        reply_simple(reply, "format");
-        reply_simple(reply, "STRING");
-        reply_simple(reply, "results");
-        reply_array(reply, count);
-    } else {
-        reply_array(reply, 1 + count * element_count(plan));
-        reply_integer(reply, (int64_t)results->total);
-    }
+    results_reply_head(reply, results->total, count, element_count(plan));
     for (size_t i = 0; i < count; i++) {
         struct result_row *row = &results->rows[plan->offset + i];
         if (!request_proceed_writing(request, reply->out, reply_bytes_of(row))) return false;
@@ -151,12 +128,7 @@ static bool reply_page(struct search_request *request, struct results *results,
             row->hit.score /= results->best_score;
         reply_row(reply, plan, row);
     }
-    if (reply_is_resp3(reply)) {
-        reply_simple(reply, "total_results");
-        reply_integer(reply, (int64_t)results->total);
-        reply_simple(reply, "warning");
-        reply_empty_array(reply);
-    }
+    results_reply_tail(reply, results->total);
     return true;
 }
 

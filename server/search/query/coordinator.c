@@ -66,7 +66,7 @@ static void parse(struct call *call, const struct command_context *context) {
     for (size_t i = 0; i < schema->prefix_count; i++)
         call->is_denied |= !context_may_use_prefix(context, schema->prefixes[i], KEY_ACCESS);
     if (call->is_denied) {
-        request_fail(request, SEARCH_DENIED_ERROR);
+        request_fail(request, CATALOG_NOT_PERMITTED);
     } else if (parsed_request_init(&call->request, call->search, call->command, schema, &message)) {
         call->message.schema_digest = schema->digest;
     }

@@ -92,3 +92,35 @@ struct result_row result_row_read(struct value_reader *reader, size_t distance_c
     if (row.fields.kind != VALUE_LIST || row.fields.len % 2 != 0) value_reader_fail(reader);
     return row;
 }
+
+void cursor_request_write(const struct cursor_request *request, struct buffer *out) {
+    value_write_count(out, request->id);
+    value_write_count(out, request->is_delete);
+    value_write_count(out, request->page_rows);
+    value_write_bytes(out, request->index_name);
+    value_write_bytes(out, request->user);
+}
+
+bool cursor_request_read(struct bytes bytes, struct cursor_request *out) {
+    struct value_reader reader = {.rest = bytes};
+    out->id = value_read_count(&reader);
+    out->is_delete = value_read_count(&reader) != 0;
+    out->page_rows = value_read_count(&reader);
+    out->index_name = value_read_bytes(&reader);
+    out->user = value_read_bytes(&reader);
+    return !reader.has_failed;
+}
+
+bool cursor_page_is_valid(struct bytes part) {
+    struct value_reader reader = {.rest = part};
+    struct arena scratch = {0};
+    value_read_count(&reader);
+    value_read_count(&reader);
+    for (size_t left = value_read_length(&reader); left > 0; left--) {
+        arena_reset(&scratch);
+        struct value row = value_read(&reader, &scratch);
+        if (row.kind != VALUE_LIST || row.len % 2 != 0) value_reader_fail(&reader);
+    }
+    arena_deinit(&scratch);
+    return !reader.has_failed;
+}

@@ -46,3 +46,17 @@ struct result_row result_row_read(struct value_reader *reader, size_t distance_c
 
 /* Only numbers and texts can be sorted by. */
 struct index_value sort_value_of(struct value value);
+
+/* What FT.CURSOR asks the holder. It travels in this order, in the forms of value_codec.h. */
+struct cursor_request {
+    uint64_t id;
+    bool is_delete;
+    uint64_t page_rows; /* 0: as before. */
+    struct bytes index_name;
+    struct bytes user;
+};
+void cursor_request_write(const struct cursor_request *request, struct buffer *out);
+MUST_USE bool cursor_request_read(struct bytes bytes, struct cursor_request *out);
+
+/* A page has three counts (the total, the id or 0 at the end, and the number of rows), and the rows. */
+bool cursor_page_is_valid(struct bytes part);

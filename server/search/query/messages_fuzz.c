@@ -4,6 +4,20 @@
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 
+static void check_cursor_messages(struct bytes input) {
+    struct cursor_request request;
+    struct cursor_request copy;
+    struct buffer again = {0};
+    if (cursor_request_read(input, &request)) {
+        cursor_request_write(&request, &again);
+        ASSERT(cursor_request_read(buffer_view(&again), &copy));
+        ASSERT(copy.id == request.id && bytes_equal(copy.user, request.user));
+    }
+    buffer_deinit(&again);
+    // Each of a page's three counts takes a byte at least.
+    if (cursor_page_is_valid(input)) ASSERT(input.len >= 3);
+}
+
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size) {
     struct bytes input = bytes_of(data, size);
     struct arena arena = {0};
@@ -13,6 +27,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size) {
         task_message_write(&message, &again);
         ASSERT(task_message_read(buffer_view(&again), &arena, &message));
     }
+    check_cursor_messages(input);
     double duration_ms;
     if (part_read_end(&input, &duration_ms)) {
         struct value_reader reader = {.rest = input};

@@ -9,7 +9,6 @@
 #define SEARCH_TIMEOUT_ERROR "Timeout limit was reached"
 #define SEARCH_MALFORMED_ERROR "ERR another node has sent a malformed search message"
 #define SEARCH_NO_THREAD_ERROR "ERR can't start a thread for the query"
-#define SEARCH_DENIED_ERROR "NOPERM User does not have the required permissions to query the index"
 
 struct search_query {
     struct query *query;

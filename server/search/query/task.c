@@ -43,11 +43,9 @@ static const struct search_command *find_command(const struct search *search, st
     return *each;
 }
 
-static bool may_read(struct task *task, const struct schema *schema) {
-    for (size_t i = 0; i < schema->prefix_count; i++) {
-        if (!fanout_task_may_read_prefix(task->fanout, schema->prefixes[i]))
-            return request_fail(&task->request.base, SEARCH_DENIED_ERROR);
-    }
+bool search_task_may_read(const struct fanout_task *task, const struct schema *schema) {
+    for (size_t i = 0; i < schema->prefix_count; i++)
+        if (!fanout_task_may_read_prefix(task, schema->prefixes[i])) return false;
     return true;
 }
 
@@ -85,8 +83,11 @@ static enum shard_outcome begin(struct task *task, struct command_context *conte
         catalog_find(search->modules->catalog, fanout->db, message.argv[1]);
     // The part stays empty, which makes the coordinator refresh the definitions.
     if (schema == NULL || schema->digest != message.schema_digest) return SHARD_ANSWERED;
-    if (!may_read(task, schema) ||
-        !parsed_request_init(&task->request, search, command, schema, &message) ||
+    if (!search_task_may_read(fanout, schema)) {
+        request_fail(&task->request.base, CATALOG_NOT_PERMITTED);
+        return SHARD_FAILED;
+    }
+    if (!parsed_request_init(&task->request, search, command, schema, &message) ||
         !take_statistics(&task->request, &message))
         return SHARD_FAILED;
     task->shard = (struct search_shard){

@@ -2,5 +2,9 @@
 #pragma once
 
 #include "server/fanout/fanout.h"
+#include "server/index/schema/schema.h"
 
 extern const struct fanout_service search_service;
+
+/* Whether the task's user may read every key that the index covers. */
+bool search_task_may_read(const struct fanout_task *task, const struct schema *schema);
