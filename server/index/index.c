@@ -3,19 +3,12 @@
 
 #include "server/base/check.h"
 #include "server/base/mem.h"
+#include "server/base/minmax.h"
 #include "server/index/store/contents.h"
 #include "server/index/vector/vector_index.h"
 
-static int compare_range_entries(const void *left, const void *right) {
-    const struct range_entry *a = left;
-    const struct range_entry *b = right;
-    if (LIKELY(a->key != b->key)) return 2 * (a->key > b->key) - 1;
-    return (a->document > b->document) - (a->document < b->document);
-}
-
 static struct ordered_set empty_range(void) {
-    return (struct ordered_set){.item_size = sizeof(struct range_entry),
-                                .compare = compare_range_entries};
+    return (struct ordered_set){.item_size = sizeof(struct range_entry)};
 }
 
 struct index *index_create(const struct schema *schema, uint64_t seed) {
@@ -74,8 +67,16 @@ static struct bytes name_in(const struct index_document *document, size_t term) 
 static const uint32_t *intern_terms(struct index *index, const struct index_document *document) {
     uint32_t *numbers = (uint32_t *)buffer_reserve(&index->term_numbers,
                                                    (document->term_count + 1) * sizeof(*numbers));
-    for (size_t i = 0; i < document->term_count; i++)
-        numbers[i] = dictionary_intern(&index->dictionary, name_in(document, i));
+    for (size_t first = 0; first < document->term_count; first += NAME_PREFETCH_MAX) {
+        size_t count = min_u64(document->term_count - first, NAME_PREFETCH_MAX);
+        uint32_t hashes[NAME_PREFETCH_MAX];
+        for (size_t i = 0; i < count; i++)
+            hashes[i] = name_table_hash(&index->dictionary.terms, name_in(document, first + i));
+        if (count > 1) name_table_prefetch(&index->dictionary.terms, hashes, count);
+        for (size_t i = 0; i < count; i++)
+            numbers[first + i] =
+                dictionary_intern(&index->dictionary, name_in(document, first + i), hashes[i]);
+    }
     return numbers;
 }
 
@@ -192,6 +193,7 @@ static void update_fields(struct index *index, uint32_t number, struct bytes old
 /* -- Documents -- */
 
 static void update_expiry(struct index *index, uint32_t number, int64_t at_ms) {
+    if (at_ms == 0 && index->expiries.tree == NULL) return;
     const struct document_row *row = documents_row(&index->documents, number);
     int64_t old_ms = row->entry.item != NULL ? document_details(row).expires_at_ms : 0;
     update_range(&index->expiries, number, bytes_of(&old_ms, old_ms > 0 ? sizeof(old_ms) : 0),
@@ -213,7 +215,7 @@ void index_put(struct index *index, const struct index_document *document) {
     if (row->entry.item != NULL) change.old_body = document_body(row);
     change.body = translate_body(index, document->body, change.term_numbers);
 
-    update_postings(index, &change, SECTION_WORDS);
+    if (index->dictionary.word_count > 0) update_postings(index, &change, SECTION_WORDS);
     update_postings(index, &change, SECTION_TAGS);
     update_fields(index, change.number, change.old_body, document->body);
     update_expiry(index, change.number, document->head.expires_at_ms);
@@ -222,6 +224,14 @@ void index_put(struct index *index, const struct index_document *document) {
     scratch_clear(&index->term_numbers);
     scratch_clear(&index->tokens);
     scratch_clear(&index->body);
+}
+
+void index_prefetch(const struct index *index, struct index_document *const *documents,
+                    size_t count) {
+    uint32_t hashes[INDEX_PREFETCH_MAX] = {0};
+    for (size_t i = 0; i < count; i++)
+        hashes[i] = name_table_hash(&index->documents.rows, documents[i]->head.key);
+    name_table_prefetch(&index->documents.rows, hashes, count);
 }
 
 bool index_remove(struct index *index, struct bytes key) {

@@ -55,6 +55,12 @@ struct index *index_create_overlay(const struct index *base);
  * touched. */
 void index_put(struct index *index, const struct index_document *document);
 
+#define INDEX_PREFETCH_MAX 16u
+
+/* Makes the puts of up to so many documents faster, if they follow at once. */
+void index_prefetch(const struct index *index, struct index_document *const *documents,
+                    size_t count);
+
 bool index_remove(struct index *index, struct bytes key); /* False: there was no such document. */
 
 /* The vectors of a field, or NULL. The index stores and removes them, and its owner links them into their

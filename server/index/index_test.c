@@ -2,6 +2,7 @@
 
 #include <criterion/criterion.h>
 
+#include "server/base/rng.h"
 #include "server/index/fixture.h"
 
 static void put_numbered(struct fixture *fixture, unsigned i, unsigned round) {
@@ -101,4 +102,23 @@ Test(index, refuses_a_document_beyond_the_limits) {
                      "The indexed values exceed 64 MB");
     cr_assert_null(fixture_put(&fixture, "k", "g=small"));
     fixture_close(&fixture);
+}
+
+/* The postings of these tags have codes of one, two and three bytes. */
+Test(index, tags_of_any_density_can_be_rewritten) {
+    enum { COUNT = 20000 };
+    struct fixture fixtures[] = {fixture_open("SCHEMA g TAG"), fixture_open("SCHEMA g TAG")};
+    struct rng rng;
+    rng_seed(&rng, 1);
+    for (unsigned i = 0; i < 2 * COUNT; i++) {
+        char key[16];
+        char values[16];
+        snprintf(key, sizeof(key), "%u", i % COUNT);
+        snprintf(values, sizeof(values), "g=%d", __builtin_clzll(rng_next(&rng) | 1));
+        fixture_put(&fixtures[0], key, values);
+        if (i >= COUNT) fixture_put(&fixtures[1], key, values);
+    }
+    cr_assert_eq(index_digest(fixtures[0].index), index_digest(fixtures[1].index));
+    fixture_close(&fixtures[0]);
+    fixture_close(&fixtures[1]);
 }

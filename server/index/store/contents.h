@@ -8,12 +8,6 @@
 #include "server/index/store/dictionary.h"
 #include "server/index/store/documents.h"
 
-/* Ordered by key, and then by document. */
-struct __attribute__((packed)) range_entry {
-    uint64_t key; /* As in SECTION_NUMBERS. */
-    uint32_t document;
-};
-
 struct field_contents {
     struct ordered_set range;     /* NUMERIC and GEO: of struct range_entry. */
     struct vector_index *vectors; /* VECTOR */

@@ -40,8 +40,7 @@ uint32_t dictionary_find(const struct dictionary *dictionary, struct bytes name)
     return name_table_find(&dictionary->terms, name, name_table_hash(&dictionary->terms, name));
 }
 
-uint32_t dictionary_intern(struct dictionary *dictionary, struct bytes name) {
-    uint32_t hash = name_table_hash(&dictionary->terms, name);
+uint32_t dictionary_intern(struct dictionary *dictionary, struct bytes name, uint32_t hash) {
     uint32_t number = name_table_find(&dictionary->terms, name, hash);
     if (number != NO_NUMBER) return number;
     number = name_table_add(&dictionary->terms, term_create(name, &dictionary->term_bytes), hash);

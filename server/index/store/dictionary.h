@@ -31,8 +31,8 @@ static inline struct bytes dictionary_name(const struct dictionary *dictionary, 
     return item_name(name_table_entry(&dictionary->terms, number)->item);
 }
 
-/* Finds or adds a term. The caller must give a new one a posting. */
-uint32_t dictionary_intern(struct dictionary *dictionary, struct bytes name);
+/* Finds or adds a term, by its name_table_hash. The caller must give a new one a posting. */
+uint32_t dictionary_intern(struct dictionary *dictionary, struct bytes name, uint32_t hash);
 
 /* As term_set_posting. */
 void dictionary_set_posting(struct dictionary *dictionary, uint32_t number, struct posting posting);

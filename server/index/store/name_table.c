@@ -69,7 +69,11 @@ static void add_bucket(struct name_table *table) {
         table->segments[last] = counted_resize(&table->bytes, NULL, 0, SEGMENT_BYTES);
     }
     *bucket_at(table, position) = NO_NUMBER;
-    if (position > 0) rehash_bucket(table, position - highest_bit(position));
+    if (position == 0) return;
+    uint32_t split = position - highest_bit(position);
+    rehash_bucket(table, split);
+    uint32_t next_to_move = *bucket_at(table, split + 1);
+    if (next_to_move != NO_NUMBER) PREFETCH(&name_table_entry(table, next_to_move)->hash);
 }
 
 static void remove_bucket(struct name_table *table) {
@@ -94,6 +98,34 @@ uint32_t name_table_find(const struct name_table *table, struct bytes name, uint
         number = entry->next;
     }
     return number;
+}
+
+void name_table_prefetch(const struct name_table *table, const uint32_t *hashes, size_t count) {
+    enum { CACHED_NAMES = 1024 };
+    if (table->count < CACHED_NAMES) return;
+    struct chain {
+        const uint32_t *link;
+        uint32_t hash;
+    } chains[NAME_PREFETCH_MAX];
+    ASSERT(count <= NAME_PREFETCH_MAX);
+    for (size_t i = 0; i < count; i++) {
+        chains[i] = (struct chain){bucket_of(table, hashes[i]), hashes[i]};
+        PREFETCH(chains[i].link);
+    }
+    // Each round follows one link of every chain that has not ended.
+    for (size_t kept = 0; count > 0; count = kept, kept = 0) {
+        for (size_t i = 0; i < count; i++)
+            if (*chains[i].link != NO_NUMBER)
+                PREFETCH(&name_table_entry(table, *chains[i].link)->hash);
+        for (size_t i = 0; i < count; i++) {
+            if (*chains[i].link == NO_NUMBER) continue;
+            const struct name_entry *entry = name_table_entry(table, *chains[i].link);
+            bool is_found = entry->hash == chains[i].hash;
+            PREFETCH(is_found ? entry->item : entry);
+            chains[kept] = (struct chain){&entry->next, chains[i].hash};
+            kept += !is_found;
+        }
+    }
 }
 
 /* -- Numbers -- */

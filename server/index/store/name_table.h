@@ -59,6 +59,11 @@ uint32_t name_table_hash(const struct name_table *table, struct bytes name);
 uint32_t name_table_find(const struct name_table *table, struct bytes name,
                          uint32_t hash); /* Or NO_NUMBER. */
 
+#define NAME_PREFETCH_MAX 16u
+
+/* Prefetches what finding or adding names with these hashes will read, so that their cache misses overlap. */
+void name_table_prefetch(const struct name_table *table, const uint32_t *hashes, size_t count);
+
 /* Adds an item with a new name, and returns its number. */
 uint32_t name_table_add(struct name_table *table, void *item, uint32_t hash);
 void name_table_remove(struct name_table *table, uint32_t number); /* The caller frees the item. */

@@ -37,13 +37,44 @@ static int compare_with_key(const void *arg, const struct leaf_key *key) {
     return probe->set->compare(probe->wanted, key);
 }
 
-static struct spot locate(const struct ordered_set *set, const void *wanted,
-                          struct leaf_place *out) {
-    leaf_tree_find(set->tree, compare_with_key, &(struct probe){set, wanted}, out);
-    struct spot spot = {.leaf = leaf_place_leaf(out), .count = leaf_place_count(out)};
+static struct spot start_of_leaf(const struct ordered_set *set, const struct leaf_place *place) {
+    struct spot spot = {.leaf = leaf_place_leaf(place), .count = leaf_place_count(place)};
     // The steps of the binary search would otherwise wait for one cache line after the other.
     for (size_t offset = 0; offset < spot.count * set->item_size; offset += CACHE_LINE)
         PREFETCH(spot.leaf + offset);
+    return spot;
+}
+
+static ALWAYS_INLINE bool is_below(struct range_entry a, struct range_entry b) {
+    return ((__uint128_t)a.key << 64 | a.document) < ((__uint128_t)b.key << 64 | b.document);
+}
+
+static int compare_entry_with_key(const void *arg, const struct leaf_key *key) {
+    const struct range_entry *wanted = arg;
+    const struct range_entry first = {key->high, (uint32_t)key->low};
+    return is_below(first, *wanted) - is_below(*wanted, first);
+}
+
+/* Every write of a number comes here, so this search has no calls, and no branch to mispredict. */
+static struct spot locate_entry(const struct ordered_set *set, struct range_entry wanted,
+                                struct leaf_place *out) {
+    if (!leaf_tree_find_high(set->tree, wanted.key, out))
+        leaf_tree_find(set->tree, compare_entry_with_key, &wanted, out);
+    struct spot spot = start_of_leaf(set, out);
+    const struct range_entry *entries = (const struct range_entry *)spot.leaf;
+    uint32_t at = 0; // The last entry that is not above the wanted one, or the first.
+    for (uint32_t left = spot.count; left > 1; left -= left / 2)
+        at += left / 2 * !is_below(wanted, entries[at + left / 2]);
+    spot.is_found = entries[at].key == wanted.key && entries[at].document == wanted.document;
+    spot.offset = at + is_below(entries[at], wanted);
+    return spot;
+}
+
+static struct spot locate(const struct ordered_set *set, const void *wanted,
+                          struct leaf_place *out) {
+    if (set->compare == NULL) return locate_entry(set, *(const struct range_entry *)wanted, out);
+    leaf_tree_find(set->tree, compare_with_key, &(struct probe){set, wanted}, out);
+    struct spot spot = start_of_leaf(set, out);
     for (uint32_t end = spot.count; spot.offset < end;) {
         uint32_t middle = (spot.offset + end) / 2;
         int order = set->compare(wanted, spot.leaf + middle * set->item_size);

@@ -4,10 +4,16 @@
 
 #include "server/structs/leaf_tree.h"
 
+/* Ordered by key, and then by document. */
+struct __attribute__((packed)) range_entry {
+    uint64_t key; /* As in SECTION_NUMBERS. */
+    uint32_t document;
+};
+
 /* An empty set has the first two members set, and the others zero. */
 struct ordered_set {
     size_t item_size; /* A multiple of 4, up to 16. */
-    /* Compares as strcmp does. `wanted` has any form that the user likes. */
+    /* Compares as strcmp does. `wanted` has any form that the user likes. NULL: both are range entries. */
     int (*compare)(const void *wanted, const void *item);
 
     struct leaf_tree *tree; /* NULL while the set is empty. */

@@ -73,13 +73,51 @@ static const uint8_t *skip_below(const uint8_t *at, const uint8_t *end, uint32_t
     return at;
 }
 
+#define EACH_BYTE(value) (UINT64_C(0x0101010101010101) * (value))
+
+/* Sums the gaps of the postings that end within eight bytes, and returns their size. It returns 0 unless
+ * each has one or two bytes, as nearly all postings of a tag do. */
+static ALWAYS_INLINE size_t sum_short_gaps(const uint8_t *at, uint32_t *out_sum) {
+    const uint64_t each_pair = UINT64_C(0x0001000100010001);
+    uint64_t word;
+    memcpy(&word, at, sizeof(word));
+    uint64_t seconds = ((word & EACH_BYTE(0x80)) << 1) * 0xff; // A mask of the codes' second bytes.
+    size_t cut = word >> 63; // The last byte begins a posting that goes on.
+    uint64_t low = word & ~seconds & UINT64_MAX >> 8 * cut;
+    uint64_t high = word & seconds;
+    if ((high & EACH_BYTE(0x80)) != 0 || (low & low >> 1 & EACH_BYTE(1)) != 0) return 0;
+    uint64_t low_sum = (low >> 2 & EACH_BYTE(0x1f)) * EACH_BYTE(1) >> 56;
+    uint64_t high_sum = ((high | high >> 8) & 0xff * each_pair) * each_pair >> 48;
+    *out_sum = (uint32_t)(low_sum + 32 * high_sum);
+    return sizeof(word) - cut;
+}
+
+/* skip_below from the start of a run. Codes of mixed lengths would mispredict a branch each. */
+static const uint8_t *find_posting(const uint8_t *run, const uint8_t *end, uint32_t document,
+                                   uint32_t *out_before) {
+    const uint8_t *at = run;
+    struct posting last = {0};
+    *out_before = 0;
+    if (run < end) posting_read(&at, &last); // The first gap is long.
+    if (last.document >= document) return run;
+    while (end - at >= (ptrdiff_t)sizeof(uint64_t)) {
+        uint32_t gaps = 0;
+        size_t size = sum_short_gaps(at, &gaps);
+        if (size == 0 || last.document + gaps >= document) break;
+        last.document += gaps;
+        at += size;
+    }
+    *out_before = last.document;
+    return skip_below(at, end, document, out_before);
+}
+
 /* Drafts the block with one posting changed. Returns by how much the number of postings changes. */
 static int draft_change(struct draft *draft, const struct posting_block *block,
                         struct posting change) {
     const uint8_t *end = block->run + block->size;
     bool is_last = change.document > block->last;
     uint32_t before = is_last ? block->last : 0;
-    const uint8_t *at = is_last ? end : skip_below(block->run, end, change.document, &before);
+    const uint8_t *at = is_last ? end : find_posting(block->run, end, change.document, &before);
     draft_begin(draft, block->run, at, before);
     if (change.frequency > 0) draft_add(draft, change);
     const uint8_t *rest = skip_below(at, end, change.document + 1, &before);
@@ -94,7 +132,7 @@ static uint32_t find_block(const struct posting_block *blocks, uint32_t count, u
     uint32_t first = 0;
     while (count > 1) {
         uint32_t half = count / 2;
-        first += blocks[first + half - 1].last < document ? half : 0;
+        first += half * (blocks[first + half - 1].last < document);
         count -= half;
     }
     return first;
@@ -157,11 +195,27 @@ static void merge_if_small(struct block_list *list, uint32_t position, size_t *b
     remove_block(list, position + 1, bytes);
 }
 
+/* False: the block is full. */
+static bool append_in_place(struct posting_block *block, struct posting posting, size_t *bytes) {
+    struct draft tail;
+    tail.size = 0;
+    tail.last = block->last;
+    draft_add(&tail, posting);
+    if (block->size + tail.size > BLOCK_BYTES_MAX) return false;
+    block->run = counted_resize(bytes, block->run, block->size, block->size + tail.size);
+    bytes_put(block->run + block->size, bytes_of(tail.run, tail.size));
+    block->size += (uint32_t)tail.size;
+    block->last = tail.last;
+    return true;
+}
+
 static int change_blocks(struct block_list *list, struct posting change, size_t *bytes) {
     bool is_append = change.document > list->blocks[list->count - 1].last;
     uint32_t position =
         is_append ? list->count - 1 : find_block(list->blocks, list->count, change.document);
     struct posting_block *block = &list->blocks[position];
+    if (is_append && change.frequency > 0 && append_in_place(block, change, bytes)) return 1;
+    PREFETCH(block->run + block->size - 1);
     struct draft draft;
     int growth = draft_change(&draft, block, change);
     if (draft.size > BLOCK_BYTES_MAX) {

@@ -14,7 +14,8 @@
 
 enum {
     QUEUE_BYTES_MAX = 64 << 20,
-    DRAIN_BATCH = 32,            /* Changes that are applied before others get the mutex. */
+    DRAIN_BATCH = 32, /* Changes that are applied before others get the mutex. */
+    SMALL_DOCUMENT_BYTES = 256,
     LAZY_FREE_BYTES = 1 << 20,   /* A larger index is freed in the background. */
     LINKER_PATIENCE_US = 10000,  /* Its thread may have a query to run instead. */
     READER_PATIENCE_US = 20000,  /* The age of the queue at which readers overtake, */
@@ -88,6 +89,8 @@ void live_index_unref(struct live_index *index) {
     if (index == NULL || atomic_fetch_sub(&index->references, 1) > 1) return;
     ASSERT(index->queue.changes.len == 0);
     enum ledger_account account = ledger_enter(LEDGER_DATA);
+    for (size_t i = 0; i < index->batch_count; i++)
+        index_document_destroy(index->batch[i]);
     release_contents(index, index->contents);
     if (index->pending != NULL) release_contents(index, index->pending);
     key_scan_destroy(index->count_scan);
@@ -149,6 +152,28 @@ static void apply(struct live_index *index, const struct change *change) {
         break;
     }
     if (index->has_graphs) atomic_store(&index->may_have_unlinked, true);
+}
+
+static void apply_batch(struct live_index *index) {
+    if (index->batch_count == 0) return;
+    enum ledger_account account = ledger_enter(LEDGER_DATA);
+    index_prefetch(index->contents, index->batch, index->batch_count);
+    for (size_t i = 0; i < index->batch_count; i++)
+        apply(index, &(struct change){.kind = CHANGE_PUT, .document = index->batch[i]});
+    index->batch_count = 0;
+    ledger_leave(account);
+}
+
+/* Eviction must see the memory of a removal, and linkers must see a vector, so these are not delayed. */
+static void apply_soon(struct live_index *index, const struct change *change) {
+    if (change->kind == CHANGE_PUT && !index->has_graphs &&
+        index_document_bytes(change->document) <= SMALL_DOCUMENT_BYTES) {
+        index->batch[index->batch_count++] = change->document;
+        if (index->batch_count == INDEX_PREFETCH_MAX) apply_batch(index);
+    } else {
+        apply_batch(index);
+        apply(index, change);
+    }
 }
 
 static size_t queued_count(const struct live_index *index) {
@@ -237,7 +262,7 @@ void live_index_publish(struct live_index *index, const struct change *changes, 
     for (const struct change *change = changes; change < changes + count; change++) {
         if (index->admitted != NULL && change->is_write) tell_snapshots(index, change);
         if (is_idle || change->kind == CHANGE_OLD_VALUE) {
-            apply(index, change);
+            apply_soon(index, change);
         } else {
             enqueue(index, change);
         }
@@ -360,6 +385,7 @@ bool index_snapshot_open(struct index_snapshot *snapshot, struct live_index *ind
                                         .contents = index->contents,
                                         .changed_keys.hasher = databases_hasher(index->databases)};
     lock(index);
+    apply_batch(index);
     snapshot->next = index->waiting;
     index->waiting = snapshot;
     if (index->queue.changes.len == 0) admit_waiting(index);
@@ -453,6 +479,7 @@ struct field_failures live_index_failures(struct live_index *index, size_t field
 
 struct live_index_sizes live_index_sizes(struct live_index *index) {
     lock(index);
+    apply_batch(index);
     struct live_index_sizes sizes = {.contents = index_info(index->contents),
                                      .queued_count = queued_count(index)};
     for (size_t i = 0; i < index->schema->field_count; i++) {

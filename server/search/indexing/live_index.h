@@ -112,6 +112,10 @@ struct live_index {
     pthread_cond_t changed; /* A reader has left, or the queue has become empty. */
     struct index *contents;
     struct index *pending; /* Counted documents that the contents lack so far. NULL: none. */
+    /* Small documents are put together, so that their cache misses overlap. The batch is applied before
+ * any other change and any reader. */
+    struct index_document *batch[INDEX_PREFETCH_MAX];
+    size_t batch_count;
     uint64_t compaction_cursor;
     uint32_t reader_count; /* Without those that overtake. The last one outlasts them. */
     struct index_snapshot *waiting;
