@@ -6,15 +6,12 @@
 
 enum { STEP_BUCKETS = 2 }; /* About ten keys, whose analysis holds up the commands of their slot. */
 
-/* A step that is under way. Its thread has the slot, and does not park before the step's end. */
-struct step {
-    struct step *next;
-    const struct key_scan *scan;
-    const struct scan_visitor *visitor;
+/* A slot that the scan has begun. Each thread works on another one, or they would take turns at its lock. */
+struct open_slot {
+    struct open_slot *next;
     uint64_t position;
-    const struct keyspace *keyspace;
-    uint64_t from; /* Places in the slot's table. */
-    uint64_t to;
+    uint64_t place; /* In its table. Under the slot's lock. */
+    bool is_taken;
 };
 
 struct key_scan {
@@ -23,10 +20,15 @@ struct key_scan {
     _Atomic uint64_t finished;
 
     pthread_mutex_t mutex; /* A leaf lock for the rest. */
-    uint64_t position;     /* Where the next step begins, */
-    uint64_t place;        /* and where in that slot. */
+    uint64_t position;     /* Of the next slot to open. */
     uint64_t end;
-    struct step *steps;
+    struct open_slot *open; /* By ascending position. */
+};
+
+struct step {
+    const struct key_scan *scan;
+    const struct scan_visitor *visitor;
+    uint64_t position;
 };
 
 struct key_scan *key_scan_create(struct databases *databases, uint32_t db) {
@@ -37,14 +39,22 @@ struct key_scan *key_scan_create(struct databases *databases, uint32_t db) {
     return scan;
 }
 
+static void close_slot(struct open_slot **link) {
+    struct open_slot *slot = *link;
+    *link = slot->next;
+    mem_free(slot);
+}
+
 void key_scan_destroy(struct key_scan *scan) {
+    while (scan->open != NULL)
+        close_slot(&scan->open);
     pthread_mutex_destroy(&scan->mutex);
     mem_free(scan);
 }
 
 uint64_t key_scan_extend(struct key_scan *scan) {
     ASSERT_PARKED();
-    scan->end = scan->position + SLOT_COUNT + (scan->place != 0);
+    scan->end = scan->position + SLOT_COUNT;
     return scan->end;
 }
 
@@ -56,46 +66,49 @@ static uint16_t slot_at(uint64_t position) {
     return (uint16_t)(position % SLOT_COUNT);
 }
 
-static bool has_step(struct key_scan *scan, uint64_t *out_position) {
+/* A thread may park while it waits for the lock of its slot. The one that has parked it takes any slot. */
+static bool take_slot(struct key_scan *scan, uint64_t *out_position) {
     pthread_mutex_lock(&scan->mutex);
-    *out_position = scan->position;
-    bool is_under_way = scan->position < scan->end;
-    pthread_mutex_unlock(&scan->mutex);
-    return is_under_way;
-}
-
-/* Skips empty slots without locking them: the observer sees every key that is added meanwhile. */
-static void leave_slot(struct key_scan *scan, const struct keyspace *keyspace) {
-    unsigned slot = slot_at(scan->position);
-    unsigned next = slot + 1 < SLOT_COUNT ? keyspace_next_slot(keyspace, slot + 1) : SLOT_COUNT;
-    scan->position = min_u64(scan->position + next - slot, scan->end);
-}
-
-/* False: another thread has finished the slot while this one waited for its lock. */
-static bool begin_step(struct key_scan *scan, struct step *step, const struct table *table) {
-    pthread_mutex_lock(&scan->mutex);
-    bool is_current = scan->position == step->position;
-    if (is_current) {
-        step->from = scan->place;
-        step->to = scan->place = table_place_after(table, step->from, STEP_BUCKETS);
-        step->next = scan->steps;
-        scan->steps = step;
-        if (scan->place == 0) leave_slot(scan, step->keyspace);
+    struct open_slot **link = &scan->open;
+    while (*link != NULL && (*link)->is_taken && !exclusive_is_mine())
+        link = &(*link)->next;
+    if (*link == NULL && scan->position < scan->end) {
+        *link = mem_alloc(sizeof(**link));
+        **link = (struct open_slot){.position = scan->position++};
+    }
+    bool has_slot = *link != NULL;
+    if (has_slot) {
+        (*link)->is_taken = true;
+        *out_position = (*link)->position;
     }
     pthread_mutex_unlock(&scan->mutex);
-    return is_current;
+    return has_slot;
 }
 
-static void end_step(struct key_scan *scan, const struct step *ended) {
-    pthread_mutex_lock(&scan->mutex);
-    struct step **link = &scan->steps;
-    while (*link != ended)
+static struct open_slot **find_slot(struct key_scan *scan, uint64_t position) {
+    struct open_slot **link = &scan->open;
+    while (*link != NULL && (*link)->position != position)
         link = &(*link)->next;
-    *link = ended->next;
-    uint64_t finished = scan->position;
-    for (const struct step *step = scan->steps; step != NULL; step = step->next)
-        finished = min_u64(finished, step->position);
-    atomic_store(&scan->finished, finished);
+    return link;
+}
+
+/* NULL: another thread has finished the slot while this one waited for its lock. */
+static struct open_slot *begin_step(struct key_scan *scan, uint64_t position) {
+    pthread_mutex_lock(&scan->mutex);
+    struct open_slot *slot = *find_slot(scan, position);
+    pthread_mutex_unlock(&scan->mutex);
+    return slot;
+}
+
+static void end_step(struct key_scan *scan, struct open_slot *slot,
+                     const struct keyspace *keyspace) {
+    pthread_mutex_lock(&scan->mutex);
+    slot->is_taken = false;
+    if (slot->place == 0) close_slot(find_slot(scan, slot->position));
+    // Empty slots are skipped without their locks: the observer sees every key that is added meanwhile.
+    unsigned next = slot_at(scan->position);
+    scan->position = min_u64(scan->position + keyspace_next_slot(keyspace, next) - next, scan->end);
+    atomic_store(&scan->finished, scan->open != NULL ? scan->open->position : scan->position);
     pthread_mutex_unlock(&scan->mutex);
 }
 
@@ -108,17 +121,20 @@ static void visit_record(void *arg, struct record *record) {
 
 bool key_scan_step(struct key_scan *scan, const struct scan_visitor *visitor) {
     struct step step = {.scan = scan, .visitor = visitor};
-    if (!has_step(scan, &step.position)) return false;
+    if (!take_slot(scan, &step.position)) return false;
     uint16_t slot = slot_at(step.position);
     struct slot_lock *lock = &databases_slot(scan->databases, slot)->lock;
     bool needs_lock = !exclusive_is_mine();
     if (needs_lock) turn_lock_slot(lock);
-    step.keyspace = databases_keyspace(scan->databases, scan->db, slot);
-    const struct table *table = keyspace_table(step.keyspace, slot);
-    if (begin_step(scan, &step, table)) {
-        table_walk(table, step.from, step.to, keyspace_hasher(step.keyspace), visit_record, &step);
+    struct open_slot *open = begin_step(scan, step.position);
+    if (open != NULL) {
+        const struct keyspace *keyspace = databases_keyspace(scan->databases, scan->db, slot);
+        const struct table *table = keyspace_table(keyspace, slot);
+        uint64_t from = open->place;
+        open->place = table_place_after(table, from, STEP_BUCKETS);
+        table_walk(table, from, open->place, keyspace_hasher(keyspace), visit_record, &step);
         visitor->finish(visitor->arg);
-        end_step(scan, &step);
+        end_step(scan, open, keyspace);
     }
     if (needs_lock) slot_lock_release(lock);
     return true;
