@@ -197,10 +197,13 @@ def test_changes_behind_a_query_have_a_limit(lab):
     assert 256 <= max(queued) <= 258 and found(node, f'@n:[-inf {-len(queued)}]') == ['large']
 
 
-def test_a_query_sees_whole_transactions(node, client):
+@pytest.mark.parametrize('slow_clients', [0, pytest.param(3, marks=pytest.mark.deep)])
+def test_a_query_sees_whole_transactions(node, client, slow_clients):
     """Money and a token move between documents, and a document changes its name."""
     total, rng = 500, random.Random(1)
-    client.call_all(('HSET', f'd{number}', 'n', 0, 'g', 'token' if number == 0 else '') for number in range(total))
+    client.call_all(('HSET', f'd{number}', 'n', 0, 'g', 'token' if number == 0 else '', 't', 'common other ' * 20 * slow_clients)
+                    for number in range(total))
+    slow_counts = []
     names, holder = [f'd{number}' for number in range(total)], [0]
 
     def move():
@@ -216,9 +219,13 @@ def test_a_query_sees_whole_transactions(node, client):
         assert reply[0] == len(balances) == total and sum(balances) == 0 and balances == sorted(balances)
         assert client.call('FT.SEARCH', 'i', '@g:{token}', 'RETURN', 1, 'g')[::2] == [1, [b'g', b'token']]
         assert client.call('FT.AGGREGATE', 'i', '*', 'GROUPBY', 0, 'REDUCE', 'SUM', 1, 'n')[1][1] == b'0'
-        return metric(node, 'query_conflicts') >= 10
+        return metric(node, 'query_conflicts') >= 10 and len(slow_counts) >= 10 * slow_clients
 
-    with node.connect() as writer, meanwhile(move):
+    def ask_slowly():
+        slow_counts.append(count(node, '"common common"|' * rng.randrange(300) + '@g:{token}', 'DIALECT', 2, 'TIMEOUT', 0))
+        assert set(slow_counts) == {1}
+
+    with node.connect() as writer, meanwhile(move, *[ask_slowly] * slow_clients):
         assert any(check() for _ in range(5000)), 'no write has overtaken a query'
 
 
