@@ -1,5 +1,6 @@
 #include "server/search/pool.h"
 
+#include "server/base/check.h"
 #include "server/base/clock.h"
 #include "server/base/fault_stack.h"
 #include "server/base/mem.h"
@@ -60,6 +61,7 @@ static void enqueue(struct pool *pool, struct pool_job *job) {
 /* This and the next two functions begin and end with the mutex held. */
 static void run_job(struct pool *pool, struct pool_thread *thread) {
     struct pool_job *job = pool->first;
+    ASSERT(job != NULL);
     pool->first = job->next;
     if (--pool->queued_count == 0) pool->last_link = &pool->first;
     pthread_mutex_unlock(&pool->mutex);

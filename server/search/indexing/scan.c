@@ -41,6 +41,7 @@ struct key_scan *key_scan_create(struct databases *databases, uint32_t db) {
 
 static void close_slot(struct open_slot **link) {
     struct open_slot *slot = *link;
+    ASSERT(slot != NULL);
     *link = slot->next;
     mem_free(slot);
 }

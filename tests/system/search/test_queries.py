@@ -127,7 +127,7 @@ def test_the_slow_log_has_each_long_query_once(lab):
     profile = node.call('FT.PROFILE', 'i', 'SEARCH', 'QUERY', ENDLESS[:ENDLESS.index('|', 1000)] + '|common', 'SORTBY', 't')[1]
     with node.connect() as client:
         assert error_of(client, 'FT.SEARCH', 'i', ENDLESS, 'DIALECT', 2, 'TIMEOUT', 200) == 'Timeout limit was reached'
-    timed_out_us, profiled_us = (entry[2] for entry in node.call('SLOWLOG', 'GET') if entry[3][0] in (b'FT.PROFILE', b'FT.SEARCH'))
+    timed_out_us, profiled_us = (each[2] for each in node.call('SLOWLOG', 'GET') if each[3][0] in (b'FT.PROFILE', b'FT.SEARCH'))
     assert timed_out_us >= 180000
     assert profiled_us >= 900 * float(as_dict(as_dict(profile)['Shards'][0])['Total profile time'])
 
