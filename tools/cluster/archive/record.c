@@ -56,6 +56,12 @@ static void take(void *arg, struct bytes bytes) {
     if (bytes.len > PING_BYTES) recorder->node->archiver->has_writes = true;
 }
 
+/* A node that claims slots and does not serve may have a successor. A node that is joining claims none,
+ * and needs its snapshot before the first ones arrive. */
+static bool is_credible(const struct node_state *state) {
+    return state->is_ok || !state->offer.has_slots;
+}
+
 static void ask(struct recorder *recorder) {
     const struct node_state *state = &recorder->node->state;
     uint64_t asked_ms = clock_monotonic_ms();
@@ -67,8 +73,7 @@ static void ask(struct recorder *recorder) {
         asked_ms + max_u64(HEARTBEAT_EVERY_MS, min_u64(10 * (now_ms - asked_ms), 1000));
     if (recorder->is_ending || state->offer.offset <= recorder->segmenter.open.end)
         recorder->progress_ms = now_ms;
-    // A node that does not serve may have a successor already.
-    if (!recorder->is_ending && state->is_ok && state->is_dated)
+    if (!recorder->is_ending && is_credible(state) && state->is_dated)
         segmenter_hear(&recorder->segmenter, state->offer.offset, state->time_ms);
 }
 
@@ -154,7 +159,8 @@ static bool claim(struct recorder *recorder, const struct stream_offer *offer, b
     const struct recording *from = recordings_resume(&archiver->recordings, offer, &start);
     bool waits = may_wait && (archiver->log.file < 0 || (from != NULL && from->is_read));
     // A node that has restarted claims its slots before it knows whether it still has them.
-    if (!waits && archiver->log.file >= 0 && (own != NULL ? !own->is_read : node->state.is_ok)) {
+    if (!waits && archiver->log.file >= 0 &&
+        (own != NULL ? !own->is_read : is_credible(&node->state))) {
         tell_beginning(node, from);
         start.next.address = bytes_of_text(node->name);
         start.next.renames = buffer_view(&node->renames);
