@@ -160,7 +160,6 @@ uint64_t databases_deadline_count(const struct databases *databases, unsigned db
 bool databases_have_timed_parts(const struct databases *databases);
 /* The union of data_type.rdb_features of all values. */
 unsigned databases_rdb_features(const struct databases *databases);
-int64_t databases_mean_deadline_ms(const struct databases *databases, unsigned db);
 /* Keys whose value has parts with deadlines. */
 uint64_t databases_timed_parts_count(const struct databases *databases, unsigned db);
 size_t databases_table_bytes_of(const struct databases *databases, unsigned db);
@@ -247,7 +246,6 @@ unsigned keyspace_database(const struct keyspace *keyspace);
 /* Any thread. Counts expired keys that are not deleted yet. */
 uint64_t keyspace_count(const struct keyspace *keyspace);
 uint64_t keyspace_deadline_count(const struct keyspace *keyspace);
-int64_t keyspace_mean_deadline_ms(const struct keyspace *keyspace); /* 0: no key has one. */
 /* Keys whose value has parts with deadlines (RECORD_TIMED_PARTS). */
 uint64_t keyspace_timed_parts_count(const struct keyspace *keyspace);
 uint32_t keyspace_slot_count(const struct keyspace *keyspace, uint16_t slot);
