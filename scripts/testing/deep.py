@@ -26,10 +26,10 @@ CLANG = Build('build-clang', ('-Doptimization=0', *STRICT), CLANG_CC)  # Clang's
 # For another system or compiler: tests of most modules and libraries, which hold with any version of redis-server.
 SAMPLE_TESTS = ('aof', 'blocking', 'crash_report', 'install', 'io_uring', 'pubsub', 'script_libraries', 'vector_sets')
 TSAN_PROGRAM = 'tests/engine/engine_threads_test'
-TSAN_TESTS = ('busy_scrapes', 'polling', 'isolation', 'push_order', 'shared_slots', 'parallel_scripts', 'acked_writes',
-              'blocking', 'compression', 'pubsub', 'tracking', 'parallel_apply', 'json', 'sketches', 'two_scanners', 'series',
-              'queries', 'indexing')
-TSAN_SHORT_COUNT = 5  # The check of a release runs only the first files.
+TSAN_TESTS = ('busy_scrapes', 'polling', 'isolation', 'push_order', 'shared_slots', 'parallel_scripts', 'indexing',
+              'acked_writes', 'blocking', 'compression', 'pubsub', 'tracking', 'parallel_apply', 'json', 'sketches',
+              'two_scanners', 'series', 'queries')
+TSAN_SHORT_COUNT = 7  # The check of a release runs only the first files.
 SANITIZER_WORKERS = '8'
 SANITIZER_SECONDS = 300
 COMPRESSED_TESTS = ('replay', 'random_data_sets', 'moving_big_values', 'moving_lists', 'shared_slots', 'streams',
