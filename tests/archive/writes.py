@@ -14,7 +14,7 @@ from resp import slot_of
 from standby.run import NAMES, NO_ANSWER, OWN_NAMES, TAGS, WRITE, connect, read_state
 
 TOLERANCE_S = 0.010
-PAUSE_S = 0.003
+PAUSE_S = 0.001
 PLAIN_TAGS = [f'p{n}' for n in range(1000)]
 
 
