@@ -1745,4 +1745,4 @@ spec:
               configMap: {name: dunlin, defaultMode: 0555}
             - name: auth
               secret: {secretName: "dunlin", defaultMode: 0440, optional: false}
-# sha256 4205a657935ee85c9365801da49d4806026d07b5a6649bea51955cde28def110
+# sha256 7f6db509397d7269b5ac755a230062fada2b48801d122b13c0ed60a5efd21224

@@ -30,11 +30,10 @@ Takes a dict: root, and optionally labels and annotations. */}}
 {{- .Values.restore.installation | default (ternary "own" "any" (empty (include "dunlin.restoresFromElsewhere" .))) -}}
 {{- end -}}
 
-{{/* Not empty if the restore Job may find an archive. */}}
+{{/* Not empty if the values ask for an archive, or for a moment of one. */}}
 {{- define "dunlin.readsArchive" -}}
 {{- $restore := .Values.restore -}}
-{{- if and (include "dunlin.restoreS3" . | fromYaml).bucket
-  (or (.Values.backup.archive).enabled $restore.at $restore.before $restore.installation (include "dunlin.restoresFromElsewhere" .)) }}true{{ end -}}
+{{- if and (include "dunlin.restoreS3" . | fromYaml).bucket (or (.Values.backup.archive).enabled $restore.at $restore.before) }}true{{ end -}}
 {{- end -}}
 
 {{/* A Job replays an archive in a server of its own, so its memory limit is at least that of a shard. */}}
