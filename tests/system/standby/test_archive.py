@@ -1,6 +1,6 @@
 """--cluster archive, and what the server adds to its stream for it."""
-import os
 import pathlib
+import random
 import resource
 import shutil
 import signal
@@ -125,7 +125,7 @@ def test_a_full_disk_is_a_gap_and_then_the_archive_goes_on(lab):
     with Archive(lab, source) as archive:
         limits = resource.prlimit(archive.process.pid, resource.RLIMIT_FSIZE, (50000, resource.RLIM_INFINITY))
         for _ in range(30):
-            source.call('SET', 'large', os.urandom(100000))
+            source.call('SET', 'large', random.randbytes(100000))
         lost = moment()
         wait_said(archive, "Can't write into")
         wait_said(archive, 'has a gap')
@@ -151,6 +151,11 @@ def test_a_stalled_archiver_is_dropped_and_slows_no_writer(lab):
     assert 'Slowing writes' not in source.log_text()
 
 
+def last_restorable_time(source):
+    """The clock is read first, so a slow reply can only make the result earlier."""
+    return time.time() - float(lag_of(source))
+
+
 def test_old_generations_go_once_they_are_copied(lab):
     source, gate, bucket = lab.node(), pathlib.Path(lab.folder, 'gate'), pathlib.Path(lab.folder, 'bucket')
     command = (f'test -e {gate} && for each in $DUNLIN_GENERATIONS; do '
@@ -159,9 +164,9 @@ def test_old_generations_go_once_they_are_copied(lab):
         began, first = time.time(), min(archive.folder.iterdir())
         wait_for(lambda: source.call('SET', 'large', bytes(1 << 20)) and len(list(archive.folder.glob('*/*.rdb'))) > 2,
                  'three generations', 60, 0.2)
-        assert first.exists() and time.time() - began < float(lag_of(source))
+        assert first.exists() and last_restorable_time(source) < began
         gate.touch()
-        wait_for(lambda: not first.exists() and float(lag_of(source)) < time.time() - began, 'the first is copied and removed')
+        wait_for(lambda: not first.exists() and last_restorable_time(source) > began, 'the first is copied and removed')
     oldest = '%.3f' % (time.time() - 1)
     [kept] = archive.history('range')
     assert kept['from_ms'] <= float(oldest) * 1000 and (bucket / first.name).exists()
@@ -183,7 +188,7 @@ def test_a_login_over_tls_needs_few_rights_and_a_refusal_names_its_cause(lab):
     for keep in '7', '0d', '36501d', '':
         assert 'such as 7d' in archive.verb('archive', address, archive.folder, '--cluster-keep', keep, status=1)
     with archive:
-        source.call('SET', 'large', os.urandom(3 << 20))
+        source.call('SET', 'large', random.randbytes(3 << 20))
         at = moment()
     assert restored(archive, lab.node(), '--at', at) == picture_of(source)
 

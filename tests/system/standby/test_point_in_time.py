@@ -1,6 +1,7 @@
 """restore --at and --before, and history."""
 import contextlib
 import os
+import random
 import re
 import time
 import types
@@ -127,7 +128,7 @@ def test_a_moving_key_comes_back_once_although_the_clocks_differ(lab, clock, mon
 def test_a_refusal_says_what_to_do_and_changes_nothing(lab):
     source, target = lab.node({'repl-backlog-size': '16kb'}), lab.node()
     with Archive(lab, source) as archive:
-        source.call('SET', 'k', os.urandom(9000))
+        source.call('SET', 'k', random.randbytes(9000))
         good = moment()
     lost = moment()
     needed = [max(archive.folder.glob(pattern), key=os.path.getsize) for pattern in ('*/*.rdb', '*/*.log')]
