@@ -30,6 +30,8 @@ TSAN_TESTS = ('busy_scrapes', 'polling', 'isolation', 'push_order', 'shared_slot
               'acked_writes', 'blocking', 'compression', 'pubsub', 'tracking', 'parallel_apply', 'json', 'sketches',
               'two_scanners', 'series', 'queries')
 TSAN_SHORT_COUNT = 7  # The check of a release runs only the first files.
+# This variant's data takes minutes to load under the sanitizer, which runs the smaller one. The stage `system` runs both.
+TOO_LARGE_FOR_TSAN = 'test_info_is_exact_or_loading and 400000'
 SANITIZER_WORKERS = '8'
 SANITIZER_SECONDS = 300
 COMPRESSED_TESTS = ('replay', 'random_data_sets', 'moving_big_values', 'moving_lists', 'shared_slots', 'streams',
@@ -213,7 +215,8 @@ def tsan(stage: Stage, seconds: int = SANITIZER_SECONDS, tests: Sequence[str] = 
         # A suppression matches only while the history still has the stack of the earlier access.
         options = f'suppressions={ROOT}/tests/tsan.supp history_size=7 {to_files}'
         stage.check(f'{TSAN.folder}/{TSAN_PROGRAM}', TSAN_OPTIONS=options)
-        stage.pytest(TSAN, [*system_files(tests), '--workers', SANITIZER_WORKERS], CORES, TSAN_OPTIONS=options)
+        words = [*system_files(tests), '-k', f'not ({TOO_LARGE_FOR_TSAN})', '--workers', SANITIZER_WORKERS]
+        stage.pytest(TSAN, words, CORES, TSAN_OPTIONS=options)
         together_sanitized(stage, TSAN, seconds, TSAN_OPTIONS=options)
 
 

@@ -92,8 +92,10 @@ def test_stops_and_their_time_are_counted(lab):
     assert int(after['exclusive_sections']) > int(before['exclusive_sections'])
     assert int(after['exclusive_time_us']) >= int(before['exclusive_time_us']) + 50000
     assert int(after['exclusive_time_us_max']) >= 50000
-    text = ask(node.options['metrics-port'], '/metrics')[1]
-    assert float(re.search(r'^dunlin_exclusive_time_seconds_total (\S+)', text, re.M)[1]) >= 0.05
+    # A slow server answers its first scrape before it has gathered the metrics.
+    sample = re.compile(r'^dunlin_exclusive_time_seconds_total (\S+)', re.M)
+    found = wait_for(lambda: sample.search(ask(node.options['metrics-port'], '/metrics')[1]), 'a scrape has the metrics')
+    assert float(found[1]) >= 0.05
 
 
 def test_all_databases_are_counted_at_one_moment(lab):
