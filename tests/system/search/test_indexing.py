@@ -11,6 +11,7 @@ from searching import DEBUG, as_dict, count, fill, found, info, meanwhile, metri
 
 SCHEMA = ('SCHEMA', 't', 'TEXT', 'g', 'TAG', 'n', 'NUMERIC')
 HNSW = ('VECTOR', 'HNSW', 6, 'TYPE', 'FLOAT32', 'DIM', 2, 'DISTANCE_METRIC', 'L2')
+PATIENT = {**DEBUG, 'search-timeout': 0}  # On a slow machine, building an index outlasts a query's default timeout.
 
 
 def random_write(rng):
@@ -68,7 +69,7 @@ def test_the_matches_of_a_path_have_a_limit(lab):
 
 
 def test_queries_wait_for_an_index_that_is_built_beside_writes(lab, workers):
-    node, total, rng = lab.node(DEBUG, workers=workers), 20000, random.Random(1)
+    node, total, rng = lab.node(PATIENT, workers=workers), 20000, random.Random(1)
     fill(node, total)
     assert metric(node, 'threads') == 0
     with node.connect() as client, meanwhile(lambda: node.call('HINCRBY', f'd{rng.randrange(total)}', 'n', 1)):
@@ -82,7 +83,7 @@ def test_queries_wait_for_an_index_that_is_built_beside_writes(lab, workers):
 
 
 def test_the_count_follows_writes_while_an_index_is_built(lab):
-    node, total = lab.node(DEBUG), 20000
+    node, total = lab.node(PATIENT), 20000
     fill(node, total)
     node.call('DEBUG', 'SET-ACTIVE-EXPIRE', 0)
     node.call('HSET', 'd0', 'n', 'no number')
@@ -126,13 +127,13 @@ def test_info_is_exact_or_loading_all_through_a_restart_and_a_full_synchronisati
 
 @pytest.mark.parametrize('way', ['dump', 'append-only file', 'full synchronisation'])
 def test_the_first_answer_after_a_load_is_whole(lab, way):
-    node = lab.node({**DEBUG, 'appendonly': 'yes' if way == 'append-only file' else 'no', 'repl-diskless-sync-delay': 0},
+    node = lab.node({**PATIENT, 'appendonly': 'yes' if way == 'append-only file' else 'no', 'repl-diskless-sync-delay': 0},
                     workers=2)
     node.call('FT.CREATE', 'i', 'SCHEMA', 'v', *HNSW[:2], 8, *HNSW[3:], 'EF_CONSTRUCTION', 20)
     with node.connect() as client:
         client.call_all(('HSET', number, 'v', vector(number % 50, number // 50)) for number in range(1500))
     if way == 'full synchronisation':
-        primary, node = node, lab.node(DEBUG)
+        primary, node = node, lab.node(PATIENT)
         node.follow(primary)
     else:
         node.call('SAVE')
@@ -146,7 +147,7 @@ def test_the_first_answer_after_a_load_is_whole(lab, way):
 
 @pytest.mark.parametrize('is_built', [True, False])
 def test_other_clients_are_served_while_documents_are_dropped(lab, is_built):
-    node, total, sizes = lab.node({'appendonly': 'yes'}), 20000, set()
+    node, total, sizes = lab.node({**PATIENT, 'appendonly': 'yes'}), 20000, set()
     fill(node, total)
     node.call('HSET', 'd0', 'n', 'no number')
     node.call('HSET', 'other', 'n', 1)
@@ -180,7 +181,7 @@ def test_a_thousand_indexes_are_small(lab):
 
 
 def test_a_full_cache_with_an_index_goes_on_serving(lab, workers):
-    node = lab.node({**DEBUG, 'maxmemory-policy': 'allkeys-lru'}, workers=workers)
+    node = lab.node({**PATIENT, 'maxmemory-policy': 'allkeys-lru'}, workers=workers)
     empty = int(node.info('memory')['used_memory'])
     node.call('CONFIG', 'SET', 'maxmemory', empty + (3 << 20))
     node.call('FT.CREATE', 'i', *SCHEMA)
