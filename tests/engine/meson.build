@@ -9,6 +9,10 @@ foreach name : [
     'lua_newstate']
   schedule_wraps += '-Wl,--wrap=' + name
 endforeach
+# The linker would also replace the locks and the clock of a linked-in jemalloc, so these programs take the shared one first.
+if get_option('b_sanitize') == 'none'
+  schedule_wraps += '-Wl,--push-state,--no-as-needed,-ljemalloc,--pop-state'
+endif
 reference_wraps = []
 foreach name : ['running_exchange', 'dispatch_drop_key', 'dispatch_expire_parts', 'counts_read', 'counts_publish_pending']
   reference_wraps += '-Wl,--wrap=' + name
