@@ -186,7 +186,8 @@ def test_dbsize_does_not_count_in_the_middle_of_a_long_script(lab):
     node = lab.node({**SEED, 'busy-reply-threshold': 100}, workers=WORKERS)
     with clients(node, 0, 1) as (spinner, other):
         start(node, spinner, "redis.call('SET', KEYS[1], 1) for i = 1, 1e7 do end " + SPIN, 'first')
-        assert str(answer(other, 'DBSIZE')).startswith('BUSY')
+        # DBSIZE waits for no worker. Until the server is busy it answers 0, the count before the script.
+        assert str(wait_for(lambda: answer(other, 'DBSIZE'), 'another answer than 0')).startswith('BUSY')
     node.kill()
 
 
