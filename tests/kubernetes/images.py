@@ -10,7 +10,8 @@ FOLDER = ROOT / 'build-kubernetes'
 PREVIOUS = FOLDER / 'previous'
 RELEASES = {'12': 'bookworm', '13': 'trixie'}
 PROGRAMS = ('dunlin-server', 'dunlin-cli', 'dunlin-benchmark', 'dunlin-check-aof', 'dunlin-check-rdb')
-NOTICE = '/usr/share/doc/libutf8proc-dev/copyright'  # The Containerfile takes it from the stage that compiles.
+# The Containerfile takes these licence notices from the stage that compiles.
+NOTICES = ('/usr/share/doc/libjemalloc-dev/copyright', '/usr/share/doc/libutf8proc-dev/copyright')
 
 
 def run(*words, limit_s=3600):
@@ -65,7 +66,7 @@ def debian_root(tree, *purposes):
     if not root.exists():
         FOLDER.mkdir(exist_ok=True)
         run('mmdebstrap', '--quiet', '--mode=root', '--variant=apt', '--include=passwd,' + packages,
-            '--dpkgopt=path-exclude=/usr/share/doc/*', '--dpkgopt=path-include=' + NOTICE,
+            '--dpkgopt=path-exclude=/usr/share/doc/*', '--dpkgopt=path-include=/usr/share/doc/*/copyright',
             '--dpkgopt=path-exclude=/usr/share/locale/*', release, FOLDER / 'new.tar')
         (FOLDER / 'new.tar').rename(root)
     return root
@@ -103,8 +104,9 @@ def dunlin(tag, folder=None, tree=ROOT):
         older.unlink()
     debian = build_from_files('localhost/base:1', 'ADD %s /\n' % root.name, [root])
     if folder:
-        lines = 'COPY dunlin-* /usr/bin/\nCOPY copyright %s\n' % NOTICE
-        programs = build_from_files('localhost/programs:1', lines, [*files, NOTICE])
+        run('tar', '--create', '--dereference', '--file', FOLDER / 'notices.tar', *NOTICES)
+        lines = 'COPY dunlin-* /usr/bin/\nADD notices.tar /\n'
+        programs = build_from_files('localhost/programs:1', lines, [*files, FOLDER / 'notices.tar'])
         text = text[:text.index('\nFROM ')] + '\nFROM %s AS build' % programs + text[text.rindex('\nFROM '):]
     (FOLDER / 'Containerfile').write_text(text)
     export(build('localhost/dunlin:' + tag, FOLDER / 'Containerfile', tree, '--build-arg', 'BASE=' + debian)).rename(archive)
