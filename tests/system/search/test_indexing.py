@@ -152,7 +152,8 @@ def test_other_clients_are_served_while_documents_are_dropped(lab, is_built):
     node.call('HSET', 'd0', 'n', 'no number')
     node.call('HSET', 'other', 'n', 1)
     steps = [('FT.CREATE', 'i', 'PREFIX', 1, 'd', *SCHEMA), *[('FT.SEARCH', 'i', '*')] * is_built, ('FT.DROPINDEX', 'i', 'DD')]
-    with node.connect() as client, meanwhile(lambda: sizes.add(node.call('DBSIZE'))):
+    # One reply waits for the index and for all deletions, which is slow under the thread sanitizer.
+    with node.connect(timeout=300) as client, meanwhile(lambda: sizes.add(node.call('DBSIZE'))):
         assert client.call_all([*steps, ['FT._LIST'], ['DBSIZE']])[-3:] == [b'OK', [], 2]
     assert sizes - {total + 1, 2}
     node.restart()
