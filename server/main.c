@@ -89,10 +89,12 @@ static void refuse_start(const struct start_error *error) {
         fprintf(stderr, "dunlin-server: %s\n", error->text);
 }
 
-/* From here on clients are accepted. They wait for the data; if that takes too long they get
- * LOADING. */
+/* From here on clients are accepted. Their commands wait, so that none overtakes the start of a
+ * module; if the data takes too long they get LOADING. */
 static bool open_doors(struct command_modules *modules, struct start_error *error) {
     if (!network_listen(modules->network, error->text, sizeof(error->text))) return false;
+    uint64_t wait_ms = stored_data_wait_ms(modules);
+    if (wait_ms > 0) network_hold_commands(modules->network, wait_ms);
     // The pid file must exist before the first client is answered.
     lifecycle_begin(modules->lifecycle);
     log_notice("Server initialized"); // Start scripts and harnesses wait for it.

@@ -134,8 +134,6 @@ void lifecycle_begin(struct lifecycle *lifecycle) {
     catch_signals(lifecycle->options);
     lifecycle->supervision =
         supervision_create(lifecycle_supervisor(lifecycle), describe_loading, lifecycle->modules);
-    if (!dispatcher_is_loading(lifecycle->modules->dispatcher))
-        lifecycle_end_start(); // The first client may write.
 }
 
 void lifecycle_ready(struct lifecycle *lifecycle) {

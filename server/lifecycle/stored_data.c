@@ -19,13 +19,11 @@
 #include "server/lifecycle/file_claims.h"
 #include "server/lifecycle/lifecycle.h"
 #include "server/lifecycle/stop_record.h"
-#include "server/net/network.h"
 #include "server/replication/replication.h"
 #include "server/snapshot/dump_origin.h"
 #include "server/snapshot/snapshot.h"
 
 struct stored_data {
-    bool is_awaited; /* Until the start is complete clients wait or get LOADING. */
     struct stop_record last_stop;
     bool owes_record; /* The record of the last stop is removed. */
     bool is_restored;
@@ -53,25 +51,14 @@ static bool has_files(const struct module_settings *settings) {
     return aof->is_on && (access(aof->folder, F_OK) == 0 || access(aof->file_prefix, F_OK) == 0);
 }
 
-/* A server with no data that belongs to no cluster does not need to make its clients wait. */
-static bool has_to_load(const struct command_modules *modules) {
-    const struct module_settings *settings = &modules->settings;
-    return modules->is_cluster || settings->aof->is_on ||
-           settings->replication->target.host[0] != '\0' ||
-           access(settings->snapshot->file_name, F_OK) == 0 || errno != ENOENT;
+uint64_t stored_data_wait_ms(const struct command_modules *modules) {
+    if (modules->stored_data == NULL || !has_files(&modules->settings)) return UINT64_MAX;
+    return modules->settings.lifecycle->loading_wait_ms;
 }
 
 static void set_loading(struct command_modules *modules, bool is_loading) {
     dispatcher_set_admission(modules->dispatcher, ADMISSION_LOADING, is_loading);
     snapshot_set_loading(modules->snapshotter, is_loading);
-}
-
-/* Clients wait for a short time before they get LOADING. */
-static void hold_clients(struct command_modules *modules) {
-    set_loading(modules, true);
-    uint64_t wait_ms =
-        has_files(&modules->settings) ? modules->settings.lifecycle->loading_wait_ms : UINT64_MAX;
-    if (wait_ms > 0) network_hold_commands(modules->network, wait_ms);
 }
 
 static bool will_follow(const struct command_modules *modules) {
@@ -202,8 +189,7 @@ static bool load(struct command_modules *modules, struct start_error *error) {
                             is_foreign ? 0 : file_digest(AT_FDCWD, paths.dump),
                             replication_keep_dump, modules->replication);
     }
-    // Without files, clients are served already. A dump that exists by now is theirs, and older.
-    if (!stored->is_awaited || load_files(modules)) {
+    if (load_files(modules)) {
         const struct stop_record *last = &stored->last_stop;
         if (modules->is_cluster)
             cluster_note_last_stop(modules->cluster,
@@ -223,8 +209,7 @@ static bool start(struct command_modules *modules, struct start_error *error) {
         return false;
     }
     modules->stored_data->owes_record = modules->is_cluster;
-    // Else clients are served already, and may have sent REPLICAOF: that load is not over.
-    if (modules->stored_data->is_awaited) set_loading(modules, false);
+    set_loading(modules, false);
     temp_file_remove_abandoned(); // Only now: after a failed load they might help a repair.
     return true;
 }
@@ -322,8 +307,7 @@ static bool create(struct command_modules *modules, struct start_error *error) {
     modules->stored_data = mem_alloc_zero(sizeof(*modules->stored_data));
     modules->stored_data->claims = -1;
     claim_files(modules);
-    modules->stored_data->is_awaited = has_to_load(modules);
-    if (modules->stored_data->is_awaited) hold_clients(modules);
+    set_loading(modules, true);
     lifecycle_set_hooks(modules->lifecycle, &(struct lifecycle_hooks){
                                                 .state = modules,
                                                 .wants_save = wants_save,

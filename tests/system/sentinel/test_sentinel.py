@@ -367,6 +367,18 @@ def test_a_name_makes_it_a_sentinel(lab):
     assert sentinel.stop() == 0
 
 
+def test_a_command_during_the_start_is_answered_once_and_the_id_is_saved(lab):
+    # The first workers serve while the others are being started, which gives the client its chance.
+    for _ in range(5):
+        sentinel = add_sentinel(lab, [f'monitor {NAME} 127.0.0.1 1 1'], **{'io-threads': 64})
+        sentinel.spawn(sentinel.conf_path, '--sentinel')
+        with wait_for(sentinel.connect, 'it listens', every=0) as connection:
+            own_id = connection.call('SENTINEL', 'MYID').decode()
+            assert connection.call('SENTINEL', 'GET-MASTER-ADDR-BY-NAME', NAME) == [b'127.0.0.1', b'1']
+        wait_for(lambda: own_id in read(sentinel.conf_path), 'its id is saved')
+        sentinel.kill()
+
+
 def test_a_failed_save_is_told(lab):
     """18.6b"""
     primary = lab.node()
