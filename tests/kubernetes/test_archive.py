@@ -40,7 +40,9 @@ def test_a_flush_is_undone_from_the_bucket_alone(space, tmp_path):
         space.cli('--cluster', 'call', 'dunlin:6379', 'FLUSHALL')
         wait_archived(space)
 
-        space.helm('uninstall', 'dunlin', '--wait', '--cascade=foreground')
+        # With --wait, Helm 4.2 sometimes fails at once because a StatefulSet is still terminating.
+        space.helm('uninstall', 'dunlin', '--cascade=foreground')
+        wait_for(lambda: not space.get('statefulsets')['items'], 'the pods have ended')
         space.kubectl('delete', 'jobs,pods,pvc,secrets', '--all')
         parent = files()
         assert early < parent
