@@ -182,6 +182,15 @@ class Namespace:
     def identities(self):
         return {pod['metadata']['name']: pod['metadata']['uid'] for pod in self.pods()}
 
+    def delete_pods(self, *words):
+        """Waits by the pods' uids, since kubectl's own wait can hang when a new pod takes the name of a deleted one."""
+        def uids():
+            return {'pod/' + pod['metadata']['name']: pod['metadata']['uid'] for pod in self.poll('api', 'pods')['items']}
+        before = uids()
+        deleted = {before.get(name) for name in self.kubectl('delete', 'pods', *words, '--wait=false', '-o', 'name').split()} - {None}
+        assert deleted, words
+        wait_for(lambda: deleted.isdisjoint(uids().values()), 'the deleted pods are gone')
+
     def may_evict(self, pod):
         eviction = {'apiVersion': 'policy/v1', 'kind': 'Eviction', 'metadata': {'name': 'dunlin-%d' % pod}}
         url = '/api/v1/namespaces/%s/pods/dunlin-%d/eviction?dryRun=All' % (self.name, pod)

@@ -53,7 +53,7 @@ def test_shared_state_revokes_access(space):
 
     first = space.secret()
     space.patch_secret({'password': 'second'})
-    space.kubectl('delete', 'pods', '-l', 'app=dunlin')
+    space.delete_pods('-l', 'app=dunlin')
     space.wait_shape(1, 2)
     wait_revoked(space, first)
     space.expect_no_loss('another password with shared state, and all pods deleted', 'password second')

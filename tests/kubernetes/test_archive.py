@@ -34,7 +34,7 @@ def test_a_flush_is_undone_from_the_bucket_alone(space, tmp_path):
         wait_archived(space)
         space.cli('--cluster', 'call', 'dunlin:6379', 'FUNCTION', 'LOAD', LIBRARY)
         early = files()
-        space.kubectl('delete', 'pod', 'dunlin-archiver-0')
+        space.delete_pods('dunlin-archiver-0')
         wait_archived(space)
         space.expect_no_loss("the archiver's pod and volume deleted", 'stop')
         space.cli('--cluster', 'call', 'dunlin:6379', 'FLUSHALL')

@@ -97,7 +97,7 @@ def test_a_restore_from_the_bucket(space, rclone):
     # The restore has switched the shared state on, which the values do not name.
     space.upgrade('replicasPerShard=2')
     space.patch_secret({'password': 'second'})
-    space.kubectl('delete', 'pods', '-l', 'app=dunlin')
+    space.delete_pods('-l', 'app=dunlin')
     space.wait_shape(2, 2)
     assert space.logins('app', password) == space.logins('default', 'second') == {'OK'}
 

@@ -20,7 +20,7 @@ def test_a_cache_keeps_its_keys_through_a_rollout(space):
     assert space.kubectl('exec', 'dunlin-0', '--', 'sh', '-c', 'cat /notes/from; echo $TEAM').split() == ['sidecar', 'shop']
     assert 'persistence.enabled' in space.refusal('persistence.enabled=true')
 
-    space.kubectl('delete', 'pods', '-l', 'app=dunlin')
+    space.delete_pods('-l', 'app=dunlin')
     space.wait_shape(2, 1)
     assert [space.cli('-c', 'SET', key, 1) for key in 'ab'] == ['OK', 'OK']
 
@@ -28,6 +28,6 @@ def test_a_cache_keeps_its_keys_through_a_rollout(space):
 def test_a_cache_replaces_lost_shards(space):
     start(space, 3, 0, 'persistence.enabled=false')
     for pods, how in (['dunlin-0'], []), (['dunlin-1', 'dunlin-2'], ['--grace-period=1']):
-        space.kubectl('delete', 'pod', *pods, *how)
+        space.delete_pods(*pods, *how)
         space.wait_shape(3, 0)
         wait_for(lambda: [space.cli('-c', 'SET', key, 1) for key in 'abc'] == ['OK'] * 3, 'all shards serve', 120)

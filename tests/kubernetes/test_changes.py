@@ -33,7 +33,7 @@ def test_the_last_copy_is_not_restarted(space):
     space.kubectl('set', 'image', 'pod/dunlin-%d' % partner, 'dunlin=localhost/dunlin:absent')
     wait_for(lambda: {'role:master', 'connected_slaves:0'} <= set(space.cli('INFO', 'replication', pod=3).split()), 'it is alone')
     assert 'the last copy of its shard' in space.refusal('config=tcp-backlog 400')
-    space.kubectl('delete', 'pod', 'dunlin-%d' % partner)
+    space.delete_pods('dunlin-%d' % partner)
     space.wait_shape(2, 1)
     space.expect_no_loss('an upgrade while a replica is down')
 
@@ -64,7 +64,7 @@ def test_repairs_of_pending_pods(space):
 
     # The machine has moved to another pool, so a pod that is deleted does not return.
     space.kubectl('label', 'node', 'node4', 'pool=new', '--overwrite')
-    space.kubectl('delete', 'pod', 'dunlin-0')
+    space.delete_pods('dunlin-0')
     space.upgrade('nodeSelector.pool=new')
     assert 'repaired by the new placement' in space.kubectl('logs', 'job/dunlin-prepare')
     space.wait_shape(2, 1)

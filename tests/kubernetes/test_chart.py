@@ -80,7 +80,7 @@ def test_losses_and_restore(space):
     space.wait_shape(3, 1)
     space.start_writer()
 
-    space.kubectl('delete', 'pod', 'dunlin-%d' % space.primaries()[0])
+    space.delete_pods('dunlin-%d' % space.primaries()[0])
     space.wait_shape(3, 1)
     space.expect_no_loss("a primary's pod deleted")
 
@@ -89,7 +89,7 @@ def test_losses_and_restore(space):
     space.wait_shape(3, 1)
     space.expect_no_loss("a primary's pod and volume deleted")
 
-    space.kubectl('delete', 'pods', '-l', 'app=dunlin')
+    space.delete_pods('-l', 'app=dunlin')
     space.wait_shape(3, 1)
     space.expect_no_loss('all pods deleted')
 

@@ -25,7 +25,7 @@ def primaries_from_outside(space, address, *ca_file):
 
 def fail_over(space, shards):
     victim = space.primaries()[-1]
-    space.kubectl('delete', 'pod', 'dunlin-%d' % victim)
+    space.delete_pods('dunlin-%d' % victim)
     space.wait_shape(shards, 1)
     assert victim not in space.primaries()
 

@@ -62,7 +62,7 @@ def test_a_standby_follows_and_takes_over(space, spaces):
     wait_steps(west, 'copied', 'followed')
     wait_read_only(west)
 
-    east.kubectl('delete', 'pod', '-l', 'app=dunlin-follower')
+    east.delete_pods('-l', 'app=dunlin-follower')
     hide_pods(east, west)
     write(east, 'resumed')
     wait_steps(west, 'copied', 'followed', 'resumed')
