@@ -187,7 +187,8 @@ class Namespace:
         def uids():
             return {'pod/' + pod['metadata']['name']: pod['metadata']['uid'] for pod in self.poll('api', 'pods')['items']}
         before = uids()
-        deleted = {before.get(name) for name in self.kubectl('delete', 'pods', *words, '--wait=false', '-o', 'name').split()} - {None}
+        names = self.kubectl('delete', 'pods', *words, '--wait=false', '-o', 'name').split()
+        deleted = {before.get(name) for name in names} - {None}
         assert deleted, words
         wait_for(lambda: deleted.isdisjoint(uids().values()), 'the deleted pods are gone')
 
