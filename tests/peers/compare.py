@@ -66,9 +66,10 @@ def replicate(source, target, seconds, draw, is_timed):
     target.call('REPLICAOF', '127.0.0.1', source.port)
     harness.wait_for(lambda: target.info('replication').get('master_link_status') == 'up', 'the link is up', 60)
     good = expect_same('full synchronisation', source, target, is_timed)
+    has_redis_replica = {'dunlin_version', 'valkey_version'}.isdisjoint(target.info('server'))
     end = time.monotonic() + seconds
     while time.monotonic() < end:
-        write_some(source, draw, is_timed)
+        write_some(source, draw, is_timed, has_redis_replica)
     source.wait_replicated(target, timeout=30)
     good = expect_same('stream', source, target, is_timed) and good
     if int(source.info('stats')['sync_full']) != 1:

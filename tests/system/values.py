@@ -111,22 +111,26 @@ def time_fields(node):
         connection.call('HPEXPIRE', 'hash:big', 300, 'FIELDS', 100, *['field-%d' % i for i in range(600, 700)])
 
 
-def write_fields(connection, chance):
+def write_fields(connection, chance, has_redis_replica):
     """One command about deadlines of fields."""
     key = chance.choice(['hash:timed', 'hash:big', 'hash:fresh'])
     names = ['field-%d' % chance.randrange(4000) for _ in range(chance.randrange(1, 4))]
     one = chance.randrange(9)
     fields = ['FIELDS', len(names), *names]
-    connection.call(*chance.choice([
+    words = chance.choice([
         ('HPEXPIRE', key, chance.choice([1, 30, 500000]), *fields), ('HEXPIRE', key, 1000, 'NX', *fields),
         ('HPERSIST', key, *fields), ('HSETEX', key, 'PX', chance.choice([20, 600000]), 'FIELDS', 1, one, 'v%d' % one),
         ('HSETEX', key, 'KEEPTTL', 'FIELDS', 1, one, chance.randrange(99)), ('HSET', key, one, 'plain'),
         ('HGETEX', key, 'EX', 900, *fields), ('HGETEX', key, 'PERSIST', 'FIELDS', 1, one), ('HGETDEL', key, 'FIELDS', 1, one),
         ('HINCRBYFLOAT', key, 'float', '0.5'), ('COPY', key, 'hash:copy', 'REPLACE'), ('RENAME', 'hash:copy', 'hash:moved'),
-    ]))
+    ])
+    if has_redis_replica and {'HPERSIST', 'PERSIST'} & set(words):
+        # A Redis replica ignores an HPERSIST that reaches it after the field's deadline, also under a Redis primary.
+        connection.call('HEXPIRE', key, 1000, 'XX', *words[words.index('FIELDS'):])
+    connection.call(*words)
 
 
-def write_some(node, chance, is_timed):
+def write_some(node, chance, is_timed, has_redis_replica):
     """Some hundred writes; with `is_timed` some are about deadlines of fields."""
     change(node, chance.randrange(1 << 30), count=300)
     if not is_timed:
@@ -134,7 +138,7 @@ def write_some(node, chance, is_timed):
     with node.connect() as connection:
         for _ in range(150):
             try:
-                write_fields(connection, chance)
+                write_fields(connection, chance, has_redis_replica)
             except ReplyError as error:
                 if 'unknown' in str(error):
                     raise
