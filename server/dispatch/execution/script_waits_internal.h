@@ -20,9 +20,11 @@ enum lock_result {
 enum lock_result script_waits_check(struct dispatch_worker *worker, struct session *session,
                                     const struct slot_lock *lock);
 
-/* Whether a long script is known to be in somebody's way. One load. */
+/* Whether a long script is known to be in somebody's way. The flag alone does not tell: if a
+ * command sets it just as the script ends, it stays set until the end of the next long script. */
 static inline bool script_waits_exist(const struct dispatcher *dispatcher) {
-    return atomic_load_explicit(&dispatcher->scripts.has_waiters, memory_order_relaxed);
+    return atomic_load_explicit(&dispatcher->scripts.has_waiters, memory_order_relaxed) &&
+           exclusive_long_script(dispatcher->exclusive, NULL) != 0;
 }
 
 /* The worker's wait is over. */

@@ -168,16 +168,11 @@ static void set_timer(struct dispatcher *dispatcher, struct session *session, ui
                        is_retry ? retry_in_time : time_is_over, dispatcher);
 }
 
-/* Serves the waiters of a waiter's keys, as if the keys had changed. Nothing is locked. */
+/* Serves the waiters of a waiter's keys, as if the keys had changed. Nothing is locked.
+ * The keys are copied first, because CLIENT KILL may free the waiter during a wait for a slot. */
 static void serve_keys_of(struct dispatch_worker *worker, const struct key_waiter *waiter) {
-    struct databases *databases = worker->dispatcher->databases;
-    for (uint32_t i = 0; i < waiter->entry_count; i++) {
-        const struct key *key = &waiter->keys[i];
-        dispatch_lock_slots(worker, &key->slot, 1);
-        blocking_note(worker, databases_slot(databases, key->slot),
-                      databases_keyspace(databases, waiter->proxy.db, key->slot), key);
-        dispatch_unlock_slots(worker);
-    }
+    for (uint32_t i = 0; i < waiter->entry_count; i++)
+        blocking_note_key(worker, waiter->proxy.db, &waiter->keys[i]);
     blocking_serve(worker);
 }
 
@@ -792,16 +787,24 @@ static bool try_leaving_queues(struct key_waiter *waiter) {
     return true;
 }
 
+/* Runs a command that answers its own timeout. If a long script has the slot, the caller's timer
+ * tries again, because waiting here would hold up the worker's other clients. */
+static void try_last_run(struct key_waiter *waiter) {
+    struct dispatch_worker *worker = waiter->owner;
+    waiter->is_over = true;
+    if (!dispatch_try_lock_slot(worker, waiter->keys[0].slot)) return;
+    worker_read_clock(worker);
+    blocking_note_key(worker, waiter->proxy.db, &waiter->keys[0]);
+    dispatch_unlock_and_serve(worker);
+}
+
 static void time_is_over(struct session *session, void *arg) {
     struct dispatcher *dispatcher = arg;
     if (session->block != SESSION_BLOCKED_KEYS || session->waiter == NULL) return;
     if (session->waiter->answers_timeout) {
-        struct key_waiter *waiter = session->waiter;
-        waiter->is_over = true;
         session_host_block(dispatcher->modules->host, session, SCRIPT_RECHECK_MS, time_is_over,
                            arg);
-        worker_read_clock(waiter->owner);
-        if (!script_waits_exist(dispatcher)) serve_keys_of(waiter->owner, waiter);
+        try_last_run(session->waiter);
         return;
     }
     // The worker must not wait for a long script.

@@ -2,17 +2,22 @@
 #include "server/dispatch/session/blocking.h"
 #include "server/dispatch/session/noted_keys_internal.h"
 
-static void note_queue(struct dispatch_worker *worker, uint16_t slot, struct wait_queue *queue) {
-    if (queue->is_noted) return;
-    queue->is_noted = true;
+void blocking_note_key(struct dispatch_worker *worker, uint32_t db, const struct key *key) {
     if (worker->noted_count == worker->noted_cap) {
         worker->noted_cap = worker->noted_cap == 0 ? 8 : worker->noted_cap * 2;
         worker->noted = mem_realloc(worker->noted, worker->noted_cap * sizeof(*worker->noted));
     }
     struct noted_key *noted = &worker->noted[worker->noted_count++];
-    *noted = (struct noted_key){queue->db, slot, queue->node.order, queue->name_len,
-                                mem_alloc(queue->name_len + 1)};
-    memcpy(noted->name, queue->name, queue->name_len);
+    *noted =
+        (struct noted_key){db, key->slot, key->order, key->name.len, mem_alloc(key->name.len + 1)};
+    memcpy(noted->name, key->name.data, key->name.len);
+}
+
+static void note_queue(struct dispatch_worker *worker, uint16_t slot, struct wait_queue *queue) {
+    if (queue->is_noted) return;
+    queue->is_noted = true;
+    const struct key key = {bytes_of(queue->name, queue->name_len), queue->node.order, slot};
+    blocking_note_key(worker, queue->db, &key);
 }
 
 void blocking_note(struct dispatch_worker *worker, struct slot *slot,

@@ -237,6 +237,38 @@ def test_a_timeout_with_its_destination_in_a_script_holds_up_nobody(lab, source,
     node.kill()
 
 
+def test_a_series_read_times_out_while_another_command_waits_for_a_script(lab):
+    node = lab.node({**SEED, 'busy-reply-threshold': 0}, workers=WORKERS)
+    node.call('TS.ADD', 'free', 1, 5)
+    with clients(node, 0, 1, 1) as (spinner, waiting, reader):
+        start(node, spinner, PARALLEL_SPIN, 'first')
+        waiting.send('GET', 'first')
+        assert waiting.is_silent(0.05)
+        assert [time for time, _ in reader.call('TS.READ', 'free', 0, 'BLOCK', 10, 2)] == [1]
+    node.kill()
+
+
+def test_a_series_read_that_times_out_on_the_slot_of_a_script_holds_up_nobody(lab):
+    node = lab.node({**SEED, 'busy-reply-threshold': 0}, workers=WORKERS)
+    with clients(node, 0, 1, 1) as (spinner, blocked, other):
+        blocked.send('TS.READ', 'first', 0, 'BLOCK', 200, 1)
+        wait_for(lambda: node.info('clients')['blocked_clients'] == '1' or not blocked.is_silent(0.01), 'it has blocked')
+        start(node, spinner, PARALLEL_SPIN, 'first')
+        assert other.call('BLPOP', 'free', 0.3) is None
+    node.kill()
+
+
+def test_a_series_read_whose_time_ends_during_a_script_is_answered_after_it(lab):
+    node = lab.node({**SEED, 'busy-reply-threshold': 50}, workers=WORKERS)
+    with clients(node, 0, 1, 2) as (spinner, blocked, other):
+        blocked.send('TS.READ', 'first', 0, 'BLOCK', 200, 1)
+        wait_for(lambda: node.info('clients')['blocked_clients'] == '1' or not blocked.is_silent(0.01), 'it has blocked')
+        start(node, spinner, PARALLEL_SPIN, 'first')
+        assert other.call('BLPOP', 'free', 0.3) is None
+        other.call('SCRIPT', 'KILL')
+        assert blocked.read() == []
+
+
 def test_a_known_parallel_script_passes_a_serial_one_and_a_waiting_stop(lab):
     node = lab.node({**SEED, 'busy-reply-threshold': 0}, workers=WORKERS)
     sha1 = node.call('SCRIPT', 'LOAD', RATE_LIMITER)
