@@ -71,20 +71,25 @@ def runs(node):
     return [int(stats['script_runs_' + kind]) for kind in ('parallel', 'serial', 'exclusive')]
 
 
-def on_worker(node, worker):
-    """A connection that this worker serves. No script may be running yet."""
+def on_worker(node, worker, spare):
+    """A connection that this worker serves. No script may be running yet.
+
+    Other connections stay open in `spare`, because a server whose clients come and go quickly stops dealing them out in turn.
+    """
     for _ in range(100):
         connection = node.connect()
         if connection.call('CLIENT', 'ID') % WORKERS == worker:
             return connection
-        connection.close()
+        spare.enter_context(connection)
     raise AssertionError('worker %d gets no connection' % worker)
 
 
 @contextlib.contextmanager
 def clients(node, *workers):
     with contextlib.ExitStack() as stack:
-        yield [stack.enter_context(on_worker(node, worker)) for worker in workers]
+        with contextlib.ExitStack() as spare:
+            connections = [stack.enter_context(on_worker(node, worker, spare)) for worker in workers]
+        yield connections
 
 
 def start(node, connection, script, name, is_declared=True):
