@@ -27,7 +27,7 @@ def exchange(connection, lines):
     unsent, replies = memoryview(b''.join(encode(*words) for words in [*lines, ['ECHO', END]])), bytearray()
     while True:
         readable, writable, _ = select.select([connection.socket], [connection.socket] if unsent else [], [], PATIENCE_S)
-        assert readable or writable, f'no reply to {lines!r:.2000} after {replies[-200:]}'
+        assert readable or writable, f'no reply after {bytes(replies[-100:])} to {lines!r:.2000}'
         if writable:
             unsent = unsent[connection.socket.send(unsent):]
         if readable:
