@@ -795,7 +795,9 @@ static void try_last_run(struct key_waiter *waiter) {
     if (!dispatch_try_lock_slot(worker, waiter->keys[0].slot)) return;
     worker_read_clock(worker);
     blocking_note_key(worker, waiter->proxy.db, &waiter->keys[0]);
-    dispatch_unlock_and_serve(worker);
+    blocking_serve_locked(worker);
+    dispatch_unlock_slots(worker);
+    blocking_serve(worker);
 }
 
 static void time_is_over(struct session *session, void *arg) {
