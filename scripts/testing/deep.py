@@ -82,7 +82,7 @@ def sanitize(stage: Stage, seconds: int = SANITIZER_SECONDS) -> None:
         return
     halting = 'halt_on_error=1:print_stacktrace=1'
     stage.meson_test(ASAN, ['--suite', 'unit'], ASAN_OPTIONS='detect_leaks=1', UBSAN_OPTIONS=halting)
-    stage.pytest(ASAN, system_files(['published_faults']), CORES)
+    stage.pytest(ASAN, system_files(['published_faults', 'replica_shutdown']), CORES)
     with sanitizer_reports(stage) as to_files:
         together_sanitized(stage, ASAN, seconds, ASAN_OPTIONS=to_files, UBSAN_OPTIONS=f'{halting}:{to_files}')
 

@@ -209,6 +209,7 @@ static void stop(struct command_modules *modules) {
     exclusive_begin(replication->modules->exclusive, NULL);
     log_history_note(replication);
     exclusive_end(replication->modules->exclusive, NULL);
+    primary_link_stop(replication);
 }
 
 static void destroy(struct command_modules *modules) {

@@ -84,7 +84,7 @@ void replay_helpers_init(struct replay *replay) {
     pthread_cond_init(&replay->helpers.is_finished, NULL);
 }
 
-void replay_helpers_deinit(struct replay *replay) {
+void replay_stop(struct replay *replay) {
     struct replay_helpers *helpers = &replay->helpers;
     pthread_mutex_lock(&helpers->lock);
     helpers->is_ending = true;
@@ -92,6 +92,12 @@ void replay_helpers_deinit(struct replay *replay) {
     pthread_mutex_unlock(&helpers->lock);
     for (uint32_t i = 1; i <= helpers->started_count; i++)
         pthread_join(replay->threads[i].handle, NULL);
+    helpers->started_count = 0;
+}
+
+void replay_helpers_deinit(struct replay *replay) {
+    struct replay_helpers *helpers = &replay->helpers;
+    replay_stop(replay);
     pthread_cond_destroy(&helpers->is_finished);
     pthread_cond_destroy(&helpers->has_lanes);
     pthread_mutex_destroy(&helpers->lock);

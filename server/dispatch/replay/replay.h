@@ -41,6 +41,8 @@ struct replay_result {
 
 /* Threads are started when there is work for them. Everything is parked. */
 struct replay *replay_create(const struct replay_options *options);
+/* Ends the replay's threads, which free their thread-local state. No batch may be running. */
+void replay_stop(struct replay *replay);
 void replay_destroy(struct replay *replay); /* NULL is fine. Everything is parked. */
 
 /* Applies batches from the beginning of `input`, or nothing. The worker holds its turn and no slot. It

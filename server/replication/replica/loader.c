@@ -394,7 +394,6 @@ void *loader_run(void *arg) {
     if (loader->file >= 0) page_cache_drop(loader->file, PAGE_CACHE_WHOLE_FILE);
     if (loader->removes_file) remove_file(loader);
     if (loader->file >= 0) close(loader->file);
-    __atomic_store_n(&loader->has_ended, true, __ATOMIC_RELEASE);
     loop_post(replication->loop, loader->on_loaded, loader);
     return NULL;
 }
@@ -411,7 +410,7 @@ void loader_free(struct loader *loader) {
     while (*link != loader)
         link = &(*link)->next;
     *link = loader->next;
-    pthread_join(loader->thread, NULL);
+    if (!loader->is_joined) pthread_join(loader->thread, NULL);
     loader_close_folder(loader);
     snapshot_data_deinit(&loader->fresh);
     buffer_deinit(&loader->queue);
@@ -448,6 +447,15 @@ bool receive_has_given_up_nothing(const struct replication *replication) {
     bool is_waiting = loader->is_waiting;
     pthread_mutex_unlock(&loader->lock);
     return is_waiting;
+}
+
+/* The loaders are not freed here, because each has posted on_loaded, which is still delivered. */
+void receive_stop(struct replication *replication) {
+    receive_abort(replication);
+    for (struct loader *at = replication->upstream->loaders; at != NULL; at = at->next) {
+        pthread_join(at->thread, NULL);
+        at->is_joined = true;
+    }
 }
 
 void receive_deinit(struct replication *replication) {

@@ -25,6 +25,11 @@ void primary_link_init(struct replication *replication) {
     catch_up_init(replication);
 }
 
+void primary_link_stop(struct replication *replication) {
+    receive_stop(replication);
+    if (replication->primary.replay != NULL) replay_stop(replication->primary.replay);
+}
+
 void primary_link_deinit(struct replication *replication) {
     struct primary_link *primary = &replication->primary;
     receive_abort(replication);

@@ -52,7 +52,7 @@ struct loader {
     int folder; /* Where the dump file goes, and its name there: as they were at the beginning. */
     char *file_name;
     int file;
-    bool has_ended;
+    bool is_joined;
 };
 
 /* -- stream_buffer.c -- */
@@ -72,7 +72,8 @@ void catch_up_note_change(struct replication *replication);
 bool receive_has_given_up_nothing(const struct replication *replication);
 /* Cancels receiving or loading. Worker 0. */
 void receive_abort(struct replication *replication);
-/* To be called when no worker runs any more: waits for the threads that load. */
+/* To be called when no worker runs any more: cancels the loads, and waits for their threads. */
+void receive_stop(struct replication *replication);
 void receive_deinit(struct replication *replication);
 /* The thread's function. It posts `on_loaded` at its end. */
 void *loader_run(void *arg);
@@ -194,6 +195,8 @@ void handshake_begin(struct replication *replication);
 /* -- primary_link.c -- */
 
 void primary_link_init(struct replication *replication);
+/* Ends the threads that load and replay, while the modules that they use still exist. */
+void primary_link_stop(struct replication *replication);
 void primary_link_deinit(struct replication *replication);
 void primary_link_tick(struct replication *replication);
 /* The target has changed: worker 0 looks after it soon. Everything parked. */
