@@ -111,7 +111,7 @@ def time_fields(node):
         connection.call('HPEXPIRE', 'hash:big', 300, 'FIELDS', 100, *['field-%d' % i for i in range(600, 700)])
 
 
-def write_fields(connection, chance, has_redis_replica):
+def write_fields(connection, chance, is_valkey, has_redis_replica):
     """One command about deadlines of fields."""
     key = chance.choice(['hash:timed', 'hash:big', 'hash:fresh'])
     names = ['field-%d' % chance.randrange(4000) for _ in range(chance.randrange(1, 4))]
@@ -124,6 +124,9 @@ def write_fields(connection, chance, has_redis_replica):
         ('HGETEX', key, 'EX', 900, *fields), ('HGETEX', key, 'PERSIST', 'FIELDS', 1, one), ('HGETDEL', key, 'FIELDS', 1, one),
         ('HINCRBYFLOAT', key, 'float', '0.5'), ('COPY', key, 'hash:copy', 'REPLACE'), ('RENAME', 'hash:copy', 'hash:moved'),
     ])
+    if is_valkey and words[:2] == ('COPY', 'hash:big'):
+        # Valkey's own replicas differ from it after such a COPY, if one command has named expired and live fields before.
+        return
     if has_redis_replica and {'HPERSIST', 'PERSIST'} & set(words):
         # A Redis replica ignores an HPERSIST that reaches it after the field's deadline, also under a Redis primary.
         connection.call('HEXPIRE', key, 1000, 'XX', *words[words.index('FIELDS'):])
@@ -135,10 +138,12 @@ def write_some(node, chance, is_timed, has_redis_replica):
     change(node, chance.randrange(1 << 30), count=300)
     if not is_timed:
         return
+    server = node.info('server')
+    is_valkey = 'valkey_version' in server and 'dunlin_version' not in server
     with node.connect() as connection:
         for _ in range(150):
             try:
-                write_fields(connection, chance, has_redis_replica)
+                write_fields(connection, chance, is_valkey, has_redis_replica)
             except ReplyError as error:
                 if 'unknown' in str(error):
                     raise
