@@ -918,7 +918,7 @@ data:
   settings: "db51c728"
   has-cluster-secret: "true"
   persistence: "10737418240 "
-  revision: "a5e61f8bead5"
+  revision: "e762c5ab2056"
 
 ---
 # Source: dunlin/templates/backup.yaml
@@ -1078,7 +1078,7 @@ spec:
             matchLabels: {app: dunlin}
       initContainers:
         - name: configure
-          image: localhost/dunlin:0.5.0
+          image: localhost/dunlin:0.6.0
           imagePullPolicy: IfNotPresent
           securityContext:
             allowPrivilegeEscalation: false
@@ -1089,7 +1089,7 @@ spec:
           command: [sh, /etc/dunlin/configure]
           workingDir: /data
           env:
-            - {name: REVISION, value: "a5e61f8bead5"}
+            - {name: REVISION, value: "e762c5ab2056"}
             - {name: PLACEMENT, value: "75b2a0de"}
             - {name: RUNTIME, value: "668d94ec"}
             - {name: SERVICE, value: dunlin}
@@ -1114,7 +1114,7 @@ spec:
             - {name: api, mountPath: /var/run/secrets/api, readOnly: true}
       containers:
         - name: dunlin
-          image: localhost/dunlin:0.5.0
+          image: localhost/dunlin:0.6.0
           imagePullPolicy: IfNotPresent
           securityContext:
             allowPrivilegeEscalation: false
@@ -1152,7 +1152,7 @@ spec:
             - {name: run, mountPath: /run/dunlin}
             - {name: data, mountPath: /data}
         - name: access
-          image: localhost/dunlin:0.5.0
+          image: localhost/dunlin:0.6.0
           imagePullPolicy: IfNotPresent
           securityContext:
             allowPrivilegeEscalation: false
@@ -1165,7 +1165,7 @@ spec:
             preStop:
               exec: {command: [sh, -c, flock /run/dunlin/leave.lock sh /etc/dunlin/leave >/proc/1/fd/1 2>&1]}
           env:
-            - {name: REVISION, value: "a5e61f8bead5"}
+            - {name: REVISION, value: "e762c5ab2056"}
             - {name: PLACEMENT, value: "75b2a0de"}
             - {name: RUNTIME, value: "668d94ec"}
             - {name: SERVICE, value: dunlin}
@@ -1215,7 +1215,7 @@ apiVersion: batch/v1
 kind: Job
 metadata:
   # A Job can't be changed, so another content needs another name.
-  name: dunlin-backup-volume-0b2fb7e8
+  name: dunlin-backup-volume-1db62d09
   labels:
     app.kubernetes.io/instance: dunlin
     app.kubernetes.io/name: dunlin
@@ -1241,7 +1241,7 @@ spec:
           type: RuntimeDefault
       containers:
         - name: check
-          image: localhost/dunlin:0.5.0
+          image: localhost/dunlin:0.6.0
           imagePullPolicy: IfNotPresent
           securityContext:
             allowPrivilegeEscalation: false
@@ -1319,7 +1319,7 @@ spec:
               type: RuntimeDefault
           containers:
             - name: backup
-              image: localhost/dunlin:0.5.0
+              image: localhost/dunlin:0.6.0
               imagePullPolicy: IfNotPresent
               securityContext:
                 allowPrivilegeEscalation: false
@@ -1447,7 +1447,7 @@ spec:
               type: RuntimeDefault
           containers:
             - name: restore
-              image: localhost/dunlin:0.5.0
+              image: localhost/dunlin:0.6.0
               imagePullPolicy: IfNotPresent
               securityContext:
                 allowPrivilegeEscalation: false
@@ -1635,7 +1635,7 @@ spec:
               type: RuntimeDefault
           containers:
             - name: spread
-              image: localhost/dunlin:0.5.0
+              image: localhost/dunlin:0.6.0
               imagePullPolicy: IfNotPresent
               securityContext:
                 allowPrivilegeEscalation: false
@@ -1745,4 +1745,4 @@ spec:
               configMap: {name: dunlin, defaultMode: 0555}
             - name: auth
               secret: {secretName: "dunlin", defaultMode: 0440, optional: false}
-# sha256 7f6db509397d7269b5ac755a230062fada2b48801d122b13c0ed60a5efd21224
+# sha256 18aa602bf88d3b5f50d729e5c644268defecb39fc1c9397c1d70e9c3eb94e468
