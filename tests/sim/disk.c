@@ -30,6 +30,7 @@ bool sim_persist(struct sim *sim, uint32_t node, bool must_fsync) {
     if (!must_fsync && sim->options.node_count > SMALL_CLUSTER_MAX) return true;
     buffer_clear(&disk->pending);
     nodes_conf_write(machine->bus, &disk->pending);
+    sim_digest_file(sim, buffer_view(&disk->pending));
     if (!must_fsync) return true;
     copy_buffer(&disk->durable, &disk->pending);
     disk->durable_vote = bus_epochs_view(machine->bus).last_vote;

@@ -257,6 +257,7 @@ enum bus_result sim_step(struct sim *sim, uint32_t node, const struct bus_input 
     sim_read_facts(sim, node, &facts);
     bus_set_facts(machine->bus, &facts);
     enum bus_result result = bus_step(machine->bus, input, now, &machine->rng, &machine->effects);
+    sim_digest_step(sim, node, input);
     if (!persist_if_asked(sim, node)) return result;
     if (!is_routine(input, &machine->effects)) sim_watch_log(sim, node);
     run_effects(sim, node);

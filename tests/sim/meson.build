@@ -7,8 +7,8 @@ if not has_tests
 endif
 
 sim_sources = files(
-  'checks.c', 'clients.c', 'confirmed.c', 'disk.c', 'faults.c', 'incumbents.c', 'key_moves.c', 'machine.c', 'manners.c',
-  'moves.c', 'network.c', 'operator.c', 'server.c', 'sim.c', 'stops.c')
+  'checks.c', 'clients.c', 'confirmed.c', 'digest.c', 'disk.c', 'faults.c', 'incumbents.c', 'key_moves.c', 'machine.c',
+  'manners.c', 'moves.c', 'network.c', 'operator.c', 'server.c', 'sim.c', 'stops.c')
 
 # In one piece with the bus: most of its time goes into small functions that call each other.
 sim_flags = cc.get_id() == 'gcc' and get_option('b_sanitize') == 'none' ? ['-O3', '-flto=2'] : []

@@ -621,9 +621,10 @@ static bool run_line(struct scenario *scenario, const char *line) {
     return is_fine;
 }
 
-bool scenario_run(const char *path, bool prints_trace) {
-    struct scenario scenario = {.path = path,
-                                .options = {.seed = SEED, .prints_trace = prints_trace}};
+bool scenario_run(const char *path, bool prints_trace, bool prints_digest) {
+    struct scenario scenario = {
+        .path = path,
+        .options = {.seed = SEED, .prints_trace = prints_trace, .records_digest = prints_digest}};
     FILE *file = fopen(path, "r");
     if (file == NULL) {
         perror(path);
@@ -638,6 +639,7 @@ bool scenario_run(const char *path, bool prints_trace) {
     fclose(file);
     if (is_fine && scenario.refusal[0] != '\0')
         is_fine = fail(&scenario, scenario.refusal, BYTES_LITERAL("(the last command)"));
+    if (prints_digest && scenario.sim != NULL) sim_print_digest(scenario.sim, path, 0);
     sim_destroy(scenario.sim);
     mem_free(scenario.messages);
     return is_fine;

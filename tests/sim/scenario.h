@@ -66,5 +66,6 @@
 #include <stdbool.h>
 
 /* Runs the scenario of a file, until a statement fails: that is reported on standard error, with
- * the last events. `prints_trace`: every log line of every node, as it happens. */
-bool scenario_run(const char *path, bool prints_trace);
+ * the last events. `prints_trace`: every log line of every node, as it happens. `prints_digest`: see
+ * sim_print_digest. */
+bool scenario_run(const char *path, bool prints_trace, bool prints_digest);

@@ -58,7 +58,8 @@ struct sim_options {
     bool has_careful_operator;
     /* Nobody tells the nodes anything: they form a cluster when so many are there. */
     uint32_t bootstrap_expect;
-    bool prints_trace; /* Prints every log line and fault when it happens. */
+    bool prints_trace;   /* Prints every log line and fault when it happens. */
+    bool records_digest; /* For sim_print_digest. */
 };
 
 struct sim;
@@ -138,6 +139,8 @@ bool sim_run_until_views_agree(struct sim *sim, uint64_t limit_ms);
 
 const char *sim_failure_view(const struct sim *sim);
 void sim_print_trace(const struct sim *sim); /* Prints the last log lines to standard error. */
+/* Prints one line for scripts/sim-digest, with the digests of all that the buses have done. */
+void sim_print_digest(const struct sim *sim, const char *name, uint64_t seed);
 
 /* Calls `observe` for each message that a node sends; `type` is one of bus_message_type_text. */
 typedef void sim_observer(void *observer, uint32_t from, uint32_t to, unsigned type);

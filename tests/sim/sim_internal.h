@@ -372,6 +372,9 @@ struct sim {
     uint32_t heap_len, heap_cap;
     struct machine *machines;
     struct bus_config config;
+    struct {
+        uint64_t packets, files, effects;
+    } digest;
     /* The network. */
     struct conn *conns;
     uint32_t conn_count, conn_cap;
@@ -506,6 +509,11 @@ uint32_t sim_shard_led(const struct sim *sim, uint32_t node);
 /* The running node that owns the slot, by the highest epoch if several say so; or NOBODY. */
 uint32_t sim_owner_of(const struct sim *sim, uint16_t slot);
 uint32_t sim_primary_of(const struct sim *sim, uint32_t shard); /* In the first cluster. */
+
+/* ---- digest.c ---- */
+
+void sim_digest_step(struct sim *sim, uint32_t node, const struct bus_input *input);
+void sim_digest_file(struct sim *sim, struct bytes nodes_conf);
 
 /* ---- network.c: the bus's connections ---- */
 

@@ -4,6 +4,7 @@
  *   DUNLIN_SIM_FIRST, DUNLIN_SIM_COUNT   another range of seeds
  *   DUNLIN_SIM_ONLY=power-cut    only this kind of run: see runs[] and deeds[]
  *   DUNLIN_SIM_TRACE=1           prints everything that happens (take one seed)
+ *   DUNLIN_SIM_DIGEST=1          prints the digest of each run: see scripts/sim-digest
  *   DUNLIN_SIM_LARGE=20          so many large clusters; 0 leaves them out
  *   DUNLIN_SIM_WORKERS=8         so many processes
  */
@@ -31,6 +32,7 @@ struct job {
     uint64_t seed;
     const char *only; /* NULL: each kind of run in its turn. */
     bool prints_trace;
+    bool records_digest;
     bool has_defaults; /* No write is confirmed, so most clusters run by gossip. */
     struct rng rng;
     struct sim_options options;
@@ -61,7 +63,8 @@ static struct sim_options *draw_options(struct job *job, uint32_t primaries, uin
     *options = (struct sim_options){.seed = job->seed,
                                     .node_count = primaries + replicas,
                                     .primary_count = primaries,
-                                    .prints_trace = job->prints_trace};
+                                    .prints_trace = job->prints_trace,
+                                    .records_digest = job->records_digest};
     options->node_timeout_ms = SECONDS(1 + draw(job, 3));
     options->confirmation = confirmations[draw(job, ARRAY_COUNT(confirmations))];
     if (options->confirmation == SIM_CONFIRMS_ALL && one_in(job, 2))
@@ -300,7 +303,8 @@ static bool run_idle(struct job *job, struct sim **out_sim) {
                                         .primary_count = NODES / 2,
                                         .node_timeout_ms = 15000,
                                         .foreign_count = job->seed % 2 == 0 ? NODES : 0,
-                                        .prints_trace = job->prints_trace};
+                                        .prints_trace = job->prints_trace,
+                                        .records_digest = job->records_digest};
     struct sim *sim = *out_sim = sim_create(&job->options);
     if (!heal(job, sim) || !sim_run(sim, MINUTES(1))) return false;
     struct sim_counts before = sim_counts_view(sim);
@@ -344,6 +348,7 @@ static bool run_seed(struct job *job, const struct run *run, uint64_t seed) {
 #define ADD_COUNT(name, text) job->total.name += counts.name;
     SIM_COUNT_LIST(ADD_COUNT)
 #undef ADD_COUNT
+    if (job->records_digest) sim_print_digest(sim, run->name, seed);
     if (!is_fine) {
         if (!job->prints_trace) sim_print_trace(sim);
         print_options(&job->options);
@@ -393,7 +398,8 @@ int main(void) {
     uint64_t first = number_from_environment("DUNLIN_SIM_FIRST", SEED_FIRST);
     uint64_t count = number_from_environment("DUNLIN_SIM_COUNT", SEED_COUNT);
     struct job job = {.only = getenv("DUNLIN_SIM_ONLY"),
-                      .prints_trace = number_from_environment("DUNLIN_SIM_TRACE", 0) != 0};
+                      .prints_trace = number_from_environment("DUNLIN_SIM_TRACE", 0) != 0,
+                      .records_digest = number_from_environment("DUNLIN_SIM_DIGEST", 0) != 0};
     if (!is_known(job.only)) {
         fprintf(stderr, "DUNLIN_SIM_ONLY: there is no run named %s\n", job.only);
         return 1;
