@@ -23,17 +23,26 @@ bool info_find(struct bytes info, const char *name, struct bytes *out) {
     return false;
 }
 
-static uint64_t leading_number(struct bytes text) {
+bool info_has_value(struct bytes info, const char *name, const char *wanted) {
+    struct bytes value;
+    return info_find(info, name, &value) && bytes_equal_text(value, wanted);
+}
+
+static bool read_leading_number(struct bytes text, uint64_t *out) {
     size_t len = 0;
     while (len < text.len && text.data[len] >= '0' && text.data[len] <= '9')
         len++;
-    uint64_t number = 0;
-    return number_parse_u64(bytes_of(text.data, len), &number) ? number : 0;
+    return number_parse_u64(bytes_of(text.data, len), out);
+}
+
+bool info_read_number(struct bytes info, const char *name, uint64_t *out) {
+    struct bytes value;
+    return info_find(info, name, &value) && read_leading_number(value, out);
 }
 
 uint64_t info_number(struct bytes info, const char *name) {
-    struct bytes value;
-    return info_find(info, name, &value) ? leading_number(value) : 0;
+    uint64_t number;
+    return info_read_number(info, name, &number) ? number : 0;
 }
 
 uint64_t info_key_count(struct bytes info) {
@@ -44,7 +53,8 @@ uint64_t info_key_count(struct bytes info) {
     const uint8_t *at = info.data;
     while ((at = memmem(at, (size_t)(end - at), mark, sizeof(mark) - 1)) != NULL) {
         at += sizeof(mark) - 1;
-        sum += leading_number(bytes_of(at, (size_t)(end - at)));
+        uint64_t count;
+        if (read_leading_number(bytes_of(at, (size_t)(end - at)), &count)) sum += count;
     }
     return sum;
 }

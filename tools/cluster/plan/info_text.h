@@ -11,7 +11,14 @@
 /* The value of the line `name:value`, a view into `info`. False when there is none. */
 MUST_USE bool info_find(struct bytes info, const char *name, struct bytes *out);
 
-/* The same as a number. A fraction is cut off; a missing field or one that is no number is 0. */
+/* True when the field has this value. */
+bool info_has_value(struct bytes info, const char *name, const char *wanted);
+
+/* The value as a number, without its fraction. False when the field is missing or is no number. */
+MUST_USE bool info_read_number(struct bytes info, const char *name, uint64_t *out);
+
+/* For a field that some servers omit, and that is 0 then. `info` must be the text of a successful
+ * query (executor/nodes/query.h): in an error text every field is missing. */
 uint64_t info_number(struct bytes info, const char *name);
 
 /* Keys in all databases together. */

@@ -50,11 +50,6 @@ static const char *const repairing_options[] = {
     "snapshot-buffer-limit",
 };
 
-static bool says(struct bytes lines, const char *name, const char *wanted) {
-    struct bytes value;
-    return info_find(lines, name, &value) && bytes_equal_text(value, wanted);
-}
-
 static const char *host_of(const struct rollout_node *at) {
     return at->node->hostname[0] != '\0' ? at->node->hostname : at->node->host;
 }
@@ -65,7 +60,7 @@ static bool has_slots(const struct rollout_node *at) {
 
 static bool is_up(const struct rollout *rollout) {
     for (size_t i = 0; i < rollout->count; i++) {
-        if (says(rollout->nodes[i].info, "cluster_state", "ok")) return true;
+        if (info_has_value(rollout->nodes[i].info, "cluster_state", "ok")) return true;
     }
     return false;
 }
@@ -113,12 +108,13 @@ static bool check_option(const struct rollout *rollout, const struct fixed_optio
 static bool check_sharing(const struct rollout *rollout, struct report *report) {
     struct bytes options = rollout->options;
     bool is_on = false;
-    if (!rollout->denies_sharing && !says(options, "cluster-metadata-log", "no") &&
-        !(says(options, "cluster-secret", "") && says(options, "tls-cluster", "no")))
+    if (!rollout->denies_sharing && !info_has_value(options, "cluster-metadata-log", "no") &&
+        !(info_has_value(options, "cluster-secret", "") &&
+          info_has_value(options, "tls-cluster", "no")))
         return true;
     for (size_t i = 0; i < rollout->count; i++) {
-        if (says(rollout->nodes[i].options, "cluster-shared-state", "no")) return true;
-        is_on |= says(rollout->nodes[i].options, "cluster-shared-state", "yes");
+        if (info_has_value(rollout->nodes[i].options, "cluster-shared-state", "no")) return true;
+        is_on |= info_has_value(rollout->nodes[i].options, "cluster-shared-state", "yes");
     }
     if (is_on)
         report_error(
@@ -129,7 +125,7 @@ static bool check_sharing(const struct rollout *rollout, struct report *report) 
 }
 
 static uint64_t needed_replicas(struct bytes options) {
-    uint64_t to_write = says(options, "min-replicas-max-lag", "0")
+    uint64_t to_write = info_has_value(options, "min-replicas-max-lag", "0")
                             ? 0
                             : info_number(options, "min-replicas-to-write");
     uint64_t to_ack = info_number(options, "min-replicas-to-ack");
@@ -366,7 +362,7 @@ bool rollout_check(const struct rollout *rollout, struct report *report) {
     if (!is_up(rollout)) return is_fine; // The other rules only prevent an outage.
     for (size_t i = 0; i < ARRAY_COUNT(fixed_options); i++)
         is_fine &= check_option(rollout, &fixed_options[i], report);
-    if (says(rollout->options, "appendonly", "no"))
+    if (info_has_value(rollout->options, "appendonly", "no"))
         is_fine &= check_option(rollout, &dump_name, report);
     is_fine &= check_sharing(rollout, report);
     is_fine &= check_replica_count(rollout, report);

@@ -117,6 +117,15 @@ bool executor_expect_ok(struct executor *executor, const struct cluster_node *no
     return false;
 }
 
+bool executor_expect_answer(struct executor *executor, const struct cluster_node *node,
+                            enum query_status status, struct buffer *why) {
+    if (status != QUERY_OK)
+        report_error(&executor->report, "[ERR] Node %s:%d: %.*s\n", node->host, node->port,
+                     BYTES_PRINTED(buffer_view(why)));
+    buffer_deinit(why);
+    return status == QUERY_OK;
+}
+
 static bool has_text(const struct reply *reply, const char *part) {
     if (reply == NULL || reply->text.data == NULL) return false;
     return memmem(reply->text.data, reply->text.len, part, strlen(part)) != NULL;

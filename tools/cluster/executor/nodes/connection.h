@@ -2,6 +2,7 @@
 #pragma once
 
 #include "tools/cluster/executor/executor.h"
+#include "tools/cluster/executor/nodes/query.h"
 
 /* Sends a command and returns the reply; NULL when the connection fails. Blanks separate the
  * arguments in `format`. */
@@ -41,6 +42,10 @@ bool executor_is_error(const struct reply *reply, const char *part);
  * server's text or the connection's error. Frees the reply. */
 MUST_USE bool executor_expect_ok(struct executor *executor, const struct cluster_node *node,
                                  const struct client *client, struct reply *reply);
+
+/* True for QUERY_OK. Otherwise reports `why` as an error of the node. Frees `why`. */
+MUST_USE bool executor_expect_answer(struct executor *executor, const struct cluster_node *node,
+                                     enum query_status status, struct buffer *why);
 
 /* Selects a database on the node's connection, where all else expects database 0. */
 MUST_USE bool executor_select(struct executor *executor, const struct member *member, uint32_t db);

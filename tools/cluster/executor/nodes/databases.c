@@ -3,6 +3,36 @@
 #include "tools/cluster/executor/nodes/connection.h"
 #include "tools/cluster/plan/info_text.h"
 
+enum query_status query_unsharded(struct client *client, struct unsharded *out,
+                                  struct buffer *why) {
+    struct reply *info = NULL;
+    struct buffer failure = {0};
+    enum query_status status = query_text(client, "CLUSTER INFO", &info, &failure);
+    if (status == QUERY_OK) {
+        *out = info_unsharded(info->text);
+    } else if (query_failure_has(&failure, "cluster support disabled")) {
+        *out = (struct unsharded){0};
+        status = QUERY_OK;
+    } else if (why != NULL) {
+        buffer_append_bytes(why, buffer_view(&failure));
+    }
+    buffer_deinit(&failure);
+    reply_destroy(info);
+    return status;
+}
+
+bool executor_read_unsharded(struct executor *executor, struct unsharded *out) {
+    *out = (struct unsharded){0};
+    for (size_t i = 0; i < executor->nodes.count; i++) {
+        const struct member *member = &executor->members[i];
+        struct buffer why = {0};
+        if (member->node->is_reachable)
+            return executor_expect_answer(executor, member->node,
+                                          query_unsharded(member->client, out, &why), &why);
+    }
+    return true;
+}
+
 struct unsharded executor_ask_unsharded(struct client *client) {
     struct reply *info = executor_ask(client, "CLUSTER INFO");
     struct unsharded list = info == NULL ? (struct unsharded){0} : info_unsharded(info->text);

@@ -23,10 +23,6 @@ struct inquiry {
     } * failures;            /* One for each member. */
 };
 
-static bool is_error(const struct reply *reply) {
-    return reply == NULL || reply->kind == REPLY_ERROR;
-}
-
 /* Records an error and takes the reply. Errors of replicas are ignored, since a replica may be
  * loading. */
 static void fail(struct inquiry *inquiry, size_t i, struct reply *reply) {
@@ -74,11 +70,6 @@ static void read_version(struct bytes info, struct node_facts *facts) {
     }
 }
 
-static bool is_value(struct bytes info, const char *name, const char *wanted) {
-    struct bytes value;
-    return info_find(info, name, &value) && bytes_equal_text(value, wanted);
-}
-
 struct write_facts executor_read_write_facts(struct bytes cluster_info) {
     return (struct write_facts){
         .lacks_disk = info_number(cluster_info, "cluster_writes_lack_disk") != 0,
@@ -97,7 +88,7 @@ uint64_t executor_ask_min_replicas(struct client *client) {
 
 static struct log_facts read_log_facts(struct bytes info) {
     struct bytes weight;
-    if (!is_value(info, "cluster_guarantees", "agreed")) return (struct log_facts){0};
+    if (!info_has_value(info, "cluster_guarantees", "agreed")) return (struct log_facts){0};
     bool has_weights = info_find(info, "cluster_log_vote_weight", &weight);
     return (struct log_facts){
         .is_in_force = true,
@@ -124,13 +115,13 @@ static void learn_facts(void *context, size_t i) {
     if (!member->node->is_reachable) return;
     member->node->process = (struct node_process){0};
     struct reply *info = executor_ask(member->client, "INFO");
-    if (is_error(info)) {
+    if (query_has_failed(info)) {
         fail(inquiry, i, info);
         return;
     }
     node_read_process(member->node, info->text);
     struct reply *cluster = executor_ask(member->client, "CLUSTER INFO");
-    if (is_error(cluster)) {
+    if (query_has_failed(cluster)) {
         fail(inquiry, i, cluster);
     } else {
         *facts = (struct node_facts){
@@ -138,7 +129,7 @@ static void learn_facts(void *context, size_t i) {
             .key_count = info_key_count(info->text),
             .memory_bytes = info_number(info->text, "used_memory"),
             .stray_key_count = info_number(cluster->text, "cluster_stray_keys"),
-            .is_cluster_up = is_value(cluster->text, "cluster_state", "ok"),
+            .is_cluster_up = info_has_value(cluster->text, "cluster_state", "ok"),
             .writes = executor_read_write_facts(cluster->text),
             .log = read_log_facts(cluster->text),
         };
@@ -172,8 +163,8 @@ void executor_load_machines(struct executor *executor) {
 /* False also for a server that lacks the option or forbids CONFIG. */
 static bool has_option(struct client *client, const char *option, const char *value) {
     struct reply *reply = executor_ask(client, "CONFIG GET %s", option);
-    bool has_it =
-        !is_error(reply) && reply->count == 2 && bytes_equal_text(reply->items[1].text, value);
+    bool has_it = !query_has_failed(reply) && reply->count == 2 &&
+                  bytes_equal_text(reply->items[1].text, value);
     reply_destroy(reply);
     return has_it;
 }
@@ -203,8 +194,8 @@ static void probe_from(void *context, size_t i) {
     if (!node->is_reachable || !bytes_start_with(bytes_of_text(node->facts.version), "dunlin"))
         return;
     struct reply *reply = executor_ask(executor->members[i].client, "FANOUT 1 PROBE");
-    for (size_t k = 1; !is_error(reply) && k + 1 < reply->count && node->dial_failure == NULL;
-         k += 2) {
+    for (size_t k = 1;
+         !query_has_failed(reply) && k + 1 < reply->count && node->dial_failure == NULL; k += 2) {
         const struct cluster_node *target =
             node_list_resolve(&executor->nodes, reply->items[k].text);
         // A member that is down has a finding of its own.
@@ -229,7 +220,8 @@ void executor_load_log(const struct executor *executor, struct log_summary *out)
         if (!member->node->is_reachable) continue;
         struct bytes state;
         struct reply *info = executor_ask(member->client, "CLUSTER INFO");
-        bool has_log = !is_error(info) && info_find(info->text, "cluster_log_state", &state);
+        bool has_log =
+            !query_has_failed(info) && info_find(info->text, "cluster_log_state", &state);
         struct reply *shards = has_log ? executor_ask(member->client, "CLUSTER SHARDS") : NULL;
         has_answer = shards != NULL;
         if (has_answer) log_summary_init(out, info->text, shards, &executor->nodes);
@@ -240,6 +232,24 @@ void executor_load_log(const struct executor *executor, struct log_summary *out)
 
 uint64_t executor_count_evictions(const struct executor *executor) {
     return executor_sum_field(executor, "INFO stats", "evicted_keys");
+}
+
+bool executor_read_evictions(struct executor *executor, uint64_t *out) {
+    struct reply **replies = executor_ask_all(executor, ASK_ALL, "INFO stats");
+    bool is_read = true;
+    *out = 0;
+    for (size_t i = 0; i < executor->nodes.count; i++) {
+        const struct member *member = &executor->members[i];
+        if (!query_has_failed(replies[i])) {
+            *out += info_number(replies[i]->text, "evicted_keys");
+        } else if (member->node->is_reachable && !member->node->is_replica) {
+            is_read =
+                executor_expect_ok(executor, member->node, member->client, replies[i]) && is_read;
+            replies[i] = NULL;
+        }
+    }
+    executor_free_replies(executor, replies);
+    return is_read;
 }
 
 /* ---- keys of slots ---- */
@@ -260,7 +270,7 @@ static bool count_batch(struct inquiry *inquiry, size_t i, unsigned *slot) {
     for (size_t k = 0; k < count; k++) {
         struct reply *reply = NULL;
         if (status == STATUS_OK) status = client_read(member->client, &reply);
-        if (is_error(reply) || reply->kind != REPLY_INTEGER) {
+        if (query_has_failed(reply) || reply->kind != REPLY_INTEGER) {
             /* Replies that are still on their way would be taken for later ones. */
             client_disconnect(member->client);
             fail(inquiry, i, reply);
@@ -274,7 +284,7 @@ static bool count_batch(struct inquiry *inquiry, size_t i, unsigned *slot) {
 
 static bool select_database(struct inquiry *inquiry, size_t i, uint32_t db) {
     struct reply *reply = executor_ask(inquiry->executor->members[i].client, "SELECT %u", db);
-    if (is_error(reply)) {
+    if (query_has_failed(reply)) {
         fail(inquiry, i, reply);
         return false;
     }
@@ -289,7 +299,7 @@ static void count_keys(void *context, size_t i) {
     mem_free(member->node->slot_keys);
     member->node->slot_keys = mem_alloc_zero(CLUSTER_SLOTS * sizeof(*member->node->slot_keys));
     struct reply *keyspace = executor_ask(member->client, "INFO keyspace");
-    if (is_error(keyspace)) {
+    if (query_has_failed(keyspace)) {
         fail(inquiry, i, keyspace);
         return;
     }

@@ -22,10 +22,6 @@
 #define GOSSIP_WAIT_MS 15000u     /* News of an owner reach all nodes within half a node timeout. */
 #define POLL_US 50000u
 
-static bool is_error(const struct reply *reply) {
-    return reply == NULL || reply->kind == REPLY_ERROR;
-}
-
 static bool expect(struct executor *executor, const struct member *member, struct reply *reply) {
     return executor_expect_ok(executor, member->node, member->client, reply);
 }
@@ -126,7 +122,7 @@ static bool wait_for_epoch(struct executor *executor, const struct member *membe
     for (;;) {
         struct reply *reply = executor_ask(member->client, "CLUSTER INFO");
         bool has_heard =
-            !is_error(reply) && info_number(reply->text, "cluster_current_epoch") >= newest;
+            !query_has_failed(reply) && info_number(reply->text, "cluster_current_epoch") >= newest;
         if (!executor_expect_ok(executor, member->node, member->client, reply)) return false;
         if (has_heard) return true;
         if (clock_monotonic_ms() >= end || interrupt_is_requested()) break;
@@ -202,7 +198,7 @@ bool executor_take_slots(struct executor *executor, const struct step *step) {
         reply_destroy(reply);
         return false;
     }
-    if (!is_error(reply)) note_epoch(step->node, reply);
+    if (!query_has_failed(reply)) note_epoch(step->node, reply);
     if (!expect(executor, member, reply)) return false;
     slot_set_add_all(&step->node->slots, &step->slots);
     return true;
@@ -304,7 +300,7 @@ void executor_wait_until_up(struct executor *executor, struct member *member) {
             is_told = true;
         }
         struct reply *reply = executor_ask(member->client, "CLUSTER INFO");
-        bool is_up = !is_error(reply) &&
+        bool is_up = !query_has_failed(reply) &&
                      memmem(reply->text.data, reply->text.len, "cluster_state:ok", 16) != NULL;
         bool has_answered = reply != NULL;
         reply_destroy(reply);

@@ -39,19 +39,6 @@ static bool shall_stop(const struct slot_mover *mover) {
     return mover->stops != NULL && atomic_load_explicit(mover->stops, memory_order_relaxed);
 }
 
-static bool is_error(const struct reply *reply) {
-    return reply == NULL || reply->kind == REPLY_ERROR;
-}
-
-static bool has_text(const struct reply *reply, const char *part) {
-    return reply != NULL && reply->kind == REPLY_ERROR &&
-           memmem(reply->text.data, reply->text.len, part, strlen(part)) != NULL;
-}
-
-static const char *error_text(const struct client *client, const struct reply *reply) {
-    return reply == NULL ? client_error(client) : (const char *)reply->text.data;
-}
-
 void slot_mover_fail(struct slot_mover *mover, const char *why) {
     if (!mover->has_failed && profile_is_own(mover->report.profile)) {
         report_error(&mover->report,
@@ -110,7 +97,7 @@ static void swap_slots(struct slot_mover *mover, struct client *client, struct g
     if (out_before != NULL && status == STATUS_OK) {
         struct reply *view = NULL;
         status = client_read(client, &view);
-        if (is_error(view) || node_list_parse(view->text, out_before) != STATUS_OK)
+        if (query_has_failed(view) || node_list_parse(view->text, out_before) != STATUS_OK)
             *out_before = (struct node_list){0};
         reply_destroy(view);
     }
@@ -119,11 +106,11 @@ static void swap_slots(struct slot_mover *mover, struct client *client, struct g
         struct reply *reply = NULL;
         if (status == STATUS_OK) status = client_read(client, &reply);
         bool is_leaving = client == mover->source_client && strcmp(state, "NODE") == 0;
-        if (!is_error(reply) || (is_leaving && is_tolerable(reply))) {
+        if (!query_has_failed(reply) || (is_leaving && is_tolerable(reply))) {
             group->slots[kept++] = group->slots[i];
         } else {
             /* The caller sees which slots are left. */
-            (void)fail(mover, error_text(client, reply));
+            (void)fail(mover, query_failure_text(client, reply));
         }
         reply_destroy(reply);
     }
@@ -400,9 +387,9 @@ static bool tell_migrate_error(struct slot_mover *mover, const struct reply *rep
     if (mover->has_failed) return false; /* The other slots of the group have the same trouble. */
     report_plain(&mover->report, "\n");
     if (profile_is_own(mover->report.profile))
-        return fail(mover, error_text(mover->source_client, reply));
+        return fail(mover, query_failure_text(mover->source_client, reply));
     report_error(&mover->report, "Node %s:%d replied with error:\n%s\n", mover->source->host,
-                 mover->source->port, error_text(mover->source_client, reply));
+                 mover->source->port, query_failure_text(mover->source_client, reply));
     mover->has_failed = true;
     return false;
 }
@@ -440,7 +427,7 @@ static bool migrate_slowly(struct slot_mover *mover, struct batch batch, bool *o
 }
 
 static bool is_timeout(const struct reply *reply) {
-    return has_text(reply, "IOERR") && !has_text(reply, "connecting");
+    return executor_is_error(reply, "IOERR") && !executor_is_error(reply, "connecting");
 }
 
 static void tell_keys(struct slot_mover *mover, size_t count) {
@@ -454,18 +441,18 @@ static bool migrate(struct slot_mover *mover, struct batch batch) {
     if (shall_stop(mover)) return false;
     if (mover->before_batch != NULL) mover->before_batch(mover->context, batch.count);
     struct reply *reply = call_migrate(mover, &batch);
-    for (unsigned i = 0; i < REPLACE_TRIES && has_text(reply, "BUSYKEY"); i++) {
+    for (unsigned i = 0; i < REPLACE_TRIES && executor_is_error(reply, "BUSYKEY"); i++) {
         reply_destroy(reply);
         if (!may_replace(mover, &batch)) return false;
         batch.replaces = true;
         reply = call_migrate(mover, &batch);
     }
     bool is_hopeless = true;
-    bool is_moved = !is_error(reply);
+    bool is_moved = !query_has_failed(reply);
     if (is_timeout(reply)) is_moved = migrate_slowly(mover, batch, &is_hopeless);
-    if (is_error(reply) && is_hopeless) {
+    if (query_has_failed(reply) && is_hopeless) {
         (void)tell_migrate_error(mover, reply); /* Always false, as is_moved. */
-    } else if (!is_error(reply)) {
+    } else if (!query_has_failed(reply)) {
         atomic_fetch_add_explicit(&mover->moved_keys, batch.count, memory_order_relaxed);
         tell_keys(mover, batch.count);
     }
@@ -511,7 +498,7 @@ static void land(struct slot_mover *mover, struct flight *flight) {
     struct batch *batch = &flight->batches[0];
     struct reply *reply = read_migrate(mover, mover->timeout_ms, FLIGHT_MAX);
     uint64_t now_us = clock_monotonic_us();
-    if (is_error(reply)) {
+    if (query_has_failed(reply)) {
         slot_set_add(&flight->refused, batch->slot);
     } else {
         atomic_fetch_add_explicit(&mover->moved_keys, batch->count, memory_order_relaxed);
@@ -548,7 +535,7 @@ static struct slot_set migrate_group(struct slot_mover *mover, const struct grou
                                      uint32_t db, struct reply *const *keys) {
     struct flight flight = {0};
     for (size_t i = 0; i < group->count; i++) {
-        if (is_error(keys[i]) || keys[i]->kind != REPLY_ARRAY) continue;
+        if (query_has_failed(keys[i]) || keys[i]->kind != REPLY_ARRAY) continue;
         struct batch batch = {
             .keys = keys[i], .slot = group->slots[i], .db = db, .timeout_ms = mover->timeout_ms};
         launch(mover, &flight, batch);
@@ -564,8 +551,8 @@ static bool move_keys_of_slot(struct slot_mover *mover, uint32_t db, unsigned sl
                               struct reply *keys, bool have_moved) {
     size_t asked = KEYS_ASKED_FIRST;
     for (;;) {
-        bool is_valid = !is_error(keys) && keys->kind == REPLY_ARRAY;
-        if (!is_valid) (void)fail(mover, error_text(mover->source_client, keys));
+        bool is_valid = !query_has_failed(keys) && keys->kind == REPLY_ARRAY;
+        if (!is_valid) (void)fail(mover, query_failure_text(mover->source_client, keys));
         if (is_valid && have_moved) tell_keys(mover, keys->count);
         bool is_moved = is_valid && (have_moved || migrate_all(mover, db, slot, keys));
         have_moved = false;
@@ -615,7 +602,7 @@ static void move_keys_of_database(struct slot_mover *mover, struct group *group,
 
 static bool select_database(struct slot_mover *mover, struct client *client, uint32_t db) {
     struct reply *reply = executor_ask(client, "SELECT %u", db);
-    bool is_selected = !is_error(reply) || fail(mover, error_text(client, reply));
+    bool is_selected = !query_has_failed(reply) || fail(mover, query_failure_text(client, reply));
     reply_destroy(reply);
     return is_selected;
 }
@@ -632,8 +619,8 @@ static void move_keys(struct slot_mover *mover, struct group *group) {
     if (group->count == 0) return;
     move_keys_of_database(mover, group, 0);
     struct reply *keyspace = executor_ask(mover->source_client, "INFO keyspace");
-    if (is_error(keyspace)) {
-        (void)fail(mover, error_text(mover->source_client, keyspace));
+    if (query_has_failed(keyspace)) {
+        (void)fail(mover, query_failure_text(mover->source_client, keyspace));
         group->count = 0;
     }
     for (uint32_t db = executor_next_database(keyspace, 1); db != UINT32_MAX && group->count > 0;
