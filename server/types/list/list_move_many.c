@@ -164,7 +164,6 @@ static void move_many(struct command_context *context, struct move move) {
                                           .type = RECORD_LIST,
                                           .element_count = move.is_exact ? move.count : 0};
     if (list == NULL || list_count(list) < request.element_count) {
-        if (!move.is_blocking && !move.is_exact) return reply_empty_array(context->reply);
         if (!move.is_blocking || !context_block(context, &request))
             reply_null_array(context->reply);
         return;

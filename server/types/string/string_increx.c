@@ -15,6 +15,8 @@ enum word_kind {
     EXPIRY,
     SATURATE,
     ONLY_FIRST_EXPIRY,
+    IF_MISSING,
+    IF_PRESENT,
     KIND_COUNT
 };
 
@@ -36,6 +38,8 @@ static const struct option_word {
     {"PERSIST", EXPIRY, false, false, 0},
     {"SATURATE", SATURATE, false, false, 0},
     {"ENX", ONLY_FIRST_EXPIRY, false, false, 0},
+    {"NX", IF_MISSING, false, false, 0},
+    {"XX", IF_PRESENT, false, false, 0},
 };
 
 /* Numbers are long doubles, which hold every 64-bit integer exactly. */
@@ -95,7 +99,8 @@ static bool read_words(struct command_context *context, struct request *request)
             (word->has_operand && i + 1 == context->argc))
             return refuse(context, "ERR syntax error");
         request->given[word->kind] = word;
-        if (persists(request) && request->given[ONLY_FIRST_EXPIRY] != NULL)
+        if ((persists(request) && request->given[ONLY_FIRST_EXPIRY] != NULL) ||
+            (request->given[IF_MISSING] != NULL && request->given[IF_PRESENT] != NULL))
             return refuse(context, "ERR syntax error");
         if (word->has_operand) request->operand[word->kind] = ++i;
         if (word->kind != AMOUNT) continue;
@@ -212,7 +217,8 @@ void string_increx(struct command_context *context) {
         return;
     long double value = old + request.amount;
     bool is_outside = value < request.min || value > request.max || isinf(value);
-    if (is_outside && request.given[SATURATE] == NULL) {
+    bool is_skipped = request.given[entry.record != NULL ? IF_MISSING : IF_PRESENT] != NULL;
+    if (is_skipped || (is_outside && request.given[SATURATE] == NULL)) {
         reply_result(context->reply, request.is_float, old, 0);
         return;
     }

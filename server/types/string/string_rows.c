@@ -49,8 +49,18 @@ static const struct argument increx_amount_arguments[] = {
     {.name = NULL},
 };
 
+static const struct argument increx_condition_arguments[] = {
+    {.name = "nx", .kind = ARGUMENT_PURE_TOKEN, .token = "NX"},
+    {.name = "xx", .kind = ARGUMENT_PURE_TOKEN, .token = "XX"},
+    {.name = NULL},
+};
+
 static const struct argument increx_arguments[] = {
     {.name = "key", .kind = ARGUMENT_KEY},
+    {.name = "condition",
+     .kind = ARGUMENT_ONE_OF,
+     .is_optional = true,
+     .children = increx_condition_arguments},
     {.name = "increment",
      .kind = ARGUMENT_ONE_OF,
      .is_optional = true,

@@ -65,9 +65,20 @@ def test_lmovem_orders_elements_and_redis_7_follows(lab, node, client):
     assert replica.call('DEBUG', 'DIGEST') == node.call('DEBUG', 'DIGEST') and node.info('stats')['sync_full'] == '1'
 
 
+def test_increx_with_a_condition(client):
+    assert say(client, 'INCREX n XX EX 60') == [0, 0] and say(client, 'EXISTS n') == 0
+    assert say(client, 'INCREX n NX') == [1, 1]
+    assert say(client, 'INCREX n NX EX 60 UBOUND 0 SATURATE') == [1, 0] and say(client, 'TTL n') == -1
+    assert say(client, 'INCREX n BYINT 5 xx EX 60') == [6, 5]
+    assert say(client, 'INCREX n BYFLOAT 0.5 NX PERSIST') == [b'6', b'0'] and say(client, 'TTL n') > 0
+    for words in 'NX XX', 'XX NX', 'NX NX':
+        assert 'syntax error' in str(say(client, 'INCREX n ' + words))
+    assert say(client, 'RPUSH l a; INCREX l NX').code == 'WRONGTYPE'
+
+
 def test_lmovem_that_moves_nothing(client):
     assert say(client, 'RPUSH l a b; SET text x; LMOVEM l to LEFT LEFT EXACTLY 3 BULK') is None
-    assert say(client, 'LMOVEM none to LEFT LEFT COUNT 3 BULK') == []
+    assert say(client, 'LMOVEM none to LEFT LEFT COUNT 3 BULK') is None and say(client, 'LMOVEM none to LEFT LEFT') is None
     assert say(client, 'BLMOVEM l to LEFT LEFT 0.01 EXACTLY 3 OBO') is None
     assert say(client, 'MULTI; BLMOVEM none to LEFT LEFT 0; EXEC') == [None]
     assert client.call('EVAL', "return redis.call('BLMOVEM', 'l', 'to', 'LEFT', 'LEFT', 0, 'EXACTLY', 3, 'OBO')", 0) is None
