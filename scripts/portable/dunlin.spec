@@ -26,13 +26,15 @@ fi
 
 %post
 if [ "$1" = 1 ] && command -v systemctl >/dev/null; then
-    systemctl --quiet --no-reload enable dunlin.service || true
+    systemctl --quiet --no-reload preset dunlin.service || true
 fi
 # Nodes of a cluster and sentinels go on at an upgrade: their operator restarts one after the other.
 if [ -d /run/systemd/system ]; then
     systemctl daemon-reload || true
-    if systemctl --quiet is-enabled dunlin.service || systemctl --quiet is-active dunlin.service; then
-        systemctl restart dunlin.service || true
+    if [ "$1" != 1 ]; then
+        systemctl try-restart dunlin.service || true
+    elif systemctl --quiet is-enabled dunlin.service; then
+        systemctl start dunlin.service || true
     fi
 fi
 
@@ -64,6 +66,7 @@ fi
 %doc /usr/share/man/*/*
 %license /usr/share/licenses/dunlin
 %config(noreplace) /etc/logrotate.d/dunlin-server
+%config(noreplace) /etc/needrestart/conf.d/dunlin.conf
 %dir %attr(2750, dunlin, dunlin) /etc/dunlin
 %config(noreplace) %attr(0640, dunlin, dunlin) /etc/dunlin/dunlin.conf
 %dir %attr(0750, dunlin, dunlin) /var/lib/dunlin

@@ -49,6 +49,11 @@ def test_the_server_runs_after_its_installation(machine):
     machine.sh('systemd-analyze verify --man=no dunlin.service dunlin@x.service dunlin-sentinel.service dunlin-archive@x.service')
 
 
+def test_needrestart_leaves_the_nodes_running(machine):
+    assert 'needrestart/conf.d/dunlin.conf' in machine.sh('dpkg-query -W -f \'${Conffiles}\' dunlin-server')
+    assert 'override_rc' in machine.sh('cat /etc/needrestart/conf.d/dunlin.conf')
+
+
 def test_the_options_are_rewritten_in_place(machine):
     machine.sh('dunlin-cli CONFIG SET maxmemory 64mb && dunlin-cli CONFIG REWRITE')
     assert machine.sh('grep ^maxmemory /etc/dunlin/dunlin.conf') == 'maxmemory 64mb'
@@ -148,6 +153,7 @@ def test_the_guide_leads_from_redis_and_back(machine):
     paste(before[0], 6379, False)
     there, back, link, unlink = [block for block in swap if block[0] == 'sh systemd']
     paste(there, 6379, True)
+    assert machine.sh('systemctl is-enabled dunlin || true') == 'disabled', 'it would compete for the port at the next boot'
     work_under_the_unit_of_redis(machine)
     paste(back, 6379, False)
     machine.sh(link[1])

@@ -148,6 +148,7 @@ def test_the_packages_have_checksums_and_licences():
     checked = run(['env', '-C', str(FOLDER), 'sha256sum', '-c', 'SHA256SUMS'])
     for *lister, ending in ('tar', '-tf', f'{MACHINE}.tar.gz'), ('rpm', '-qlp', f'{MACHINE}.rpm'), ('dpkg', '-c', f'{ARCH}.deb'):
         assert f'{ending}: OK' in checked
+        assert ('/etc/needrestart/conf.d/dunlin.conf' in run([*lister, package(ending)])) == (lister[0] != 'tar')
         assert set(re.findall(r'/copyright\.(.*)', run([*lister, package(ending)]))) == {
             'ev', 'jemalloc', 'json-c', 'lua', 'microhttpd', 'stemmer', 'uring', 'utf8proc', 'xxhash', 'zstd'}
     needed = run(['dpkg-deb', '--field', package(f'{ARCH}.deb'), 'Depends'])
