@@ -577,6 +577,7 @@ data:
     #!/bin/sh
     # Runs before a pod stops, and its server waits for it. If the StatefulSet has shrunk without the Job `prepare`, the pods that go
     # hand their slots over now. If they can't, the StatefulSet gets its size back (adr/0168).
+    # In a rollout, the last copy of a shard waits until another one is ready.
     # shellcheck source=/dev/null
     set -eu
     . /etc/dunlin/job
@@ -600,7 +601,38 @@ data:
         members | grep -q ' primary '
     }
 
-    { is_removed && is_member; } || exit 0
+    # The controller may delete pods before it publishes the new revision.
+    is_rollout() {
+        sleep 2
+        stateful_set=$(api "statefulsets/$SERVICE") || return
+        [ "$(field "$stateful_set" replicas)" -gt 0 ] &&
+            [ "$(field "$stateful_set" currentRevision)" != "$(field "$stateful_set" updateRevision)" ]
+    }
+
+    # Prints the other pods of this pod's shard. Replicas restart first, so it prints none for a replica whose primary is up.
+    partners() {
+        members | awk '$5 == "myself" { own = $4; next } { pods[$4] = pods[$4] " " $1 } $3 == "primary" && $5 == "up" { served[$4] }
+            END { if (own != "-" && !(own in served)) print pods[own] }'
+    }
+
+    # Takes a percentage of the grace period, at which the wait ends.
+    wait_for_other_copy() {
+        while others=$(partners) && [ -n "$others" ] && [ "$(seconds_until "$1")" -gt 0 ]; do
+            # After a shrink the Role no longer names the pods that were to go, but the service's endpoints list them.
+            ready=$(api "endpointslices?labelSelector=kubernetes.io/service-name=$SERVICE" | tr '[' '\n' | grep '"serving":true,"terminating":false') || true
+            for pod in $others; do
+                case $ready in *"\"$pod\""*) return ;; esac
+            done
+            [ -n "${has_waited:-}" ] || echo "This pod has the last copy of its shard. It waits until one of these is ready:$others"
+            has_waited=yes
+            sleep 1
+        done
+    }
+
+    if ! { is_removed && is_member; }; then
+        ! is_rollout || wait_for_other_copy 65 # The rest of the grace period is for the final save.
+        exit 0
+    fi
     size=$(($(members | sed -n 's/^[^ ]*-\([0-9]\{1,\}\) .*/\1/p' | sort -n | tail -n 1) + 1))
     REPLICAS=$(field "$stateful_set" dunlin/replicas-per-shard)
     SHARDS=$((count / (REPLICAS + 1)))
@@ -623,17 +655,7 @@ data:
         timeout 3 /etc/dunlin/cli -h "$first" SUBSCRIBE __dunlin__:reshape:9 >/dev/null || true
     fi
     while is_reshaping -h "$first" && [ "$(seconds_until 75)" -gt 0 ]; do sleep 1; done
-    # Replicas restart first. A primary serves until one of them can take over.
-    shard=$(members | awk '$5 == "myself" && $3 == "primary" { print $4 }')
-    replicas=$(members | awk -v shard="$shard" '$3 == "replica" && $4 == shard { print $1 }')
-    while [ -n "$replicas" ] && [ "$(seconds_until 90)" -gt 0 ]; do
-        # The Role no longer names the pods that were to go, but the service's endpoints tell of them.
-        ready=$(api "endpointslices?labelSelector=kubernetes.io/service-name=$SERVICE" | tr '[' '\n' | grep '"serving":true,"terminating":false') || true
-        for pod in $replicas; do
-            case $ready in *"\"$pod\""*) exit 0 ;; esac
-        done
-        sleep 1
-    done
+    wait_for_other_copy 90
   members: |
     # shellcheck shell=sh
     # Functions that ask the cluster about its members.
@@ -933,7 +955,7 @@ data:
   settings: "db51c728"
   has-cluster-secret: "true"
   persistence: "10737418240 "
-  revision: "e8c812d62fb6"
+  revision: "e4d02f29950e"
 
 ---
 # Source: dunlin/templates/backup.yaml
@@ -1104,7 +1126,7 @@ spec:
           command: [sh, /etc/dunlin/configure]
           workingDir: /data
           env:
-            - {name: REVISION, value: "e8c812d62fb6"}
+            - {name: REVISION, value: "e4d02f29950e"}
             - {name: PLACEMENT, value: "75b2a0de"}
             - {name: RUNTIME, value: "668d94ec"}
             - {name: SERVICE, value: dunlin}
@@ -1152,8 +1174,9 @@ spec:
             periodSeconds: 10
             timeoutSeconds: 5
             failureThreshold: 6
+          # A rollout may delete every unready pod at once, so a healthy pod must stay ready while others are missing.
           readinessProbe:
-            httpGet: {path: /readyz, port: metrics}
+            httpGet: {path: "/readyz?mode=rollout", port: metrics}
             periodSeconds: 2
             timeoutSeconds: 2
           resources:
@@ -1180,7 +1203,7 @@ spec:
             preStop:
               exec: {command: [sh, -c, flock /run/dunlin/leave.lock sh /etc/dunlin/leave >/proc/1/fd/1 2>&1]}
           env:
-            - {name: REVISION, value: "e8c812d62fb6"}
+            - {name: REVISION, value: "e4d02f29950e"}
             - {name: PLACEMENT, value: "75b2a0de"}
             - {name: RUNTIME, value: "668d94ec"}
             - {name: SERVICE, value: dunlin}
@@ -1766,4 +1789,4 @@ spec:
               configMap: {name: dunlin, defaultMode: 0555}
             - name: auth
               secret: {secretName: "dunlin", defaultMode: 0440, optional: false}
-# sha256 bbdfd17d9b47962f9068ae59e39880678edffccfafc531f44a695222dc9f9a22
+# sha256 350006e05f45e57aaf58cd20c440e854353a269a3450dfc5ad04ce037594b70d

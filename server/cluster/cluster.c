@@ -425,6 +425,7 @@ void cluster_destroy(struct cluster *cluster) {
         loop_destroy(cluster->loop);
     }
     routes_deinit(cluster);
+    rollout_guard_deinit(&cluster->rollout_guard);
     applied_view_deinit(&cluster->applied);
     free_queues(cluster);
     bus_effects_deinit(&cluster->effects);

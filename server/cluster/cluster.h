@@ -159,6 +159,9 @@ bool cluster_is_replica(const struct cluster *cluster);
  * an owner. Any thread. */
 bool cluster_is_voting(struct cluster *cluster);
 
+/* The bits of enum unready_reason that must not count during a rollout (rollout_guard.h). Any thread. */
+uint32_t cluster_rollout_exemptions(const struct cluster *cluster);
+
 /* Whether this node answers commands for keys, if only with redirections. Any thread; locks
  * nothing. */
 bool cluster_is_serving(const struct cluster *cluster);

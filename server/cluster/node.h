@@ -12,6 +12,7 @@
 #include "server/cluster/files/moved_keys.h"
 #include "server/cluster/files/nodes_file.h"
 #include "server/cluster/io/link_auth.h"
+#include "server/cluster/rollout_guard.h"
 #include "server/cluster/routing/applied_view.h"
 #include "server/cluster/routing/notifications.h"
 #include "server/cluster/routing/standby_role.h"
@@ -178,6 +179,7 @@ struct cluster {
     uint64_t stopping_ms;      /* For struct bus_facts. */
     bool lacks_indexes;        /* Likewise, as of the last tick. */
     struct replica_lag lag;
+    struct rollout_guard rollout_guard;
     struct readiness as_replica; /* The result of cluster_judge_replica after the last step. */
     bool is_in_transaction;      /* An EXEC is changing it: the bus's thread takes no step. */
     pthread_cond_t transaction_over;

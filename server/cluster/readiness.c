@@ -61,3 +61,7 @@ void cluster_add_readiness(const struct command_modules *modules, struct readine
         readiness_add(readiness, UNREADY_NO_SHARD);
     readiness->reasons |= atomic_load(&cluster->replica_reasons);
 }
+
+uint32_t cluster_rollout_exemptions(const struct cluster *cluster) {
+    return atomic_load(&cluster->rollout_guard.exempt_reasons);
+}

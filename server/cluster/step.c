@@ -233,6 +233,9 @@ enum bus_result cluster_step(struct cluster *cluster, const struct bus_input *in
     if (bus_is_taking_over(cluster->bus)) atomic_store(&cluster->is_taking_over, true);
     if (input->type != BUS_INPUT_PUBLISH)
         cluster->as_replica = cluster_judge_replica(cluster, &facts);
+    if (input->type == BUS_INPUT_TICK)
+        rollout_guard_update(&cluster->rollout_guard, cluster->bus, &facts,
+                             cluster_is_serving(cluster));
     cluster_take_effects(cluster);
     cluster->copy = bus_copy_view(cluster->bus);
     replication_note_copy(cluster->made_of.modules->replication, cluster->copy.has_left_shard,

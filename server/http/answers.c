@@ -2,8 +2,6 @@
 #include <string.h>
 
 #include "server/base/compiler.h"
-#include "server/dispatch/dispatch.h"
-#include "server/dispatch/readiness.h"
 #include "server/http/http_internal.h"
 
 static const char plain[] = "text/plain; charset=utf-8";
@@ -16,13 +14,8 @@ struct request {
     const struct command_modules *modules;
     struct exposition *exposition;
     enum metrics_format format;
+    const char *mode;
 };
-
-/* A primary keeps its clients while it builds indexes, since no other node serves its keys. */
-static struct readiness readiness_for_clients(const struct command_modules *modules) {
-    bool is_replica = (dispatcher_admission(modules->dispatcher) & ADMISSION_REPLICA) != 0;
-    return readiness_without(modules_readiness(modules), is_replica ? 0 : UNREADY_FOR_QUERIES);
-}
 
 static void answer_live(const struct request *request, struct http_answer *out) {
     (void)request;
@@ -30,7 +23,14 @@ static void answer_live(const struct request *request, struct http_answer *out) 
 }
 
 static void answer_ready(const struct request *request, struct http_answer *out) {
-    struct readiness readiness = readiness_for_clients(request->modules);
+    if (request->mode != NULL && strcmp(request->mode, "rollout") != 0) {
+        out->status = 400;
+        buffer_append_text(&out->text, "The only mode is rollout.\n");
+        return;
+    }
+    struct readiness readiness = request->mode != NULL
+                                     ? http_readiness_for_rollouts(request->modules)
+                                     : http_readiness_for_clients(request->modules);
     if (readiness.reasons != 0) {
         readiness_append_lines(readiness, &out->text);
         out->status = 503;
@@ -46,7 +46,7 @@ static void append_present_state(const struct request *request, uint64_t age_ms,
     static const struct metric age = {.name = "metrics_age",
                                       .unit = UNIT_MILLISECONDS,
                                       .help = "Time since the metrics above were read."};
-    bool is_ready = readiness_for_clients(request->modules).reasons == 0;
+    bool is_ready = http_readiness_for_clients(request->modules).reasons == 0;
     metrics_expose_gauge(&ready, is_ready, request->format, out);
     if (age_ms != UINT64_MAX) metrics_expose_gauge(&age, (double)age_ms, request->format, out);
 }
@@ -83,18 +83,17 @@ bool http_wants_metrics(const char *method, const char *path) {
 }
 
 void http_answer(const struct command_modules *modules, struct exposition *exposition,
-                 const char *method, const char *path, enum metrics_format format,
-                 struct http_answer *out) {
-    const struct route *route = route_of(path);
+                 const struct http_request *request, struct http_answer *out) {
+    const struct route *route = route_of(request->path);
     *out = (struct http_answer){.status = 200, .type = plain};
     if (route == NULL) {
         out->status = 404;
         buffer_append_text(&out->text, "There are /livez, /readyz and /metrics.\n");
-    } else if (!is_read(method)) {
+    } else if (!is_read(request->method)) {
         out->status = 405;
         out->allow = "GET, HEAD";
         buffer_append_text(&out->text, "Use GET.\n");
     } else {
-        route->answer(&(struct request){modules, exposition, format}, out);
+        route->answer(&(struct request){modules, exposition, request->format, request->mode}, out);
     }
 }

@@ -4,6 +4,7 @@
  * |----------|---------------------------------------------------------------------------------|
  * | /livez   | 200: the process runs                                                           |
  * | /readyz  | 200, or 503 and the reasons not to send clients here (dispatch/readiness.h)     |
+ * |          | With ?mode=rollout, only the reasons that allow a rollout to replace this node  |
  * | /metrics | 200 and all metrics in the text format of OpenMetrics                           |
  *
  * Two threads serve it. "http" has the connections and the answers; it takes no turn and locks

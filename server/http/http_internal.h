@@ -2,6 +2,7 @@
 #pragma once
 
 #include "server/base/buffer.h"
+#include "server/base/readiness.h"
 #include "server/base/turn.h"
 #include "server/dispatch/module.h"
 #include "server/http/http.h"
@@ -47,7 +48,18 @@ void http_server_destroy(struct http_server *server); /* Ends the thread, too. N
 
 /* -- http_module.c -- */
 
+/* The reasons of /readyz and of /readyz?mode=rollout. Any thread. */
+struct readiness http_readiness_for_clients(const struct command_modules *modules);
+struct readiness http_readiness_for_rollouts(const struct command_modules *modules);
+
 /* -- answers.c -- */
+
+struct http_request {
+    const char *method;
+    const char *path;
+    const char *mode; /* The query parameter of that name, or NULL. */
+    enum metrics_format format;
+};
 
 struct http_answer {
     unsigned status;
@@ -58,8 +70,7 @@ struct http_answer {
 
 /* Answers a request; the caller deinits `text`. Waits for nobody. */
 void http_answer(const struct command_modules *modules, struct exposition *exposition,
-                 const char *method, const char *path, enum metrics_format format,
-                 struct http_answer *out);
+                 const struct http_request *request, struct http_answer *out);
 
 /* Whether the request is one for metrics, which deserves a new text. */
 bool http_wants_metrics(const char *method, const char *path);

@@ -4,6 +4,7 @@
 #include "server/base/log.h"
 #include "server/base/mem.h"
 #include "server/cluster/cluster.h"
+#include "server/dispatch/dispatch.h"
 #include "server/dispatch/readiness.h"
 #include "server/dispatch/write_refusal.h"
 #include "server/http/http_internal.h"
@@ -16,7 +17,28 @@ struct http {
     uint16_t port;
     char *addresses;
     _Atomic bool expects_replicas; /* The server is not ready without them. */
+    _Atomic bool has_been_ready;   /* For clients, at some time since the start. */
 };
+
+/* -- the probes -- */
+
+/* A primary keeps its clients while it builds indexes, since no other node serves its keys. */
+struct readiness http_readiness_for_clients(const struct command_modules *modules) {
+    bool is_replica = (dispatcher_admission(modules->dispatcher) & ADMISSION_REPLICA) != 0;
+    struct readiness readiness =
+        readiness_without(modules_readiness(modules), is_replica ? 0 : UNREADY_FOR_QUERIES);
+    if (readiness.reasons == 0) atomic_store(&modules->http->has_been_ready, true);
+    return readiness;
+}
+
+/* A restarted node holds up the rollout until it is ready. Afterwards it does not fail because other nodes
+ * are missing. */
+struct readiness http_readiness_for_rollouts(const struct command_modules *modules) {
+    struct readiness readiness = http_readiness_for_clients(modules);
+    if (!atomic_load(&modules->http->has_been_ready)) return readiness;
+    uint32_t exempt = modules->cluster != NULL ? cluster_rollout_exemptions(modules->cluster) : 0;
+    return readiness_without(readiness, exempt | UNREADY_FEW_REPLICAS);
+}
 
 /* -- a primary that refuses every write is not ready -- */
 
@@ -28,6 +50,8 @@ static uint64_t watch_replicas(struct command_modules *modules) {
     } else if (!writes_lack_replicas(modules->dispatcher)) {
         modules->http->expects_replicas = true;
     }
+    // A node may be ready for a while before the first probe comes.
+    if (!atomic_load(&modules->http->has_been_ready)) (void)http_readiness_for_clients(modules);
     return 0;
 }
 

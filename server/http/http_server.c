@@ -211,6 +211,14 @@ static enum metrics_format wanted_format(const struct http_server *server,
     return format;
 }
 
+static enum MHD_Result collect_mode(void *arg, enum MHD_ValueKind kind, const char *name,
+                                    const char *value) {
+    struct http_request *request = arg;
+    (void)kind;
+    if (strcmp(name, "mode") == 0) request->mode = value != NULL ? value : "";
+    return MHD_YES;
+}
+
 /* Called when the request's headers are there, and again after it was resumed. A body is not
  * waited for. */
 static enum MHD_Result on_request(void *arg, struct MHD_Connection *connection, const char *path,
@@ -227,8 +235,11 @@ static enum MHD_Result on_request(void *arg, struct MHD_Connection *connection, 
         return MHD_YES;
     }
     struct http_answer answer;
-    http_answer(server->modules, server->exposition, method, path,
-                wanted_format(server, connection), &answer);
+    struct http_request request = {
+        .method = method, .path = path, .format = wanted_format(server, connection)};
+    (void)server->library.get_connection_values(connection, MHD_GET_ARGUMENT_KIND, collect_mode,
+                                                &request);
+    http_answer(server->modules, server->exposition, &request, &answer);
     enum MHD_Result result = send_answer(server, connection, &answer);
     buffer_deinit(&answer.text);
     return result;

@@ -133,7 +133,7 @@ class Pod:
     def is_ready(self):
         """What the readiness probe asks."""
         with socket.create_connection((self.address, 9121), 2) as probe:
-            probe.sendall(b'GET /readyz HTTP/1.0\r\n\r\n')
+            probe.sendall(b'GET /readyz?mode=rollout HTTP/1.0\r\n\r\n')
             return b' 200 ' in probe.recv(64)
 
 

@@ -223,6 +223,9 @@ static void on_closed(void *arg, struct link *link, int reason) {
     (void)link;
     log_debug("Bus link closed: %s", reason == 0 ? "end of stream" : strerror(reason));
     forget(bus_link);
+    cluster_lock(cluster);
+    rollout_guard_note_closed_link(&cluster->rollout_guard, cluster->bus, id, reason);
+    cluster_unlock(cluster);
     step(cluster,
          &(struct bus_input){.type = BUS_INPUT_LINK_CLOSED, .link = id, .is_refused = is_refused});
 }

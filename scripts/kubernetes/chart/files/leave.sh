@@ -1,6 +1,7 @@
 #!/bin/sh
 # Runs before a pod stops, and its server waits for it. If the StatefulSet has shrunk without the Job `prepare`, the pods that go
 # hand their slots over now. If they can't, the StatefulSet gets its size back (adr/0168).
+# In a rollout, the last copy of a shard waits until another one is ready.
 # shellcheck source=/dev/null
 set -eu
 . /etc/dunlin/job
@@ -24,7 +25,38 @@ is_member() {
     members | grep -q ' primary '
 }
 
-{ is_removed && is_member; } || exit 0
+# The controller may delete pods before it publishes the new revision.
+is_rollout() {
+    sleep 2
+    stateful_set=$(api "statefulsets/$SERVICE") || return
+    [ "$(field "$stateful_set" replicas)" -gt 0 ] &&
+        [ "$(field "$stateful_set" currentRevision)" != "$(field "$stateful_set" updateRevision)" ]
+}
+
+# Prints the other pods of this pod's shard. Replicas restart first, so it prints none for a replica whose primary is up.
+partners() {
+    members | awk '$5 == "myself" { own = $4; next } { pods[$4] = pods[$4] " " $1 } $3 == "primary" && $5 == "up" { served[$4] }
+        END { if (own != "-" && !(own in served)) print pods[own] }'
+}
+
+# Takes a percentage of the grace period, at which the wait ends.
+wait_for_other_copy() {
+    while others=$(partners) && [ -n "$others" ] && [ "$(seconds_until "$1")" -gt 0 ]; do
+        # After a shrink the Role no longer names the pods that were to go, but the service's endpoints list them.
+        ready=$(api "endpointslices?labelSelector=kubernetes.io/service-name=$SERVICE" | tr '[' '\n' | grep '"serving":true,"terminating":false') || true
+        for pod in $others; do
+            case $ready in *"\"$pod\""*) return ;; esac
+        done
+        [ -n "${has_waited:-}" ] || echo "This pod has the last copy of its shard. It waits until one of these is ready:$others"
+        has_waited=yes
+        sleep 1
+    done
+}
+
+if ! { is_removed && is_member; }; then
+    ! is_rollout || wait_for_other_copy 65 # The rest of the grace period is for the final save.
+    exit 0
+fi
 size=$(($(members | sed -n 's/^[^ ]*-\([0-9]\{1,\}\) .*/\1/p' | sort -n | tail -n 1) + 1))
 REPLICAS=$(field "$stateful_set" dunlin/replicas-per-shard)
 SHARDS=$((count / (REPLICAS + 1)))
@@ -47,14 +79,4 @@ if is_removed; then
     timeout 3 /etc/dunlin/cli -h "$first" SUBSCRIBE __dunlin__:reshape:9 >/dev/null || true
 fi
 while is_reshaping -h "$first" && [ "$(seconds_until 75)" -gt 0 ]; do sleep 1; done
-# Replicas restart first. A primary serves until one of them can take over.
-shard=$(members | awk '$5 == "myself" && $3 == "primary" { print $4 }')
-replicas=$(members | awk -v shard="$shard" '$3 == "replica" && $4 == shard { print $1 }')
-while [ -n "$replicas" ] && [ "$(seconds_until 90)" -gt 0 ]; do
-    # The Role no longer names the pods that were to go, but the service's endpoints tell of them.
-    ready=$(api "endpointslices?labelSelector=kubernetes.io/service-name=$SERVICE" | tr '[' '\n' | grep '"serving":true,"terminating":false') || true
-    for pod in $replicas; do
-        case $ready in *"\"$pod\""*) exit 0 ;; esac
-    done
-    sleep 1
-done
+wait_for_other_copy 90

@@ -69,8 +69,9 @@ spec:
         periodSeconds: 10
         timeoutSeconds: 5
         failureThreshold: 6
+      # A rollout may delete every unready pod at once, so a healthy pod must stay ready while others are missing.
       readinessProbe:
-        httpGet: {path: /readyz, port: metrics}
+        httpGet: {path: "/readyz?mode=rollout", port: metrics}
         periodSeconds: 2
         timeoutSeconds: 2
       resources: {{- toYaml .Values.resources | nindent 8 }}
