@@ -1,7 +1,8 @@
 #!/usr/bin/python3
 """usage: scripts/rules.py
 
-Checks that each test exists that docs/internals/spec/cluster-bus-tests.md names, and that its rules are numbered without a gap.
+Checks that each test exists that section 12.2 of docs/internals/spec/cluster-bus.md names, and that its rules are numbered
+without a gap.
 """
 import glob
 import os
@@ -9,7 +10,7 @@ import re
 import sys
 
 ROOT = os.path.join(os.path.dirname(os.path.abspath(__file__)), '..')
-TABLE = 'docs/internals/spec/cluster-bus-tests.md'
+TABLE = 'docs/internals/spec/cluster-bus.md'
 FORMS = {'clusterbus': ('clusterbus/**/%s_test.c', r'^Test\(\w+, %s\)'),
          'system': ('tests/system/*/test_%s.py', r'^def test_%s\('),
          'sim': ('tests/sim/%s.scenario', None)}
@@ -39,7 +40,7 @@ def tests_of(cell):
 
 def main():
     rows = re.findall(r'^\| (\d+)\. .* \| (.+) \|$', text_of(TABLE), re.M)
-    problems = [] if [int(number) for number, _ in rows] == list(range(1, len(rows) + 1)) else ['the numbers have a gap']
+    problems = [] if rows and [int(number) for number, _ in rows] == list(range(1, len(rows) + 1)) else ['a rule is missing']
     for number, cell in rows:
         problems += ['%s: there is no test %s: %s' % (number, *test) for test in tests_of(cell) if not exists(*test)]
     print('\n'.join(problems) or '%d rules have tests' % len(rows))

@@ -1,4 +1,4 @@
-/* The founding of a log, as in docs/internals/spec/agreed-topology.md: nodes that share a member never found two.
+/* The founding of a log, as in docs/internals/spec/cluster-bus.md, section 9: nodes that share a member never found two.
  *
  * Each node knows some others, and learns more at any time. It knows each with the id of its log file, which changes when the
  * file is lost. Answers and snapshots may arrive at any later time, also after their sender has lost its file.

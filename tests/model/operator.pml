@@ -1,4 +1,4 @@
-/* An operator beside the log, as in docs/internals/spec/agreed-topology.md.
+/* An operator beside the log, as in docs/internals/spec/cluster-bus.md, section 9.
  *
  * One shard has the nodes 0 and 1. The log's majority is not modelled: it commits a valid entry at any time, and a partition
  * parts one of the two from it. The operator takes over on that node, forgets the primary, and orders the replica to another shard.

@@ -1,4 +1,4 @@
-/* Raft with one change of voters at a time and with lost files, as in docs/internals/spec/agreed-topology.md.
+/* Raft with one change of voters at a time and with lost files, as in docs/internals/spec/cluster-bus.md, section 9.
  *
  * A server is a log file with its id. A server that loses its file never acts again; its node comes back as one of the servers
  * that are not voters. An election is one step, and so is the delivery of entries. Acknowledgements are counted in a later step,

@@ -1,4 +1,4 @@
-/* The five rules and the read lease of docs/internals/spec/agreed-topology.md, for one slot.
+/* The five rules and the read lease of docs/internals/spec/cluster-bus.md, section 9, for one slot.
  *
  * The log is abstract: one sequence of committed states, of which each node has applied a prefix. Any step may be put off for
  * ever, which covers partitions, pauses and deaths. Any valid election may commit at any time, which covers wrong suspicions.

@@ -1,4 +1,4 @@
-/* Both switches between gossip and the log, as in docs/internals/spec/agreed-topology.md: the two never decide at once.
+/* Both switches between gossip and the log, as in docs/internals/spec/cluster-bus.md, section 9: the two never decide at once.
  *
  * Nodes 0 and 1 are one shard. Node 2 stands for the majority of the primaries in Redis's elections. A claim is a config epoch
  * under which a node says that it is the primary. The log is abstract, and founding.pml justifies that there is one at a time.

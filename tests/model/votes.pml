@@ -1,4 +1,4 @@
-/* Votes move before a planned event, as in docs/internals/spec/agreed-topology.md.
+/* Votes move before a planned event, as in docs/internals/spec/cluster-bus.md, section 9.
  *
  * One shard has three nodes, of which node 0 is the first primary. The leader moves the weights by one at a time towards 3 for the
  * primary, 1 for a replica and 0 for a replica that stops. So the primary stands for a site with the majority. A change is appended,

@@ -1,4 +1,4 @@
-"""Whose data wins after a restart: docs/internals/whose-data-wins.md."""
+"""Whose data wins after a restart: docs/internals/spec/cluster-bus.md, section 10."""
 import contextlib
 import shutil
 import subprocess
