@@ -74,7 +74,9 @@ TOOL_EXTRA = {
     ('tools/check', 'server/index'): 'the checker decodes the definitions of search indexes',
     ('tools/payload', 'server/index'): 'dump files have the definitions of search indexes',
     ('tools/cluster', 'server/index'): 'restores and followers copy the definitions of search indexes',
-    ('tools/payload', 'server/types'): 'equal time series may have different chunks, so it decodes them',
+    ('tools/payload', 'server/types'): 'it decodes time series to compare them, and loads values to measure their memory',
+    ('tools/payload', 'server/config'): 'values are measured under the options that choose their encodings',
+    ('tools/payload', 'server/keyspace'): 'values are measured under the options that choose their encodings',
     ('tools/scan', 'server/rdb'): 'it has the list of the types of modules',
     ('tools/payload', 'server/rdb'): 'keys are restored from dump files, and values compared, with the decoder that loads them',
 }

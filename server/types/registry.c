@@ -32,17 +32,24 @@ const char *registry_module_of(const struct command *row) {
     return type != NULL ? type->module : NULL;
 }
 
+const struct data_type *registry_find_loader(uint8_t rdb_type, const char *module_type) {
+    for (unsigned code = 0; code < RECORD_TYPE_COUNT; code++) {
+        const struct data_type *type = registry_types[code];
+        if (type != NULL && type->loads(rdb_type) &&
+            (module_type == NULL || strcmp(type->name, module_type) == 0))
+            return type;
+    }
+    return NULL;
+}
+
 enum status registry_check_module_value(const char *name, struct rdb_reader *reader) {
     static const struct data_type_options options;
-    const struct data_type *const *type = registry_types;
-    while (*type == NULL || strcmp((*type)->name, name) != 0)
-        type++;
+    const struct data_type *type = registry_find_loader(RDB_TYPE_MODULE, name);
     struct record *record = NULL;
-    enum status status =
-        (*type)->load(RDB_TYPE_MODULE, reader, BYTES_LITERAL(""),
-                      &(struct data_type_load_context){.options = &options}, &record);
+    enum status status = type->load(RDB_TYPE_MODULE, reader, BYTES_LITERAL(""),
+                                    &(struct data_type_load_context){.options = &options}, &record);
     if (status == STATUS_OK && record != NULL) {
-        (*type)->destroy(record);
+        type->destroy(record);
         record_free(record);
     }
     return status;

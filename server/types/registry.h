@@ -23,5 +23,8 @@ struct module_command registry_find_module_command(struct bytes name);
 /* The name of the module that has this command or subcommand in Redis, or NULL. */
 const char *registry_module_of(const struct command *row);
 
+/* The type that loads this RDB type, or NULL. `module_type` is the name in a module's value, and otherwise NULL. */
+const struct data_type *registry_find_loader(uint8_t rdb_type, const char *module_type);
+
 /* Loads the value at the reader, which has this built-in type of a module, and frees it again. */
 MUST_USE enum status registry_check_module_value(const char *name, struct rdb_reader *reader);

@@ -268,5 +268,5 @@ int run_hot_keys(const struct cli_options *options, bool is_terminal) {
     bool is_free = strcmp(options->profile->tool, "dunlin-cli") == 0 &&
                    !options->follows_redirects && options->scan.pattern.count == 0;
     if (is_free && recent_keys_show(options, is_terminal, &status)) return status;
-    return run_report(options, hot_keys_create((size_t)options->scan.hot_count));
+    return run_report(options, hot_keys_report_create((size_t)options->scan.hot_count));
 }

@@ -15,7 +15,9 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size) {
     ASSERT(fingerprint_equal(&first, &second));
     char room[RDB_MODULE_NAME_SIZE];
     const struct rdb_keys_item item = {.type = data[0], .value = bytes_of(data + 1, size - 1)};
-    ASSERT(footprint_type(&item, room) != NULL && footprint_of_key(&item) > 0);
+    struct footprint *footprint = footprint_create();
+    ASSERT(footprint_type(&item, room) != NULL && footprint_of_key(footprint, &item) > 0);
+    footprint_destroy(footprint);
     buffer_deinit(&payload);
     return 0;
 }

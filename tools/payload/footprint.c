@@ -1,28 +1,64 @@
 #include "tools/payload/footprint.h"
 
-#include "server/base/minmax.h"
-#include "server/rdb/rdb_blob.h"
+#include <string.h>
 
-/* What a server adds to the bytes of names and values. */
+#include <xxhash.h>
+
+#include "server/base/mem.h"
+#include "server/base/minmax.h"
+#include "server/base/rng.h"
+#include "server/config/config.h"
+#include "server/keyspace/type_options.h"
+#include "server/types/registry.h"
+#include "server/types/timeseries/core/series.h"
+#include "server/types/timeseries/timeseries.h"
+
 enum {
-    KEY_BYTES = 8,
     EXPIRY_BYTES = 8,
-    TABLE_BYTES = 112,
-    MEMBER_BYTES = 7, /* For each element of a table. */
-    FIELD_BYTES = 16,
-    SCORED_MEMBER_BYTES = 28,
-    NODE_BYTES = 32,  /* For each block of a list or stream. */
-    PACKED_BYTES = 2, /* For each string of a listpack. */
+    /* Of each class, the first keys are measured, and then one key in SAMPLE_EVERY. */
+    SAMPLE_FIRST = 256,
+    SAMPLE_EVERY = 16,
+    LENGTH_CLASSES = 40,
+    /* Small hashes share their field names only with hashes that still exist, so recent ones are kept. */
+    KEPT_COUNT = 4096,
+    KEPT_BYTES_MAX = 4096,
+    /* A longer value is loaded only until it takes LOADED_BYTES_MAX. The rest is extrapolated. */
+    WHOLE_LEN_MAX = 256 * 1024,
+    LOADED_BYTES_MAX = 32 * 1024 * 1024,
 };
 
-/* By default a collection within these limits is a listpack, whatever its form in the file. */
-enum { PACKED_COUNT_MAX = 128, PACKED_LEN_MAX = 64 };
+/* What the server's label index takes for a series with labels, for each label, and for each distinct one. It
+ * can be most of the memory of a short series. */
+enum {
+    LABELLED_SERIES_BYTES = 50,
+    LABEL_BYTES = 12,
+    DISTINCT_LABEL_BYTES = 90,
+    SEEN_LABEL_BITS = 1 << 25,
+    SHORT_SERIES_LEN_MAX = 4096,
+};
 
-/* The allocator has four sizes for each power of two. */
-static uint64_t round_to_size_class(uint64_t bytes) {
-    uint64_t step = bytes <= 128 ? 16 : UINT64_C(1) << (61 - __builtin_clzll(bytes));
-    return (bytes + step - 1) / step * step;
-}
+/* The measured keys of one type whose lengths in the file have the same power of two. */
+struct size_class {
+    uint64_t key_count;
+    uint64_t file_bytes;
+    uint64_t memory_bytes; /* Without their names. */
+};
+
+struct loaded_value {
+    const struct data_type *type;
+    struct record *record; /* NULL: there is none. */
+};
+
+struct footprint {
+    struct config *config; /* Owns the contents of `options`. */
+    struct data_type_options options;
+    struct rng rng;
+    struct size_class classes[RECORD_TYPE_COUNT][LENGTH_CLASSES];
+    struct loaded_value kept[KEPT_COUNT];
+    size_t next_kept;
+    uint8_t
+        *seen_labels; /* SEEN_LABEL_BITS, set by the hashes of labels. NULL until one is seen. */
+};
 
 const char *footprint_type(const struct rdb_keys_item *item, char room[RDB_MODULE_NAME_SIZE]) {
     struct rdb_reader reader;
@@ -48,130 +84,151 @@ const char *footprint_type(const struct rdb_keys_item *item, char room[RDB_MODUL
     }
 }
 
-/* The file may have a string compressed, so its length there says little. */
-static uint64_t measure_string(struct rdb_reader *reader) {
-    struct bytes text;
-    return rdb_read_view(reader, &text) == STATUS_OK ? text.len : 0;
+/* -- measuring one value -- */
+
+static void free_value(struct loaded_value value) {
+    if (value.record == NULL) return;
+    value.type->destroy(value.record);
+    record_free(value.record);
 }
 
-/* The parts of each element of a collection, in their order. */
-struct layout {
-    bool has_number;
-    unsigned string_count;
-    bool has_8_bytes;
-    unsigned added_bytes;
-    bool has_blocks; /* Each element is a listpack. */
-};
+static void keep_value(struct footprint *footprint, struct loaded_value value) {
+    struct loaded_value *oldest = &footprint->kept[footprint->next_kept++ % KEPT_COUNT];
+    free_value(*oldest);
+    *oldest = value;
+}
 
-/* A value is in one allocation with its key, or in many of its own. */
-struct size {
-    uint64_t embedded_bytes;
-    uint64_t separate_bytes;
-};
-
-static struct size measure_elements(struct rdb_reader *reader, struct layout layout) {
-    uint64_t packed_bytes = 0;
-    uint64_t table_bytes = TABLE_BYTES;
-    uint64_t longest = 0;
-    uint64_t count;
-    uint64_t number;
-    if (rdb_read_count(reader, &count) != STATUS_OK) return (struct size){0};
-    for (uint64_t element = 0; element < count && reader->error.status == STATUS_OK; element++) {
-        if (layout.has_number && rdb_read_length(reader, &number) != STATUS_OK) break;
-        for (unsigned i = 0; i < layout.string_count; i++) {
-            uint64_t len = measure_string(reader);
-            longest = max_u64(longest, len);
-            packed_bytes += len + PACKED_BYTES;
-            table_bytes += len > PACKED_LEN_MAX ? round_to_size_class(len) : len;
-        }
-        if (layout.has_8_bytes && rdb_read_raw(reader, &number, sizeof(number)) != STATUS_OK) break;
-        packed_bytes += layout.has_8_bytes ? sizeof(number) / 2 : 0;
-        table_bytes += layout.added_bytes;
+static uint64_t estimate_label_index(struct footprint *footprint, const struct series *series) {
+    struct bytes rest = labels_view(series->labels);
+    if (rest.len == 0) return 0;
+    if (footprint->seen_labels == NULL)
+        footprint->seen_labels = mem_alloc_zero(SEEN_LABEL_BITS / 8);
+    uint64_t bytes = LABELLED_SERIES_BYTES;
+    for (struct label label; label_take(&rest, &label);) {
+        uint64_t seed = XXH3_64bits(label.name.data, label.name.len);
+        uint64_t bit =
+            XXH3_64bits_withSeed(label.value.data, label.value.len, seed) % SEEN_LABEL_BITS;
+        bool is_new = (footprint->seen_labels[bit / 8] >> bit % 8 & 1) == 0;
+        footprint->seen_labels[bit / 8] |= (uint8_t)(1 << bit % 8);
+        bytes +=
+            LABEL_BYTES + (is_new ? DISTINCT_LABEL_BYTES + label.name.len + label.value.len : 0);
     }
-    bool is_packed =
-        layout.has_blocks ? count == 1 : count <= PACKED_COUNT_MAX && longest <= PACKED_LEN_MAX;
-    return is_packed ? (struct size){.embedded_bytes = packed_bytes}
-                     : (struct size){.separate_bytes = table_bytes};
-}
-
-/* Small hashes with the same fields share their names, so only the values count. */
-static uint64_t measure_small_hash(struct rdb_reader *reader, unsigned type) {
-    struct rdb_pairs pairs;
-    uint64_t bytes = 0;
-    if (rdb_pairs_init(&pairs, reader, type) != STATUS_OK) return 0;
-    for (struct bytes field, value; rdb_pairs_next(&pairs, &field, &value) == STATUS_OK;)
-        bytes += value.len + PACKED_BYTES;
-    rdb_pairs_deinit(&pairs);
     return bytes;
 }
 
-static uint64_t measure_module_value(struct rdb_reader *reader) {
-    struct rdb_writer plain;
-    rdb_writer_init(&plain, &(struct rdb_writer_options){0});
-    uint64_t bytes = rdb_copy_module_value(reader, &plain) == STATUS_OK ? plain.buffer.len : 0;
-    rdb_writer_deinit(&plain);
-    return bytes;
+static uint64_t allocated_since(int64_t start_bytes) {
+    int64_t bytes = mem_thread_bytes() - start_bytes;
+    return bytes > 0 ? (uint64_t)bytes : 0;
 }
 
-/* May leave a rest of the value unread, such as the groups of a stream. */
-static struct size measure_value(struct rdb_reader *reader, unsigned type) {
-    struct layout layout = {.string_count = 1, .added_bytes = MEMBER_BYTES};
-    int64_t earliest_ms;
-    if (rdb_type_is_stream(type))
-        return measure_elements(reader,
-                                (struct layout){.string_count = 2, .added_bytes = NODE_BYTES});
-    if ((type == RDB_TYPE_HASH_TIMED_REDIS || type == RDB_TYPE_HASH_TIMED_LISTPACK) &&
-        rdb_read_ms(reader, &earliest_ms) != STATUS_OK)
-        return (struct size){0};
-    switch (type) {
-    case RDB_TYPE_LIST:
-    case RDB_TYPE_SET:
-        break;
-    case RDB_TYPE_HASH:
-    case RDB_TYPE_HASH_TIMED_VALKEY:
-    case RDB_TYPE_HASH_TIMED_REDIS:
-        layout.has_number = type == RDB_TYPE_HASH_TIMED_REDIS;
-        layout.string_count = 2;
-        layout.added_bytes = FIELD_BYTES;
-        layout.has_8_bytes = type == RDB_TYPE_HASH_TIMED_VALKEY;
-        break;
-    case RDB_TYPE_ZSET:
-        layout.has_8_bytes = true;
-        layout.added_bytes = SCORED_MEMBER_BYTES;
-        break;
-    case RDB_TYPE_LIST_ZIPLISTS:
-    case RDB_TYPE_LIST_NODES:
-        layout.has_number = type == RDB_TYPE_LIST_NODES;
-        layout.added_bytes = NODE_BYTES;
-        layout.has_blocks = true;
-        break;
-    case RDB_TYPE_MODULE:
-        return (struct size){.separate_bytes = measure_module_value(reader)};
-    case RDB_TYPE_HASH_ZIPLIST:
-    case RDB_TYPE_HASH_LISTPACK:
-        return (struct size){.embedded_bytes = measure_small_hash(reader, type)};
-    case RDB_TYPE_ZSET_TEXT:
-    case RDB_TYPE_ARRAY:
-        return (struct size){0};
-    default:
-        return (struct size){.embedded_bytes = measure_string(reader)};
+/* Feeds a long value to its loader, and stops the loader at LOADED_BYTES_MAX. */
+struct feed {
+    struct bytes value;
+    size_t offset;
+    int64_t start_bytes; /* mem_thread_bytes before the load. */
+    /* Memory for each byte of the file. A loader enlarges its table in steps, ahead of the elements, so the
+     * lowest ratio is the one that holds for the whole value. 0: not known yet. */
+    double lowest_ratio;
+};
+
+static enum status feed_chunk(void *context, uint8_t *out, size_t cap, size_t *out_len) {
+    struct feed *feed = context;
+    uint64_t loaded_bytes = allocated_since(feed->start_bytes);
+    if (feed->offset > 0 && loaded_bytes > LOADED_BYTES_MAX / 8) {
+        double ratio = (double)loaded_bytes / (double)feed->offset;
+        if (feed->lowest_ratio == 0 || ratio < feed->lowest_ratio) feed->lowest_ratio = ratio;
     }
-    return measure_elements(reader, layout);
+    if (feed->offset > WHOLE_LEN_MAX && loaded_bytes > LOADED_BYTES_MAX) return STATUS_NO_MEMORY;
+    *out_len = min_u64(min_u64(cap, RDB_CHUNK_BYTES), feed->value.len - feed->offset);
+    memcpy(out, feed->value.data + feed->offset, *out_len);
+    feed->offset += *out_len;
+    return STATUS_OK;
 }
 
-uint64_t footprint_of_key(const struct rdb_keys_item *item) {
+/* Returns the bytes that loading the key allocates. A value that can't be loaded counts as it is in the file. */
+static uint64_t measure(struct footprint *footprint, const struct data_type *type,
+                        const struct rdb_keys_item *item) {
+    const struct data_type_load_context context = {.options = &footprint->options,
+                                                   .is_deep_check = true};
+    struct feed feed = {.value = item->value, .start_bytes = mem_thread_bytes()};
+    struct loaded_value loaded = {type, NULL};
     struct rdb_reader reader;
-    rdb_reader_init_memory(&reader, item->value);
-    struct size size = measure_value(&reader, item->type);
-    size.separate_bytes += item->value.len - rdb_reader_offset(&reader);
-    size.embedded_bytes +=
-        KEY_BYTES + item->name.len + (item->expires_at_ms != 0 ? EXPIRY_BYTES : 0);
+    if (item->value.len <= WHOLE_LEN_MAX)
+        rdb_reader_init_memory(&reader, item->value);
+    else
+        rdb_reader_init(&reader, (struct rdb_source){feed_chunk, &feed});
+    enum status status =
+        type->load((uint8_t)item->type, &reader, item->name, &context, &loaded.record);
     rdb_reader_deinit(&reader);
-    return FOOTPRINT_KEYSPACE_BYTES + round_to_size_class(size.embedded_bytes) +
-           size.separate_bytes;
+    if (status != STATUS_OK) {
+        double ratio = feed.lowest_ratio > 0 ? feed.lowest_ratio : 1;
+        return item->name.len + (uint64_t)(ratio * (double)item->value.len);
+    }
+    uint64_t bytes = allocated_since(feed.start_bytes);
+    if (type->code == RECORD_TIMESERIES && loaded.record != NULL)
+        bytes += estimate_label_index(footprint, record_pointer(loaded.record));
+    if (type->code == RECORD_HASH && bytes <= KEPT_BYTES_MAX)
+        keep_value(footprint, loaded);
+    else
+        free_value(loaded);
+    return bytes;
+}
+
+/* -- the estimate -- */
+
+struct footprint *footprint_create(void) {
+    struct footprint *footprint = mem_alloc_zero(sizeof(*footprint));
+    footprint->config = config_create(NULL);
+    config_register(footprint->config, data_type_option_rows, data_type_option_count,
+                    &footprint->options, NULL, NULL);
+    rng_seed(&footprint->rng, 1); // The same file always gets the same estimate.
+    return footprint;
+}
+
+void footprint_destroy(struct footprint *footprint) {
+    if (footprint == NULL) return;
+    for (size_t i = 0; i < KEPT_COUNT; i++)
+        free_value(footprint->kept[i]);
+    mem_free(footprint->seen_labels);
+    config_destroy(footprint->config);
+    mem_free(footprint);
+}
+
+bool footprint_set_option(struct footprint *footprint, struct bytes name, struct bytes value) {
+    struct buffer error = {0};
+    enum status status =
+        config_set(footprint->config, (const struct bytes[]){name, value}, 1, false, &error);
+    buffer_deinit(&error);
+    return status == STATUS_OK;
+}
+
+uint64_t footprint_of_key(struct footprint *footprint, const struct rdb_keys_item *item) {
+    char module_type[RDB_MODULE_NAME_SIZE];
+    const struct data_type *type = registry_find_loader(
+        (uint8_t)item->type,
+        item->type == RDB_TYPE_MODULE ? footprint_type(item, module_type) : NULL);
+    uint64_t bytes = FOOTPRINT_KEYSPACE_BYTES + (item->expires_at_ms != 0 ? EXPIRY_BYTES : 0);
+    if (type == NULL || item->value.len == 0) return bytes + item->name.len + item->value.len;
+    unsigned length_class = 63 - (unsigned)__builtin_clzll(item->value.len);
+    struct size_class *class =
+        &footprint->classes[type->code][min_u64(length_class, LENGTH_CLASSES - 1)];
+    // A sample would not show which labels series share.
+    bool is_short_series =
+        type->code == RECORD_TIMESERIES && item->value.len <= SHORT_SERIES_LEN_MAX;
+    if (!is_short_series && class->key_count >= SAMPLE_FIRST &&
+        rng_below(&footprint->rng, SAMPLE_EVERY) != 0) {
+        double bytes_per_byte = (double)class->memory_bytes / (double)class->file_bytes;
+        return bytes + item->name.len + (uint64_t)(bytes_per_byte * (double)item->value.len + 0.5);
+    }
+    uint64_t measured = measure(footprint, type, item);
+    class->key_count++;
+    class->file_bytes += item->value.len;
+    class->memory_bytes += sub_or_zero(measured, item->name.len);
+    return bytes + measured;
 }
 
 double footprint_compression_of_file(const char *path) {
+    struct footprint *footprint = footprint_create();
     struct rdb_keys *keys = NULL;
     struct rdb_keys_item item;
     struct buffer ignored = {0};
@@ -179,10 +236,11 @@ double footprint_compression_of_file(const char *path) {
     uint64_t used_bytes = 0;
     if (rdb_keys_open(path, &keys, &ignored) == STATUS_OK) {
         while (rdb_keys_next(keys, &item, &ignored) == STATUS_OK && item.kind != RDB_KEYS_END)
-            if (item.kind == RDB_KEYS_KEY) plain_bytes += footprint_of_key(&item);
+            if (item.kind == RDB_KEYS_KEY) plain_bytes += footprint_of_key(footprint, &item);
         used_bytes = rdb_keys_used_memory(keys);
     }
     rdb_keys_close(keys);
+    footprint_destroy(footprint);
     buffer_deinit(&ignored);
     return used_bytes > 0 && used_bytes < plain_bytes ? (double)used_bytes / (double)plain_bytes
                                                       : 1;

@@ -1,7 +1,7 @@
 payload_lib = static_library(
   'payload', 'fingerprint.c', 'footprint.c', 'payload.c', 'rdb_keys.c', 'split_rules.c',
   c_args: warm_args,
-  dependencies: [base_dep, rdb_dep, resp_reader_dep, schema_dep, resp_dep, series_core_dep, jsonc_dep, m_dep, xxhash_dep])
+  dependencies: [base_dep, rdb_dep, resp_reader_dep, schema_dep, resp_dep, series_core_dep, types_dep, config_dep, jsonc_dep, m_dep, xxhash_dep])
 payload_dep = declare_dependency(link_with: payload_lib, dependencies: [base_dep, rdb_dep, schema_dep, resp_reader_dep])
 
 if get_option('fuzzers')

@@ -48,7 +48,7 @@ static void destroy(struct scan_report *report) {
     mem_free(keys);
 }
 
-struct scan_report *hot_keys_create(size_t count) {
+struct scan_report *hot_keys_report_create(size_t count) {
     static const struct scan_report_kind kind = {
         .questions = SCAN_FREQUENCY,
         .introduction = "\n# Scanning the entire keyspace to find hot keys as well as\n"

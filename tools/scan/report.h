@@ -65,7 +65,7 @@ void scan_report_append_summary(const struct scan_report *report, struct buffer 
 struct scan_report *big_keys_create(bool by_memory);
 
 /* --hotkeys: the `count` keys with the highest access counters. */
-struct scan_report *hot_keys_create(size_t count);
+struct scan_report *hot_keys_report_create(size_t count);
 
 /* --keystats: sizes, lengths and their distribution; the `top_count` largest keys. */
 struct scan_report *key_stats_create(size_t top_count);

@@ -111,7 +111,7 @@ Test(report, tells_how_far_an_interrupted_scan_came) {
 }
 
 Test(report, names_the_database_of_a_key_if_it_is_not_the_first) {
-    struct run run = {.report = hot_keys_create(16)};
+    struct run run = {.report = hot_keys_report_create(16)};
     run.report->profile = profile_find("redis-cli", NULL);
     add(&run, first_keys, 1, 3);
     EXPECT_TEXT(run.lines, "[00.00%] Hot key '\"s1\"' (db 3) found so far with counter 3\n");
@@ -119,7 +119,7 @@ Test(report, names_the_database_of_a_key_if_it_is_not_the_first) {
 }
 
 Test(report, keeps_the_hottest_keys_in_order) {
-    struct run run = run_report(hot_keys_create(3));
+    struct run run = run_report(hot_keys_report_create(3));
     EXPECT_TEXT(run.lines, "[00.00%] Hot key '\"s1\"' found so far with counter 3\n"
                            "[00.00%] Hot key '\"l1\"' found so far with counter 7\n"
                            "[00.00%] Hot key '\"a\\x00\\\"\\xc3\"' found so far with counter 9\n"

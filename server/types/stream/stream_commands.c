@@ -5,7 +5,7 @@
 
 /* -- shared -- */
 
-bool stream_find(struct command_context *context, uint32_t index, struct stream **out) {
+bool stream_find_value(struct command_context *context, uint32_t index, struct stream **out) {
     struct key key = context_key(context, index);
     bool failed;
     const struct record *record = context_find_typed(context, &key, RECORD_STREAM, &failed);
@@ -350,7 +350,7 @@ void stream_xtrim(struct command_context *context) {
 
 void stream_xlen(struct command_context *context) {
     struct stream *stream;
-    if (stream_find(context, 0, &stream))
+    if (stream_find_value(context, 0, &stream))
         reply_integer(context->reply, stream == NULL ? 0 : (int64_t)stream_len(stream));
 }
 
@@ -370,7 +370,7 @@ static void range(struct command_context *context, bool is_reversed) {
         if (!context_integer(context, i + 1, &count, NULL)) return;
         if (count < 0) count = 0;
     }
-    if (!stream_find(context, 0, &stream)) return;
+    if (!stream_find_value(context, 0, &stream)) return;
     if (stream == NULL) {
         reply_empty_array(context->reply);
     } else if (count == 0) {

@@ -382,7 +382,7 @@ void stream_xpending(struct command_context *context) {
         return;
     }
     if (!is_summary && !parse_pending_query(context, &query)) return;
-    if (!stream_find(context, 0, &stream)) return;
+    if (!stream_find_value(context, 0, &stream)) return;
     const struct stream_group *group =
         stream == NULL ? NULL : stream_find_group(stream, context->argv[2]);
     if (group == NULL) {

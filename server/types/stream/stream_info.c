@@ -163,7 +163,7 @@ static void reply_in_full(struct command_context *context, const struct stream *
 
 /* Finds the stream of argument 2. False after an error reply. */
 static bool find_existing(struct command_context *context, struct stream **out) {
-    if (!stream_find(context, 0, out)) return false;
+    if (!stream_find_value(context, 0, out)) return false;
     if (*out != NULL) return true;
     reply_error(context->reply, "ERR no such key");
     return false;

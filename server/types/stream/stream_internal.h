@@ -352,7 +352,7 @@ int64_t stream_group_lag(const struct stream *stream, const struct stream_group 
 
 /* -- what commands share -- */
 
-bool stream_find(struct command_context *context, uint32_t index, struct stream **out);
+bool stream_find_value(struct command_context *context, uint32_t index, struct stream **out);
 /* Finds the stream for a change; *out is NULL when there is none. */
 bool stream_find_for_write(struct command_context *context, uint32_t index, struct key *out_key,
                            struct stream **out);

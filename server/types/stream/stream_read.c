@@ -384,7 +384,7 @@ static bool read_plain(struct command_context *context, struct read_request *req
     struct stream *stream;
     struct stream_id top;
     struct stream_id start = request->streams[index].id;
-    if (!stream_find(context, index, &stream) || stream == NULL) return false;
+    if (!stream_find_value(context, index, &stream) || stream == NULL) return false;
     if (!stream_edge_id(stream, true, &top) || stream_id_compare(top, start) <= 0) return false;
     stream_id_next(&start); // Always succeeds, since there are entries after the id.
     reply_stream_header(context, index);

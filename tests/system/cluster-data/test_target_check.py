@@ -170,21 +170,70 @@ def test_evictions_that_the_estimate_has_missed_stop_the_run(lab):
     with source.connect() as connection:
         connection.call_all(['ZADD', i, *range(100)] for i in range(6000))
     leave_room(target, 3_000_000)
-    assert 'has begun to evict' in verb(*ways(lab, source, target)['restore'], status=1)
+    target.call('ACL', 'SETUSER', 'blind', 'on', 'nopass', '~*', '+@all', '-config|get')  # So the estimate assumes the default.
+    words = ways(lab, source, target)['restore']
+    assert 'too little memory' in verb(*words, '--plan', status=1)
+    assert 'has begun to evict' in verb(*words, '--user', 'blind', '--pass', 'x', status=1)
 
 
-def test_the_estimate_is_near_the_memory_that_keys_take(lab):
-    source, target = one_node(lab), one_node(lab, {'maxmemory': 1})
-    words = [random.randbytes(6).hex() for _ in range(400)]
-    for count, command, arguments in ((2000, 'SET', ['x' * 1030]), (2000, 'HSET', words[:30]), (2000, 'SADD', words[:30]),
-                                      (2000, 'RPUSH', words[:30]), (100, 'SADD', words),
-                                      (100, 'ZADD', [part for pair in enumerate(words) for part in pair])):
-        source.call('FLUSHALL', 'SYNC')
+def ids(count):
+    return [random.randbytes(12).hex() for _ in range(count)]
+
+
+def pairs(count, value):
+    return [part for name in ids(count) for part in (name, value)]
+
+
+# For each kind of data: the number of keys, and the commands that make one key.
+SHAPES = {
+    'strings': (2000, lambda key: [['SET', key, 'x' * 1030]]),
+    'counters with a TTL': (20000, lambda key: [['SET', key, 7, 'EX', 9000]]),
+    'hashes with the same fields': (8000, lambda key: [['HSET', key, *[part for i in range(15) for part in (f'attribute:{i}', i)]]]),
+    'hashes whose fields are ids': (2000, lambda key: [['HSET', key, *pairs(20, 1)]]),
+    'fields with TTLs': (4000, lambda key: [['HSETEX', key, 'EX', 9000, 'FIELDS', 3, 'a', 1, 'b', 1, 'c', 1]]),
+    'small sets': (2000, lambda key: [['SADD', key, *ids(30)]]),
+    'large sets': (100, lambda key: [['SADD', key, *ids(400)]]),
+    'sets of integers': (4000, lambda key: [['SADD', key, *random.sample(range(1 << 30), 40)]]),
+    'lists': (2000, lambda key: [['RPUSH', key, *ids(30)]]),
+    'sorted sets': (100, lambda key: [['ZADD', key, *[part for pair in enumerate(ids(400)) for part in pair]]]),
+    'short streams': (3000, lambda key: [['XADD', key, '*', 'event', 'login'], ['XGROUP', 'CREATE', key, 'workers', 0]]),
+    'short series': (3000, lambda key: [['TS.ADD', key, 1000, 1.5, 'LABELS', 'kind', 'cpu']]),
+    'series with unique labels': (3000, lambda key: [['TS.ADD', key, 1000, 1.5, 'LABELS', 'id', key, 'host', *ids(1), 'kind', 'cpu']]),
+    'documents': (3000, lambda key: [['JSON.SET', key, '$', json.dumps({'id': ids(1)[0], 'tags': ids(3), 'rank': 1.5})]]),
+    'filters': (300, lambda key: [['BF.RESERVE', key, 0.01, 5000], ['BF.ADD', key, 'a']]),
+    'digests': (300, lambda key: [['TDIGEST.CREATE', key], ['TDIGEST.ADD', key, 1, 2, 3]]),
+    'vector sets': (50, lambda key: [['VADD', key, 'VALUES', 8, *[random.random() for _ in range(8)], name] for name in ids(40)]),
+    'arrays': (3000, lambda key: [['ARSET', key, 0, *ids(5)]]),
+    'suggestions': (300, lambda key: [['FT.SUGADD', key, word, 1] for word in ids(20)]),
+}
+# The tool loads only a part of each.
+HUGE = {
+    'set': (1, lambda key: [['SADD', key, *ids(2000)] for _ in range(700)]),
+    'list': (1, lambda key: [['RPUSH', key, *['x' * 100] * 2000] for _ in range(300)]),
+    'string': (1, lambda key: [['SET', key, random.randbytes(70 << 20)]]),
+    'bitmap': (1, lambda key: [['SETBIT', key, 800_000_000, 1]]),
+    'filter': (1, lambda key: [['BF.RESERVE', key, 0.001, 40_000_000], ['BF.ADD', key, 'a']]),
+}
+
+
+@pytest.mark.parametrize('shapes', [pytest.param(SHAPES, id='small'), pytest.param(HUGE, id='huge', marks=pytest.mark.deep)])
+def test_the_estimate_is_near_the_memory_that_keys_take(lab, shapes):
+    source, target = one_node(lab), one_node(lab)
+    ratios = {}
+    for name, (count, commands_of) in shapes.items():
+        for node in source, target:
+            node.call('FLUSHALL', 'SYNC')
         with source.connect() as connection:
-            connection.call_all([command, i, *arguments] for i in range(count))
-            used = sum(connection.call_all(['MEMORY', 'USAGE', i] for i in range(count)))
-        events = verb(*ways(lab, source, target)['restore'], '--plan', '--json', status=1)
-        assert [each['needed_bytes'] for each in events if each['type'] == 'memory_shortage'] == [pytest.approx(used, rel=0.3)]
+            connection.call_all(command for i in range(count) for command in commands_of(f'{{a}}key:{i}'))
+        words = ways(lab, source, target)['restore']
+        target.call('CONFIG', 'SET', 'maxmemory', 1)
+        [needed] = [each['needed_bytes'] for each in verb(*words, '--plan', '--json', status=1) if each['type'] == 'memory_shortage']
+        target.call('CONFIG', 'SET', 'maxmemory', 0)
+        before = int(target.info('memory')['mem_account_data'])
+        verb(*words)
+        ratios[name] = round(needed / (int(target.info('memory')['mem_account_data']) - before), 2)
+    print(ratios)
+    assert ratios == dict.fromkeys(shapes, pytest.approx(1, abs=0.3))
 
 
 def test_missing_rights_show_before_the_first_write(lab):

@@ -145,7 +145,7 @@ static bool check_key(struct reading *reading, const struct key_file *file,
     char room[RDB_MODULE_NAME_SIZE];
     struct incoming_key key = {db, item->name, footprint_type(item, room), 0};
     if (reading->check.needs_sizes)
-        key.bytes = (uint64_t)((double)footprint_of_key(item) *
+        key.bytes = (uint64_t)((double)footprint_of_key(reading->check.footprint, item) *
                                reading->compression[file - reading->files]);
     return target_check_add_key(&reading->check, &key);
 }
@@ -164,7 +164,7 @@ static bool take_key(struct reading *reading, const struct key_file *file,
         return true;
     }
     if (reading->pass == PASS_WRITE && reading->check.watches_evictions &&
-        !target_check_watch(&reading->check, footprint_of_key(item)))
+        !target_check_watch(&reading->check, footprint_of_key(reading->check.footprint, item)))
         return false;
     buffer_clear(&reading->payload);
     payload_append(item->type, item->value, &reading->payload);

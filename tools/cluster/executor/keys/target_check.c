@@ -58,6 +58,18 @@ bool target_compresses(struct client *client) {
     return compresses;
 }
 
+/* Options that the user may not read, or that Dunlin lacks, keep their defaults. */
+static void read_encoding_options(struct footprint *footprint, struct client *client) {
+    static const char *const patterns[] = {"*-max-listpack-*", "set-max-intset-entries",
+                                           "list-compress-depth"};
+    for (size_t p = 0; p < ARRAY_COUNT(patterns); p++) {
+        struct reply *reply = executor_ask(client, "CONFIG GET %s", patterns[p]);
+        for (size_t i = 0; reply != NULL && i + 1 < reply->count; i += 2)
+            footprint_set_option(footprint, reply->items[i].text, reply->items[i + 1].text);
+        reply_destroy(reply);
+    }
+}
+
 static void apply_new_options(struct target_check *check, struct memory_use *memory) {
     struct text_splitter splitter = {0};
     struct words words = {0};
@@ -66,6 +78,7 @@ static void apply_new_options(struct target_check *check, struct memory_use *mem
         if (words_split(&words, line, 2) != STATUS_OK || words.count != 2) continue;
         const struct bytes name = words.items[0];
         const struct bytes value = words.items[1];
+        footprint_set_option(check->footprint, name, value);
         if (bytes_equal_text(name, "maxmemory") &&
             !number_parse_memory(value, &memory->limit_bytes))
             memory->limit_bytes = 0; // Only the node can resolve a percentage.
@@ -82,6 +95,8 @@ void target_check_add_primaries(struct target_check *check) {
     struct reply **infos = executor_ask_all(executor, ASK_PRIMARIES, "INFO");
     check->unsharded = executor_unsharded(executor);
     check->compresses = target_compresses(executor->members[0].client);
+    check->footprint = footprint_create();
+    read_encoding_options(check->footprint, executor->members[0].client);
     for (size_t i = 0; i < executor->nodes.count; i++) {
         struct member *member = &executor->members[i];
         struct target_node node = {0};
@@ -110,6 +125,7 @@ void target_check_deinit(struct target_check *check) {
         buffer_deinit(&node->sizes);
     }
     mem_free(check->nodes);
+    footprint_destroy(check->footprint);
     buffer_deinit(&check->databases);
     buffer_deinit(&check->types);
     definitions_deinit(&check->all_indexes);

@@ -13,6 +13,8 @@
 #include "tools/cluster/executor/executor.h"
 #include "tools/cluster/plan/memory_balance.h"
 
+struct footprint;
+
 struct incoming_key {
     uint32_t db; /* In the target. */
     struct bytes name;
@@ -55,6 +57,7 @@ struct target_check {
     bool needs_sizes;
     bool compresses; /* The target has compress-values. */
     bool has_risks;
+    struct footprint *footprint; /* With the target's options. Set by target_check_add_primaries. */
 
     /* The check's own. */
     struct target_node *nodes;
