@@ -10,7 +10,7 @@
 #include "server/net/io/loop.h"
 #include "server/waiting/session_host.h"
 
-enum { TASKS_MAX = 16 };
+enum { TASKS_MAX = 32 };
 
 /* A module's task with its timer. */
 struct scheduled_task {

@@ -10,6 +10,7 @@
 #include "server/admin/admin.h"
 #include "server/admin/cluster/cluster_module.h"
 #include "server/aof/aof.h"
+#include "server/base/clock.h"
 #include "server/base/disk_fault.h"
 #include "server/base/fault_stack.h"
 #include "server/base/log.h"
@@ -239,6 +240,7 @@ int main(int argc, char **argv) {
     int status = program_answer(argc, argv);
     if (status >= 0) return status;
     if (!order_disk_fault()) return 1;
+    clock_choose_ticks();
     mem_count_thread();
     loop_charge_library();
     tls_charge_library();

@@ -3,6 +3,7 @@
  */
 #pragma once
 
+#include <stdbool.h>
 #include <stdint.h>
 
 /* Nanoseconds or microseconds since a fixed moment; never goes back. About 20 ns.
@@ -20,18 +21,30 @@ uint64_t clock_process_us(void); /* The same for all threads. */
 uint64_t clock_wall_us(void);
 uint64_t clock_wall_ms(void);
 
-/* A counter for measuring short intervals: the processor's own where it runs evenly (some 7 ns for
- * each reading), else nanoseconds. Its unit is clock_ticks_per_us. */
-#if defined(__x86_64__)
-static inline uint64_t clock_ticks(void) {
-    return __builtin_ia32_rdtsc();
-}
-#else
-static inline uint64_t clock_ticks(void) {
-    return clock_monotonic_ns();
-}
-#endif
+/* -- ticks, for measuring short intervals -- */
 
-/* Ticks in a microsecond, measured since the process started. Accurate to 0.1 percent after some
- * milliseconds. */
+/* Whether ticks come from the processor's time stamp counter. Only clock.c changes it. */
+extern _Atomic bool clock_uses_counter;
+
+uint64_t clock_ticks_from_system(void); /* For clock_ticks. */
+
+/* The processor's time stamp counter where it can be trusted (some 7 ns for each reading), otherwise
+ * the monotonic clock. Its unit is clock_ticks_per_us. */
+static inline uint64_t clock_ticks(void) {
+#if defined(__x86_64__)
+    if (__builtin_expect(clock_uses_counter, true)) return __builtin_ia32_rdtsc();
+#endif
+    return clock_ticks_from_system();
+}
+
+/* Ticks in a microsecond. Constant after clock_choose_ticks; without that call ticks are nanoseconds. */
 double clock_ticks_per_us(void);
+
+/* Switches ticks to the time stamp counter if the kernel uses it as its clock source, and if it shows
+ * a steady and plausible rate. The kernel has then checked that all cores' counters agree. Call it
+ * once, before any tick is read and before threads start. Takes about 2 ms. */
+void clock_choose_ticks(void);
+
+/* Switches back to the monotonic clock if the kernel has given up the counter. Ticks continue in the
+ * same unit. Returns true if it has switched. Reads a file; one thread at a time. */
+bool clock_follow_kernel(void);

@@ -1,5 +1,7 @@
 #include "server/dispatch/dispatch_module.h"
 
+#include "server/base/clock.h"
+#include "server/base/log.h"
 #include "server/command/rename.h"
 #include "server/dispatch/dispatch.h"
 #include "server/dispatch/readiness.h"
@@ -13,6 +15,19 @@ static void add_readiness(const struct command_modules *modules, struct readines
     if (dispatcher_admission(modules->dispatcher) & (ADMISSION_LOADING | ADMISSION_HOLD_ALL))
         readiness_add(readiness, UNREADY_LOADING);
 }
+
+/* The kernel gives up the time stamp counter when it notices that the cores disagree. */
+static uint64_t follow_clock_source(struct command_modules *modules UNUSED) {
+    if (clock_follow_kernel())
+        log_notice("The kernel no longer uses the processor's time stamp counter as its clock "
+                   "source. Durations are measured with the system's clock from now on.");
+    return 0;
+}
+
+static const struct module_task tasks[] = {
+    {.run = follow_clock_source, .period_ms = 1000},
+    {.run = NULL},
+};
 
 static const struct module_options options[] = {
     {
@@ -30,6 +45,7 @@ const struct module dispatch_module = {
     .settings_size = sizeof(struct rename_options),
     .options = options,
     .commands = (const struct command *const[]){transaction_commands, NULL},
+    .tasks = tasks,
     .prepare = prepare,
     .readiness = add_readiness,
 };
