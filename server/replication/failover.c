@@ -61,10 +61,12 @@ static bool is_same_host(const char *a, const char *b) {
     return strcmp(a, b) == 0;
 }
 
+static bool is_target_address(const struct failover *failover, const char *ip, uint16_t port) {
+    return failover->port != 0 && port == failover->port && is_same_host(ip, failover->host);
+}
+
 static bool is_target(const struct failover *failover, const struct replica *replica) {
-    const char *ip = replica_ip(replica);
-    return failover->port != 0 && replica->peer.port == failover->port &&
-           is_same_host(ip, failover->host);
+    return is_target_address(failover, replica_ip(replica), replica->peer.port);
 }
 
 /* The replica that has everything (or the target whatever it has). Fills in its address. */
@@ -178,10 +180,15 @@ static const char *refusal(struct replication *replication, const struct failove
         return "ERR FAILOVER already in progress.";
     if (atomic_load(&replication->is_replica))
         return "ERR FAILOVER is not valid when server is a replica.";
-    if (replicas_count(replication) == 0) return "ERR FAILOVER requires connected replicas.";
+    const struct link_renewal *away =
+        renewal_is_pending(replication) ? &replication->downstream->renewal : NULL;
+    if (replicas_count(replication) == 0 && away == NULL)
+        return "ERR FAILOVER requires connected replicas.";
     if (words->is_forced && (!words->has_timeout || !words->has_target))
         return "ERR FAILOVER with force option requires both a timeout and target HOST and IP.";
     if (!words->has_target) return NULL;
+    if (away != NULL && is_target_address(&replication->failover, away->ip, away->port))
+        return NULL;
     const struct replica *replica = replication->downstream->replicas;
     while (replica != NULL && !is_target(&replication->failover, replica))
         replica = replica->next;

@@ -3,7 +3,7 @@ replication_lib = static_library(
   'failover.c', 'history.c', 'limits.c', 'lineage.c', 'log_history.c', 'replication.c', 'replication_commands.c', 'replication_info.c',
   'link_compression.c', 'replication_metrics.c', 'replication_options.c', 'role.c',
   'primary/acks.c', 'primary/back_pressure.c', 'primary/confirmation.c',
-  'primary/archiving.c', 'primary/feed.c', 'primary/full_sync.c', 'primary/marks.c', 'primary/replica_channel.c',
+  'primary/archiving.c', 'primary/feed.c', 'primary/full_sync.c', 'primary/marks.c', 'primary/renewal.c', 'primary/replica_channel.c',
   'primary/replica_kinds.c', 'primary/replica_list.c', 'primary/screen.c', 'primary/shutdown.c', 'primary/wait.c',
   'replica/catch_up.c', 'replica/connection.c', 'replica/failback.c', 'replica/handshake.c', 'replica/input.c', 'replica/loader.c',
   'replica/primary_channel.c', 'replica/primary_link.c', 'replica/snapshot_input.c', 'replica/spool.c', 'replica/stream.c',

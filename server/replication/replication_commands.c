@@ -76,10 +76,14 @@ static bool take_over(struct command_context *context) {
     return true;
 }
 
-static const char *refusal(const struct command_context *context) {
+#define FAILING_OVER_ERROR "NOMASTERLINK Can't SYNC while failing over"
+
+static const char *refusal(const struct command_context *context, bool asks_to_continue) {
     struct replication *replication = context_modules(context)->replication;
-    if (atomic_load(&replication->failover.state) != FAILOVER_NONE)
-        return "NOMASTERLINK Can't SYNC while failing over";
+    // A failover that waits for a replica would never end if that replica could not reconnect.
+    enum failover_state failover = atomic_load(&replication->failover.state);
+    if (failover == FAILOVER_HANDING_OVER || (failover == FAILOVER_WAITING && !asks_to_continue))
+        return FAILING_OVER_ERROR;
     if (atomic_load(&replication->is_replica) &&
         atomic_load(&replication->primary.state) != LINK_CONNECTED)
         return "NOMASTERLINK Can't SYNC while not connected with my master";
@@ -154,7 +158,9 @@ static void replication_command_psync(struct command_context *context) {
         return;
     }
     if (!is_sync && context->argc == 4 && !take_over(context)) return;
-    const char *text = refusal(context);
+    bool asks_to_continue =
+        !is_sync && (context->argv[1].len == 0 || context->argv[1].data[0] != '?');
+    const char *text = refusal(context, asks_to_continue);
     if (text != NULL) {
         reply_error(context->reply, text);
         return;
@@ -190,8 +196,9 @@ static void replication_command_psync(struct command_context *context) {
             replica_serve_partial(replica, reader);
             return;
         }
-        bool asked_for_more = context->argv[1].len == 0 || context->argv[1].data[0] != '?';
-        if (asked_for_more) atomic_fetch_add(&replication->stats.sync_partial_err, 1);
+        if (atomic_load(&replication->failover.state) != FAILOVER_NONE)
+            return reply_error(context->reply, FAILING_OVER_ERROR);
+        if (asks_to_continue) atomic_fetch_add(&replication->stats.sync_partial_err, 1);
     }
     replica_guess_version(replica); // The snapshot is refused later if the data need more.
     replica_ask_full(replica);
@@ -315,6 +322,8 @@ static void set_capability(struct command_context *context, uint32_t i) {
         enum replica_kind kind;
     } known[] = {
         {"eof", CAPA_EOF, REPLICA_KIND_OLD},
+        // For a backup. Other servers ignore it, since they would delay a streamed snapshot.
+        {"eof-without-delay", CAPA_EOF, REPLICA_KIND_OLD},
         {"psync2", CAPA_PSYNC2, REPLICA_KIND_OLD},
         {"slot-labels", CAPA_SLOT_LABELS, REPLICA_KIND_DUNLIN_0_2},
         {"slot-moves", CAPA_SLOT_MOVES, REPLICA_KIND_DUNLIN_0_1},
@@ -362,28 +371,6 @@ static bool set_unsharded(struct command_context *context, uint32_t i) {
     return false;
 }
 
-/* A link takes a change of repl-compression by reconnecting. That waits until the backlog has ample room
- * for what the peer lacks, since a full synchronisation would follow otherwise. */
-static void renew_compression(struct replica *replica, enum compression_wish wish) {
-    enum { RECONNECT_MAX_MS = 5000 };
-    struct replication *replication = replica->replication;
-    if (LIKELY(!link_compression_is_outdated(replication, replica->session, wish)) ||
-        replica->state != REPLICA_ONLINE)
-        return;
-    struct journal_backlog backlog;
-    journal_backlog_read(replication->journal, &backlog);
-    uint64_t reached = replica->purpose == PURPOSE_FOLLOWER ? journal_reader_offset(replica->reader)
-                                                            : replica->ack.offset;
-    if (journal_offset(replication->journal) > reached + backlog.size / 4) return;
-    log_notice(
-        "Closing the link of replica %s, so that it continues with the new repl-compression.",
-        replica_name(replica).text);
-    if (replica_is_listed(replica) && !atomic_load(&replication->is_replica))
-        atomic_store(&replication->downstream->awaits_replicas_until_ms,
-                     clock_monotonic_ms() + RECONNECT_MAX_MS);
-    replica_close(replica);
-}
-
 /* ACK offset [FACK offset] [INCARNATION number] [COMPRESSION yes|no]. Other words are ignored. */
 static void take_acknowledgement(struct command_context *context, uint32_t i) {
     int64_t offset = 0;
@@ -408,7 +395,7 @@ static void take_acknowledgement(struct command_context *context, uint32_t i) {
     // A follower's acknowledgement is only a sign of life.
     if (replica->purpose != PURPOSE_FOLLOWER)
         replica_acknowledge(replica, offset < 0 ? 0 : (uint64_t)offset, durable, incarnation);
-    renew_compression(replica, wish);
+    renewal_begin_if_due(replica, wish);
 }
 
 static void replication_command_replconf(struct command_context *context) {

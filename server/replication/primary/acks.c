@@ -60,8 +60,8 @@ bool replication_owes_replies(struct replication *replication) {
     uint64_t now_ms = clock_monotonic_ms();
     uint64_t end = replication_full_offset(replication);
     bool has_replica = false;
-    bool owes = false;
     pthread_mutex_lock(&replication->lock);
+    bool owes = renewal_is_pending(replication);
     for (REPLICAS_EACH(replica, replication)) {
         if (!replica_has(replica, 0) || !replica_is_server(replica) || replica->has_failed)
             continue;

@@ -159,8 +159,9 @@ static void end_snapshot(struct replica *replica) {
     }
     // The end of a snapshot without length is known to a replica once it has read the mark: until
     // it says so the stream waits, since old replicas look for the mark at the end of what came.
-    replica->stream =
-        was_diskless && replica_can(replica, CAPA_PSYNC) ? STREAM_AWAITS_ACK : STREAM_FLOWS;
+    bool awaits_ack =
+        replica->sync.ends_with_mark || (was_diskless && replica_can(replica, CAPA_PSYNC));
+    replica->stream = awaits_ack ? STREAM_AWAITS_ACK : STREAM_FLOWS;
     replica_come_online(replica);
 }
 

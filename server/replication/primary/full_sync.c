@@ -1,4 +1,5 @@
-/* Snapshots for replicas: one pass, or one dump file, for all that wait. */
+/* Snapshots for replicas and tools: one pass, or one dump file, for all that wait. A tool that wants
+ * only a snapshot never causes a save to the dump file. */
 #include <errno.h>
 #include <fcntl.h>
 #include <string.h>
@@ -11,6 +12,7 @@
 #include "server/base/log.h"
 #include "server/base/mem.h"
 #include "server/base/pressure/pressure.h"
+#include "server/base/temp_file.h"
 #include "server/base/thread.h"
 #include "server/net/client_compression.h"
 #include "server/replication/primary/primary_internal.h"
@@ -19,6 +21,8 @@ enum {
     QUEUE_BYTES_MAX = 4 << 20, /* How far the slowest replica may be behind the pass. */
     ROOM_WAIT_MS = 200,
     FILE_CHUNK_BYTES = 256 * 1024,
+    /* The remaining passes are kept for saves, rewrites and replicas, however slowly tools read. */
+    TOOL_PASSES_MAX = 2,
 };
 
 /* -- the shared queue -- */
@@ -99,6 +103,7 @@ static enum status write_transfer(void *state, struct bytes bytes) {
 static void done_transfer(void *state, enum status status) {
     struct transfer *transfer = state;
     struct replication *replication = transfer->replication;
+    if (transfer->is_for_tools) replication->downstream->tool_pass_count--;
     if (status == STATUS_OK) {
         pthread_mutex_lock(&transfer->lock);
         if (transfer->replica_count > 0)
@@ -190,18 +195,28 @@ struct bytes file_peek(struct replica *replica) {
 /* How a replica gets its snapshot. */
 enum sync_way {
     /* Below this, an enum rdb_dialect: directly from a pass in it, together with others. */
-    SYNC_OF_SLOTS = RDB_DIALECT_COUNT, /* From a pass over the slots that followers lack. */
-    SYNC_BY_FILE,                      /* From the dump file, together with others. */
-    SYNC_WITHOUT_KEYS                  /* Libraries alone, or nothing: made at once, for itself. */
+    /* Plus a dialect: the same for tools, which neither wait for replicas nor hurry or slow them. */
+    SYNC_FOR_TOOLS = RDB_DIALECT_COUNT,
+    SYNC_OF_SLOTS = 2 * RDB_DIALECT_COUNT, /* From a pass over the slots that followers lack. */
+    SYNC_BY_FILE,                          /* From the dump file, together with others. */
+    SYNC_BY_PRIVATE_FILE, /* For a tool that needs the size in advance: from a file without a name. */
+    SYNC_WITHOUT_KEYS     /* Libraries alone, or nothing: made at once, for itself. */
 };
+
+static bool is_for_tools(enum sync_way way) {
+    return (way >= SYNC_FOR_TOOLS && way < SYNC_OF_SLOTS) || way == SYNC_BY_PRIVATE_FILE;
+}
 
 static enum sync_way way_of(const struct replication *replication, const struct replica *replica) {
     if (replica->peer.filter != FILTER_NONE) return SYNC_WITHOUT_KEYS;
     if (replica->purpose == PURPOSE_FOLLOWER && !replica->peer.is_archiver) return SYNC_OF_SLOTS;
     const struct snapshotter *snapshotter = replication->modules->snapshotter;
     enum rdb_dialect needed = snapshot_dialect(snapshotter, replica_unreadable(replica));
+    if (replica->purpose == PURPOSE_SNAPSHOT || replica->purpose == PURPOSE_FOLLOWER)
+        return replica_can(replica, CAPA_EOF) ? (enum sync_way)(SYNC_FOR_TOOLS + needed)
+                                              : SYNC_BY_PRIVATE_FILE;
     bool can_read_file = needed == snapshot_dialect(snapshotter, 0);
-    bool is_for_links = replica_can(replica, CAPA_PSYNC | CAPA_EOF) &&
+    bool is_for_links = replica_can(replica, CAPA_EOF) &&
                         (replication->options->is_diskless_sync || !can_read_file);
     return is_for_links ? (enum sync_way)needed : SYNC_BY_FILE;
 }
@@ -240,6 +255,7 @@ static bool is_due(const struct replication *replication, enum sync_way way) {
     }
     if (count == 0) return false;
     if (way == SYNC_WITHOUT_KEYS) return true;
+    if (is_for_tools(way)) return replication->downstream->tool_pass_count < TOOL_PASSES_MAX;
     if (way == SYNC_BY_FILE) return !replication->downstream->is_saving_for_replicas;
     bool is_full = options->diskless_max_replicas > 0 && count >= options->diskless_max_replicas;
     return is_full || is_urgent || are_all_here(replication) ||
@@ -293,12 +309,12 @@ static const struct slot_set *gather_slots(struct transfer *transfer) {
     return &transfer->slots;
 }
 
-/* zstd gains much less on strings that LZF has compressed one by one. An archiver gets LZF all the
- * same, since it stores the snapshot as it is. */
+/* zstd gains much less on strings that LZF has compressed one by one. Tools get LZF all the same,
+ * since they store the snapshot as it is. */
 static bool needs_lzf(const struct replication *replication, enum sync_way way) {
     for (REPLICAS_EACH(replica, replication))
         if (waits_for(replica, way) &&
-            (network_compression(replica->session).level == 0 || replica->peer.is_archiver))
+            (network_compression(replica->session).level == 0 || is_for_tools(way)))
             return true;
     return false;
 }
@@ -307,6 +323,7 @@ static void begin_for_links(struct replication *replication, enum sync_way way) 
     struct transfer *transfer = ledger_alloc_zero(LEDGER_SNAPSHOT, sizeof(*transfer));
     transfer->replication = replication;
     transfer->refs = 1;
+    transfer->is_for_tools = is_for_tools(way);
     pthread_mutex_init(&transfer->lock, NULL);
     pthread_cond_init(&transfer->room, NULL);
     rng_hex(&replication->rng, transfer->mark, REPLICATION_ID_LEN);
@@ -316,7 +333,7 @@ static void begin_for_links(struct replication *replication, enum sync_way way) 
         .done = done_transfer,
         .state = transfer,
         .is_read_at_once = !needs_lzf(replication, way),
-        .unreadable = way == SYNC_OF_SLOTS ? 0 : ~(1u << way),
+        .unreadable = way == SYNC_OF_SLOTS ? 0 : ~(1u << way % RDB_DIALECT_COUNT),
         .slots = way == SYNC_OF_SLOTS && replication->modules->is_cluster ? gather_slots(transfer)
                                                                           : NULL,
     };
@@ -328,10 +345,12 @@ static void begin_for_links(struct replication *replication, enum sync_way way) 
         unref_and_unlock(transfer); // As many passes as there may be are running: next tick.
         return;
     }
+    replication->downstream->tool_pass_count += transfer->is_for_tools;
     log_notice("Starting BGSAVE for SYNC with target: replicas sockets");
     for (REPLICAS_EACH(replica, replication)) {
         if (!waits_for(replica, way) || !start_at_now(replica)) continue;
         buffer_append_format(&replica->head, "$EOF:%s\r\n", transfer->mark);
+        replica->sync.ends_with_mark = true;
         replica->sync.transfer = transfer;
         replica->sync.chunk = NULL;
         transfer->refs++;
@@ -341,19 +360,100 @@ static void begin_for_links(struct replication *replication, enum sync_way way) 
     pthread_mutex_unlock(&transfer->lock);
 }
 
-static bool open_file(struct replica *replica, const struct snapshot_dump *dump) {
-    replica->sync.file = openat(dump->folder, dump->name, O_RDONLY | O_CLOEXEC);
+/* Begins to send the complete file, and takes its descriptor. False, with errno: it is -1 or unusable. */
+static bool send_file_take(struct replica *replica, int file) {
     struct stat status;
-    bool is_open = replica->sync.file >= 0 && fstat(replica->sync.file, &status) == 0;
-    if (is_open) {
-        replica->sync.file_left = (uint64_t)status.st_size;
-        replica->sync.file_sent = 0;
-        buffer_append_format(&replica->head, "$%llu\r\n",
-                             (unsigned long long)replica->sync.file_left);
-    } else {
-        log_warning("Can't open '%s' to send it to a replica: %s", dump->name, strerror(errno));
+    replica->sync.file = file;
+    if (file < 0 || fstat(file, &status) != 0 || lseek(file, 0, SEEK_SET) != 0) return false;
+    replica->sync.file_left = (uint64_t)status.st_size;
+    replica->sync.file_sent = 0;
+    replica->sync.progress_ms = clock_monotonic_ms();
+    buffer_append_format(&replica->head, "$%llu\r\n", (unsigned long long)replica->sync.file_left);
+    advance(replica, REPLICA_RECEIVING);
+    return true;
+}
+
+/* -- a private file -- */
+
+struct private_file {
+    struct replication *replication;
+    uint64_t link_id;
+    int file;
+    int error; /* The errno of a failed write; 0: none. */
+};
+
+static enum status write_private_file(void *state, struct bytes bytes) {
+    struct private_file *file = state;
+    if (disk_write(file->file, bytes, NULL)) return STATUS_OK;
+    file->error = errno;
+    return STATUS_IO_ERROR;
+}
+
+#define PRIVATE_FILE_ERROR                                                                         \
+    "ERR Can't write the snapshot to a temporary file; see the server's log. A client that sends " \
+    "REPLCONF capa eof needs no file"
+
+static void refuse_private_file(struct replica *replica, const char *cause) {
+    log_warning("Can't write a temporary snapshot for %s: %s", replica_name(replica).text, cause);
+    replica_dismiss(replica, PRIVATE_FILE_ERROR);
+}
+
+static void done_private_file(void *state, enum status status) {
+    struct private_file *file = state;
+    struct replica *replica = file->replication->downstream->replicas;
+    while (replica != NULL &&
+           (replica->link_id != file->link_id || replica->state != REPLICA_SAVING))
+        replica = replica->next;
+    file->replication->downstream->tool_pass_count--;
+    if (replica == NULL || status != STATUS_OK) {
+        close(file->file);
+        if (replica != NULL)
+            refuse_private_file(replica,
+                                file->error != 0 ? strerror(file->error) : status_text(status));
+    } else if (!send_file_take(replica, file->file)) {
+        refuse_private_file(replica, strerror(errno));
     }
-    return is_open;
+    ledger_free(LEDGER_SNAPSHOT, file);
+}
+
+static void begin_private_file(struct replica *replica) {
+    struct replication *replication = replica->replication;
+    char name[TEMP_FILE_NAME_SIZE];
+    int descriptor = temp_file_create(AT_FDCWD, name);
+    if (descriptor < 0) return refuse_private_file(replica, strerror(errno));
+    disk_clean_up(AT_FDCWD, name);
+    struct private_file *file = ledger_alloc(LEDGER_SNAPSHOT, sizeof(*file));
+    *file = (struct private_file){replication, replica->link_id, descriptor, 0};
+    const struct snapshot_sink sink = {.write = write_private_file,
+                                       .done = done_private_file,
+                                       .state = file,
+                                       .unreadable = replica_unreadable(replica)};
+    journal_forget_database(replication->journal);
+    if (snapshot_begin(replication->modules->snapshotter, &sink) ==
+        NULL) { // The next tick retries.
+        close(descriptor);
+        ledger_free(LEDGER_SNAPSHOT, file);
+        return;
+    }
+    replication->downstream->tool_pass_count++;
+    log_notice("Starting BGSAVE for SYNC with target: a temporary file");
+    if (start_at_now(replica)) advance(replica, REPLICA_SAVING);
+}
+
+static void begin_private_files(struct replication *replication) {
+    for (REPLICAS_EACH(replica, replication))
+        if (waits_for(replica, SYNC_BY_PRIVATE_FILE) && is_due(replication, SYNC_BY_PRIVATE_FILE) &&
+            snapshot_has_room(replication->modules->snapshotter))
+            begin_private_file(replica);
+}
+
+/* -- the dump file -- */
+
+static bool send_dump(struct replica *replica, const struct snapshot_dump *dump) {
+    if (send_file_take(replica, openat(dump->folder, dump->name, O_RDONLY | O_CLOEXEC)))
+        return true;
+    log_warning("Can't open '%s' to send it to a replica: %s", dump->name, strerror(errno));
+    return false;
 }
 
 void full_sync_forget_file(struct replication *replication) {
@@ -394,13 +494,8 @@ static void file_is_saved(void *arg, enum status status, const struct snapshot_d
     struct replication *replication = arg;
     replication->downstream->is_saving_for_replicas = false;
     for (REPLICAS_EACH(replica, replication)) {
-        if (replica->state != REPLICA_SAVING) continue;
-        if (status != STATUS_OK || !open_file(replica, dump)) {
-            replica_close(replica);
-            continue;
-        }
-        replica->sync.progress_ms = clock_monotonic_ms();
-        advance(replica, REPLICA_RECEIVING);
+        if (replica->state != REPLICA_SAVING || replica->purpose == PURPOSE_SNAPSHOT) continue;
+        if (status != STATUS_OK || !send_dump(replica, dump)) replica_close(replica);
     }
     if (status == STATUS_OK) note_file(replication, dump);
     full_sync_remove_file(replication);
@@ -462,5 +557,6 @@ void full_sync_begin_if_due(struct replication *replication) {
         if (is_due(replication, way)) begin_for_links(replication, way);
     }
     if (is_due(replication, SYNC_BY_FILE)) begin_for_file(replication);
+    begin_private_files(replication);
     if (is_due(replication, SYNC_WITHOUT_KEYS)) begin_without_keys(replication);
 }

@@ -1,6 +1,7 @@
 /* The primary's side of replication. Each file calls only those above it here. */
 #pragma once
 
+#include "server/net/client_compression.h"
 #include "server/replication/archiving.h"
 #include "server/replication/primary/screen.h"
 #include "server/replication/replication_internal.h"
@@ -79,6 +80,7 @@ struct replica_pair {
 struct replica_sync {
     uint64_t waiting_since_ms;
     bool is_urgent;       /* Writes are refused until it is in sync: its snapshot is not delayed. */
+    bool ends_with_mark;  /* Its size was not announced. */
     uint64_t progress_ms; /* Time when it last took bytes of the snapshot. */
     struct transfer *transfer;
     struct transfer_chunk *chunk; /* The one to read next; NULL: none yet. */
@@ -153,6 +155,14 @@ struct hand_over_acks {
     } acks[ACK_REPLICAS_MAX];
 };
 
+/* The replica whose link this node has last closed on purpose, and which connects again at once. */
+struct link_renewal {
+    uint64_t until_ms; /* Monotonic. The replica is no longer expected then. */
+    uint64_t link_id;  /* Of the closed link. */
+    char ip[256];
+    uint16_t port;
+};
+
 /* What this node keeps about those that read its stream. */
 struct downstream {
     struct replica *replicas;
@@ -184,7 +194,9 @@ struct downstream {
         struct archive_health health; /* Under the lock. */
     } archiving;
     bool is_saving_for_replicas;
-    struct sync_file sync_file;     /* Everything parked. */
+    uint32_t tool_pass_count;    /* Running passes for tools. Changes while everything is parked. */
+    struct link_renewal renewal; /* Under the lock. */
+    struct sync_file sync_file;  /* Everything parked. */
     _Atomic uint64_t slows_from_ms; /* Monotonic. Until then no replica slows the writers. */
     _Atomic bool waives_acks;
     _Atomic bool requires_node_ids;
@@ -218,6 +230,7 @@ struct transfer {
     uint32_t replica_count;
     uint32_t refs; /* Replicas, and the pass. */
     bool is_done;
+    bool is_for_tools;
     struct slot_set slots; /* If it is for followers. */
     char mark[REPLICATION_ID_LEN + 1];
 };
@@ -235,6 +248,7 @@ struct waiter {
     int64_t durable_offset; /* this offset on the disk, */
     bool wants_log;         /* and so must we, */
     uint64_t log_position;  /* up to here. */
+    uint32_t reached;       /* How many replicas had the data when it left the list. */
     replication_told *fn;   /* Of replication_tell_first; NULL: the client gets a number. */
     void *arg;
     uint64_t deadline_ms; /* With fn: monotonic, for when its client leaves. */
@@ -276,6 +290,15 @@ struct replica *replica_partner(const struct replica *replica);
 void confirmation_tell_facts(const struct replication *replication); /* They have changed. */
 bool replica_state_is_served(enum replica_state state);
 void replica_set_state(struct replica *replica, enum replica_state state);
+
+/* -- renewal.c -- */
+
+/* After an acknowledgement: closes the link if it has an outdated repl-compression, and if nothing
+ * depends on it now. Own worker. */
+void renewal_begin_if_due(struct replica *replica, enum compression_wish wish);
+/* Whether the replica of downstream->renewal is still to come back. The lock is held, or everything
+ * is parked. */
+bool renewal_is_pending(const struct replication *replication);
 
 /* -- replica_kinds.c -- */
 

@@ -6,8 +6,8 @@
 
 bool replication_caught_up(void *state) {
     struct replication *replication = state;
-    bool is_caught_up = true;
     pthread_mutex_lock(&replication->lock);
+    bool is_caught_up = !renewal_is_pending(replication);
     for (REPLICAS_EACH(replica, replication))
         if (replica_is_listed(replica) &&
             !replica_has(replica, replication->downstream->end_offset))

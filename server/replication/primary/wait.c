@@ -99,19 +99,19 @@ static bool are_counts_final(const struct replication *replication) {
     return true;
 }
 
-/* The offset that has been reached by now. */
+/* Replies how many replicas have the session's writes. `counted` is the count that has ended the wait:
+ * a replica whose link has closed since then still has them. */
 static void reply_reached(struct replication *replication, struct session *session,
-                          bool is_for_logs) {
-    if (!is_for_logs) {
-        reply_integer(&session->reply, count_acked(replication, needed_offset(replication, session),
-                                                   NOTHING_DURABLE));
-        return;
+                          bool is_for_logs, uint32_t counted) {
+    uint32_t count =
+        is_for_logs
+            ? count_acked(replication, 0, needed_durable_offset(replication, session))
+            : count_acked(replication, needed_offset(replication, session), NOTHING_DURABLE);
+    if (is_for_logs) {
+        reply_array(&session->reply, 2);
+        reply_integer(&session->reply, aof_has(log_of(replication), session->write_position));
     }
-    bool is_local = aof_has(log_of(replication), session->write_position);
-    reply_array(&session->reply, 2);
-    reply_integer(&session->reply, is_local);
-    reply_integer(&session->reply,
-                  count_acked(replication, 0, needed_durable_offset(replication, session)));
+    reply_integer(&session->reply, count > counted ? count : counted);
 }
 
 static bool is_waiting(struct replication *replication, uint64_t session_id) {
@@ -135,7 +135,7 @@ static void let_go(struct session *session, void *arg) {
         if (waiter->wants_log && !aof_is_on(log_of(replication))) {
             reply_error(&session->reply, log_is_off_text);
         } else {
-            reply_reached(replication, session, waiter->is_for_logs);
+            reply_reached(replication, session, waiter->is_for_logs, waiter->reached);
         }
         session_host_unblock(replication->host, session);
     }
@@ -162,13 +162,13 @@ static bool are_told(const struct replication *replication, const struct waiter 
     return count >= waiter->wanted;
 }
 
-/* The list is locked. */
-static bool has_enough(const struct replication *replication, const struct waiter *waiter) {
+/* Updates the waiter's count. The list is locked. */
+static bool has_enough(const struct replication *replication, struct waiter *waiter) {
     if (waiter->fn != NULL) return are_told(replication, waiter);
     if (waiter->wants_log && !aof_is_on(log_of(replication))) return true; // It gets an error.
-    uint32_t count = count_copies(replication, waiter->offset,
-                                  waiter->is_for_logs ? waiter->durable_offset : NOTHING_DURABLE);
-    return (count >= waiter->wanted || are_counts_final(replication)) &&
+    waiter->reached = count_copies(replication, waiter->offset,
+                                   waiter->is_for_logs ? waiter->durable_offset : NOTHING_DURABLE);
+    return (waiter->reached >= waiter->wanted || are_counts_final(replication)) &&
            (!waiter->wants_log || aof_has(log_of(replication), waiter->log_position));
 }
 
@@ -244,7 +244,7 @@ static void time_is_over(struct session *session, void *arg) {
     bool is_for_logs = waiter != NULL && waiter->is_for_logs;
     mem_free(waiter);
     if (waiter == NULL) return; // It has enough: the answer is on its way.
-    reply_reached(replication, session, is_for_logs);
+    reply_reached(replication, session, is_for_logs, 0);
     session_host_unblock(replication->host, session);
 }
 
@@ -412,11 +412,10 @@ void replication_command_waitaof(struct command_context *context) {
         return;
     }
     bool is_durable = aof_has(log_of(replication), session->write_position);
-    bool is_enough =
-        (is_local == 0 || is_durable) &&
-        wanted <= (int64_t)count_acked(replication, 0, needed_durable_offset(replication, session));
+    uint32_t count = count_acked(replication, 0, needed_durable_offset(replication, session));
+    bool is_enough = (is_local == 0 || is_durable) && wanted <= (int64_t)count;
     if (is_enough || context->in_transaction) {
-        reply_reached(replication, session, true);
+        reply_reached(replication, session, true, count);
         return;
     }
     struct waiter *waiter = mem_alloc_zero(sizeof(*waiter));

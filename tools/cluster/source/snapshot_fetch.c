@@ -53,10 +53,13 @@ static bool shake_hands(struct rdb_transfer *transfer, const struct snapshot_req
     if (request->purpose == SNAPSHOT_FOR_STANDBY) {
         enum status status = ask_for_slots(transfer, request->slots);
         if (status != STATUS_UNSUPPORTED) return status == STATUS_OK;
-        // Valkey sends its newest types only to a reader that names a version. A backup offers no
-        // "eof": servers delay a diskless transfer, and the backup may have paused all writers.
+        // Valkey sends its newest types only to a reader that names a version.
         if (!offer(transfer, "version", "9.1.0") || !offer(transfer, "capa", "eof")) return false;
     }
+    // A backup offers no plain "eof": other servers would delay the snapshot for seconds, while all
+    // shards' snapshots must begin together and writers may be paused.
+    if (request->purpose == SNAPSHOT_FOR_BACKUP && !offer(transfer, "capa", "eof-without-delay"))
+        return false;
     return offer(transfer, "rdb-only", "1");
 }
 
