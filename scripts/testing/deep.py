@@ -56,6 +56,7 @@ RAFT_RANDOM = 'clusterbus/raft/raft_random_test'
 ARCHIVE_ROUNDS = 25
 ARCHIVE_MOMENTS = 100
 ROUTINE_DOCUMENTS = 300000
+ROUTINE_CONFIRMED_DOCUMENTS = 10000
 STANDBY_ROUNDS = 200
 STRESS_SECONDS = 300
 KEYS_SECONDS = 60
@@ -110,7 +111,8 @@ def archive(stage: Stage, rounds: int = ARCHIVE_ROUNDS, moments: int = ARCHIVE_M
 
 def routine(stage: Stage, volatile_documents: int = ROUTINE_DOCUMENTS) -> None:
     if stage.build(PLAIN, *PROGRAMS):
-        for options in [str(ROUTINE_DOCUMENTS)], [str(volatile_documents), '--no-persistence']:
+        for options in ([str(ROUTINE_DOCUMENTS)], [str(volatile_documents), '--no-persistence'],
+                        [str(ROUTINE_CONFIRMED_DOCUMENTS), '--confirm-writes']):
             stage.check(sys.executable, 'tests/routine/run.py', '--documents', *options, DUNLIN_BUILD=PLAIN.folder)
         # The waits are the stage's result, so they are shown also when it passes.
         print(*(line for line in stage.log.read_text().splitlines() if 'longest wait' in line or 'logs in' in line), sep='\n')

@@ -166,7 +166,7 @@ static void publish_lease(struct cluster_confirmation *confirmation, uint64_t en
     uint64_t due_ms = atomic_load(&gate->renew_at_ms);
     if (due_ms != UINT64_MAX)
         atomic_compare_exchange_strong(&gate->renew_at_ms, &due_ms, renewal_time_ms(end_ms));
-    network_recheck_held(confirmation->cluster->made_of.modules->network);
+    replication_note_lease(confirmation->replication);
 }
 
 static bool is_cut_off(const struct bus *bus) {

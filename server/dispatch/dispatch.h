@@ -57,9 +57,12 @@ enum {
     ADMISSION_SLOTS_MOVE = 1 << 28, /* Other nodes want the effects on some slots. */
     ADMISSION_GATE = 1 << 29, /* Replies wait for the disk, so what they depend on is noted. */
 
-    /* The last check: writes wait, because a new primary expects the replicas that it needs. */
+    /* Writes wait, because a new primary expects the replicas that it needs. */
     ADMISSION_AWAITS_REPLICAS = 1 << 30,
 };
+/* A failover or a shutdown has paused writes, so reads wait for the lease (ack_gate_admits_read). The
+ * value is too large for an enumerator. */
+#define ADMISSION_HAND_OVER (UINT32_C(1) << 31)
 
 enum dispatch_result {
     DISPATCH_DONE,    /* Answered. */
@@ -341,6 +344,9 @@ struct exclusive *dispatcher_exclusive(const struct dispatcher *dispatcher);
 struct holds *dispatcher_holds(struct dispatcher *dispatcher);
 /* What replicas have acknowledged, for replies that wait for it. */
 struct ack_gate *dispatcher_acks(struct dispatcher *dispatcher);
+/* Whether a read with this durability (struct session) must be put off until the lease is renewed or
+ * the hand-over ends. */
+bool dispatcher_delays_read(struct dispatcher *dispatcher, unsigned durability);
 /* From now on replies may wait for replicas, or none does. Everything is parked. */
 void dispatcher_enable_acks(struct dispatcher *dispatcher, bool is_on);
 

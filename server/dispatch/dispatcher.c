@@ -1,4 +1,5 @@
 #include "server/base/clock.h"
+#include "server/base/minmax.h"
 #include "server/dispatch/dispatch.h"
 #include "server/dispatch/users_lease.h"
 #include "server/dispatch/worker_internal.h"
@@ -90,7 +91,21 @@ void dispatcher_enable_acks(struct dispatcher *dispatcher, bool is_on) {
     if (gate->switched != NULL) gate->switched(gate->ask_state);
 }
 
+bool dispatcher_delays_read(struct dispatcher *dispatcher, unsigned durability) {
+    uint32_t states = dispatcher_admission(dispatcher) & (ADMISSION_HAND_OVER | ADMISSION_REPLICA);
+    return states == ADMISSION_HAND_OVER &&
+           !ack_gate_admits_read(&dispatcher->acks, durability, clock_monotonic_ms());
+}
+
 /* -- pauses -- */
+
+static void apply_hand_over(struct dispatcher *dispatcher) {
+    bool is_on = dispatcher->pauses[PAUSE_BY_FAILOVER].end_ms != 0 ||
+                 dispatcher->pauses[PAUSE_BY_SHUTDOWN].end_ms != 0;
+    if (is_on == (atomic_load(&dispatcher->acks.hand_over_ms) != 0)) return;
+    atomic_store(&dispatcher->acks.hand_over_ms, is_on ? max_u64(clock_monotonic_ms(), 1) : 0);
+    dispatcher_set_admission(dispatcher, ADMISSION_HAND_OVER, is_on);
+}
 
 static void apply_pauses(struct dispatcher *dispatcher) {
     uint32_t bits = 0;
@@ -98,6 +113,7 @@ static void apply_pauses(struct dispatcher *dispatcher) {
         if (dispatcher->pauses[i].end_ms == 0) continue;
         bits |= dispatcher->pauses[i].all_commands ? PAUSE_BITS : ADMISSION_PAUSE_WRITES;
     }
+    apply_hand_over(dispatcher); // First: it must end before a write can run.
     dispatcher_set_admission(dispatcher, PAUSE_BITS & ~bits, false);
     dispatcher_set_admission(dispatcher, bits, true);
 }
@@ -118,14 +134,15 @@ void dispatcher_unpause(struct dispatcher *dispatcher, enum pause_reason reason)
 }
 
 bool dispatcher_expire_pauses(struct dispatcher *dispatcher, uint64_t monotonic_ms) {
-    uint32_t before = dispatcher_admission(dispatcher) & PAUSE_BITS;
+    const uint32_t bits = PAUSE_BITS | ADMISSION_HAND_OVER;
+    uint32_t before = dispatcher_admission(dispatcher) & bits;
     if (before == 0) return false;
     for (int i = 0; i < PAUSE_REASON_COUNT; i++) {
         struct pause *pause = &dispatcher->pauses[i];
         if (pause->end_ms != 0 && pause->end_ms <= monotonic_ms) *pause = (struct pause){0};
     }
     apply_pauses(dispatcher);
-    return (dispatcher_admission(dispatcher) & PAUSE_BITS) != before;
+    return (dispatcher_admission(dispatcher) & bits) != before;
 }
 
 bool dispatcher_writes_paused(const struct dispatcher *dispatcher) {

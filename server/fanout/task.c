@@ -216,11 +216,18 @@ static void step(struct task *task, struct command_context *outer) {
     task->ticks += continuation_run(task->job.worker->dispatch, &continuation);
 }
 
+/* False: a task that reads keys has to wait for the read lease, or for MIGRATE. */
+static bool may_begin(struct task *task) {
+    if (task->service->types == 0) return true;
+    return !dispatcher_delays_read(fanout_of(task)->modules->dispatcher,
+                                   task->request.durability) &&
+           (slot_set_is_empty(&task->request.assignment.slots) || begin_counting(task));
+}
+
 static void advance(struct task *task) {
     struct dispatch_worker *worker = task->job.worker->dispatch;
     if (fanout_task_is_cancelled(&task->public)) return task_end(task, TASK_DECLINED, NULL);
-    if (task->stage == TASK_NEW && task->service->types != 0 &&
-        !slot_set_is_empty(&task->request.assignment.slots) && !begin_counting(task)) {
+    if (task->stage == TASK_NEW && !may_begin(task)) {
         task->job.due_ms = clock_monotonic_ms() + FANOUT_POLL_MS;
         return;
     }

@@ -98,6 +98,16 @@ static void hand_over(struct replication *replication) {
     replication_follow(replication, failover->host, failover->port, false);
 }
 
+/* The demotion would turn replies that wait for other replicas into errors. Everything is parked. */
+static bool is_drained(struct replication *replication) {
+    const struct ack_gate *gate = dispatcher_acks(replication->modules->dispatcher);
+    const struct ack_need need = {.seen = replication_full_offset(replication)};
+    uint64_t now_ms = clock_monotonic_ms();
+    if (ack_gate_check(gate, DURABILITY_DEFAULT, &need, now_ms) == ACK_PASSES) return true;
+    replicas_ask_acknowledgement(replication, need.seen);
+    return now_ms >= atomic_load(&gate->hand_over_ms) + REPLICATION_DRAIN_MAX_MS;
+}
+
 void failover_tick(struct replication *replication) {
     struct failover *failover = &replication->failover;
     if (atomic_load(&failover->state) != FAILOVER_WAITING) return;
@@ -107,7 +117,7 @@ void failover_tick(struct replication *replication) {
         return;
     }
     dispatch_exclusive_begin(replication->worker);
-    if (atomic_load(&failover->state) == FAILOVER_WAITING) {
+    if (atomic_load(&failover->state) == FAILOVER_WAITING && (is_late || is_drained(replication))) {
         if (find_heir(replication, is_late && failover->is_forced)) {
             hand_over(replication);
         } else if (is_late) {

@@ -53,6 +53,7 @@ void replication_set_role(struct replication *replication, bool is_replica) {
         replication->options->target = replication->upstream->target;
     pthread_mutex_lock(&replication->lock);     // The bus thread is not parked.
     replication->downstream->has_asked = false; // Offsets may begin anew.
+    replication->downstream->requests = (struct offset_range){0};
     pthread_mutex_unlock(&replication->lock);
     replication->downstream->last_replica_ms =
         clock_monotonic_ms(); // repl-backlog-ttl counts from here.

@@ -33,7 +33,10 @@ enum ack_verdict ack_gate_check(const struct ack_gate *gate, unsigned durability
     // that passes by the old value is counted in the offset that a joining replica must reach.
     if (ack_gate_needed_offset(gate, need) > atomic_load(&gate->confirmed_offset))
         return ACK_UNCONFIRMED;
-    return need->has_read && now_ms >= atomic_load(&gate->lease_end_ms) ? ACK_NO_LEASE : ACK_PASSES;
+    if (!need->has_read) return ACK_PASSES;
+    uint64_t hand_over_ms = atomic_load(&gate->hand_over_ms);
+    uint64_t read_ms = hand_over_ms != 0 ? hand_over_ms : now_ms;
+    return read_ms < atomic_load(&gate->lease_end_ms) ? ACK_PASSES : ACK_NO_LEASE;
 }
 
 uint64_t ack_gate_timeout_ms(const struct ack_gate *gate, enum ack_verdict verdict) {
@@ -47,6 +50,12 @@ void ack_gate_use_lease(struct ack_gate *gate, uint64_t now_ms) {
     uint64_t due_ms = atomic_load(&gate->renew_at_ms);
     if (now_ms >= due_ms && atomic_compare_exchange_strong(&gate->renew_at_ms, &due_ms, UINT64_MAX))
         gate->renew(gate->renew_state);
+}
+
+bool ack_gate_admits_read(struct ack_gate *gate, unsigned durability, uint64_t now_ms) {
+    if (atomic_load(&gate->hand_over_ms) == 0 || !ack_gate_holds(gate, durability)) return true;
+    ack_gate_use_lease(gate, now_ms);
+    return now_ms < atomic_load(&gate->lease_end_ms);
 }
 
 bool ack_gate_advance(struct ack_gate *gate, const uint64_t *offsets, uint32_t count) {

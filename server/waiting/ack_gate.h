@@ -74,6 +74,11 @@ struct ack_gate {
     _Atomic bool is_cut_off; /* Most voters are unreachable, so no replica will be removed. */
     /* A read at or after this time asks for the lease. UINT64_MAX while a request is on its way. */
     _Atomic uint64_t renew_at_ms;
+    /* Monotonic: when writes were paused for a failover or a shutdown; 0: they are not. A demotion
+     * would turn a reply that waits for the lease into an error. So from then on a read waits for the
+     * lease before it runs (ack_gate_admits_read). The data does not change meanwhile, so a lease that
+     * ends after this time covers every read that has run. */
+    _Atomic uint64_t hand_over_ms;
 
     _Atomic uint64_t refused_count; /* Replies that were replaced by errors. */
     /* Asks the replicas to acknowledge what they have, up to this offset at least. Any worker. Set
@@ -128,6 +133,9 @@ uint64_t ack_gate_timeout_ms(const struct ack_gate *gate, enum ack_verdict verdi
 
 /* A reply needs the lease now: calls `renew` if that is due, on one thread only. */
 void ack_gate_use_lease(struct ack_gate *gate, uint64_t now_ms);
+
+/* Whether a read may run now. False only during a hand-over without a lease, which it then asks for. */
+bool ack_gate_admits_read(struct ack_gate *gate, unsigned durability, uint64_t now_ms);
 
 /* Takes the offsets that the connected replicas have acknowledged, in any order. Offsets never go
  * back: what a replica had when it disconnected it still has. True: some replies may pass now.

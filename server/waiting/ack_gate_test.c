@@ -157,3 +157,25 @@ Test(ack_gate, what_a_new_primary_has_inherited_counts_as_acknowledged) {
     cr_assert_eq(ack_gate_check(&gate, FOR_ONE, &(struct ack_need){.written = 301}, 0),
                  ACK_FEW_REPLICAS);
 }
+
+Test(ack_gate, during_a_hand_over_a_read_needs_the_lease_before_it_runs) {
+    struct ack_gate gate;
+    const struct ack_need read = {.has_read = true};
+    set_up(&gate, 1);
+    atomic_store(&gate.confirms_writes, true);
+    atomic_store(&gate.lease_end_ms, 1000);
+    cr_assert(ack_gate_admits_read(&gate, BY_OPTION, 1010));
+
+    atomic_store(&gate.hand_over_ms, 1020);
+    cr_assert_not(ack_gate_admits_read(&gate, BY_OPTION, 1030));
+    cr_assert(ack_gate_admits_read(&gate, FOR_NONE, 1030));
+    cr_assert_eq(ack_gate_check(&gate, BY_OPTION, &read, 1030), ACK_NO_LEASE);
+
+    atomic_store(&gate.lease_end_ms, 1130);
+    cr_assert(ack_gate_admits_read(&gate, BY_OPTION, 1129));
+    cr_assert_not(ack_gate_admits_read(&gate, BY_OPTION, 1130));
+    cr_assert_eq(ack_gate_check(&gate, BY_OPTION, &read, 5000), ACK_PASSES);
+
+    atomic_store(&gate.hand_over_ms, 0);
+    cr_assert_eq(ack_gate_check(&gate, BY_OPTION, &read, 5000), ACK_NO_LEASE);
+}

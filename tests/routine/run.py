@@ -7,6 +7,7 @@ The longest wait of a request is printed for each step, and is not judged.
 import argparse
 import collections
 import contextlib
+import functools
 import pathlib
 import sys
 import time
@@ -19,13 +20,16 @@ import last_release  # noqa: E402
 from application import Application, expect  # noqa: E402
 from archiving import moment  # noqa: E402
 from harness import wait_for  # noqa: E402
-from hosts import ADDRESSES, PATIENCE_S, Hosts, stop  # noqa: E402
+from hosts import ADDRESSES, PATIENCE_S, Hosts, connect, stop  # noqa: E402
 from json_lines import read_lines  # noqa: E402
+from keyless_reads import LOCAL_READS, failures, reading  # noqa: E402
 from resp import ReplyError  # noqa: E402
 
-STEPS = ('upgrade', 'reboot', 'grow', 'shrink', 'change_addresses', 'exchange_addresses', 'lose_host', 'replace_host', 'restore')
+STEPS = ('upgrade', 'fail_over', 'reboot', 'grow', 'shrink', 'change_addresses', 'exchange_addresses', 'lose_host',
+         'replace_host', 'restore')
 OUTAGES = ('exchange_addresses', 'lose_host')
 REPLICATION_LAG_S = 1
+QUERIES = [[('FT.SEARCH', 'docs', 'w999x')], [('TS.MGET', 'FILTER', 'unit=volt')]]
 
 
 class Year:
@@ -77,6 +81,18 @@ class Year:
         expect(self.archiver.wait(60), 0, 'status of the archiver')
         self.start_archiver()
 
+    def fail_over(self):
+        """The application asks each node too rarely to meet a change of role, and hides closed connections."""
+        pairs = [(primary, replica) for primary in self.hosts.running() for replica in self.hosts.running()
+                 if replica.call('ROLE')[:3] == [b'slave', primary.host.encode(), primary.port]]
+        expect(len(pairs), 3, 'shards')
+        for old, new in pairs + [pair[::-1] for pair in pairs]:
+            with reading(functools.partial(connect, old.address, 'admin'), LOCAL_READS + QUERIES) as readers:
+                new.call('CLUSTER', 'FAILOVER')
+                wait_for(lambda old=old: old.role() == 'slave', f'{old.name} is a replica', 60)
+            expect(failures(readers), [], f'failed reads at {old.name}')
+            self.wait()
+
     def reboot(self):
         self.hosts.restart('--by', 'host')
 
@@ -121,7 +137,8 @@ class Year:
             node.kill()
         ended = time.monotonic()
         self.application.wait_served()
-        self.application.excuse_writes(began - REPLICATION_LAG_S, ended + REPLICATION_LAG_S)
+        if 'confirm-writes' not in self.hosts.options:
+            self.application.excuse_writes(began - REPLICATION_LAG_S, ended + REPLICATION_LAG_S)
 
     def replace_host(self):
         self.addresses[0] = ADDRESSES[6]
@@ -173,9 +190,10 @@ def main():
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument('--documents', type=int, default=300000, help='and a tenth as many vectors (default: %(default)s)')
     parser.add_argument('--no-persistence', action='store_true', help='the nodes keep no data files, and never all stop')
+    parser.add_argument('--confirm-writes', action='store_true', help='the nodes have confirm-writes yes, and are not upgraded')
     parser.add_argument('--steps', nargs='+', choices=STEPS, default=STEPS, metavar='STEP', help=', '.join(STEPS))
     arguments = parser.parse_args()
-    left_out = ['exchange_addresses'] * arguments.no_persistence
+    left_out = ['exchange_addresses'] * arguments.no_persistence + ['upgrade'] * arguments.confirm_writes
     steps = [name for name in STEPS if name in arguments.steps and name not in left_out]
     if arguments.documents < 100:
         parser.error('--documents must be at least 100')
@@ -186,8 +204,12 @@ def main():
     with contextlib.ExitStack() as stack:
         lab = harness.Lab(harness.Ports(), 'routine')
         stack.push(lambda failure, *_: lab.close(failure is not None))
-        print(f'{arguments.documents} documents{", no persistence" * arguments.no_persistence}, logs in {lab.folder}', flush=True)
-        year = Year(Hosts(lab, server, cli, not arguments.no_persistence), arguments.documents)
+        mode = ', no persistence' * arguments.no_persistence + ', confirmed writes' * arguments.confirm_writes
+        print(f'{arguments.documents} documents{mode}, logs in {lab.folder}', flush=True)
+        hosts = Hosts(lab, server, cli, not arguments.no_persistence)
+        if arguments.confirm_writes:
+            hosts.options['confirm-writes'] = 'yes'
+        year = Year(hosts, arguments.documents)
         stack.callback(year.end)
         year.begin()
         failed = [name for name in steps if year.take_step(name)]

@@ -2,6 +2,7 @@
 
 #include "server/base/number.h"
 #include "server/dispatch/execution/admit_internal.h"
+#include "server/dispatch/execution/commit_internal.h"
 #include "server/dispatch/execution/resolve_internal.h"
 #include "server/dispatch/session/long_reply.h"
 #include "server/dispatch/session/queue_internal.h"
@@ -51,7 +52,7 @@ uint32_t admit_checks_of(const struct command_entry *entry, uint64_t flags) {
     bool reads = (flags & COMMAND_READONLY) != 0;
     bool writes = (flags & COMMAND_WRITE) != 0;
     bool replicates = (flags & COMMAND_MAY_REPLICATE) != 0;
-    uint32_t checks = ADMISSION_ACCESS | ADMISSION_HOLD_ALL;
+    uint32_t checks = ADMISSION_ACCESS | ADMISSION_HOLD_ALL | ADMISSION_HAND_OVER;
     if (!suits_subscriber(row)) checks |= ADMISSION_SUBSCRIBER;
     if ((flags & COMMAND_NO_MULTI) != 0) checks |= ADMISSION_IN_MULTI;
     if ((flags & COMMAND_ALLOW_BUSY) == 0) checks |= ADMISSION_BUSY;
@@ -81,7 +82,7 @@ static uint32_t exemptions(const struct session *session, const struct command *
         exempt = session->forwarding == FORWARDING_CLIENT ? ~(uint32_t)OF_QUEUE_ALONE : WAITS;
     // Such a client reads no data of this node, and may subscribe to shard channels of any slot.
     if (UNLIKELY(session->forwarding == FORWARDING_CLIENT))
-        exempt |= ADMISSION_STALE | ADMISSION_SLOTS_LEAVE | ADMISSION_CLUSTER;
+        exempt |= ADMISSION_STALE | ADMISSION_SLOTS_LEAVE | ADMISSION_CLUSTER | ADMISSION_HAND_OVER;
     if (LIKELY(session->kind == SESSION_NORMAL) || session->kind == SESSION_IMPORTER) return exempt;
     if (session->kind == SESSION_REPLICA) return exempt | PAUSES;
     // History and the server's own commands are never refused. A primary's stream can wait.
@@ -263,6 +264,17 @@ static enum outcome check_long_replies(const struct command_context *context,
     return wait_if(long_reply_blocks_read(dispatcher, plan->keys, plan->key_count));
 }
 
+/* Concerns all commands whose replies may need the read lease. */
+static enum outcome check_hand_over(const struct command_context *context,
+                                    const struct plan *plan) {
+    struct dispatch_worker *worker = context->worker;
+    bool may_read = worker->guard.slot_count > 0 || worker->guard.runs_script ||
+                    plan->key_count > 0 || flags_use_data(plan->flags) ||
+                    command_is_exec(context->command);
+    return wait_if(may_read &&
+                   dispatcher_delays_read(worker->dispatcher, context->session->durability));
+}
+
 /* In a cluster the primaries store a change of a search index, and any node can coordinate it. */
 static bool only_coordinates(const struct command_context *context) {
     const struct command *row = context->command;
@@ -371,6 +383,8 @@ static inline enum outcome check(struct command_context *context, const struct p
         return check_long_replies(context, plan);
     case ADMISSION_QUEUE:
         return queue(context, plan);
+    case ADMISSION_HAND_OVER:
+        return check_hand_over(context, plan);
     default: // HOLD_ALL, BUS_FULL and the pauses.
         return OUTCOME_PUT_ASIDE;
     }

@@ -44,10 +44,6 @@ void dispatch_commit_unit(struct dispatch_worker *worker, struct session *sessio
     journal_unit_clear(&worker->unit);
 }
 
-static bool uses_data(const struct command *row) {
-    return (row->flags & (COMMAND_READONLY | COMMAND_WRITE | COMMAND_TOUCHES_ARBITRARY_KEYS)) != 0;
-}
-
 static struct journal_mark last_write(const struct dispatcher *dispatcher) {
     const struct journal *journal = dispatcher->modules->journal;
     return (struct journal_mark){.log_position = journal_log_position(journal),
@@ -76,7 +72,7 @@ static struct journal_mark last_write_seen(const struct dispatch_worker *worker,
             add_slot(dispatcher, worker->guard.slots[i], &seen);
         return seen;
     }
-    if (uses_data(row)) return last_write(dispatcher);
+    if (flags_use_data(row->flags)) return last_write(dispatcher);
     // INFO may stop the world, but must answer while the disk hangs.
     if (row->class == COMMAND_CLASS_CLIENT ||
         (worker->guard.kind != GUARD_WORLD && !worker->guard.runs_script))
@@ -105,7 +101,7 @@ static void need(const struct dispatcher *dispatcher, struct session *session,
 
 void dispatch_note_gate(struct dispatch_worker *worker, struct session *session,
                         const struct command *row) {
-    bool has_read = worker->guard.slot_count > 0 || uses_data(row);
+    bool has_read = worker->guard.slot_count > 0 || flags_use_data(row->flags);
     need(worker->dispatcher, session, last_write_seen(worker, row), has_read);
 }
 
@@ -128,7 +124,7 @@ void dispatch_note_inner_need(const struct command_context *context, struct sess
         for (uint32_t i = 0; i < context->key_count; i++)
             add_slot(dispatcher, context->keys[i].slot, &seen);
         need(dispatcher, session, seen, true);
-    } else if (uses_data(row)) {
+    } else if (flags_use_data(row->flags)) {
         need(dispatcher, session, last_write(dispatcher), true);
     }
 }

@@ -22,6 +22,10 @@ static inline void dispatch_commit(struct dispatch_worker *worker, struct sessio
 /* A primary's stream becomes ours as it is, whole units at a time. */
 void dispatch_commit_stream(struct dispatch_worker *worker, struct session *session);
 
+static inline bool flags_use_data(uint64_t flags) {
+    return (flags & (COMMAND_READONLY | COMMAND_WRITE | COMMAND_TOUCHES_ARBITRARY_KEYS)) != 0;
+}
+
 /* Notes what the reply of a command must wait for, if replies are gated. */
 void dispatch_note_gate(struct dispatch_worker *worker, struct session *session,
                         const struct command *row);

@@ -173,7 +173,7 @@ void acks_advance(struct replication *replication) {
     for (const struct replica *replica = replication->downstream->replicas;
          replica != NULL && count < COUNTED_MAX; replica = replica->next)
         if (replica_has(replica, 0) && replica_can_take_over(replica))
-            offsets[count++] = replica->ack.offset;
+            offsets[count++] = replicas_skip_requests(replication, replica->ack.offset);
     bool has_moved = ack_gate_advance(gate, offsets, count);
     has_moved |= confirmation_advance(replication);
     pthread_mutex_unlock(&replication->lock);
@@ -200,11 +200,17 @@ void acks_change_role(struct replication *replication, bool is_replica) {
     }
 }
 
+void replication_note_lease(struct replication *replication) {
+    network_recheck_held(replication->network);
+    if (atomic_load(&gate_of(replication)->hand_over_ms) != 0)
+        session_host_retry_paused(replication->host);
+}
+
 void acks_tick(struct replication *replication) {
     if (!atomic_load(&gate_of(replication)->is_on)) return;
     replication_update_admission(replication);
-    acks_advance(replication); // A replica that continues has its offset without an ACK.
-    network_recheck_held(replication->network);
+    acks_advance(replication);           // A replica that continues has its offset without an ACK.
+    replication_note_lease(replication); // Waiting reads ask for the lease again.
 }
 
 /* After a failover, or a change of repl-compression, the replicas need a moment to connect. */

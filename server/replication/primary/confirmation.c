@@ -53,6 +53,8 @@ bool confirmation_advance(struct replication *replication) {
     for (uint32_t i = 0; i < confirmation->link_count; i++) {
         if (confirmation->links[i].ack_offset < offset) offset = confirmation->links[i].ack_offset;
     }
+    // A limit of 0 stands for a closed gate.
+    if (confirmation->limit_offset != 0) offset = replicas_skip_requests(replication, offset);
     struct ack_gate *gate = dispatcher_acks(replication->modules->dispatcher);
     return atomic_exchange(&gate->confirmed_offset, offset) < offset;
 }

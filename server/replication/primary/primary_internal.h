@@ -184,7 +184,11 @@ struct downstream {
     _Atomic uint64_t arrivals;
     bool has_asked;        /* In this history a GETACK was put into the stream, */
     uint64_t asked_offset; /* the last one after this offset. */
-    uint64_t end_offset;   /* What replicas must have before the process ends. Everything parked. */
+    /* The last part of the stream that has only requests to replicas, such as GETACK. */
+    struct offset_range {
+        uint64_t from, to;
+    } requests;
+    uint64_t end_offset; /* What replicas must have before the process ends. Everything parked. */
     uint64_t pinged_ms;
     uint64_t last_replica_ms; /* When there was a replica, or this node was one. */
     _Atomic bool has_had_follower;
@@ -275,6 +279,11 @@ void replica_close(struct replica *replica); /* Any thread: soon. */
 /* Tells one that waits for a snapshot why it gets none, and closes its link. `text` is a literal.
  * Everything parked. */
 void replica_dismiss(struct replica *replica, const char *text);
+/* Appends a command that changes no data, and returns the offset before it. */
+uint64_t replicas_append_request(struct replication *replication, struct bytes request);
+/* The highest offset with the same data as this one. A replica answers GETACK with the offset before
+ * it, while a read without keys depends on the stream's end. The lock is held. */
+uint64_t replicas_skip_requests(const struct replication *replication, uint64_t offset);
 /* Puts REPLCONF GETACK into the stream unless one that covers `offset` is there. Not on a replica:
  * its stream is its primary's, and those below it speak up once a second. */
 void replicas_ask_acknowledgement(struct replication *replication, uint64_t offset);

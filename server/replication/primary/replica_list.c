@@ -127,6 +127,24 @@ void replica_dismiss(struct replica *replica, const char *text) {
                       (void *)text);
 }
 
+/* -- requests in the stream -- */
+
+uint64_t replicas_append_request(struct replication *replication, struct bytes request) {
+    uint64_t from = journal_append_raw(replication->journal, request);
+    if (!journal_has_backlog(replication->journal)) return from; // The offset has not moved.
+    pthread_mutex_lock(&replication->lock);
+    struct offset_range *requests = &replication->downstream->requests;
+    if (from > requests->to) requests->from = from;
+    if (from >= requests->to) requests->to = from + request.len;
+    pthread_mutex_unlock(&replication->lock);
+    return from;
+}
+
+uint64_t replicas_skip_requests(const struct replication *replication, uint64_t offset) {
+    const struct offset_range *requests = &replication->downstream->requests;
+    return offset >= requests->from && offset < requests->to ? requests->to : offset;
+}
+
 static const char ask_text[] = "*3\r\n$8\r\nREPLCONF\r\n$6\r\nGETACK\r\n$1\r\n*\r\n";
 
 void replicas_ask_acknowledgement(struct replication *replication, uint64_t offset) {
@@ -136,7 +154,7 @@ void replicas_ask_acknowledgement(struct replication *replication, uint64_t offs
         replication->downstream->has_asked && replication->downstream->asked_offset >= offset;
     pthread_mutex_unlock(&replication->lock);
     if (is_asked) return;
-    uint64_t asked_offset = journal_append_raw(replication->journal, bytes_of_text(ask_text));
+    uint64_t asked_offset = replicas_append_request(replication, bytes_of_text(ask_text));
     pthread_mutex_lock(&replication->lock);
     if (!replication->downstream->has_asked || asked_offset > replication->downstream->asked_offset)
         replication->downstream->asked_offset = asked_offset;

@@ -64,7 +64,8 @@ void replication_hand_over(struct replication *replication, struct bytes node_id
                          "*5\r\n$7\r\nCLUSTER\r\n$8\r\nFAILOVER\r\n$5\r\nFORCE\r\n$9\r\nREPLICAID"
                          "\r\n$%zu\r\n%.*s\r\n",
                          node_id.len, BYTES_PRINTED(node_id));
-    journal_append_raw(replication->journal, buffer_view(&order));
+    replicas_append_request(replication, buffer_view(&order));
+    acks_advance(replication);
     buffer_deinit(&order);
     log_notice("Replica %.*s is to take over the slots of this node.", BYTES_PRINTED(node_id));
 }
