@@ -23,17 +23,35 @@ struct definition {
     uint64_t rank; /* Lower for an index that entered this table earlier. The table sets it. */
 };
 
-/* A table, sorted by database and name. An all-zero struct is empty. Changes are O(n). */
+/* A table, sorted by database and name. An all-zero struct is empty.
+ *
+ * Copies share their pages of some dozen definitions. The functions on whole tables visit each page, but
+ * read only those that are not shared, unless they say O(n). Several threads may read a table at once if
+ * it has been summarized since its last change. */
 struct definitions {
-    struct definition *items;
+    struct definitions_page **pages;
+    size_t page_count;
     size_t count;
-    size_t cap;
     uint64_t last_rank;
 };
 
-#define DEFINITIONS_EACH(item, table)                                                              \
-    for (const struct definition *item = (table)->items;                                           \
-         (table)->count > 0 && item < (table)->items + (table)->count; item++)
+struct definitions_cursor {
+    const struct definitions *walked;
+    bool skips_tombstones;
+    size_t page;
+    size_t position;
+};
+const struct definition *definitions_next(struct definitions_cursor *cursor); /* NULL at the end. */
+
+#define DEFINITIONS_WALK(item, table, is_of_indexes)                                               \
+    for (struct definitions_cursor item##_at = {(table), (is_of_indexes), 0, 0};                   \
+         item##_at.walked != NULL; item##_at.walked = NULL)                                        \
+        for (const struct definition *(item); ((item) = definitions_next(&item##_at)) != NULL;)
+
+/* The loop's body may replace definitions, which ends `item`. It must not add or remove any. */
+#define DEFINITIONS_EACH(item, table) DEFINITIONS_WALK(item, table, false)
+/* The same without the tombstones, which it does not read. */
+#define DEFINITIONS_EACH_INDEX(item, table) DEFINITIONS_WALK(item, table, true)
 
 static inline bool definition_is_live(const struct definition *definition) {
     return definition != NULL && definition->schema->field_count > 0;
@@ -42,11 +60,11 @@ static inline bool definition_is_live(const struct definition *definition) {
 /* Positive if `a` is newer, and 0 if they are equal. NULL is older than any definition. */
 int definition_compare_age(const struct definition *a, const struct definition *b);
 
-struct definitions definitions_copy(const struct definitions *table); /* Shares the schemas. */
+struct definitions definitions_copy(const struct definitions *table);
 void definitions_deinit(struct definitions *table);
 
 /* A copy with the oldest index first, which is only good for DEFINITIONS_EACH. Files list
- * indexes in this order, so that their readers know it too. */
+ * indexes in this order, so that their readers know it too. O(n log n). */
 struct definitions definitions_by_rank(const struct definitions *table);
 
 /* -- Reading. A result is NULL if there is none, and is valid until the table changes. -- */
@@ -67,6 +85,11 @@ struct definitions_summary {
     uint64_t digest;       /* Of everything. */
 };
 struct definitions_summary definitions_summarize(const struct definitions *table);
+size_t definitions_index_count(const struct definitions *table);
+
+/* The definitions of `table` that `other` lacks, or has in another version. The caller deinits the result. */
+struct definitions definitions_difference(const struct definitions *table,
+                                          const struct definitions *other);
 
 /* Whether `other` has nothing newer than the table. */
 bool definitions_cover(const struct definitions *table, const struct definitions *other);
@@ -88,10 +111,8 @@ void definitions_drop(struct definitions *table, uint32_t db, struct bytes name,
 void definitions_set_version(struct definitions *table, uint32_t db, struct bytes name,
                              uint64_t version);
 
-/* Removes the definitions for which `is_kept` is false. They leave no tombstones. */
-void definitions_filter(struct definitions *table,
-                        bool (*is_kept)(const void *arg, const struct definition *definition),
-                        const void *arg);
+/* Removes a name, if the table has it, and leaves no tombstone. */
+void definitions_remove(struct definitions *table, uint32_t db, struct bytes name);
 
 /* Takes over what is newer in `other`. If two indexes then have one alias, the older one loses it. */
 void definitions_merge(struct definitions *table, const struct definitions *other);
@@ -99,5 +120,5 @@ void definitions_merge(struct definitions *table, const struct definitions *othe
 /* Removes the oldest tombstones, until at most `max` are left. */
 void definitions_prune(struct definitions *table, size_t max);
 
-/* Removes all versions and tombstones, which only a cluster needs. */
+/* Removes all versions and tombstones, which only a cluster needs. O(n). */
 void definitions_strip(struct definitions *table);

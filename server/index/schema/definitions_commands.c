@@ -217,12 +217,12 @@ static void write_version(struct line *line, struct bytes name, const struct def
 
 static void add_different(struct definitions *out, const struct definitions *table,
                           const struct definitions *other) {
-    struct definitions ranked = definitions_by_rank(table);
+    struct definitions different = definitions_difference(table, other);
+    struct definitions ranked = definitions_by_rank(&different);
     DEFINITIONS_EACH (item, &ranked)
-        if (definition_compare_age(item, definitions_find(other, item->db, item->schema->name)) !=
-            0)
-            definitions_put(out, *item);
+        definitions_put(out, *item);
     definitions_deinit(&ranked);
+    definitions_deinit(&different);
 }
 
 /* Removals free the names that additions may need. Versions come last, since every change raises one. */

@@ -19,8 +19,8 @@ const struct schema *catalog_find(const struct catalog *catalog, uint32_t db, st
 
 void catalog_each(const struct catalog *catalog,
                   void (*visit)(void *arg, const struct definition *definition), void *arg) {
-    DEFINITIONS_EACH (item, &catalog->table)
-        if (definition_is_live(item)) visit(arg, item);
+    DEFINITIONS_EACH_INDEX (item, &catalog->table)
+        visit(arg, item);
 }
 
 void catalog_listen(struct catalog *catalog, const struct catalog_listener *listener) {
@@ -71,6 +71,7 @@ static void install_take(struct catalog *catalog, struct definitions *next, bool
     bool had_indexes = catalog->summary.index_count > 0;
     catalog->table = *next;
     catalog->summary = definitions_summarize(next);
+    recent_tables_add(&catalog->recent, next, &catalog->summary);
     *next = (struct definitions){0};
     if (catalog->listener.changed != NULL && (had_indexes || catalog->summary.index_count > 0))
         catalog->listener.changed(catalog->listener.state, is_load);
@@ -133,10 +134,8 @@ void catalog_start(struct catalog *catalog) {
 
 /* -- flushes -- */
 
-static bool escapes_flush(const void *db, const struct definition *definition) {
-    uint32_t flushed = *(const uint32_t *)db;
-    return !definition_is_live(definition) ||
-           (flushed != CATALOG_ALL_DATABASES && flushed != definition->db);
+static bool is_flushed(const struct definition *index, uint32_t flushed_db) {
+    return flushed_db == CATALOG_ALL_DATABASES || flushed_db == index->db;
 }
 
 /* Invariant 8. Emptying a spare node must not cost the cluster its indexes. Nor may a script drop them,
@@ -158,12 +157,13 @@ static void flushed(struct command_context *context, uint32_t db) {
     if (catalog->summary.index_count == 0 || catalog_is_cache(catalog)) return;
     const struct change_origin origin = change_origin_of_command(context);
     struct definitions replayed = definitions_copy(&catalog->table);
-    definitions_filter(&replayed, escapes_flush, &db);
+    DEFINITIONS_EACH_INDEX (item, &catalog->table)
+        if (is_flushed(item, db)) definitions_remove(&replayed, item->db, item->schema->name);
     if (!catalog->modules->is_cluster || context->is_from_primary)
         return install_take(catalog, &replayed, false, origin.text);
     struct definitions next = definitions_copy(&catalog->table);
-    DEFINITIONS_EACH (item, &catalog->table)
-        if (!escapes_flush(&db, item) && flush_drops(context, item->db))
+    DEFINITIONS_EACH_INDEX (item, &catalog->table)
+        if (is_flushed(item, db) && flush_drops(context, item->db))
             definitions_drop(&next, item->db, item->schema->name,
                              tombstone_version(item, clock_wall_us(), true));
     context_propagate(context, context->argv, context->argc);
@@ -174,8 +174,8 @@ static void flushed(struct command_context *context, uint32_t db) {
 static void source_flushed(struct command_context *context, uint32_t db) {
     const struct definitions *table = &context_modules(context)->catalog->table;
     struct definitions next = definitions_copy(table);
-    DEFINITIONS_EACH (item, table)
-        if (!escapes_flush(&db, item))
+    DEFINITIONS_EACH_INDEX (item, table)
+        if (is_flushed(item, db))
             definitions_drop(&next, item->db, item->schema->name,
                              tombstone_version(item, clock_wall_us(), false));
     catalog_commit_take(context, &next);

@@ -120,8 +120,8 @@ static void reply_names(struct command_context *context, const struct definition
                         struct reply_writer *reply) {
     size_t mark = reply_begin(reply);
     size_t count = 0;
-    DEFINITIONS_EACH (item, table) {
-        if (item->db != context->session->db || !definition_is_live(item) ||
+    DEFINITIONS_EACH_INDEX (item, table) {
+        if (item->db != context->session->db ||
             !edit_is_permitted(context, item->schema, KEY_ACCESS))
             continue;
         schema_reply_name(reply, item->schema->name);

@@ -15,6 +15,7 @@
 #include "server/fanout/fanout.h"
 #include "server/search/catalog/catalog.h"
 #include "server/search/catalog/edit.h"
+#include "server/search/catalog/recent_tables.h"
 #include "server/search/catalog/survey.h"
 
 struct catalog {
@@ -25,9 +26,10 @@ struct catalog {
     /* When this node started, if its data may be older than a flush (invariant 10); else 0. */
     uint64_t restored_us;
 
-    /* These two change while everything is parked. */
+    /* These three change while everything is parked. */
     struct definitions table;
     struct definitions_summary summary;
+    struct recent_tables recent;
 
     pthread_mutex_t mutex;
     struct catalog_lock lock;         /* Under `mutex`, */
@@ -104,11 +106,15 @@ struct catalog_request {
     struct node_id sender; /* All-zero: a removed node, which may only read. */
     uint64_t token;        /* The writer's; 0: no lock is taken or released. */
     uint64_t digest;       /* For a read: the sender has a table with this digest. */
-    struct bytes news;     /* For a write: an encoded table. */
+    struct bytes
+        news; /* For a write: an encoded table. For a read: digests, as in recent_tables.h. */
 };
 void catalog_request_encode(const struct catalog_request *request, struct buffer *out);
 
-/* The first byte of a part. In a read the node's encoded table follows, unless
+/* Appends the digests for a read. A removed node has none: the members accept only its bare requests. */
+void catalog_write_digests(const struct catalog *catalog, struct buffer *out);
+
+/* The first byte of a part. In a read the node's table follows (recent_tables.h), unless
  * it has the request's digest. */
 enum { PART_OF_REPLICA = 'r', PART_WITHOUT_LOCK = 'p', PART_WITH_LOCK = 'l' };
 

@@ -31,6 +31,7 @@ static void stop(struct command_modules *modules) {
 static void release(struct command_modules *modules) {
     if (modules->catalog == NULL) return;
     definitions_deinit(&modules->catalog->table);
+    recent_tables_deinit(&modules->catalog->recent);
     mem_free(modules->catalog);
 }
 

@@ -48,18 +48,21 @@ static void log_index(const struct definition *index, const char *event, const c
 
 void change_log_write(const struct definitions *old, const struct definitions *next,
                       const char *origin) {
-    DEFINITIONS_EACH (item, old) {
+    struct definitions replaced = definitions_difference(old, next);
+    struct definitions added = definitions_difference(next, old);
+    DEFINITIONS_EACH_INDEX (item, &replaced) {
         const struct definition *now = definitions_find(next, item->db, item->schema->name);
-        if (definition_is_live(item) && !definition_is_live(now))
+        if (!definition_is_live(now))
             log_index(item, tombstone_is_of_flush(now) ? "dropped by a flush" : "dropped", origin);
     }
-    DEFINITIONS_EACH (item, next) {
+    DEFINITIONS_EACH_INDEX (item, &added) {
         const struct definition *before = definitions_find(old, item->db, item->schema->name);
-        if (!definition_is_live(item)) continue;
         if (!definition_is_live(before))
             log_index(item, "created", origin);
         else if (before->schema->digest != item->schema->digest &&
                  !definition_can_grow_into(before, item))
             log_index(item, "dropped and created anew", origin);
     }
+    definitions_deinit(&replaced);
+    definitions_deinit(&added);
 }

@@ -49,7 +49,8 @@ struct job {
     /* The nodes that the running round asks. After a read, the primaries that have answered. */
     struct member *members;
     uint32_t member_count;
-    struct definitions known; /* This node's table when the read began. */
+    struct definitions known;   /* This node's table when the read began, */
+    struct recent_tables named; /* and those that the read has named. */
     struct survey survey;
     struct buffer purge_request; /* Not empty once the purge has begun. */
     struct buffer error;
@@ -156,14 +157,32 @@ static enum fanout_progress finish(struct job *job) {
     return FANOUT_DONE;
 }
 
+/* The pause is a round of its own, in which this node releases no lock. A read that was merely delayed would
+ * name tables that are outdated by then, and get whole ones. */
+static enum fanout_progress back_off(struct job *job) {
+    const struct node_id me = fanout_own_node(job->catalog->modules->fanout);
+    uint64_t longest_ms = min_u64((uint64_t)job->attempts * 10, BACKOFF_MAX_MS);
+    struct buffer request = {0};
+    catalog_request_encode(&(struct catalog_request){.sender = me}, &request);
+    const struct fanout_round round = {.service = &catalog_unlock_service,
+                                       .request = buffer_view(&request),
+                                       .nodes = &me,
+                                       .node_count = 1,
+                                       .delay_ms = 1 + rng_below(job->context->rng, longest_ms),
+                                       .patience_ms = PATIENCE_MS};
+    job->next = begin_read;
+    enum fanout_progress progress = fanout_ask(job->call, &round);
+    buffer_deinit(&request);
+    return progress;
+}
+
 /* The error is set, and is the result if the time is over. Nobody waits for a comparison. */
 static enum fanout_progress retry(struct job *job, uint64_t limit_ms) {
     bool is_awaited = has_client(job) || job->done != NULL;
     if (!is_awaited || clock_monotonic_ms() > job->began_ms + limit_ms || job->member_count == 0)
         return unlock_then(job, finish);
     job->attempts++;
-    return survey_judge(&job->survey) == SURVEY_INSIST ? begin_read(job)
-                                                       : unlock_then(job, begin_read);
+    return survey_judge(&job->survey) == SURVEY_INSIST ? back_off(job) : unlock_then(job, back_off);
 }
 
 /* Appends a clause about a node that has not done its part. */
@@ -287,7 +306,8 @@ static bool add_answer(struct job *job, const struct fanout_part *part, bool is_
         return false;
     struct definitions theirs = {0};
     bool is_known = part->bytes.len == 1;
-    if (!is_known && !definitions_decode(&theirs, bytes_from(part->bytes, 1))) return false;
+    if (!is_known && !recent_tables_decode(&job->named, bytes_from(part->bytes, 1), &theirs))
+        return false;
     survey_add(&job->survey, is_known ? &job->known : &theirs, is_of_voter,
                part->bytes.data[0] == PART_WITH_LOCK);
     definitions_deinit(&theirs);
@@ -350,17 +370,22 @@ static enum fanout_progress end_read(struct job *job) {
 }
 
 static enum fanout_progress begin_read(struct job *job) {
-    struct fanout_round round = {.service = &catalog_read_service, .patience_ms = PATIENCE_MS};
-    if (job->attempts > 0)
-        round.delay_ms =
-            1 + rng_below(job->context->rng, min_u64((uint64_t)job->attempts * 10, BACKOFF_MAX_MS));
+    const struct fanout_round round = {.service = &catalog_read_service,
+                                       .patience_ms = PATIENCE_MS};
     buffer_clear(&job->error);
     survey_deinit(&job->survey);
     definitions_deinit(&job->known);
     job->known = definitions_copy(&job->catalog->table);
+    recent_tables_deinit(&job->named);
+    job->named = recent_tables_copy_named(&job->catalog->recent);
     list_members(job);
-    return ask(job, round, (struct catalog_request){.digest = job->catalog->summary.digest},
-               end_read);
+    struct buffer digests = {0};
+    catalog_write_digests(job->catalog, &digests);
+    const struct catalog_request request = {.digest = job->catalog->summary.digest,
+                                            .news = buffer_view(&digests)};
+    enum fanout_progress progress = ask(job, round, request, end_read);
+    buffer_deinit(&digests);
+    return progress;
 }
 
 /* -- jobs -- */
@@ -384,6 +409,7 @@ static void destroy_job(void *state) {
     struct job *job = state;
     mem_free(job->members);
     definitions_deinit(&job->known);
+    recent_tables_deinit(&job->named);
     survey_deinit(&job->survey);
     buffer_deinit(&job->purge_request);
     buffer_deinit(&job->error);

@@ -253,7 +253,7 @@ bool edit_replace(struct edit *edit) {
     if (!definitions_decode(&wanted, edit->context->argv[1]))
         return fail(edit, "ERR The definitions are damaged");
     definitions_strip(&wanted);
-    DEFINITIONS_EACH (item, edit->table)
+    DEFINITIONS_EACH_INDEX (item, edit->table)
         if (definitions_find(&wanted, item->db, item->schema->name) == NULL)
             definitions_drop(edit->table, item->db, item->schema->name,
                              tombstone_version(item, edit->now_us, false));

@@ -7,7 +7,6 @@
 
 #define CATALOG_INDEXES_MAX 10000u
 #define CATALOG_BYTES_MAX (32u << 20) /* Of all schemas. */
-#define CATALOG_TOMBSTONES_MAX 10000u
 
 struct edit {
     const struct command_context *context; /* For the arguments, the database and the user. */

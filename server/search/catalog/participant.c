@@ -23,6 +23,10 @@ void catalog_request_encode(const struct catalog_request *request, struct buffer
     buffer_append_bytes(out, request->news);
 }
 
+void catalog_write_digests(const struct catalog *catalog, struct buffer *out) {
+    if (!catalog_is_cache(catalog)) recent_tables_write_digests(&catalog->recent, out);
+}
+
 /* Invariant 9. Nodes that were reset or forgotten are still known to the other side for a while. False
  * after an error reply. */
 static bool admit(const struct fanout_task *task, struct command_context *context,
@@ -73,7 +77,8 @@ static enum fanout_progress serve_read(struct fanout_task *task, struct command_
         return FANOUT_DECLINED;
     buffer_append_u8(&task->part,
                      try_lock(catalog, request.token) ? PART_WITH_LOCK : PART_WITHOUT_LOCK);
-    if (request.digest != catalog->summary.digest) definitions_encode(&catalog->table, &task->part);
+    if (request.digest != catalog->summary.digest)
+        recent_tables_encode(&catalog->recent, &catalog->table, request.news, &task->part);
     return FANOUT_DONE;
 }
 

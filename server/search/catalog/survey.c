@@ -18,9 +18,9 @@ bool tombstone_is_of_flush(const struct definition *definition) {
 size_t tombstones_undo_flushes(struct definitions *table, const struct definitions *restored,
                                uint64_t before_us) {
     struct definitions revived = {0};
-    DEFINITIONS_EACH (item, restored) {
+    DEFINITIONS_EACH_INDEX (item, restored) {
         const struct definition *found = definitions_find(table, item->db, item->schema->name);
-        if (definition_is_live(item) && tombstone_is_of_flush(found) && found->version < before_us)
+        if (tombstone_is_of_flush(found) && found->version < before_us)
             definitions_put(&revived, (struct definition){.db = item->db,
                                                           .version = found->version + 1,
                                                           .schema = item->schema});
@@ -43,22 +43,22 @@ bool catalog_lock_release(struct catalog_lock *lock, uint64_t token) {
     return true;
 }
 
-static bool is_in(const void *table, const struct definition *definition) {
-    return definition_compare_age(
-               definition, definitions_find(table, definition->db, definition->schema->name)) == 0;
-}
-
-static bool is_not_in(const void *table, const struct definition *definition) {
-    return !is_in(table, definition);
+static void keep_common(struct definitions *common, const struct definitions *table) {
+    struct definitions different = definitions_difference(common, table);
+    DEFINITIONS_EACH (item, &different)
+        definitions_remove(common, item->db, item->schema->name);
+    definitions_deinit(&different);
 }
 
 void survey_add(struct survey *survey, const struct definitions *table, bool is_voter,
                 bool has_granted_lock) {
-    definitions_merge(&survey->newest, table);
-    if (survey->answer_count++ == 0)
+    if (survey->answer_count++ == 0) {
+        survey->newest = definitions_copy(table);
         survey->common = definitions_copy(table);
-    else
-        definitions_filter(&survey->common, is_in, table);
+    } else {
+        definitions_merge(&survey->newest, table);
+        keep_common(&survey->common, table);
+    }
     if (!is_voter) return;
     if (survey->vote_count++ == 0) survey->has_first_lock = has_granted_lock;
     survey->lock_count += has_granted_lock;
@@ -81,7 +81,5 @@ enum survey_verdict survey_judge(const struct survey *survey) {
 }
 
 struct definitions survey_news(const struct survey *survey) {
-    struct definitions news = definitions_copy(&survey->newest);
-    definitions_filter(&news, is_not_in, &survey->common);
-    return news;
+    return definitions_difference(&survey->newest, &survey->common);
 }

@@ -9,6 +9,8 @@
 
 #include "server/index/schema/definitions.h"
 
+#define CATALOG_TOMBSTONES_MAX 10000u
+
 /* The tombstone of a flush differs from that of a drop by the last bits of its version, which all formats
  * and older nodes pass on. Returns the version for the tombstone of `old`. */
 uint64_t tombstone_version(const struct definition *old, uint64_t now_us, bool is_of_flush);

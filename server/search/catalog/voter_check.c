@@ -34,6 +34,7 @@ void voter_check_init(struct voter_check *check, struct catalog *catalog, uint16
     buffer_deinit(&silent);
     check->missing_count = sub_or_zero((all_count + 1) / 2, counted);
     catalog_request_encode(&request, &check->request);
+    catalog_write_digests(catalog, &check->request); // The request ends with its news.
 }
 
 void voter_check_deinit(struct voter_check *check) {

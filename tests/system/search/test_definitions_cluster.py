@@ -239,3 +239,26 @@ def test_a_standby_follows_the_commands_of_redis(lab):
             pair.wait_current()
             assert pair.standby.nodes[1].call('FT._LIST') == names
         assert pair.copied_slots() == 16384
+
+
+def test_tenants_create_and_drop_at_once_beside_many_tombstones(lab):
+    """With that many tombstones, nodes whose tables differ send each other only the differences."""
+    cluster = lab.cluster(3, 0, CALM)
+    away = cluster.nodes[2]
+    create(away, 'old')
+
+    def churn(tenant):
+        with cluster.nodes[tenant % 2].connect() as client:
+            for number in range(30):
+                name = f'{tenant}-{number}'.encode()
+                assert create(client, name) == b'OK' and name in client.call('FT._LIST')
+                assert client.call('FT.DROPINDEX', name) == b'OK' and name not in client.call('FT._LIST')
+    with concurrent.futures.ThreadPoolExecutor(4) as pool:
+        list(pool.map(churn, range(4)))
+    wait_same(cluster)
+    away.call('SAVE')
+    away.stop()
+    assert cluster.nodes[0].call('FT.DROPINDEX', 'old') == create(cluster.nodes[1], 'new') == b'OK'
+    away.start()
+    assert away.call('FT._LIST') == [b'new']
+    wait_same(cluster)
