@@ -261,7 +261,7 @@ static void plan_sort(struct planner *planner, const struct clause *clause) {
     planner->is_order_new = true;
     if (clause->count > 0) {
         cut(planner, 0, clause->count);
-    } else if (!has_limit_in_scope(planner, clause)) {
+    } else if (clause->argc > 0 && !has_limit_in_scope(planner, clause)) {
         cut(planner, 0, SORTBY_DEFAULT_ROWS);
     }
 }

@@ -173,3 +173,23 @@ def test_aggregations_beyond_a_limit_are_refused_with_the_reason(lab):
                  + ' '.join(f'@k{i}' for i in range(60)), 'imeout')]:
             assert reason in error_of(client, 'FT.AGGREGATE', 'i', '*', *steps.split())
         assert open_cursor(client) != 0
+
+
+def test_sortby_without_fields_keeps_all_rows(lab):
+    client = indexed(lab.node(), 25)
+
+    def numbers(*steps):
+        return [int(as_dict(row)['n']) for row in client.call('FT.AGGREGATE', 'i', '*', 'LOAD', 1, 'n', *steps)[1:]]
+    assert numbers('SORTBY', 0) == numbers() and len(numbers()) == 25
+    assert numbers('SORTBY', 0, 'MAX', 12) == numbers('SORTBY', 0, 'LIMIT', 0, 12) == numbers()[:12]
+    assert numbers('SORTBY', 2, '@n', 'DESC', 'MAX', 20, 'SORTBY', 0) == list(range(24, 4, -1))
+    assert len(numbers('GROUPBY', 1, '@n', 'SORTBY', 0)) == 25
+
+
+def test_sortable_lowers_the_case_only_in_hashes(lab):
+    with lab.node().connect() as client:
+        client.call_all([('FT.CREATE', 'hashes', 'SCHEMA', 'a', 'TAG', 'SORTABLE', 'b', 'TAG', 'CASESENSITIVE', 'SORTABLE'),
+                         ('FT.CREATE', 'json', 'ON', 'JSON', 'SCHEMA', '$.a', 'AS', 'a', 'TAG', 'SORTABLE', '$.a', 'AS', 'b', 'TEXT', 'SORTABLE'),
+                         ('HSET', 'h', 'a', 'Oslo', 'b', 'Oslo'), ('JSON.SET', 'j', '$', '{"a":"Oslo"}')])
+        rows = [client.call('FT.AGGREGATE', index, '*', 'GROUPBY', 2, '@a', '@b')[1] for index in ('hashes', 'json')]
+        assert rows == [[b'a', b'oslo', b'b', b'Oslo'], [b'a', b'Oslo', b'b', b'Oslo']]
