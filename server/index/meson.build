@@ -2,8 +2,8 @@ index_sources = files(
   'index.c', 'inspect.c', 'removal.c', 'segment.c', 'vector/saved_graph.c',
   'match/evaluate.c', 'match/lists.c', 'match/matcher.c', 'match/plan.c', 'match/positions.c', 'match/ranking.c',
   'match/score.c', 'match/statistics.c',
-  'query/attributes.c', 'query/explain.c', 'query/highlight.c', 'query/operators.c', 'query/query.c', 'query/ranges.c',
-  'query/scanner.c', 'query/terms.c',
+  'query/attributes.c', 'query/explain.c', 'query/markup.c', 'query/operators.c', 'query/query.c', 'query/ranges.c',
+  'query/scanner.c', 'query/terms.c', 'query/word_filter.c',
   'store/dictionary.c', 'store/documents.c', 'store/name_table.c', 'store/ordered_set.c', 'store/postings.c',
   'text/analyzer.c', 'text/pattern.c', 'text/stem_cache.c', 'text/stemmer.c', 'text/tokenizer.c')
 index_needs = [arena_dep, expression_dep, geohash_dep, leaf_tree_dep, schema_dep, vector_dep, stemmer_dep, utf8proc_dep, xxhash_dep]

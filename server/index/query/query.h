@@ -71,16 +71,3 @@ struct bytes query_distance_name(const struct query *query, size_t position);
 /* Appends the tree of the query, a line for each node: the reply of FT.EXPLAIN. After QUERY_BYTES_MAX
  * bytes it ends with "...". */
 void query_explain(const struct query *query, struct buffer *out);
-
-struct query_highlight {
-    size_t field;      /* The position of a TEXT field in the schema. */
-    unsigned language; /* Of the document. */
-    struct bytes open;
-    struct bytes close;
-};
-
-/* Appends a field's text with the tags around each word that the query asks for. Needs no index. Returns
- * false, with a part appended, if `out` would grow by more than `max_bytes`. */
-MUST_USE bool query_highlight(const struct query *query, const struct query_highlight *highlight,
-                              struct analyzer *analyzer, struct bytes text, size_t max_bytes,
-                              struct buffer *out);

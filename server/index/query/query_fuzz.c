@@ -3,6 +3,7 @@
 
 #include "server/base/check.h"
 #include "server/index/fixture.h"
+#include "server/index/query/markup.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 
@@ -22,9 +23,13 @@ static void run(struct fixture *fixture, const struct query *query, enum scorer 
     ASSERT(result.total == count);
 
     struct bytes text = BYTES_LITERAL("The red fox runs, é\xff\\");
-    ASSERT(query_highlight(query, &(struct query_highlight){0}, fixture->analyzer, text, text.len,
-                           &fixture->answer));
+    struct markup markup = {.tags = &(struct highlight_tags){0}};
+    ASSERT(query_mark_up(query, &markup, fixture->analyzer, text, text.len, &fixture->answer));
     ASSERT(bytes_equal(buffer_view(&fixture->answer), text));
+    // Fragments never overlap, so a summary without separators is no longer than its text.
+    markup.summary =
+        &(struct summary_format){.fragment_count = 2, .context_words = (uint32_t)count % 4};
+    ASSERT(query_mark_up(query, &markup, fixture->analyzer, text, text.len, &fixture->answer));
     query_explain(query, &fixture->answer);
 }
 

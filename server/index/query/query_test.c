@@ -3,6 +3,7 @@
 #include <criterion/criterion.h>
 
 #include "server/index/fixture.h"
+#include "server/index/query/markup.h"
 
 static struct fixture fixture;
 
@@ -192,12 +193,12 @@ Test(query, explains_itself) {
 
 Test(query, highlights_the_words_that_it_asks_for) {
     struct query *query = fixture_parse(&fixture, BYTES_LITERAL("run th* -fox @b:hill"));
-    struct query_highlight highlight = {.open = BYTES_LITERAL("<"), .close = BYTES_LITERAL(">")};
+    struct markup markup = {.tags =
+                                &(struct highlight_tags){BYTES_LITERAL("<"), BYTES_LITERAL(">")}};
     struct bytes text = BYTES_LITERAL("The thin fox, Running up-hill.");
-    cr_assert(
-        query_highlight(query, &highlight, fixture.analyzer, text, text.len + 4, &fixture.answer));
+    cr_assert(query_mark_up(query, &markup, fixture.analyzer, text, text.len + 4, &fixture.answer));
     cr_assert_str_eq(fixture_answer(&fixture), "The <thin> fox, <Running> up-hill.");
     cr_assert_not(
-        query_highlight(query, &highlight, fixture.analyzer, text, text.len + 3, &fixture.answer));
+        query_mark_up(query, &markup, fixture.analyzer, text, text.len + 3, &fixture.answer));
     query_destroy(query);
 }

@@ -329,8 +329,6 @@ const struct command catalog_commands[] = {
      .summary = "In a standby's batch: replaces all definitions of indexes."},
     {READ("ft._dump", 1, dump, COMMAND_SYSTEM), .databases = DATABASES_ALL,
      .summary = "For tools: returns this node's encoded definitions of indexes."},
-    UNSUPPORTED("ft.add", COMMAND_WRITE, "Write documents with HSET or JSON.SET."),
-    UNSUPPORTED("ft.del", COMMAND_WRITE, "Delete documents with DEL."),
     UNSUPPORTED("ft.get", COMMAND_READONLY, "Read documents with HGETALL."),
     UNSUPPORTED("ft.mget", COMMAND_READONLY, "Read documents with HGETALL."),
     UNSUPPORTED("ft.spellcheck", COMMAND_READONLY, "A fuzzy query finds misspelled words."),

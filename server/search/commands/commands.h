@@ -1,10 +1,11 @@
-/* FT.SEARCH, FT.INFO, FT.TAGVALS, FT.EXPLAIN, FT.PROFILE and FT.CONFIG. */
+/* FT.SEARCH, FT.INFO, FT.TAGVALS, FT.EXPLAIN, FT.PROFILE, FT.CONFIG, FT.ADD and FT.DEL. */
 #pragma once
 
 #include "server/command/command.h"
 #include "server/search/request.h"
 
 extern const struct command search_command_rows[];
+extern const struct command document_commands[];
 
 extern const struct search_command ft_search_command;
 extern const struct search_command ft_explain_command;

@@ -102,6 +102,18 @@ static const struct argument highlight_arguments[] = {
     {.name = NULL},
 };
 
+static const struct argument summarize_arguments[] = {
+    {.name = "fields",
+     .kind = ARGUMENT_BLOCK,
+     .token = "FIELDS",
+     .is_optional = true,
+     .children = list_arguments},
+    {.name = "fragments", .kind = ARGUMENT_INTEGER, .token = "FRAGS", .is_optional = true},
+    {.name = "words", .kind = ARGUMENT_INTEGER, .token = "LEN", .is_optional = true},
+    {.name = "separator", .kind = ARGUMENT_STRING, .token = "SEPARATOR", .is_optional = true},
+    {.name = NULL},
+};
+
 static const struct argument search_arguments[] = {
     {.name = "index", .kind = ARGUMENT_STRING},
     {.name = "query", .kind = ARGUMENT_STRING},
@@ -162,6 +174,11 @@ static const struct argument search_arguments[] = {
      .token = "GEOFILTER",
      .is_optional = true,
      .children = geofilter_arguments},
+    {.name = "summarize",
+     .kind = ARGUMENT_BLOCK,
+     .token = "SUMMARIZE",
+     .is_optional = true,
+     .children = summarize_arguments},
     {.name = "highlight",
      .kind = ARGUMENT_BLOCK,
      .token = "HIGHLIGHT",

@@ -5,6 +5,7 @@
 #include "server/base/number.h"
 
 enum { DEFAULT_LIMIT = 10, FILTER_ARGUMENTS = 3, GEOFILTER_ARGUMENTS = 5 };
+enum { DEFAULT_FRAGMENTS = 3, DEFAULT_CONTEXT_WORDS = 20 };
 
 struct parser {
     struct search_request *request;
@@ -68,34 +69,68 @@ static bool parse_filter(struct parser *parser, bool is_geo) {
     return true;
 }
 
-static bool parse_highlighted_fields(struct parser *parser) {
+/* `option` is HIGHLIGHT or SUMMARIZE. */
+static bool parse_field_choice(struct parser *parser, const char *option,
+                               struct field_choice *choice) {
     struct search_request *request = parser->request;
-    struct highlighting *highlighting = &parser->plan->highlighting;
-    if (!request_take_list(request, &parser->at, &highlighting->fields, &highlighting->field_count))
-        return false;
-    if (highlighting->field_count > SEARCH_RETURN_MAX)
-        return request_fail(request, "ERR HIGHLIGHT takes at most %d fields", SEARCH_RETURN_MAX);
-    for (size_t i = 0; i < highlighting->field_count; i++) {
-        if (schema_find_field(request->schema, highlighting->fields[i]) == NULL)
+    if (request->schema->is_json)
+        return request_fail(request, "%s is not supported with JSON indexes", option);
+    *choice = (struct field_choice){.is_on = true};
+    if (!is_at(parser, "FIELDS")) return true;
+    if (!request_take_list(request, &parser->at, &choice->names, &choice->count)) return false;
+    if (choice->count > SEARCH_RETURN_MAX)
+        return request_fail(request, "ERR %s takes at most %d fields", option, SEARCH_RETURN_MAX);
+    for (size_t i = 0; i < choice->count; i++) {
+        if (schema_find_field(request->schema, choice->names[i]) == NULL)
             return request_fail(request, "Property `%.*s` is not in schema",
-                                QUOTED(highlighting->fields[i]));
+                                QUOTED(choice->names[i]));
     }
     return true;
 }
 
 static bool parse_highlight(struct parser *parser) {
-    struct highlighting *highlighting = &parser->plan->highlighting;
-    if (parser->request->schema->is_json)
-        return request_fail(parser->request, "HIGHLIGHT is not supported with JSON indexes");
-    *highlighting = (struct highlighting){
-        .is_on = true, .open = BYTES_LITERAL("<b>"), .close = BYTES_LITERAL("</b>")};
-    if (is_at(parser, "FIELDS") && !parse_highlighted_fields(parser)) return false;
+    struct search_plan *plan = parser->plan;
+    plan->tags = (struct highlight_tags){BYTES_LITERAL("<b>"), BYTES_LITERAL("</b>")};
+    if (!parse_field_choice(parser, "HIGHLIGHT", &plan->highlighted)) return false;
     if (!is_at(parser, "TAGS")) return true;
     const struct bytes *tags = request_take_arguments(parser->request, &parser->at, 2);
-    if (tags == NULL) return false;
-    highlighting->open = tags[0];
-    highlighting->close = tags[1];
+    if (tags != NULL) plan->tags = (struct highlight_tags){tags[0], tags[1]};
+    return tags != NULL;
+}
+
+static bool parse_count(struct parser *parser, uint32_t min, uint32_t max, uint32_t *out) {
+    struct bytes option = parser->request->argv[parser->at];
+    const struct bytes *digits = request_take_arguments(parser->request, &parser->at, 1);
+    uint64_t count;
+    if (digits == NULL || !number_parse_u64(*digits, &count) || count < min || count > max)
+        return request_fail(parser->request, "ERR %.*s needs a number from %u to %u",
+                            QUOTED(option), min, max);
+    *out = (uint32_t)count;
     return true;
+}
+
+static bool parse_separator(struct parser *parser) {
+    const struct bytes *separator = request_take_arguments(parser->request, &parser->at, 1);
+    if (separator != NULL) parser->plan->summary.separator = *separator;
+    return separator != NULL;
+}
+
+static bool parse_summarize(struct parser *parser) {
+    struct summary_format *summary = &parser->plan->summary;
+    *summary =
+        (struct summary_format){DEFAULT_FRAGMENTS, DEFAULT_CONTEXT_WORDS, BYTES_LITERAL("... ")};
+    bool is_fine = parse_field_choice(parser, "SUMMARIZE", &parser->plan->summarized);
+    while (is_fine) {
+        if (is_at(parser, "FRAGS"))
+            is_fine = parse_count(parser, 1, SUMMARY_FRAGMENTS_MAX, &summary->fragment_count);
+        else if (is_at(parser, "LEN"))
+            is_fine = parse_count(parser, 0, UINT32_MAX, &summary->context_words);
+        else if (is_at(parser, "SEPARATOR"))
+            is_fine = parse_separator(parser);
+        else
+            break;
+    }
+    return is_fine;
 }
 
 static bool parse_flag(struct parser *parser) {
@@ -120,6 +155,7 @@ static bool parse_option(struct parser *parser) {
     if (is_at(parser, "SORTBY")) return parse_sortby(parser);
     if (is_at(parser, "RETURN"))
         return request_take_list(request, &parser->at, &parser->returned, &parser->returned_count);
+    if (take_keyword(parser, "SUMMARIZE")) return parse_summarize(parser);
     if (parse_flag(parser)) return true;
     enum option_result result = request_take_option(request, &parser->at);
     if (result != OPTION_IS_OTHER) return result == OPTION_IS_TAKEN;
@@ -167,10 +203,19 @@ static size_t add_column(const struct parser *parser, struct bytes name) {
     return plan->column_count++;
 }
 
-/* Distances come first, then the fields that HIGHLIGHT names, and then that of SORTBY. */
+static bool is_named(const struct field_choice *choice, struct bytes name) {
+    for (size_t i = 0; i < choice->count; i++) {
+        if (bytes_equal(choice->names[i], name)) return true;
+    }
+    return false;
+}
+
+/* Distances come first, then the fields that SUMMARIZE or HIGHLIGHT names, and then that of SORTBY. */
 static int precedence_of(const struct parser *parser, const struct output *output) {
     if (output->is_distance) return 0;
-    if (highlighting_names(&parser->plan->highlighting, output->name)) return 1;
+    if (is_named(&parser->plan->summarized, output->name) ||
+        is_named(&parser->plan->highlighted, output->name))
+        return 1;
     return parser->sort_name.data != NULL && bytes_equal(parser->sort_name, output->name) ? 2 : 3;
 }
 
@@ -214,8 +259,10 @@ static void add_default_outputs(const struct parser *parser) {
         struct bytes name = search_query_distance_name(plan->query, i);
         add_output(parser, name, name);
     }
-    for (size_t i = 0; i < plan->highlighting.field_count; i++)
-        add_output(parser, plan->highlighting.fields[i], plan->highlighting.fields[i]);
+    for (size_t i = 0; i < plan->summarized.count; i++)
+        add_output(parser, plan->summarized.names[i], plan->summarized.names[i]);
+    for (size_t i = 0; i < plan->highlighted.count; i++)
+        add_output(parser, plan->highlighted.names[i], plan->highlighted.names[i]);
     if (plan->order.by == RANK_BY_VALUE) add_output(parser, parser->sort_name, parser->sort_name);
 }
 
@@ -226,18 +273,15 @@ static bool resolve_outputs(const struct parser *parser) {
         plan->payload_column = add_column(parser, schema->payload_field);
     if (parser->returned != NULL && parser->returned_count == 0) plan->has_fields = false;
     if (!plan->has_fields) return true;
-    if (plan->highlighting.is_on && schema->language_field.len > 0)
+    if (search_plan_marks_up(plan) && schema->language_field.len > 0)
         plan->language_column = add_column(parser, schema->language_field);
     if (parser->returned != NULL) return add_returned_outputs(parser);
     add_default_outputs(parser);
     return true;
 }
 
-bool highlighting_names(const struct highlighting *highlighting, struct bytes name) {
-    for (size_t i = 0; i < highlighting->field_count; i++) {
-        if (bytes_equal(highlighting->fields[i], name)) return true;
-    }
-    return false;
+bool field_choice_has(const struct field_choice *choice, const struct schema_field *field) {
+    return choice->is_on && (choice->count == 0 || is_named(choice, field->name));
 }
 
 bool search_plan_parse(struct search_request *request) {

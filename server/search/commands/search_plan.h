@@ -1,6 +1,7 @@
 /* The arguments of FT.SEARCH, parsed. */
 #pragma once
 
+#include "server/index/query/markup.h"
 #include "server/search/query/parsed.h"
 
 enum { SEARCH_RETURN_MAX = 1024 };
@@ -13,16 +14,14 @@ struct output {
     size_t position; /* Among the query's distances, or the plan's columns. */
 };
 
-struct highlighting {
+/* The fields to which HIGHLIGHT or SUMMARIZE applies. */
+struct field_choice {
     bool is_on;
-    const struct bytes *fields; /* None: all TEXT fields. */
-    size_t field_count;
-    struct bytes open;
-    struct bytes close;
+    const struct bytes *names; /* None: all TEXT fields. */
+    size_t count;
 };
 
-/* Whether FIELDS has the name. */
-bool highlighting_names(const struct highlighting *highlighting, struct bytes name);
+bool field_choice_has(const struct field_choice *choice, const struct schema_field *field);
 
 #define NO_COLUMN SIZE_MAX
 
@@ -41,7 +40,10 @@ struct search_plan {
     bool has_whole_document; /* It follows the outputs. */
     struct output *outputs;
     size_t output_count;
-    struct highlighting highlighting;
+    struct field_choice highlighted;
+    struct highlight_tags tags;
+    struct field_choice summarized;
+    struct summary_format summary;
 
     /* What is loaded from each document of the reply. */
     const struct search_column **columns;
@@ -52,6 +54,10 @@ struct search_plan {
 
 static inline bool search_plan_loads(const struct search_plan *plan) {
     return plan->has_fields || plan->has_payloads;
+}
+
+static inline bool search_plan_marks_up(const struct search_plan *plan) {
+    return plan->highlighted.is_on || plan->summarized.is_on;
 }
 
 /* Sets the request's plan. */

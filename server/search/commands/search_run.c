@@ -5,7 +5,7 @@
 #include "server/search/commands/search_plan.h"
 #include "server/search/query/shard.h"
 
-enum { HIGHLIGHT_GROWTH_MAX = 16 << 20 }; /* Of one field, by its tags. */
+enum { MARKUP_GROWTH_MAX = 16 << 20 }; /* Of one field, by tags and separators. */
 
 struct row_builder {
     struct search_request *request;
@@ -18,24 +18,37 @@ struct row_builder {
 
 /* -- fields -- */
 
-static struct value highlight(struct row_builder *builder, const struct schema_field *field,
-                              struct value value) {
+static size_t most_added_bytes(const struct markup *markup, size_t text_len) {
+    size_t word_count = text_len / 2 + 1;
+    size_t bytes = 0;
+    if (markup->tags != NULL)
+        bytes += word_count * (markup->tags->open.len + markup->tags->close.len);
+    if (markup->summary != NULL)
+        bytes +=
+            min_u64(word_count, markup->summary->fragment_count) * markup->summary->separator.len;
+    return min_u64(bytes, MARKUP_GROWTH_MAX);
+}
+
+static struct value mark_up(struct row_builder *builder, const struct schema_field *field,
+                            struct value value) {
     struct search_request *request = builder->request;
-    const struct highlighting *highlighting = &builder->plan->highlighting;
-    if (!highlighting->is_on || field == NULL || field->type != FIELD_TEXT ||
-        value.kind != VALUE_TEXT ||
-        (highlighting->field_count > 0 && !highlighting_names(highlighting, field->name)))
-        return value;
-    const struct query_highlight options = {(size_t)(field - request->schema->fields),
-                                            builder->language, highlighting->open,
-                                            highlighting->close};
-    size_t tag_bytes = (value.len / 2 + 1) * (options.open.len + options.close.len);
-    size_t most = value.len + min_u64(tag_bytes, HIGHLIGHT_GROWTH_MAX);
+    const struct search_plan *plan = builder->plan;
+    if (field == NULL || field->type != FIELD_TEXT || value.kind != VALUE_TEXT) return value;
+    const struct markup markup = {
+        .field = (size_t)(field - request->schema->fields),
+        .language = builder->language,
+        .tags = field_choice_has(&plan->highlighted, field) ? &plan->tags : NULL,
+        .summary = field_choice_has(&plan->summarized, field) ? &plan->summary : NULL,
+    };
+    if (markup.tags == NULL && markup.summary == NULL) return value;
+    size_t most = value.len + most_added_bytes(&markup, value.len);
     struct buffer text = {0};
     if (request_proceed(request, 2 * most) &&
-        !query_highlight(builder->plan->query->query, &options, search_analyzer(request->search),
-                         value_text(value), most, &text))
-        request_fail(request, "ERR the tags of HIGHLIGHT add more than 16 MB to a field");
+        !query_mark_up(plan->query->query, &markup, search_analyzer(request->search),
+                       value_text(value), most, &text))
+        request_fail(request, "ERR the %s add more than 16 MB to a field",
+                     markup.summary != NULL ? "separators and tags of a summary"
+                                            : "tags of HIGHLIGHT");
     value = value_of_text(arena_copy(&builder->arena, buffer_view(&text)));
     buffer_deinit(&text);
     return value;
@@ -68,8 +81,8 @@ static void add_document(struct row_builder *builder, struct value document) {
         struct bytes name = value_text(document.items[i]);
         struct value value = document.items[i + 1];
         if (is_hidden(schema, name)) continue;
-        if (builder->plan->highlighting.is_on)
-            value = highlight(builder, text_field_of(schema, name), value);
+        if (search_plan_marks_up(builder->plan))
+            value = mark_up(builder, text_field_of(schema, name), value);
         size_t at = 0;
         while (at < output_items && !bytes_equal(value_text(builder->items[at]), name))
             at += 2;
@@ -106,7 +119,7 @@ static bool load_row(struct row_builder *builder, struct search_shard *shard,
         size_t at = output->position;
         if (!output->is_distance) {
             add_field(builder, output->name,
-                      highlight(builder, plan->columns[at]->field, values[at]));
+                      mark_up(builder, plan->columns[at]->field, values[at]));
         } else if (!isnan(row->hit.distances[at])) {
             add_field(builder, output->name, value_of_number(row->hit.distances[at]));
         }

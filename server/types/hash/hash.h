@@ -26,3 +26,7 @@ extern const struct command hash_timed_commands[]; /* The commands for deadlines
  * deadline is not after `now_ms`. */
 bool hash_get(const struct record *record, struct bytes field, int64_t now_ms,
               struct listpack_value *out);
+
+/* The handler of HMSET, for commands that are forms of it. It writes the context's first key, and takes the
+ * fields and values from argument 2 on. */
+void hash_hmset(struct command_context *context);

@@ -57,7 +57,7 @@ def test_what_is_missing_or_wrong_is_refused_by_name(client):
         'SCHEMA t TEXT WEIGHT -1': 'WEIGHT',
     }.items():
         assert cause in outcome(client, 'FT.CREATE', 'x', *arguments.split())
-    for name in 'ADD', 'DEL', 'GET', 'MGET', 'SPELLCHECK', 'DICTADD', 'DICTDEL', 'DICTDUMP':
+    for name in 'GET', 'MGET', 'SPELLCHECK', 'DICTADD', 'DICTDEL', 'DICTDUMP':
         assert outcome(client, 'ft.' + name, 'x') == f'ERR FT.{name} is not supported'
     assert client.call('FT._LIST') == []
 
