@@ -26,6 +26,7 @@
 
 struct hidden_documents;
 struct index;
+struct lapsed_keys;
 struct vector_index;
 
 /* The documents that a reader may see. All zero: every document. */
@@ -70,8 +71,9 @@ void index_prefetch(const struct index *index, struct index_document *const *doc
 
 bool index_remove(struct index *index, struct bytes key); /* False: there was no such document. */
 
-/* Removes one document whose key has expired by then, or does as much work on marked ones. False: none is left. */
-bool index_remove_expired(struct index *index, int64_t now_ms);
+/* Removes one document whose key has expired by then, and adds the key to `*lapsed`; or does as much work on
+ * marked ones. False: none is left. */
+bool index_remove_expired(struct index *index, int64_t now_ms, struct lapsed_keys **lapsed);
 
 /* A cheap substitute for index_remove: the key counts as expired, whatever a reader's clock says. Every
  * overlay hides such a *marked* document. */

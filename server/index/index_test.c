@@ -46,7 +46,7 @@ Test(index, marked_documents_are_purged_beside_other_changes) {
     rng_seed(&rng, 1);
     for (unsigned round = 0; round < 4; round++) {
         // Puts come first, then marks, and then both between the steps of the removal.
-        for (unsigned i = 0; i < COUNT * (1 + round) || index_remove_expired(purged.index, 0);
+        for (unsigned i = 0; i < COUNT * (1 + round) || index_remove_expired(purged.index, 0, NULL);
              i++) {
             char key[16];
             unsigned number = (unsigned)rng_below(&rng, COUNT);

@@ -1,5 +1,5 @@
 index_sources = files(
-  'index.c', 'inspect.c', 'removal.c', 'segment.c', 'vector/saved_graph.c',
+  'index.c', 'inspect.c', 'lapsed_keys.c', 'removal.c', 'segment.c', 'vector/saved_graph.c',
   'match/evaluate.c', 'match/lists.c', 'match/matcher.c', 'match/plan.c', 'match/positions.c', 'match/ranking.c',
   'match/score.c', 'match/statistics.c',
   'query/attributes.c', 'query/explain.c', 'query/markup.c', 'query/operators.c', 'query/query.c', 'query/ranges.c',

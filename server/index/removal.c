@@ -5,6 +5,7 @@
  */
 #include "server/base/mem.h"
 #include "server/index/index.h"
+#include "server/index/lapsed_keys.h"
 #include "server/index/store/contents.h"
 
 enum {
@@ -115,7 +116,7 @@ void index_hide_expired(struct index *overlay, int64_t now_ms) {
         documents_hide(&overlay->base->documents, number, &overlay->hidden);
 }
 
-bool index_remove_expired(struct index *index, int64_t now_ms) {
+bool index_remove_expired(struct index *index, int64_t now_ms, struct lapsed_keys **lapsed) {
     if (index->marks.all.count > 0) {
         remove_marked(index);
         return true;
@@ -123,6 +124,8 @@ bool index_remove_expired(struct index *index, int64_t now_ms) {
     struct ordered_cursor cursor;
     ordered_set_seek(&index->expiries, &(struct range_entry){0}, &cursor);
     uint32_t number = next_expired(index, &cursor, now_ms);
-    return number != NO_NUMBER &&
-           index_remove(index, document_key(documents_row(&index->documents, number)));
+    if (number == NO_NUMBER) return false;
+    struct bytes key = document_key(documents_row(&index->documents, number));
+    lapsed_keys_add(lapsed, key, now_ms, index->documents.rows.seed);
+    return index_remove(index, key);
 }

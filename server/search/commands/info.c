@@ -1,8 +1,9 @@
 /* FT.INFO, for the whole cluster. Clients read the reply by position, so it has all of Redis's entries in
  * their order. Those for structures that do not exist here are 0.
  *
- * A part has the number of documents in its slots, and then the node's id, figures and failures. A node
- * may send several parts, of which only the numbers of documents add up.
+ * A part has the number of documents in its slots, and then the node's id, figures and failures: those
+ * of each field, and then those of the LANGUAGE_FIELD, which nodes before 0.7 leave out. A node may send
+ * several parts, of which only the numbers of documents add up.
  */
 #include "server/index/schema/schema_info.h"
 #include "server/search/aggregate/cursors.h"
@@ -64,18 +65,21 @@ static void write_figures(const struct search_request *request, struct live_inde
         value_write_count(part, atomic_load(&index->dialect_uses[i]));
 }
 
+static void write_failures(struct field_failures failures, struct buffer *part) {
+    value_write_count(part, failures.count);
+    value_write_count(part, failures.last_at_us);
+    value_write_bytes(part, bytes_of_text(failures.count > 0 ? failures.last_reason : ""));
+    value_write_bytes(part, bytes_of(failures.last_key, failures.last_key_len));
+}
+
 static bool run(struct search_request *request, struct search_shard *shard, struct buffer *part) {
     struct live_index *index = shard->view.index;
     value_write_count(part, view_count(&shard->view, &shard->scope));
     value_write_count(part, request->search->process_id);
     write_figures(request, index, part);
-    for (size_t i = 0; i < request->schema->field_count; i++) {
-        const struct field_failures failures = live_index_failures(index, i);
-        value_write_count(part, failures.count);
-        value_write_count(part, failures.last_at_us);
-        value_write_bytes(part, bytes_of_text(failures.count > 0 ? failures.last_reason : ""));
-        value_write_bytes(part, bytes_of(failures.last_key, failures.last_key_len));
-    }
+    for (size_t i = 0; i < request->schema->field_count; i++)
+        write_failures(live_index_failures(index, i), part);
+    write_failures(live_index_language_failures(index), part);
     return true;
 }
 
@@ -87,18 +91,24 @@ static void add_failures(struct failures *sum, struct failures more) {
     sum->count = count;
 }
 
+static struct failures read_failures(struct value_reader *reader) {
+    struct failures failures;
+    failures.count = value_read_count(reader);
+    failures.last_at_us = value_read_count(reader);
+    failures.last_reason = value_read_bytes(reader);
+    failures.last_key = value_read_bytes(reader);
+    return failures;
+}
+
 static void add_node(struct totals *totals, struct value_reader *reader, size_t field_count) {
     for (size_t i = 0; i < FIGURE_COUNT; i++)
         totals->figures[i] += value_read_count(reader);
     for (size_t i = 0; i < field_count; i++) {
-        struct failures failures;
-        failures.count = value_read_count(reader);
-        failures.last_at_us = value_read_count(reader);
-        failures.last_reason = value_read_bytes(reader);
-        failures.last_key = value_read_bytes(reader);
+        const struct failures failures = read_failures(reader);
         add_failures(&totals->field_failures[i], failures);
         add_failures(&totals->failures, failures);
     }
+    if (reader->rest.len > 0) add_failures(&totals->failures, read_failures(reader));
 }
 
 static bool add_up(struct search_request *request, const struct bytes *parts, size_t count,

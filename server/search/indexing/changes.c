@@ -43,9 +43,20 @@ static void remove_pending(struct live_index *index, struct bytes key) {
 }
 
 static void sweep(struct live_index *index) {
-    if (atomic_load(&index->may_have_expired) &&
-        !index_remove_expired(index->contents, (int64_t)clock_wall_ms()))
-        atomic_store(&index->may_have_expired, false);
+    if (!atomic_load(&index->may_have_expired)) return;
+    int64_t now_ms =
+        atomic_load(&index->sweeps_expired_keys) ? (int64_t)clock_wall_ms() : BEFORE_ALL_EXPIRY;
+    if (index_remove_expired(index->contents, now_ms, &index->lapsed)) return;
+    atomic_store(&index->sweeps_expired_keys, false);
+    atomic_store(&index->may_have_expired, false);
+}
+
+static void update_lapsed(struct live_index *index, const struct change *change, struct bytes key) {
+    if (change->read_as_of_ms > 0)
+        lapsed_keys_add(&index->lapsed, key, change->read_as_of_ms,
+                        databases_seed(index->databases));
+    else if (index->lapsed != NULL)
+        lapsed_keys_remove(&index->lapsed, key);
 }
 
 /* Queries wait for the queue, and expiry or a slot move can add thousands of removals in a moment. Marked
@@ -79,6 +90,7 @@ static void apply(struct live_index *index, const struct change *change) {
     switch (change->kind) {
     case CHANGE_PUT:
         if (index->pending != NULL) remove_pending(index, index_document_key(change->document));
+        update_lapsed(index, change, index_document_key(change->document));
         index_put(index->contents, change->document);
         index_document_destroy(change->document);
         // New documents could otherwise arrive faster than expired ones go.
@@ -86,10 +98,14 @@ static void apply(struct live_index *index, const struct change *change) {
         break;
     case CHANGE_REMOVE:
         if (index->pending != NULL) remove_pending(index, change->key);
+        update_lapsed(index, change, change->key);
         remove_document(index, change);
         mem_free((void *)change->key.data);
         break;
     case CHANGE_COUNT:
+        // A scan that only counts does not complete a document of the contents.
+        if (change->read_as_of_ms != 0)
+            update_lapsed(index, change, index_document_key(change->document));
         add_pending(index, change->document);
         index_document_destroy(change->document);
         return;
@@ -125,7 +141,7 @@ void changes_apply_batch(struct live_index *index) {
 
 /* Eviction must see the memory of a removal, and linkers must see a vector, so these are not delayed. */
 static void apply_soon(struct live_index *index, const struct change *change) {
-    if (change->kind == CHANGE_PUT && !index->has_graphs &&
+    if (change->kind == CHANGE_PUT && !index->has_graphs && change->read_as_of_ms <= 0 &&
         index_document_bytes(change->document) <= SMALL_DOCUMENT_BYTES) {
         index->batch[index->batch_count++] = change->document;
         if (index->batch_count == INDEX_PREFETCH_MAX) changes_apply_batch(index);

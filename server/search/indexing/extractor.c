@@ -91,6 +91,7 @@ struct reading {
     const struct record *record;
     int64_t now_ms;
     bool is_only_counted;
+    bool has_unknown_language;
     struct analyzer *analyzer;
     size_t position; /* Of the field that is being read. */
     struct extraction_budget *budget;
@@ -197,6 +198,9 @@ static unsigned read_language(struct reading *reading) {
     struct value name = first_value(reading, LANGUAGE_SELECTOR);
     unsigned language;
     bool is_known = name.kind == VALUE_TEXT && schema_find_language(value_text(name), &language);
+    bool is_absent = name.kind == VALUE_MISSING || name.kind == VALUE_NULL ||
+                     (name.kind == VALUE_TEXT && name.len == 0);
+    reading->has_unknown_language = !is_known && !is_absent;
     return is_known ? language : schema->language;
 }
 
@@ -401,7 +405,8 @@ static struct extraction read_document(struct reading *reading, const struct key
     }
     if (reading->is_only_counted) return without_fields(reading, head);
     return (struct extraction){.document = analyzer_finish(reading->analyzer),
-                               .keeps_digests = keeps_digests};
+                               .keeps_digests = keeps_digests,
+                               .has_unknown_language = reading->has_unknown_language};
 }
 
 struct extraction extractor_read(const struct extractor *extractor, struct analyzer *analyzer,

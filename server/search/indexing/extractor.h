@@ -51,6 +51,7 @@ struct extraction {
     struct index_document *document; /* The caller owns it. */
     bool is_placeholder;             /* Its analysis did not fit into memory. */
     bool keeps_digests;              /* It has digests, and those are the ones in the index. */
+    bool has_unknown_language;       /* The document has the language of the index instead. */
     const char *failure;             /* A constant text. */
     size_t failed_field;             /* Its position in the schema. */
 };

@@ -94,6 +94,11 @@ struct live_index *indexer_oldest(const struct indexer *indexer,
     return oldest;
 }
 
+bool indexer_keeps_expired_keys(const struct indexer *indexer) {
+    uint32_t admission = dispatcher_admission(indexer->modules->dispatcher);
+    return (admission & (ADMISSION_REPLICA | ADMISSION_IMPORT)) != 0;
+}
+
 /* -- changes of keys -- */
 
 /* A key on its way to the indexes that cover it. */
@@ -111,7 +116,7 @@ static void deliver(struct delivery *delivery, void (*to)(void *delivery, void *
                      delivery);
 }
 
-/* A write reads no clock. The next query removes what has expired (view.h). */
+/* A write reads no clock. The next query hides what has expired (view.h). */
 static struct delivery delivery_of(struct indexer *indexer, const struct key_change *change) {
     return (struct delivery){
         .indexer = indexer,

@@ -40,6 +40,9 @@ struct live_index *const *indexer_all(const struct indexer *indexer); /* Ends wi
 struct live_index *indexer_oldest(const struct indexer *indexer,
                                   bool (*is_wanted)(const struct live_index *index));
 
+/* Whether expired keys stay until another server deletes them, as on a replica. Any thread. */
+bool indexer_keeps_expired_keys(const struct indexer *indexer);
+
 /* The calling thread's. */
 struct index_unit *indexer_unit(struct indexer *indexer);
 

@@ -100,6 +100,7 @@ void live_index_unref(struct live_index *index) {
     segments_destroy(index);
     release_contents(index, index->contents);
     if (index->pending != NULL) release_contents(index, index->pending);
+    lapsed_keys_destroy(index->lapsed);
     key_scan_destroy(index->count_scan);
     extractor_destroy(index->extractor);
     pthread_mutex_destroy(&index->mutex);
@@ -125,21 +126,32 @@ void live_index_add_fields(struct live_index *index, const struct schema *schema
     take_schema(index, schema);
     mem_free(index->failures); // The scan finds them again.
     index->failures = NULL;
+    index->language_failures = (struct field_failures){0};
     live_index_unlock(index);
 }
 
-void live_index_note_failure(struct live_index *index, struct bytes key,
-                             const struct extraction *extraction) {
-    live_index_lock(index);
-    if (index->failures == NULL)
-        index->failures = mem_alloc_zero(index->schema->field_count * sizeof(*index->failures));
-    struct field_failures *failures = &index->failures[extraction->failed_field];
+static void count_failure(struct field_failures *failures, struct bytes key, const char *reason) {
     failures->count++;
-    index->has_had_failures = true;
     failures->last_at_us = clock_wall_us();
-    failures->last_reason = extraction->failure;
+    failures->last_reason = reason;
     failures->last_key_len = min_u64(key.len, FAILURE_KEY_MAX);
     bytes_put(failures->last_key, bytes_part(key, 0, failures->last_key_len));
+}
+
+void live_index_note_failures(struct live_index *index, struct bytes key,
+                              const struct extraction *extraction) {
+    if (LIKELY(extraction->failure == NULL && !extraction->has_unknown_language)) return;
+    live_index_lock(index);
+    if (extraction->failure == NULL) {
+        count_failure(&index->language_failures, key,
+                      "The LANGUAGE_FIELD names an unsupported language, so the document is "
+                      "indexed in the index's language");
+    } else {
+        if (index->failures == NULL)
+            index->failures = mem_alloc_zero(index->schema->field_count * sizeof(*index->failures));
+        count_failure(&index->failures[extraction->failed_field], key, extraction->failure);
+        index->has_had_failures = true;
+    }
     live_index_unlock(index);
 }
 
@@ -232,11 +244,19 @@ struct field_failures live_index_failures(struct live_index *index, size_t field
     return failures;
 }
 
+struct field_failures live_index_language_failures(struct live_index *index) {
+    live_index_lock(index);
+    struct field_failures failures = index->language_failures;
+    live_index_unlock(index);
+    return failures;
+}
+
 struct live_index_sizes live_index_sizes(struct live_index *index) {
     live_index_lock(index);
     changes_apply_batch(index);
     struct live_index_sizes sizes = {.contents = index_info(index->contents),
-                                     .queued_count = changes_queued_count(index)};
+                                     .queued_count = changes_queued_count(index),
+                                     .failure_count = index->language_failures.count};
     for (size_t i = 0; i < index->schema->field_count; i++) {
         const struct vector_index *vectors = index_vectors(index->contents, i);
         if (vectors != NULL) sizes.unlinked_count += vector_index_backlog(vectors);

@@ -15,6 +15,7 @@
 
 #include "server/dispatch/catalog_hooks.h"
 #include "server/index/index.h"
+#include "server/index/lapsed_keys.h"
 #include "server/keyspace/key.h"
 #include "server/search/indexing/changed_keys.h"
 #include "server/search/indexing/extractor.h"
@@ -44,6 +45,9 @@ struct change {
     bool alters_digests; /* Those of the key with this live_index_hash_key. */
     bool is_hidden;      /* The key is in a slot that this node does not serve. */
     uint16_t key_hash;
+    /* 0 for a write or a scan. If a query has read the key again, the query's time if something may have
+     * expired by then, which makes the key lapsed (lapsed_keys.h); otherwise BEFORE_ALL_EXPIRY. */
+    int64_t read_as_of_ms;
     union {
         struct index_document *document;
         struct index_edit *edit; /* Borrowed. */
@@ -139,6 +143,7 @@ struct live_index {
     _Atomic uint64_t parked_writes;    /* Units that were published with everything parked. */
     _Atomic bool may_have_unlinked;    /* Vectors that are not in their graph yet. */
     _Atomic bool may_have_expired;     /* Documents that readers hide. */
+    _Atomic bool sweeps_expired_keys;  /* Not only marked documents are to be removed. */
     _Atomic bool is_losing_slots;      /* Since the last step of their removal. */
     _Atomic int64_t
         linking_owed_us; /* The CPU time that slow queries have had, less that of linking. */
@@ -147,11 +152,12 @@ struct live_index {
     _Atomic bool was_slow;          /* The last query was too long for a worker. */
     _Atomic uint64_t dialect_uses[4];
 
-    /* The mutex covers the rest. A snapshot that is reading may use both indexes without it. */
+    /* The mutex covers the rest. A snapshot that is reading may use the next three without it. */
     pthread_mutex_t mutex;
     pthread_cond_t changed; /* A reader has left, or the queue has become empty. */
     struct index *contents;
     struct index *pending; /* Counted documents that the contents lack so far. NULL: none. */
+    struct lapsed_keys *lapsed;
     /* Small documents are put together, so that their cache misses overlap. The batch is applied before
  * any other change and any reader. */
     struct index_document *batch[INDEX_PREFETCH_MAX];
@@ -177,6 +183,7 @@ struct live_index {
     _Atomic uint32_t segment_count;
     struct overlay overlays[OVERLAYS_MAX];
     struct field_failures *failures; /* For each field; NULL until the first one. */
+    struct field_failures language_failures;
 };
 
 static inline bool field_has_graph(const struct schema_field *field) {
@@ -207,8 +214,9 @@ void live_index_publish(struct live_index *index, const struct change *changes, 
 /* Whether so much is queued behind readers that a scan should add no more. */
 bool live_index_is_congested(struct live_index *index);
 
-void live_index_note_failure(struct live_index *index, struct bytes key,
-                             const struct extraction *extraction);
+/* Notes the extraction's failure or its unknown language, if it has one, for FT.INFO. */
+void live_index_note_failures(struct live_index *index, struct bytes key,
+                              const struct extraction *extraction);
 
 /* Each of these works for a few milliseconds. The caller holds no turn. */
 void live_index_link_vectors(struct live_index *index);
@@ -243,6 +251,7 @@ enum key_history index_snapshot_find(struct index_snapshot *snapshot, struct byt
 void index_snapshot_close(struct index_snapshot *snapshot);
 
 struct field_failures live_index_failures(struct live_index *index, size_t field);
+struct field_failures live_index_language_failures(struct live_index *index);
 
 struct live_index_sizes {
     struct index_info contents;

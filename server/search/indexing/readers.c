@@ -154,7 +154,6 @@ void index_snapshot_hide_expired(struct index_snapshot *snapshot, int64_t now_ms
     }
     index_hide_expired(
         snapshot->overlay != NULL ? snapshot->overlay->contents : snapshot->own_overlay, now_ms);
-    atomic_store(&snapshot->index->may_have_expired, true);
 }
 
 static void destroy_overlay(struct index *overlay) {

@@ -80,13 +80,22 @@ void index_unit_keep(struct index_unit *unit, struct live_index *index, struct b
     ledger_leave(account);
 }
 
+static bool may_have_lapsed(const struct key_state *state) {
+    if (state->record == NULL) return false;
+    int64_t deadline_ms = record_deadline_ms(state->record);
+    return record_has_timed_parts(state->record) ||
+           (deadline_ms != 0 && deadline_ms <= state->now_ms);
+}
+
 static void add_extraction(struct index_unit *unit, struct live_index *index,
                            const struct key_state *state, const struct extraction *extraction) {
-    if (extraction->failure != NULL) live_index_note_failure(index, state->key->name, extraction);
+    live_index_note_failures(index, state->key->name, extraction);
     struct change *change = add_change(unit, index);
     change->is_write = state->is_write && !state->is_only_counted;
     change->alters_digests = !extraction->keeps_digests;
     change->key_hash = live_index_hash_key(state->key);
+    if (state->now_ms != BEFORE_ALL_EXPIRY)
+        change->read_as_of_ms = may_have_lapsed(state) ? state->now_ms : BEFORE_ALL_EXPIRY;
     if (extraction->document != NULL) {
         change->kind = state->is_only_counted ? CHANGE_COUNT : CHANGE_PUT;
         change->document = extraction->document;
@@ -131,7 +140,7 @@ void index_unit_add_to_segment(struct index_unit *unit, struct live_index *index
     const struct extraction extraction = extract(unit, index, state);
     analyzer_use_vocabulary(unit->analyzer, NULL);
     if (extraction.document != NULL) segment_take(segment, extraction.document);
-    if (extraction.failure != NULL) live_index_note_failure(index, state->key->name, &extraction);
+    live_index_note_failures(index, state->key->name, &extraction);
 }
 
 static int keep_order(const void *left, const void *right, void *arg) {

@@ -3,6 +3,7 @@
 #include <unistd.h>
 
 #include "server/base/clock.h"
+#include "server/base/minmax.h"
 #include "server/keyspace/key.h"
 #include "server/structs/arena.h"
 
@@ -84,15 +85,20 @@ struct stale_keys {
     size_t count;
 };
 
+static bool collect_key(void *arg, struct bytes key) {
+    struct stale_keys *keys = arg;
+    keys->names = arena_extend(&keys->arena, keys->names, keys->count, sizeof(*keys->names));
+    keys->names[keys->count++] = arena_copy(&keys->arena, key);
+    return keys->count < EXPIRED_BATCH;
+}
+
 static bool collect_stale(void *arg, const struct index_entry *entry) {
     struct stale_keys *keys = arg;
     if (entry->expires_at_ms == PLACEHOLDER_EXPIRY_MS) {
         if (keys->skips_placeholders) return true;
         keys->has_placeholder = true;
     }
-    keys->names = arena_extend(&keys->arena, keys->names, keys->count, sizeof(*keys->names));
-    keys->names[keys->count++] = arena_copy(&keys->arena, entry->key);
-    return keys->count < EXPIRED_BATCH;
+    return collect_key(keys, entry->key);
 }
 
 static enum view_status read_again(struct index_view *view, struct bytes name) {
@@ -116,6 +122,45 @@ static enum view_status fill_placeholder(struct index_view *view, struct bytes n
     return VIEW_BUSY;
 }
 
+/* Closes the view, and reads the keys again. VIEW_CONFLICT: all were read, and the view can be opened anew. */
+static enum view_status update_documents(struct index_view *view, struct stale_keys *keys,
+                                         uint64_t until_us) {
+    view_close(view);
+    enum view_status status = VIEW_OK;
+    for (size_t i = 0; i < keys->count && status == VIEW_OK; i++) {
+        status = keys->has_placeholder ? fill_placeholder(view, keys->names[i])
+                                       : read_again(view, keys->names[i]);
+        if (status == VIEW_OK && clock_monotonic_us() >= until_us) status = VIEW_BUSY;
+    }
+    arena_deinit(&keys->arena);
+    return status == VIEW_OK ? VIEW_CONFLICT : status;
+}
+
+/* After the clock was set back, puts back the documents and fields that have not expired after all. */
+static enum view_status check_lapsed(struct index_view *view, uint64_t until_us) {
+    const struct lapsed_keys *lapsed = view->index->lapsed;
+    if (LIKELY(!lapsed_keys_has_after(lapsed, view->now_ms))) return VIEW_OK;
+    // Usually the query is just older than another one, which has removed something meanwhile.
+    int64_t now_ms = (int64_t)max_u64((uint64_t)view->now_ms, clock_wall_ms());
+    if (!lapsed_keys_has_after(lapsed, now_ms)) return VIEW_OK;
+    // The set changes only with the contents, so a query that overtakes would never see its own updates.
+    if (view->thread == VIEW_ON_WORKER || view->snapshot.overlay != NULL) {
+        view_close(view);
+        view->policy = READER_WAITS;
+        return view->thread == VIEW_ON_WORKER ? VIEW_BUSY : VIEW_CONFLICT;
+    }
+    struct stale_keys keys = {0};
+    lapsed_keys_each_after(lapsed, now_ms, collect_key, &keys);
+    return update_documents(view, &keys, until_us);
+}
+
+/* A replica only hides expired keys: its clock may be wrong, and its primary decides when they go. */
+static void hide_expired_keys(struct index_view *view, bool keeps_documents) {
+    index_snapshot_hide_expired(&view->snapshot, view->now_ms);
+    atomic_store(&view->index->sweeps_expired_keys, !keeps_documents);
+    if (!keeps_documents) atomic_store(&view->index->may_have_expired, true);
+}
+
 /* Hides expired keys, and notes the fields that have expired. If that is not enough, it closes the view, updates
  * some documents, and returns VIEW_CONFLICT. */
 static enum view_status check_expiry(struct index_view *view, uint64_t until_us) {
@@ -126,8 +171,9 @@ static enum view_status check_expiry(struct index_view *view, uint64_t until_us)
         view_close(view);
         return VIEW_BUSY;
     }
-    if (count > FEW_EXPIRED && !view->hides_nothing) {
-        index_snapshot_hide_expired(&view->snapshot, view->now_ms);
+    bool keeps_documents = indexer_keeps_expired_keys(view->indexer);
+    if (count > (keeps_documents ? 0 : FEW_EXPIRED) && !view->hides_nothing) {
+        hide_expired_keys(view, keeps_documents);
         uint64_t fields = view->pending != NULL || view->needs_expired_fields
                               ? UINT64_MAX
                               : index_stale_fields(view->snapshot.contents, view->now_ms);
@@ -139,16 +185,7 @@ static enum view_status check_expiry(struct index_view *view, uint64_t until_us)
     struct stale_keys keys = {.skips_placeholders = view->need != VIEW_NEEDS_DOCUMENTS};
     index_each_stale(view->snapshot.contents, view->now_ms, collect_stale, &keys);
     if (view->pending != NULL) index_each_stale(view->pending, view->now_ms, collect_stale, &keys);
-    if (keys.count == 0) return VIEW_OK;
-    view_close(view);
-    enum view_status status = VIEW_OK;
-    for (size_t i = 0; i < keys.count && status == VIEW_OK; i++) {
-        status = keys.has_placeholder ? fill_placeholder(view, keys.names[i])
-                                      : read_again(view, keys.names[i]);
-        if (status == VIEW_OK && clock_monotonic_us() >= until_us) status = VIEW_BUSY;
-    }
-    arena_deinit(&keys.arena);
-    return status == VIEW_OK ? VIEW_CONFLICT : status;
+    return keys.count > 0 ? update_documents(view, &keys, until_us) : VIEW_OK;
 }
 
 /* -- opening -- */
@@ -198,7 +235,8 @@ static enum view_status try_open(struct index_view *view, uint64_t until_us) {
         return VIEW_CONFLICT;
     }
     view->pending = is_built ? NULL : view->index->pending;
-    return check_expiry(view, until_us);
+    status = check_lapsed(view, until_us);
+    return status == VIEW_OK ? check_expiry(view, until_us) : status;
 }
 
 enum view_status view_open(struct index_view *view, uint64_t until_us) {

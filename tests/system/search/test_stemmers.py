@@ -1,5 +1,6 @@
-"""Nodes name their stemmer, and `check` warns when they differ."""
+"""Nodes name their stemmer, and `check` warns when they differ. FT.INFO names documents whose language has none."""
 from harness import DUNLIN_CLI, Cluster, run
+from searching import as_dict, count, info
 
 # A libstemmer whose stems are the first three bytes of a word.
 LIBRARY = """
@@ -30,3 +31,16 @@ def test_check_warns_until_all_nodes_have_the_same_stemmer(lab, tmp_path, monkey
     odd.restart()
     cluster.wait_ok()
     assert 'stemmer' not in run(*check).stdout
+
+
+def test_a_document_in_an_unknown_language_is_indexed_and_shows_in_the_errors(lab):
+    cluster = lab.cluster(3, 0)
+    first, second, third = cluster.nodes
+    third.call('HSET', 'a', 'language', 'klingon', 't', 'running')
+    first.call('FT.CREATE', 'i', 'LANGUAGE_FIELD', 'language', 'SCHEMA', 't', 'TEXT')
+    assert count(first, 'run') == 1
+    for key, language in ('b', 'chinese'), ('{b}1', 'German'), ('{b}2', ''):
+        first.call('HSET', key, 'language', language, 't', 'run')
+    errors = as_dict(info(second)['Index Errors'])
+    assert (errors['indexing failures'], errors['last indexing error key']) == (2, b'b') and count(first, 'run') == 4
+    assert b'LANGUAGE_FIELD' in errors['last indexing error']
