@@ -4,7 +4,7 @@ server_exe = executable(
     base_dep, dispatch_dep, config_dep, keyspace_dep, net_dep, observe_dep, admin_dep, http_dep, lifecycle_dep,
     types_dep, pubsub_dep, script_dep, acl_dep, snapshot_dep, replication_dep, cluster_dep, sentinel_dep, aof_log_dep,
     admin_cluster_dep, catalog_dep, forward_fanout_dep, forward_dep, migration_dep, search_dep, standby_dep,
-    compression_dep, check_rdb_dep, check_aof_dep],
+    compression_dep, check_rdb_dep, check_aof_dep, lock_order_dep],
   link_whole: [processor_check_lib, is_portable ? relocations_lib : []],
   link_args: server_link_args,
   export_dynamic: true, # The stack in a crash report has names then.

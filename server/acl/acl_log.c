@@ -4,12 +4,13 @@
 #include "server/acl/acl_internal.h"
 #include "server/base/clock.h"
 #include "server/base/ledger.h"
+#include "server/base/lock_order.h"
 #include "server/waiting/session_host.h"
 
 enum { SAME_MS = 60000, SHOWN_MAX = 4096 /* Bytes of each text. */ };
 
 void denial_log_init(struct denial_log *log) {
-    pthread_mutex_init(&log->lock, NULL);
+    mutex_init(&log->lock, LOCK_LEAF);
 }
 
 static void denial_free(struct denial *denial) {

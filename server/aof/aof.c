@@ -9,6 +9,7 @@
 #include "server/base/clock.h"
 #include "server/base/disk.h"
 #include "server/base/ledger.h"
+#include "server/base/lock_order.h"
 #include "server/base/log.h"
 #include "server/base/mem.h"
 #include "server/base/page_cache.h"
@@ -35,11 +36,11 @@ struct aof *aof_create(const struct aof_create_options *options) {
     aof->folder = aof->file = -1;
     aof->last_seconds = -1;
     ledger_charge_buffer(LEDGER_AOF, &aof->pending);
-    pthread_mutex_init(&aof->manifest_lock, NULL);
-    pthread_mutex_init(&aof->file_lock, NULL);
-    pthread_mutex_init(&aof->sync_lock, NULL);
-    pthread_mutex_init(&aof->gate_lock, NULL);
-    pthread_mutex_init(&aof->wake_lock, NULL);
+    mutex_init(&aof->manifest_lock, LOCK_AOF_MANIFEST);
+    mutex_init(&aof->file_lock, LOCK_AOF_FILE);
+    mutex_init(&aof->sync_lock, LOCK_AOF_SYNC);
+    mutex_init(&aof->gate_lock, LOCK_LEAF);
+    mutex_init(&aof->wake_lock, LOCK_LEAF);
     pthread_cond_init(&aof->wake, NULL);
     network_before_replies(aof->network, aof_before_replies, aof);
     return aof;

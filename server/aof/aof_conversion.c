@@ -5,6 +5,7 @@
 #include "server/aof/aof_internal.h"
 #include "server/base/clock.h"
 #include "server/base/ledger.h"
+#include "server/base/lock_order.h"
 #include "server/base/log.h"
 #include "server/base/mem.h"
 #include "server/base/number.h"
@@ -37,7 +38,7 @@ struct aof_conversion *aof_conversion_create(struct rdb_sink sink, bool has_stam
     ledger_charge_buffer(LEDGER_AOF, &conversion->taken);
     conversion->sink = sink;
     conversion->has_stamp = has_stamp;
-    pthread_mutex_init(&conversion->lock, NULL);
+    mutex_init(&conversion->lock, LOCK_LEAF);
     pthread_cond_init(&conversion->changed, NULL);
     return conversion;
 }

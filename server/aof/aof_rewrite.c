@@ -21,6 +21,7 @@
 #include "server/base/clock.h"
 #include "server/base/cpus.h"
 #include "server/base/disk.h"
+#include "server/base/lock_order.h"
 #include "server/base/log.h"
 #include "server/base/mem.h"
 #include "server/base/page_cache.h"
@@ -389,7 +390,7 @@ static struct aof_rewrite *rewrite_create(struct aof *aof, enum kind kind) {
     if (rewrite->format == AOF_BASE_COMMANDS)
         rewrite->conversion = aof_conversion_create((struct rdb_sink){write_base, rewrite},
                                                     aof->options->has_timestamps);
-    pthread_mutex_init(&rewrite->lock, NULL);
+    mutex_init(&rewrite->lock, LOCK_AOF_REWRITE);
     pthread_cond_init(&rewrite->changed, NULL);
     return rewrite;
 }

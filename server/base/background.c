@@ -8,6 +8,7 @@
 #include "server/base/compiler.h"
 #include "server/base/cpus.h"
 #include "server/base/ledger.h"
+#include "server/base/lock_order.h"
 #include "server/base/mem.h"
 #include "server/base/thread.h"
 
@@ -59,7 +60,7 @@ struct background *background_create(const char *thread_name, const char *cpus) 
     struct background *background = mem_alloc_zero(sizeof(*background));
     background->last = &background->first;
     background->cpus = cpus;
-    pthread_mutex_init(&background->lock, NULL);
+    mutex_init(&background->lock, LOCK_BACKGROUND);
     pthread_cond_init(&background->filled, NULL);
     thread_start_or_exit(&background->thread, thread_name, run, background);
     return background;

@@ -12,6 +12,7 @@
 #include <unistd.h>
 
 #include "server/base/glob.h"
+#include "server/base/lock_order.h"
 #include "server/base/number.h"
 #include "server/base/words.h"
 
@@ -56,7 +57,7 @@ static struct {
     uint64_t count;
     struct tracked tracked[TRACKED_MAX];
     uint32_t tracked_count;
-} disk_faults = {.lock = PTHREAD_MUTEX_INITIALIZER};
+} disk_faults = {.lock = MUTEX_INITIALIZER(LOCK_DISK_FAULTS)};
 
 static bool loses(const struct order *order) {
     return order->moment == MOMENT_POWER_OFF_BEFORE || order->moment == MOMENT_POWER_OFF_AFTER;

@@ -7,6 +7,7 @@
 #include <sched.h>
 
 #include "server/base/buffer.h"
+#include "server/base/lock_order.h"
 #include "server/base/mem.h"
 #include "server/base/mem_internal.h"
 #include "server/base/mem_reuse.h"
@@ -41,7 +42,7 @@ static struct {
     bool has_key;
     struct thread_ledger *threads;
     int64_t ended[LEDGER_ACCOUNT_COUNT]; /* The shares of threads that are gone. */
-} counted = {.lock = PTHREAD_MUTEX_INITIALIZER};
+} counted = {.lock = MUTEX_INITIALIZER(LOCK_LOG_AND_LEDGER)};
 
 static _Atomic size_t bounds[LEDGER_ACCOUNT_COUNT];
 static _Thread_local struct thread_ledger this_thread;

@@ -14,6 +14,7 @@
 #include <unistd.h>
 
 #include "server/base/clock.h"
+#include "server/base/lock_order.h"
 #include "server/base/log_line.h"
 
 /* The one writable global of this module (see the head of log.h). */
@@ -34,7 +35,7 @@ static struct {
     uint16_t recent_len[LOG_RECENT_LINES];
     char recent[LOG_RECENT_LINES][LOG_RECENT_BYTES];
 } logger = {
-    .lock = PTHREAD_MUTEX_INITIALIZER,
+    .lock = MUTEX_INITIALIZER(LOCK_LOG_AND_LEDGER),
     .fd = STDOUT_FILENO,
     .level = LOG_LEVEL_NOTICE,
     .role = LOG_ROLE_PRIMARY,

@@ -2,12 +2,22 @@ base_lib = static_library(
   'base',
   'async_file.c', 'bytes.c', 'cgroup.c', 'check.c', 'clock.c', 'cpu_quota.c', 'cpus.c', 'crc.c', 'disk.c', 'disk_fault.c', 'fault_stack.c', 'glob.c', 'grisu.c', 'ledger.c', 'log.c', 'log_line.c', 'mem.c', 'mem_arenas.c', 'mem_copy.c', 'mem_mover.c', 'mem_reuse.c', 'mem_trim.c', 'mem_watch.c', 'memory_limit.c', 'merge_sort.c', 'name_set.c', 'number.c', 'rng.c',
   'pressure/brake.c', 'pressure/pace.c', 'pressure/pressure.c', 'pressure/rules.c', 'shared_library.c',
-  'readiness.c',
+  'lock_order.c', 'readiness.c',
   'slot_label.c', 'slot_set.c', 'slot_tag.c', 'spill_file.c', 'standard_files.c', 'standby.c', 'status.c', 'buffer.c', 'lock.c', 'turn.c', 'background.c', 'syscall_filter.c', 'temp_file.c', 'thread.c', 'text.c', 'thread_group.c', 'unsharded.c', 'utf8.c', 'words.c',
   include_directories: root_inc, dependencies: [threads_dep, jemalloc_dep])
 base_dep = declare_dependency(
   link_with: base_lib, include_directories: root_inc,
   dependencies: [threads_dep, jemalloc_dep, m_dep])
+
+# A program with this dependency checks the order of its locks, except in a release build (lock_order.h).
+lock_order_dep = declare_dependency()
+if get_option('buildtype') != 'release' and cc.has_header_symbol('features.h', '__GLIBC__')
+  wraps = []
+  foreach name : ['mutex_lock', 'mutex_trylock', 'mutex_unlock', 'rwlock_rdlock', 'rwlock_wrlock', 'rwlock_unlock']
+    wraps += '-Wl,--wrap=pthread_' + name
+  endforeach
+  lock_order_dep = declare_dependency(sources: files('lock_order_wrap.c'), link_args: wraps)
+endif
 
 # Link-time optimisation would merge its constructor with code for the newer processor.
 processor_check_lib = static_library('processor_check', 'processor_check.c', c_args: '-fno-lto')
@@ -23,6 +33,8 @@ if criterion_dep.found()
     unit = executable(name + '_test', name + '_test.c', dependencies: [base_dep, criterion_dep])
     test(name, unit, suite: ['unit', 'base'])
   endforeach
+  unit = executable('lock_order_test', 'lock_order_test.c', dependencies: [base_dep, lock_order_dep, criterion_dep])
+  test('lock_order', unit, suite: ['unit', 'base'])
   unit = executable('pressure_test', 'pressure/pace_test.c', 'pressure/rules_test.c', 'pressure/simulation_test.c', dependencies: [base_dep, criterion_dep])
   test('pressure', unit, suite: ['unit', 'base'])
 endif

@@ -5,6 +5,7 @@
 #include "server/base/check.h"
 #include "server/base/clock.h"
 #include "server/base/lock.h"
+#include "server/base/lock_order.h"
 #include "server/base/mem.h"
 #include "server/base/processor.h"
 #include "server/base/turn_time.h"
@@ -48,7 +49,7 @@ struct exclusive {
 struct exclusive *exclusive_create(void) {
     struct exclusive *exclusive = mem_alloc_zero(sizeof(*exclusive));
     exclusive->last_link = &exclusive->first_turn;
-    pthread_mutex_init(&exclusive->gate_lock, NULL);
+    mutex_init(&exclusive->gate_lock, LOCK_UNRANKED);
     pthread_cond_init(&exclusive->gate, NULL);
     pthread_cond_init(&exclusive->queue, NULL);
     return exclusive;
@@ -64,7 +65,7 @@ void exclusive_destroy(struct exclusive *exclusive) {
 
 void exclusive_add_turn(struct exclusive *exclusive, struct turn *turn) {
     *turn = (struct turn){.exclusive = exclusive};
-    pthread_mutex_init(&turn->lock, NULL);
+    mutex_init(&turn->lock, LOCK_WORLD);
     *exclusive->last_link = turn;
     exclusive->last_link = &turn->next;
 }
@@ -92,6 +93,7 @@ static void begin_at_gate(struct turn *turn) {
 
 void turn_begin(struct turn *turn) {
     ASSERT(!turn->is_held);
+    lock_order_check(LOCK_WORLD);
     if (UNLIKELY(!turn->is_used || turn_should_yield(turn) ||
                  pthread_mutex_trylock(&turn->lock) != 0))
         begin_at_gate(turn);
@@ -291,6 +293,7 @@ static bool is_stop_wanted(void *turn) {
 }
 
 void turn_lock_slot(struct slot_lock *lock) {
+    lock_order_check(LOCK_SLOT);
     if (LIKELY(slot_lock_try(lock))) return;
     struct turn *turn = held_turn;
     if (turn == NULL) {
@@ -311,6 +314,7 @@ bool exclusive_try_begin(struct exclusive *exclusive, struct turn *own, bool (*g
     uint64_t began_us = clock_monotonic_us();
     ASSERT(atomic_load(&exclusive->holder) != &own_sections); // It would wait for itself,
     ASSERT_NO_SLOT_LOCKED(); // or for somebody who waits for this slot.
+    lock_order_check(LOCK_WORLD);
     if (own != NULL) {
         atomic_store_explicit(&own->is_stalled, true, memory_order_release);
         turn_end(own);

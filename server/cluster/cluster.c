@@ -10,6 +10,7 @@
 #include "server/base/check.h"
 #include "server/base/clock.h"
 #include "server/base/crc.h"
+#include "server/base/lock_order.h"
 #include "server/base/log.h"
 #include "server/base/mem.h"
 #include "server/cluster/confirmation.h"
@@ -242,8 +243,8 @@ struct cluster *cluster_create(const struct cluster_create_options *options, cha
     cluster->unsharded = *databases_unsharded(options->databases);
     cluster->drivers = &drivers;
     cluster->options = options->options;
-    pthread_mutex_init(&cluster->lock, NULL);
-    pthread_mutex_init(&cluster->view_lock, NULL);
+    mutex_init(&cluster->lock, LOCK_CLUSTER);
+    mutex_init(&cluster->view_lock, LOCK_CLUSTER_VIEW);
     pthread_cond_init(&cluster->transaction_over, NULL);
     pthread_cond_init(&cluster->answer_came, NULL);
     rng_seed_from_os(&cluster->rng);

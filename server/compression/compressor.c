@@ -2,6 +2,7 @@
 #include "server/base/clock.h"
 #include "server/base/cpus.h"
 #include "server/base/ledger.h"
+#include "server/base/lock_order.h"
 #include "server/base/mem.h"
 #include "server/base/pressure/pressure.h"
 #include "server/base/thread.h"
@@ -168,10 +169,10 @@ struct compressor *compressor_create(struct command_modules *modules) {
     compressor->modules = modules;
     compressor->options = modules->settings.compression;
     exclusive_add_turn(modules->exclusive, &compressor->turn);
-    pthread_mutex_init(&compressor->lock, NULL);
-    pthread_rwlock_init(&compressor->encoder_lock, NULL);
-    pthread_mutex_init(&compressor->encoder_turnstile, NULL);
-    pthread_mutex_init(&compressor->loaders_lock, NULL);
+    mutex_init(&compressor->lock, LOCK_LEAF);
+    rwlock_init(&compressor->encoder_lock, LOCK_ENCODER);
+    mutex_init(&compressor->encoder_turnstile, LOCK_ENCODER_TURNSTILE);
+    mutex_init(&compressor->loaders_lock, LOCK_LEAF);
     atomic_store(&compressor->is_on, compressor->options->is_on);
     pthread_cond_init(&compressor->changed, NULL);
     return compressor;

@@ -1,5 +1,6 @@
 #include "server/dispatch/dispatch.h"
 
+#include "server/base/lock_order.h"
 #include "server/base/mem.h"
 #include "server/dispatch/execution/admit_internal.h"
 #include "server/dispatch/execution/between_commands.h"
@@ -24,11 +25,11 @@ struct dispatcher *dispatcher_create(const struct dispatch_options *options) {
     dispatcher->scripts.horizon = HORIZON_NONE;
     dispatcher_watch_costs(dispatcher,
                            &(struct remarkable){UINT64_MAX, UINT64_MAX, UINT64_MAX, 0, 0});
-    pthread_mutex_init(&dispatcher->workers_lock, NULL);
-    pthread_mutex_init(&dispatcher->long_replies_lock, NULL);
+    mutex_init(&dispatcher->workers_lock, LOCK_LEAF);
+    mutex_init(&dispatcher->long_replies_lock, LOCK_LEAF);
     ack_gate_init(&dispatcher->acks);
     holds_init(&dispatcher->holds, &dispatcher->admission, ADMISSION_HOLD);
-    pthread_mutex_init(&dispatcher->monitors_lock, NULL);
+    mutex_init(&dispatcher->monitors_lock, LOCK_MONITORS);
     tracking_init(&dispatcher->tracking);
     dispatcher->refused_clients = refused_clients_create();
     databases_serve(dispatcher->databases);

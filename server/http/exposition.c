@@ -2,6 +2,7 @@
 #include <pthread.h>
 
 #include "server/base/clock.h"
+#include "server/base/lock_order.h"
 #include "server/base/mem.h"
 #include "server/http/http_internal.h"
 #include "server/net/io/loop.h"
@@ -23,7 +24,7 @@ struct exposition {
 struct exposition *exposition_create(const struct metrics *metrics, struct exclusive *exclusive) {
     struct exposition *exposition = mem_alloc_zero(sizeof(*exposition));
     exposition->metrics = metrics;
-    pthread_mutex_init(&exposition->lock, NULL);
+    mutex_init(&exposition->lock, LOCK_LEAF);
     exclusive_add_turn(exclusive, &exposition->turn);
     return exposition;
 }

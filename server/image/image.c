@@ -2,6 +2,7 @@
 
 #include <time.h>
 
+#include "server/base/lock_order.h"
 #include "server/base/pressure/pressure.h"
 
 enum {
@@ -160,7 +161,7 @@ static struct kept move_to_stash(struct image_store *store, struct image_output 
 
 void image_store_init(struct image_store *store, const struct image_store_options *options) {
     *store = (struct image_store){.options = *options, .stash = stash_create(options->account)};
-    pthread_mutex_init(&store->lock, NULL);
+    mutex_init(&store->lock, LOCK_SNAPSHOT);
     output_init(&store->step, store);
     ledger_charge_buffer(options->account, &store->pieces);
 }

@@ -7,6 +7,7 @@
 
 #include "server/base/clock.h"
 #include "server/base/disk.h"
+#include "server/base/lock_order.h"
 #include "server/base/log.h"
 #include "server/base/mem.h"
 #include "server/base/mem_watch.h"
@@ -158,7 +159,7 @@ struct stash *stash_create(enum ledger_account account) {
     stash->account = account;
     stash->file.fd = -1;
     ledger_charge_buffer(account, &stash->free_offsets);
-    pthread_mutex_init(&stash->lock, NULL);
+    mutex_init(&stash->lock, LOCK_LEAF);
     pthread_cond_init(&stash->has_work, NULL);
     return stash;
 }

@@ -8,6 +8,7 @@
 #include "server/base/hold_timer.h"
 #include "server/base/ledger.h"
 #include "server/base/lock.h"
+#include "server/base/lock_order.h"
 #include "server/base/mem.h"
 #include "server/base/number.h"
 #include "server/base/pressure/pressure.h"
@@ -287,7 +288,9 @@ static void note_size(struct journal *journal, uint64_t begin) {
 /* Locks the journal, which waits for the writers that copy into the window. Then adds their
  * bytes to the lengths of the last block and of the log. */
 static void lock(struct journal *journal) {
+    lock_order_check(LOCK_LEAF);
     slot_lock_acquire(&journal->lock);
+    lock_order_note_locked(LOCK_LEAF);
     hold_timer_begin(&journal->hold_timer);
     const struct window *window = &journal->window;
     if (window->log != NULL)
@@ -335,6 +338,7 @@ static struct window find_window(const struct journal *journal) {
 static void unlock(struct journal *journal) {
     journal->window = find_window(journal);
     hold_timer_end(&journal->hold_timer);
+    lock_order_note_unlocked(LOCK_LEAF);
     slot_lock_leave(&journal->lock, journal->window.database != NO_DATABASE);
 }
 

@@ -10,12 +10,13 @@
 #include "server/keyspace/counts.h"
 
 #include "server/base/ledger.h"
+#include "server/base/lock_order.h"
 #include "server/keyspace/keyspace_internal.h"
 
 _Thread_local struct count_changes counts_pending;
 
 void count_banks_init(struct count_banks *banks) {
-    pthread_mutex_init(&banks->reader_lock, NULL);
+    mutex_init(&banks->reader_lock, LOCK_LEAF);
     for (int i = 0; i < BANK_COUNT; i++)
         atomic_init(&banks->locks[i].word, SLOT_LOCK_OPEN);
 }

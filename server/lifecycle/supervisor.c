@@ -14,6 +14,7 @@
 #include <unistd.h>
 
 #include "server/base/check.h"
+#include "server/base/lock_order.h"
 #include "server/base/log.h"
 #include "server/base/mem.h"
 #include "server/base/number.h"
@@ -186,7 +187,7 @@ struct supervision *supervision_create(enum supervisor supervisor,
     pthread_condattr_t attributes;
     pthread_condattr_init(&attributes);
     pthread_condattr_setclock(&attributes, CLOCK_MONOTONIC);
-    pthread_mutex_init(&supervision->lock, NULL);
+    mutex_init(&supervision->lock, LOCK_LEAF);
     pthread_cond_init(&supervision->changed, &attributes);
     pthread_condattr_destroy(&attributes);
     if (supervisor != SUPERVISOR_SYSTEMD) return supervision;

@@ -7,6 +7,7 @@
 #include <unistd.h>
 
 #include "server/base/clock.h"
+#include "server/base/lock_order.h"
 #include "server/base/log.h"
 #include "server/base/mem.h"
 #include "server/base/mem_arenas.h"
@@ -89,7 +90,7 @@ static void worker_init(struct network *network, struct worker *worker, uint32_t
     snprintf(name, sizeof(name), "worker-%u", index);
     worker->network = network;
     worker->index = index;
-    pthread_mutex_init(&worker->by_id_lock, NULL);
+    mutex_init(&worker->by_id_lock, LOCK_LEAF);
     exclusive_add_turn(dispatcher_exclusive(network->dispatcher), &worker->turn);
     worker->loop = loop_create(name, &worker->turn);
     if (workers_share_cpus(network)) loop_yield_when_busy(worker->loop);
@@ -119,8 +120,8 @@ void network_decide_workers(struct network_options *options, unsigned cpu_count)
 struct network *network_create(struct network_options *options,
                                const struct command_modules *modules) {
     struct network *network = mem_alloc_zero(sizeof(*network));
-    pthread_mutex_init(&network->adoptions_lock, NULL);
-    pthread_mutex_init(&network->accept_lock, NULL);
+    mutex_init(&network->adoptions_lock, LOCK_NEW_CONNECTIONS);
+    mutex_init(&network->accept_lock, LOCK_LEAF);
     network->options = options;
     network->resume = resume_posted;
     options->tls.certificates = certificates_create();

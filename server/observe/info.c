@@ -1,5 +1,6 @@
 #include "server/base/clock.h"
 #include "server/base/ledger.h"
+#include "server/base/lock_order.h"
 #include "server/base/mem.h"
 #include "server/dispatch/execution/counting.h"
 #include "server/metrics/metrics.h"
@@ -46,10 +47,10 @@ struct observer {
 struct observer *observer_create(const struct observer_options *options) {
     struct observer *observer = mem_alloc_zero(sizeof(*observer));
     observer->options = *options;
-    pthread_mutex_init(&observer->memory_reading.lock, NULL);
-    pthread_mutex_init(&observer->main_thread_reading.lock, NULL);
+    mutex_init(&observer->memory_reading.lock, LOCK_LEAF);
+    mutex_init(&observer->main_thread_reading.lock, LOCK_LEAF);
     pthread_getcpuclockid(pthread_self(), &observer->main_thread_reading.clock);
-    pthread_mutex_init(&observer->slow_lock, NULL);
+    mutex_init(&observer->slow_lock, LOCK_LEAF);
     observer->started_ms = clock_monotonic_ms();
     for (enum command_log i = 0; i < COMMAND_LOGS; i++)
         observer->logs[i] =

@@ -5,6 +5,7 @@
 #include <string.h>
 
 #include "server/base/clock.h"
+#include "server/base/lock_order.h"
 #include "server/base/mem.h"
 #include "server/dispatch/context.h"
 #include "server/dispatch/stats/latency.h"
@@ -15,7 +16,7 @@ enum { GRAPH_ROWS = 4 };
 
 struct latency_events *latency_events_create(void) {
     struct latency_events *events = mem_alloc_zero(sizeof(*events));
-    pthread_mutex_init(&events->lock, NULL);
+    mutex_init(&events->lock, LOCK_LEAF);
     return events;
 }
 

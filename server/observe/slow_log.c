@@ -7,6 +7,7 @@
 #include "server/base/check.h"
 #include "server/base/clock.h"
 #include "server/base/ledger.h"
+#include "server/base/lock_order.h"
 #include "server/base/mem.h"
 #include "server/base/pressure/pressure.h"
 #include "server/command/secrets.h"
@@ -41,7 +42,7 @@ struct slow_log {
 struct slow_log *slow_log_create(const struct observe_options *options, uint64_t max_entries) {
     struct slow_log *log = mem_alloc_zero(sizeof(*log));
     log->options = options;
-    pthread_mutex_init(&log->lock, NULL);
+    mutex_init(&log->lock, LOCK_LEAF);
     log->max_entries = max_entries;
     return log;
 }

@@ -5,6 +5,7 @@
 
 #include "server/base/glob.h"
 #include "server/base/ledger.h"
+#include "server/base/lock_order.h"
 #include "server/base/mem.h"
 #include "server/base/rng.h"
 #include "server/base/slot_set.h"
@@ -35,10 +36,11 @@ struct pubsub *pubsub_create(struct session_host *host, const struct pubsub_opti
     pubsub->seed = rng_next(&rng);
     pubsub->host = host;
     pubsub->options = options;
-    pthread_mutex_init(&pubsub->forward_lock, NULL);
+    mutex_init(&pubsub->forward_lock, LOCK_PUBLISH);
     for (int kind = 0; kind < KINDS; kind++) {
+        enum lock_rank rank = kind == SUBSCRIPTION_PATTERN ? LOCK_PATTERNS : LOCK_CHANNELS;
         for (int i = 0; i < STRIPES; i++)
-            pthread_mutex_init(&pubsub->stripes[kind][i].lock, NULL);
+            mutex_init(&pubsub->stripes[kind][i].lock, rank);
     }
     return pubsub;
 }

@@ -7,6 +7,7 @@
 #include "server/base/check.h"
 #include "server/base/clock.h"
 #include "server/base/ledger.h"
+#include "server/base/lock_order.h"
 #include "server/base/log.h"
 #include "server/base/mem.h"
 #include "server/base/memory_limit.h"
@@ -171,9 +172,9 @@ static bool create(struct command_modules *modules, struct start_error *error) {
     replication->has_history = true;
     replication->downstream->expected_count = UINT32_MAX;
     replication->machine_bytes = memory_limit_of_machine();
-    pthread_mutex_init(&replication->lock, NULL);
-    pthread_mutex_init(&replication->upstream->deciding, NULL);
-    pthread_mutex_init(&replication->own_writes.saving, NULL);
+    mutex_init(&replication->lock, LOCK_LEAF);
+    mutex_init(&replication->upstream->deciding, LOCK_ROLE_DECISION);
+    mutex_init(&replication->own_writes.saving, LOCK_LOST_FOUND);
     rng_seed_from_os(&replication->rng);
     replication_new_history(replication);
     primary_link_init(replication);

@@ -5,6 +5,7 @@
 #define OPENSSL_SUPPRESS_DEPRECATED
 #include <openssl/sha.h>
 
+#include "server/base/lock_order.h"
 #include "server/base/mem.h"
 #include "server/base/number.h"
 #include "server/base/version.h"
@@ -124,7 +125,7 @@ struct scripts *scripts_create(const struct script_options *options) {
     struct scripts *scripts = mem_alloc_zero(sizeof(struct scripts));
     scripts->options = options;
     strcpy(scripts->redis_version, COMPATIBLE_VERSION);
-    pthread_mutex_init(&scripts->cache.lock, NULL);
+    mutex_init(&scripts->cache.lock, LOCK_LEAF);
     scripts->libraries = libraries_create(scripts);
     return scripts;
 }

@@ -2,6 +2,7 @@
 
 #include "server/base/check.h"
 #include "server/base/clock.h"
+#include "server/base/lock_order.h"
 #include "server/base/mem.h"
 #include "server/base/minmax.h"
 #include "server/base/thread.h"
@@ -55,7 +56,7 @@ struct pool *pool_create(const struct pool_setup *setup) {
     struct pool *pool = mem_alloc_zero(sizeof(*pool) + most_threads * sizeof(struct pool_thread));
     pool->setup = *setup;
     pool->last_link = &pool->first;
-    pthread_mutex_init(&pool->mutex, NULL);
+    mutex_init(&pool->mutex, LOCK_LEAF);
     pthread_cond_init(&pool->woken, NULL);
     for (uint32_t i = 0; i < most_threads; i++) {
         pool->threads[i].pool = pool;
@@ -278,7 +279,7 @@ bool pool_job_should_stop(struct pool_job *job) {
 
 void pool_at_fork(struct pool *pool, enum fork_phase phase) {
     if (phase != FORK_IN_CHILD) return;
-    pthread_mutex_init(&pool->mutex, NULL);
+    mutex_init(&pool->mutex, LOCK_LEAF);
     pthread_cond_init(&pool->woken, NULL);
     pool->is_stopping = true;
 }

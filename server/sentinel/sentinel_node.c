@@ -6,6 +6,7 @@
 
 #include "server/acl/acl.h"
 #include "server/base/clock.h"
+#include "server/base/lock_order.h"
 #include "server/base/log.h"
 #include "server/base/mem.h"
 #include "server/base/words.h"
@@ -176,7 +177,7 @@ static bool has_file(const struct sentinel_node *node, struct buffer *error) {
 struct sentinel_node *sentinel_node_create(struct command_modules *modules, struct buffer *error) {
     struct sentinel_node *node = mem_alloc_zero(sizeof(*node));
     node->modules = modules;
-    pthread_mutex_init(&node->lock, NULL);
+    mutex_init(&node->lock, LOCK_SENTINEL);
     sentinel_effects_init(&node->effects);
     rng_seed_from_os(&node->rng);
     if (!has_file(node, error) || !create_core(node, error)) {

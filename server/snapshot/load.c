@@ -10,6 +10,7 @@
 
 #include "server/base/clock.h"
 #include "server/base/disk.h"
+#include "server/base/lock_order.h"
 #include "server/base/log.h"
 #include "server/base/mem.h"
 #include "server/base/mem_arenas.h"
@@ -445,8 +446,8 @@ enum status snapshot_load(struct snapshotter *snapshotter, const struct snapshot
     load->modules = (struct module_data){.logs_keys = load->may_skip_modules,
                                          .skipped_keys = into->skipped_keys,
                                          .indexes = into->indexes,
-                                         .lock = PTHREAD_MUTEX_INITIALIZER};
-    load->gaps = (struct load_gaps){.lock = PTHREAD_MUTEX_INITIALIZER};
+                                         .lock = MUTEX_INITIALIZER(LOCK_LEAF)};
+    load->gaps = (struct load_gaps){.lock = MUTEX_INITIALIZER(LOCK_LOAD_DEFRAG)};
     load->context = (struct load_context){
         .gaps = &load->gaps,
         .into = databases,
@@ -495,7 +496,7 @@ enum status snapshot_examine(struct snapshotter *snapshotter, const struct snaps
     struct rdb_reader reader;
     struct rdb_file file;
     struct rdb_item item = {0};
-    struct module_data modules = {.lock = PTHREAD_MUTEX_INITIALIZER};
+    struct module_data modules = {.lock = MUTEX_INITIALIZER(LOCK_LEAF)};
     *out = (struct snapshot_loaded){.replication.database = -1};
     rdb_reader_init(&reader, (struct rdb_source){source->fill, source->state});
     rdb_file_init(&file, &reader,

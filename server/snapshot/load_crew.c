@@ -5,6 +5,7 @@
 
 #include "server/base/check.h"
 #include "server/base/cpu_quota.h"
+#include "server/base/lock_order.h"
 #include "server/base/mem.h"
 #include "server/base/mem_arenas.h"
 #include "server/base/minmax.h"
@@ -56,7 +57,7 @@ struct load_crew *load_crew_create(const struct load_context *context) {
     crew->last = &crew->first;
     crew->self.crew = crew;
     rdb_reader_init_memory(&crew->self.reader, (struct bytes){0});
-    ASSERT(pthread_mutex_init(&crew->lock, NULL) == 0);
+    mutex_init(&crew->lock, LOCK_LEAF);
     ASSERT(pthread_cond_init(&crew->has_work, NULL) == 0);
     return crew;
 }

@@ -1,5 +1,6 @@
 /* Defragments a data set while it is loaded. Its tables grow side by side, and leave gaps that the server
  * which saved the data had closed. */
+#include "server/base/lock_order.h"
 #include "server/base/mem.h"
 #include "server/base/minmax.h"
 #include "server/base/pressure/pressure.h"
@@ -24,6 +25,7 @@ static void walk(struct databases *databases, bool moves_keys) {
         for (unsigned slot = databases_next_slot(databases, db, 0); slot < SLOT_COUNT;
              slot = databases_next_slot(databases, db, slot + 1)) {
             struct slot_lock *lock = &databases_slot(databases, (uint16_t)slot)->lock;
+            lock_order_check(LOCK_SLOT);
             slot_lock_acquire(lock);
             struct keyspace *keyspace = databases_keyspace_if_any(databases, db, (uint16_t)slot);
             struct table *table =

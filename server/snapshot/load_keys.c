@@ -1,6 +1,7 @@
 /* Decodes keys of a file and stores them. */
 #include <stdio.h>
 
+#include "server/base/lock_order.h"
 #include "server/base/mem.h"
 #include "server/image/loader.h"
 #include "server/keyspace/access.h"
@@ -37,6 +38,7 @@ static bool put_in(const struct load_context *context, const struct load_attribu
     if (attributes->has_expiry)
         record = record_with_deadline(record, true, attributes->expires_at_ms);
     record_set_access(record, attributes->access);
+    lock_order_check(LOCK_SLOT);
     slot_lock_acquire(lock);
     bool is_new = keyspace_find(keyspace, key) == NULL;
     if (is_new) {

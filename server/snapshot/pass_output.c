@@ -11,6 +11,7 @@
 #include "server/base/check.h"
 #include "server/base/clock.h"
 #include "server/base/ledger.h"
+#include "server/base/lock_order.h"
 #include "server/base/log.h"
 #include "server/base/pressure/pressure.h"
 #include "server/base/thread.h"
@@ -66,7 +67,7 @@ void pass_output_init(struct snapshot_pass *pass) {
         .arg = pass,
     };
     image_store_init(&pass->store, &store);
-    pthread_mutex_init(&pass->lock, NULL);
+    mutex_init(&pass->lock, LOCK_SNAPSHOT);
     pthread_cond_init(&pass->has_output, NULL);
     pthread_cond_init(&pass->has_room, NULL);
     pthread_cond_init(&pass->has_taken, NULL);

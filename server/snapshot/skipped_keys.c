@@ -2,6 +2,7 @@
 
 #include <string.h>
 
+#include "server/base/lock_order.h"
 #include "server/base/log.h"
 #include "server/base/mem.h"
 #include "server/base/name_set.h"
@@ -95,7 +96,7 @@ static bool skip_payload(const struct snapshotter *snapshotter, struct bytes nam
     struct module_data data = {.logs_keys = keys->command_count < MODULE_DATA_LISTED_MAX,
                                .skipped_keys = keys,
                                .db = keys->db,
-                               .lock = PTHREAD_MUTEX_INITIALIZER};
+                               .lock = MUTEX_INITIALIZER(LOCK_LEAF)};
     struct rdb_reader reader;
     rdb_reader_init_memory(&reader, bytes_from(dump.content, 1));
     enum status status = module_data_examine_value(&data, snapshotter, &reader, name);

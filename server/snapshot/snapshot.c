@@ -7,6 +7,7 @@
 
 #include "server/base/check.h"
 #include "server/base/clock.h"
+#include "server/base/lock_order.h"
 #include "server/base/log.h"
 #include "server/base/mem.h"
 #include "server/base/number.h"
@@ -37,7 +38,7 @@ void snapshot_set_history(struct snapshotter *snapshotter,
 
 struct snapshotter *snapshotter_create(const struct snapshotter_create_options *options) {
     struct snapshotter *snapshotter = mem_alloc_zero(sizeof(*snapshotter));
-    ASSERT(pthread_mutex_init(&snapshotter->name_lock, NULL) == 0);
+    mutex_init(&snapshotter->name_lock, LOCK_LEAF);
     snapshotter->options = *options;
     snapshotter->last_save_s = clock_wall_ms() / 1000;
     snapshotter->last_save_ms = clock_monotonic_ms();

@@ -2,6 +2,7 @@
 
 #include "server/base/buffer.h"
 #include "server/base/ledger.h"
+#include "server/base/lock_order.h"
 
 struct held_key {
     uint64_t order;
@@ -21,7 +22,7 @@ struct key_hold {
 
 void holds_init(struct holds *holds, _Atomic uint32_t *word, uint32_t bit) {
     *holds = (struct holds){.word = word, .bit = bit};
-    pthread_mutex_init(&holds->lock, NULL);
+    mutex_init(&holds->lock, LOCK_LEAF);
 }
 
 void holds_deinit(struct holds *holds) {

@@ -5,6 +5,7 @@
 
 #include "server/base/check.h"
 #include "server/base/ledger.h"
+#include "server/base/lock_order.h"
 #include "server/base/mem.h"
 #include "server/base/minmax.h"
 #include "server/base/pressure/pressure.h"
@@ -68,7 +69,7 @@ _Static_assert(SESSION_WORKERS_MAX <= 64, "a batch has one bit for each worker")
 void push_queues_init(struct session_host *host) {
     host->pushes = mem_alloc_aligned_zero(
         sizeof(struct push_queues) + host->worker_count * sizeof(struct push_queue), CACHE_LINE);
-    pthread_mutex_init(&host->pushes->lock, NULL);
+    mutex_init(&host->pushes->lock, LOCK_LEAF);
     for (uint32_t i = 0; i < host->worker_count; i++)
         host->pushes->of_worker[i].host = host;
 }

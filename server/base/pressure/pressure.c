@@ -4,6 +4,7 @@
 #include <unistd.h>
 
 #include "server/base/clock.h"
+#include "server/base/lock_order.h"
 #include "server/base/log.h"
 #include "server/base/mem.h"
 #include "server/base/mem_reuse.h"
@@ -45,7 +46,7 @@ static struct {
     uint64_t unpurged_bytes; /* The waste besides gaps that the last purge left. */
     uint64_t vain_gap_bytes; /* The gaps that the last walk left. */
     struct memory_group group;
-} process = {.lock = PTHREAD_MUTEX_INITIALIZER};
+} process = {.lock = MUTEX_INITIALIZER(LOCK_PRESSURE)};
 
 /* -- facts -- */
 

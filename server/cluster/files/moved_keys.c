@@ -13,6 +13,7 @@
 #include "server/base/clock.h"
 #include "server/base/crc.h"
 #include "server/base/disk.h"
+#include "server/base/lock_order.h"
 #include "server/base/log.h"
 #include "server/base/mem.h"
 #include "server/keyspace/keyspace.h"
@@ -47,7 +48,7 @@ struct note {
 
 struct moved_keys *moved_keys_create(const char *path, const struct unsharded *unsharded) {
     struct moved_keys *moved = mem_alloc_zero(sizeof(*moved));
-    pthread_mutex_init(&moved->lock, NULL);
+    mutex_init(&moved->lock, LOCK_LEAF);
     snprintf(moved->path, sizeof(moved->path), "%s", path);
     moved->unsharded = *unsharded;
     moved->file = -1;

@@ -13,6 +13,7 @@
 #include "server/base/check.h"
 #include "server/base/clock.h"
 #include "server/base/disk.h"
+#include "server/base/lock_order.h"
 #include "server/base/log.h"
 #include "server/base/mem.h"
 #include "server/base/text.h"
@@ -490,7 +491,7 @@ struct nodes_file *nodes_file_open(const char *path, void (*durable)(void *conte
     snprintf(file->latest_path, sizeof(file->latest_path), "%.990s.latest", path);
     file->durable_fn = durable;
     file->context = context;
-    pthread_mutex_init(&file->lock, NULL);
+    mutex_init(&file->lock, LOCK_LEAF);
     pthread_cond_init(&file->work, NULL);
     pthread_cond_init(&file->done, NULL);
     file->conf = open_locked(file->path, out_text, error, cap);

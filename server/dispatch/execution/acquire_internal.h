@@ -2,6 +2,7 @@
 #pragma once
 
 #include "server/base/ledger.h"
+#include "server/base/lock_order.h"
 #include "server/base/mem.h"
 #include "server/base/mem_watch.h"
 #include "server/dispatch/execution/clock_internal.h"
@@ -79,6 +80,7 @@ static inline bool is_plain_read(const struct dispatch_worker *worker,
  * it is put aside or was answered with BUSY. */
 static inline enum outcome acquire_guard(struct dispatch_worker *worker, struct session *session,
                                          const struct command_request *request, struct plan *plan) {
+    lock_order_check(LOCK_SLOT);
     // A stand-in has no turn. It evicts nothing, since it works in the middle of a script.
     plan->is_metered = (admission_now(worker->dispatcher) & ADMISSION_MEMORY) != 0 &&
                        !is_plain_read(worker, request) && worker->turn != NULL;

@@ -6,6 +6,7 @@
 #include "server/base/clock.h"
 #include "server/base/crc.h"
 #include "server/base/ledger.h"
+#include "server/base/lock_order.h"
 #include "server/base/mem.h"
 #include "server/base/minmax.h"
 #include "server/base/pressure/pressure.h"
@@ -114,7 +115,7 @@ void command_room_start_evictor(struct dispatcher *dispatcher, command_evict_fn 
     dispatcher->room.evict = evict;
     dispatcher->room.evict_state = state;
     dispatcher->room.evictor = background_create("evictor", "");
-    pthread_mutex_init(&dispatcher->room.lock, NULL);
+    mutex_init(&dispatcher->room.lock, LOCK_COMMAND_MEMORY);
     pthread_cond_init(&dispatcher->room.is_free, NULL);
 }
 

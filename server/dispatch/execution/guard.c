@@ -1,6 +1,7 @@
 #include <stdlib.h>
 
 #include "server/base/check.h"
+#include "server/base/lock_order.h"
 #include "server/base/slot_set.h"
 #include "server/dispatch/execution/guard_internal.h"
 #include "server/dispatch/execution/serial_order_internal.h"
@@ -51,6 +52,7 @@ static bool wait_for(struct wait *wait, struct slot_lock *lock) {
 }
 
 static bool lock_slot(struct wait *wait, uint16_t slot) {
+    lock_order_check(LOCK_SLOT);
     if (guard_try_slot(wait->worker, slot)) return true;
     if (!wait_for(wait, lock_of(wait->worker, slot))) return false;
     guard_add_slot(&wait->worker->guard, slot);
@@ -59,6 +61,7 @@ static bool lock_slot(struct wait *wait, uint16_t slot) {
 
 static bool lock_serial(struct wait *wait) {
     struct slot_lock *lock = &wait->worker->dispatcher->scripts.serial_lock;
+    lock_order_check(LOCK_SLOT);
     return wait->worker->guard.has_serial = slot_lock_try(lock) || wait_for(wait, lock);
 }
 
@@ -85,6 +88,7 @@ static bool lock_ascending(struct wait *wait, const uint16_t *slots, uint32_t co
     if (wait->has_met_serial && !lock_serial(wait)) return false;
     wait->has_met_serial = false;
     for (uint32_t i = 0; i < count; i++) {
+        DEBUG_ASSERT(i == 0 || slots[i - 1] <= slots[i]);
         if (!lock_slot(wait, slots[i])) return false;
     }
     guard_unlock_serial(wait->worker);
@@ -116,6 +120,7 @@ static bool stops_trying(void *arg) {
 }
 
 bool dispatch_try_lock_slot(struct dispatch_worker *worker, uint16_t slot) {
+    lock_order_check(LOCK_SLOT);
     if (guard_try_slot(worker, slot)) return true;
     struct slot_lock *lock = lock_of(worker, slot);
     struct wait wait = {.worker = worker, .lock = lock};

@@ -4,6 +4,7 @@
 #include <string.h>
 
 #include "server/base/ledger.h"
+#include "server/base/lock_order.h"
 #include "server/base/pressure/pressure.h"
 #include "server/dispatch/execution/command_room.h"
 #include "server/dispatch/execution/commit_internal.h"
@@ -140,6 +141,7 @@ static bool takes_a_break(void *arg) {
 }
 
 static bool wait_for(const struct scripted *scripted, struct slot_lock *lock) {
+    lock_order_check(LOCK_SLOT);
     while (!slot_lock_try(lock) && !slot_lock_wait(lock, takes_a_break, NULL)) {
         if (scripted->gives_up(scripted->gives_up_arg)) return false;
     }

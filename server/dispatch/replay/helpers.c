@@ -1,4 +1,5 @@
 /* The threads that take lanes. The caller takes all that they leave, so it never waits for one to wake. */
+#include "server/base/lock_order.h"
 #include "server/base/mem.h"
 #include "server/base/mem_arenas.h"
 #include "server/base/processor.h"
@@ -75,7 +76,7 @@ void replay_helpers_finish(struct replay *replay) {
 }
 
 void replay_helpers_init(struct replay *replay) {
-    pthread_mutex_init(&replay->helpers.lock, NULL);
+    mutex_init(&replay->helpers.lock, LOCK_LEAF);
     pthread_cond_init(&replay->helpers.has_lanes, NULL);
     pthread_cond_init(&replay->helpers.is_finished, NULL);
 }

@@ -5,6 +5,7 @@
 
 #include "server/base/check.h"
 #include "server/base/ledger.h"
+#include "server/base/lock_order.h"
 #include "server/base/mem.h"
 #include "server/base/pressure/pressure.h"
 #include "server/dispatch/execution/guard_internal.h"
@@ -114,7 +115,7 @@ static void keep_prefixes(struct session *session, struct bytes *added, uint32_t
 /* -- on and off -- */
 
 void tracking_init(struct tracking *tracking) {
-    pthread_rwlock_init(&tracking->lock, NULL);
+    rwlock_init(&tracking->lock, LOCK_TRACKING);
     tracking->max_keys = UINT64_MAX;
     tracking->pruned_slot = SLOT_COUNT;
 }

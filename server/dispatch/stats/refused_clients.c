@@ -2,6 +2,7 @@
 
 #include <ctype.h>
 
+#include "server/base/lock_order.h"
 #include "server/base/mem.h"
 #include "server/dispatch/worker_internal.h"
 
@@ -18,7 +19,7 @@ struct refused_clients {
 
 struct refused_clients *refused_clients_create(void) {
     struct refused_clients *clients = mem_alloc_zero(sizeof(*clients));
-    pthread_mutex_init(&clients->lock, NULL);
+    mutex_init(&clients->lock, LOCK_LEAF);
     return clients;
 }
 

@@ -6,6 +6,7 @@
 #include "server/base/check.h"
 #include "server/base/clock.h"
 #include "server/base/ledger.h"
+#include "server/base/lock_order.h"
 #include "server/base/pressure/pressure.h"
 #include "server/base/slot_set.h"
 #include "server/command/command_writer.h"
@@ -412,7 +413,7 @@ struct slot_stream *slot_stream_create(struct slot_pass *pass, const struct slot
                                          .grown = note_growth,
                                          .arg = stream,
                                      });
-    pthread_mutex_init(&stream->lock, NULL);
+    mutex_init(&stream->lock, LOCK_LEAF);
     return stream;
 }
 

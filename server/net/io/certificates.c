@@ -11,6 +11,7 @@
 #include <xxhash.h>
 
 #include "server/base/clock.h"
+#include "server/base/lock_order.h"
 #include "server/base/log.h"
 #include "server/base/mem.h"
 #include "server/net/io/greeter.h"
@@ -33,7 +34,7 @@ struct certificates {
 
 struct certificates *certificates_create(void) {
     struct certificates *certificates = mem_alloc_zero(sizeof(*certificates));
-    pthread_mutex_init(&certificates->lock, NULL);
+    mutex_init(&certificates->lock, LOCK_LEAF);
     return certificates;
 }
 

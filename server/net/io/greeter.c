@@ -8,6 +8,7 @@
 
 #include "server/base/clock.h"
 #include "server/base/ledger.h"
+#include "server/base/lock_order.h"
 #include "server/base/log.h"
 #include "server/base/mem.h"
 #include "server/base/pressure/pressure.h"
@@ -255,7 +256,7 @@ static struct greeter *create(const char *thread_name, uint64_t handshake_max_ms
     greeter->niceness = niceness;
     TAILQ_INIT(&greeter->guests);
     TAILQ_INIT(&greeter->queue);
-    pthread_mutex_init(&greeter->greetings_lock, NULL);
+    mutex_init(&greeter->greetings_lock, LOCK_LEAF);
     greeter->loop = loop_create(thread_name, NULL);
     greeter->tick = loop_timer_create(greeter->loop, on_tick, greeter);
     return greeter;

@@ -7,6 +7,7 @@
 #include <pthread.h>
 #include <string.h>
 
+#include "server/base/lock_order.h"
 #include "server/base/mem.h"
 #include "server/base/thread.h"
 #include "server/net/io/socket.h"
@@ -202,7 +203,7 @@ static struct resolver *resolver_of(struct loop *loop) {
     if (place->resolver != NULL) return place->resolver;
     struct resolver *resolver = mem_alloc_zero(sizeof(*resolver));
     resolver->mail = mem_alloc_zero(sizeof(*resolver->mail));
-    pthread_mutex_init(&resolver->mail->lock, NULL);
+    mutex_init(&resolver->mail->lock, LOCK_LEAF);
     resolver->mail->loop = loop;
     resolver->mail->resolver = resolver;
     resolver->mail->refs = 1;

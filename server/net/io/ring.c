@@ -14,6 +14,7 @@
 #include "server/base/check.h"
 #include "server/base/clock.h"
 #include "server/base/ledger.h"
+#include "server/base/lock_order.h"
 #include "server/base/syscall_filter.h"
 #include "server/net/io/poller.h"
 #include "server/net/io/socket.h"
@@ -378,7 +379,7 @@ struct ring *ring_create(struct ev_loop *ev) {
     ring->shared = MAP_FAILED;
     TAILQ_INIT(&ring->news);
     STAILQ_INIT(&ring->chores);
-    pthread_mutex_init(&ring->exchange_lock, NULL);
+    mutex_init(&ring->exchange_lock, LOCK_LEAF);
     ev_idle_init(&ring->awake, on_awake);
     ev_check_init(&ring->herald, notify_owners);
     ring->herald.data = ring;

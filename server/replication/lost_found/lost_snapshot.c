@@ -3,6 +3,7 @@
 #include <unistd.h>
 
 #include "server/base/disk.h"
+#include "server/base/lock_order.h"
 #include "server/replication/lost_found/lost_found_internal.h"
 
 enum {
@@ -56,7 +57,7 @@ static bool begin(struct replication *replication, struct output *output) {
 
 bool lost_snapshot_write(struct replication *replication, int file, uint64_t max_bytes) {
     struct output output = {.file = file, .left_bytes = max_bytes, .error = ECANCELED};
-    pthread_mutex_init(&output.lock, NULL);
+    mutex_init(&output.lock, LOCK_LEAF);
     pthread_cond_init(&output.ended, NULL);
     bool has_begun = begin(replication, &output);
     pthread_mutex_lock(&output.lock);

@@ -9,6 +9,7 @@
 #include "server/base/clock.h"
 #include "server/base/disk.h"
 #include "server/base/ledger.h"
+#include "server/base/lock_order.h"
 #include "server/base/log.h"
 #include "server/base/mem.h"
 #include "server/base/pressure/pressure.h"
@@ -324,7 +325,7 @@ static void begin_for_links(struct replication *replication, enum sync_way way) 
     transfer->replication = replication;
     transfer->refs = 1;
     transfer->is_for_tools = is_for_tools(way);
-    pthread_mutex_init(&transfer->lock, NULL);
+    mutex_init(&transfer->lock, LOCK_FULL_SYNC);
     pthread_cond_init(&transfer->room, NULL);
     rng_hex(&replication->rng, transfer->mark, REPLICATION_ID_LEN);
     journal_forget_database(replication->journal);

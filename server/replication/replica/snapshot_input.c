@@ -5,6 +5,7 @@
 #include "server/aof/aof.h"
 #include "server/base/clock.h"
 #include "server/base/ledger.h"
+#include "server/base/lock_order.h"
 #include "server/base/log.h"
 #include "server/base/mem.h"
 #include "server/base/number.h"
@@ -117,7 +118,7 @@ static void start_loader(struct replication *replication) {
     loader->file = -1;
     loader->on_loaded = on_loaded;
     loader_open_folder(loader);
-    pthread_mutex_init(&loader->lock, NULL);
+    mutex_init(&loader->lock, LOCK_REPLICA_LOADER);
     pthread_cond_init(&loader->changed, NULL);
     loader->next = replication->upstream->loaders;
     replication->upstream->loaders = loader;

@@ -4,6 +4,7 @@
 #include <pthread.h>
 
 #include "server/base/ledger.h"
+#include "server/base/lock_order.h"
 #include "server/base/mem.h"
 #include "server/base/murmur.h"
 #include "server/base/rng.h"
@@ -39,7 +40,7 @@ struct cursors *cursors_create(struct fanout *fanout, struct databases *database
     struct cursors *cursors = mem_alloc(sizeof(*cursors));
     *cursors = (struct cursors){.fanout = fanout,
                                 .disk = {.defer = databases_defer, .databases = databases},
-                                .mutex = PTHREAD_MUTEX_INITIALIZER};
+                                .mutex = MUTEX_INITIALIZER(LOCK_SEARCH_CURSORS)};
     fanout_register(fanout, &cursor_service, cursors);
     fanout_register(fanout, &cursor_part_service, cursors);
     return cursors;
@@ -190,7 +191,7 @@ uint64_t cursors_take(struct cursors *cursors, const struct cursor_spec *spec, u
     *cursor = (struct cursor){.expires_at_ms = now_ms + spec->idle_ms,
                               .memory_bytes = run_merger_memory_bytes(&spec->rows),
                               .references = 1,
-                              .mutex = PTHREAD_MUTEX_INITIALIZER,
+                              .mutex = MUTEX_INITIALIZER(LOCK_SEARCH_CURSOR),
                               .spec = *spec};
     bytes_put(bytes_put(cursor->names, spec->user), spec->index_name);
     cursor->spec.user.data = cursor->names;

@@ -1,10 +1,11 @@
+#include "server/base/lock_order.h"
 #include "server/base/mem.h"
 #include "server/search/catalog/catalog_internal.h"
 
 /* The hooks exist before any module that calls them is created. */
 static void prepare(struct command_modules *modules) {
     modules->catalog = mem_alloc(sizeof(*modules->catalog));
-    *modules->catalog = (struct catalog){.modules = modules, .mutex = PTHREAD_MUTEX_INITIALIZER};
+    *modules->catalog = (struct catalog){.modules = modules, .mutex = MUTEX_INITIALIZER(LOCK_LEAF)};
     modules->catalog_hooks = &catalog_hooks;
 }
 

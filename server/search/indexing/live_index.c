@@ -4,6 +4,7 @@
 
 #include "server/base/clock.h"
 #include "server/base/ledger.h"
+#include "server/base/lock_order.h"
 #include "server/base/mem.h"
 #include "server/base/minmax.h"
 #include "server/base/processor.h"
@@ -61,7 +62,7 @@ struct live_index *live_index_create(struct databases *databases, uint32_t db,
     index->count_scan = key_scan_create(databases, db);
     key_scan_extend(index->count_scan);
     index->contents = index_create(schema, databases_seed(databases));
-    pthread_mutex_init(&index->mutex, NULL);
+    mutex_init(&index->mutex, LOCK_SEARCH_INDEX);
     pthread_cond_init(&index->changed, NULL);
     return index;
 }

@@ -1,5 +1,6 @@
 #include "server/search/indexing/scan.h"
 
+#include "server/base/lock_order.h"
 #include "server/base/mem.h"
 #include "server/base/minmax.h"
 #include "server/keyspace/key.h"
@@ -38,7 +39,7 @@ struct key_scan *key_scan_create(struct databases *databases, uint32_t db) {
     struct key_scan *scan = mem_alloc_zero(sizeof(*scan));
     scan->databases = databases;
     scan->db = db;
-    pthread_mutex_init(&scan->mutex, NULL);
+    mutex_init(&scan->mutex, LOCK_LEAF);
     return scan;
 }
 

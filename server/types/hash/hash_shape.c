@@ -5,6 +5,7 @@
 #include <xxhash.h>
 
 #include "server/base/check.h"
+#include "server/base/lock_order.h"
 #include "server/base/mem.h"
 #include "server/types/hash/hash_shape_internal.h"
 
@@ -41,7 +42,7 @@ static struct {
     pthread_mutex_t lock; /* Covers thread_count. */
     uint64_t thread_count;
     struct registry all[REGISTRIES]; /* Untouched until a thread gets one. */
-} registries = {.once = PTHREAD_ONCE_INIT, .lock = PTHREAD_MUTEX_INITIALIZER};
+} registries = {.once = PTHREAD_ONCE_INIT, .lock = MUTEX_INITIALIZER(LOCK_HASH_SHAPES)};
 
 static _Thread_local struct {
     struct registry *registry;
@@ -74,7 +75,7 @@ static struct registry *own_registry(void) {
     pthread_mutex_lock(&registries.lock);
     this_thread.registry = &registries.all[registries.thread_count % REGISTRIES];
     if (registries.thread_count++ < REGISTRIES)
-        pthread_mutex_init(&this_thread.registry->lock, NULL);
+        mutex_init(&this_thread.registry->lock, LOCK_HASH_SHAPES);
     pthread_mutex_unlock(&registries.lock);
     return this_thread.registry;
 }

@@ -4,6 +4,7 @@
 
 #include <xxhash.h>
 
+#include "server/base/lock_order.h"
 #include "server/base/mem.h"
 #include "server/structs/table.h"
 
@@ -26,7 +27,7 @@ static uint64_t order_of(const void *state, struct bytes key) {
 struct label_index *label_index_create(uint64_t seed) {
     struct label_index *index = mem_alloc(sizeof(*index));
     *index = (struct label_index){.seed = seed, .hasher = {order_of, index}};
-    pthread_mutex_init(&index->lock, NULL);
+    mutex_init(&index->lock, LOCK_LEAF);
     return index;
 }
 
