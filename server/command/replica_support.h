@@ -1,6 +1,6 @@
 /* The part of a command's descriptor that says which other servers can run it as replicas
- * (server/replication/primary/screen.h). The sources are COMMAND DOCS of Redis 7.0, 8.0 and 8.8, of
- * Valkey 9.1 and of Dunlin 0.1. */
+ * (server/replication/primary/screen.h). The sources are COMMAND DOCS of Redis 7.0, 8.0 and 8.8 and of
+ * Valkey 9.1. */
 #pragma once
 
 #include <stdint.h>
@@ -11,10 +11,7 @@ enum replica_kind {
     REPLICA_KIND_REDIS_8_0, /* A REPLICA_KIND_REDIS that has failed to load RDB 13 or 14. */
     REPLICA_KIND_REDIS,     /* From 8.0 on. It does not tell its version, and is taken for 8.8. */
     REPLICA_KIND_VALKEY,    /* From 9.0 on. */
-    REPLICA_KIND_DUNLIN_0_1,
-    REPLICA_KIND_DUNLIN_0_2,
-    REPLICA_KIND_DUNLIN_0_4, /* And 0.3. */
-    REPLICA_KIND_DUNLIN,
+    REPLICA_KIND_DUNLIN,    /* From 0.5 on. Older releases are refused. */
 };
 
 /* Sets of kinds. Each has a version of a server and its later ones. */
@@ -22,9 +19,7 @@ enum {
     IN_REDIS_8_8 = 1 << REPLICA_KIND_REDIS,
     IN_REDIS_8_0 = 1 << REPLICA_KIND_REDIS_8_0 | IN_REDIS_8_8,
     IN_VALKEY = 1 << REPLICA_KIND_VALKEY,
-    IN_DUNLIN_0_2 =
-        1 << REPLICA_KIND_DUNLIN_0_2 | 1 << REPLICA_KIND_DUNLIN_0_4 | 1 << REPLICA_KIND_DUNLIN,
-    IN_DUNLIN_0_1 = 1 << REPLICA_KIND_DUNLIN_0_1 | IN_DUNLIN_0_2,
+    IN_DUNLIN = 1 << REPLICA_KIND_DUNLIN,
 };
 
 /* An option that only some kinds have. A list ends with one without a name. */

@@ -119,15 +119,13 @@ uint32_t nodes_list(struct forward_worker *worker, const struct cluster_peer **o
 
 /* -- tunnel.c -- */
 
-/* In version 1 there are no notes, and the entry does not name itself. */
 #define FORWARD_VERSION "2"
-#define FORWARD_OLD_VERSION "1"
 #define FORWARD_REMOVED "removed" /* In place of the entry's id: see cluster_is_removed. */
 #define NO_MEMBER "TRYAGAIN The client's node is not a member of this cluster"
 
 /* The other end of an incoming tunnel. */
 struct tunnel_entry {
-    enum { ENTRY_UNNAMED, ENTRY_MEMBER, ENTRY_REMOVED } kind;
+    enum { ENTRY_MEMBER, ENTRY_REMOVED } kind;
     struct node_id node; /* Of a member. */
 };
 
@@ -135,9 +133,8 @@ struct tunnel_entry {
  * NULL: the last attempt has failed a moment ago. */
 struct mux *tunnel_to(struct forward_worker *worker, const struct node_id *node);
 bool tunnel_is_ready(const struct forward_worker *worker, const struct node_id *node);
-/* False: the node is known to be silent, or of version 1. */
+/* False: the node is known to be silent. */
 bool tunnel_takes_probes(const struct forward_worker *worker, const struct node_id *node);
-bool tunnels_reach_old_version(const struct forward_worker *worker);
 bool tunnel_has_notes(const struct tunnel *tunnel);
 uint64_t tunnel_silent_ms(const struct tunnel *tunnel);
 /* It has been silent for forward_patience_ms. */
@@ -200,7 +197,7 @@ void stream_ask_presence(struct session *session);
 
 /* -- stream_probes.c: at the owner -- */
 
-/* Requests that only a stream takes. They change nothing. Version 1 declines them with NOT_TAKEN. */
+/* Requests that only a stream takes. They change nothing. */
 #define PROBE_WRITE "probe-write" /* A command follows. The reply is its refusal, or QUEUED. */
 #define PROBE_SLOTS "probe-slots" /* The reply is own_slots_sum, or KEYS_MOVE. */
 #define PROBE_SLOTS_DELAYING PROBE_SLOTS " delay" /* It also calls cluster_delay_key_moves. */

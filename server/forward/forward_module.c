@@ -85,14 +85,11 @@ static const char *check_link(const struct command_context *context, struct tunn
     if (session->kind != SESSION_NORMAL || session->subscriptions != NULL ||
         session->tracking != NULL || session->is_monitor || network_feed_state(session) != NULL)
         return "ERR FORWARDLINK needs a connection of its own";
-    if (context->argc > 4 ||
-        !bytes_equal_text(context->argv[1],
-                          context->argc == 3 ? FORWARD_OLD_VERSION : FORWARD_VERSION))
+    if (context->argc != 4 || !bytes_equal_text(context->argv[1], FORWARD_VERSION))
         return "ERR This node knows no such version of forwarding";
     if (!cluster_peer_at(cluster, 0, &me) ||
         !bytes_equal(context->argv[2], bytes_of(me.id.text, NODE_ID_LENGTH)))
         return "TRYAGAIN Another node has this address";
-    if (context->argc == 3) return NULL;
     out->kind = bytes_equal_text(context->argv[3], FORWARD_REMOVED) ? ENTRY_REMOVED : ENTRY_MEMBER;
     if (out->kind == ENTRY_REMOVED) return NULL;
     // A node that has just joined may be known here in a moment.
@@ -102,7 +99,7 @@ static const char *check_link(const struct command_context *context, struct tunn
 }
 
 static void forwardlink(struct command_context *context) {
-    struct tunnel_entry entry = {.kind = ENTRY_UNNAMED};
+    struct tunnel_entry entry = {0};
     const char *error = check_link(context, &entry);
     if (error != NULL) {
         reply_error(context->reply, error);

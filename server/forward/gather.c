@@ -44,13 +44,7 @@ void gather_part(struct pipeline *pipeline) {
     if (bytes_start_with(reply, "-" KEYS_MOVE)) pipeline->parts = PARTS_MOVED;
     if (part->policy->counts_receivers && part->kind == KIND_PART && part->lane != NULL)
         pipeline->publisher = part->lane->node;
-    if (part->round == ROUND_PROBE && !part->policy->needs_probe &&
-        bytes_start_with(reply, "-" NOT_TAKEN)) {
-        // An owner of version 1 neither refuses a write nor counts its slots.
-        pipeline->gathered.len = pipeline->head.gathered_len;
-        buffer_append_text(&pipeline->gathered, ":0\r\n");
-        merge->part_count++;
-    } else if (is_left_out(part, reply) || is_counted_twice(pipeline, part)) {
+    if (is_left_out(part, reply) || is_counted_twice(pipeline, part)) {
         pipeline->gathered.len = pipeline->head.gathered_len;
         merge->missing_count++;
     } else {

@@ -98,18 +98,11 @@ static void send_watch(struct lane *lane) {
     buffer_deinit(&text);
 }
 
-/* Only a tunnel that is ready knows whether its owner takes notes. */
 static void send_notes(struct lane *lane) {
     const struct command_modules *modules = pipeline_modules(lane->pipeline);
     const struct session *session = lane->pipeline->session;
     struct lane_notes *notes = &lane->notes;
     notes->are_due = false;
-    if (!lane_takes_notes(lane)) {
-        if (!lane->is_listener && session->tracking == NULL) return;
-        mux_close(lane->stream);
-        end(lane, OLD_OWNER);
-        return;
-    }
     // A connection stays logged in when its password is removed later.
     uint64_t tag =
         acl_accepts_password_tag(session, session->password_tag) ? session->password_tag : 0;

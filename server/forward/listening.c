@@ -187,11 +187,8 @@ static bool needs_listeners(const struct pipeline *pipeline) {
            !pubsub_each_own(pubsub, session, SUBSCRIPTION_PATTERN, is_plain_name, NULL);
 }
 
-/* During an upgrade, a subscriber to keyspace events stays and gets those of the newer nodes. */
 static bool is_refused(const struct lane *lane) {
-    if (lane->refusal == NULL) return !lane->push_end.takes_push && lane_unread(lane).len > 0;
-    return strcmp(lane->refusal, OLD_OWNER) != 0 ||
-           lane->pipeline->session->subscribed[SUBSCRIPTION_SHARD] > 0;
+    return lane->refusal != NULL || (!lane->push_end.takes_push && lane_unread(lane).len > 0);
 }
 
 /* As on one server, a subscriber that may have missed messages loses its connection. */

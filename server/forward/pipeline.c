@@ -236,12 +236,10 @@ static bool may_split(const struct forwarded *command) {
            command->stage == STAGE_KEPT;
 }
 
-/* An owner of version 1 declines several slots for as long as one of them moves. */
 static bool gives_up_staying_whole(const struct pipeline *pipeline) {
     const struct forwarded *command = pipeline_at(pipeline, 0);
     uint64_t now_ms = clock_monotonic_ms();
-    return now_ms > command->taken_ms + WHOLE_MS || now_ms >= command->end_ms ||
-           tunnels_reach_old_version(pipeline->worker);
+    return now_ms > command->taken_ms + WHOLE_MS || now_ms >= command->end_ms;
 }
 
 /* SLOT_COUNT: the line names none. */

@@ -26,9 +26,6 @@
     "-CLUSTERDOWN No node has served the command within cluster-forwarding-timeout. It has not "   \
     "run\r\n"
 
-#define OLD_OWNER                                                                                  \
-    "-ERR The node that has the keys runs an older version, which sends no invalidations\r\n"
-
 enum {
     LANE_SCRIPTS = 64,
     UNANSWERED_MAX = 1024, /* A client's next command waits behind so many without a reply. */

@@ -155,8 +155,7 @@ static enum forward_verdict send_split(struct routing *routing) {
     routing->command.slot = routing->offer->keys[0].slot;
     if (are_with(routing, routing->command.slot)) return send_whole(routing);
     take_further_slots(routing);
-    if (!routing->policy->is_repeatable &&
-        (routing->policy->needs_probe || !tunnels_reach_old_version(routing->worker))) {
+    if (!routing->policy->is_repeatable) {
         routing->command.round = ROUND_PROBE;
         routing->command.is_repeatable = true;
         buffer_append_bytes(&routing->pipeline->next_request, request->wire);

@@ -85,8 +85,7 @@ static struct bytes probe_of_read(const struct pipeline *pipeline) {
 static void add_reads(struct pipeline *pipeline, const struct forwarded *command,
                       struct bytes request) {
     buffer_append_bytes(&pipeline->next_request, request);
-    if (command->round == ROUND_PROBE || !has_several_primaries(pipeline->worker) ||
-        tunnels_reach_old_version(pipeline->worker)) {
+    if (command->round == ROUND_PROBE || !has_several_primaries(pipeline->worker)) {
         add_round(pipeline, command, ROUND_LAST, request);
     } else {
         add_round(pipeline, command, ROUND_PROBE, probe_of_read(pipeline));
@@ -101,8 +100,7 @@ void spread_to_shards(struct pipeline *pipeline, const struct forwarded *command
         add_reads(pipeline, command, request->wire);
     } else if (command->is_repeatable) {
         add_round(pipeline, command, ROUND_LAST, request->wire);
-    } else if (nodes_find_shards(pipeline->worker, &shards) > 1 &&
-               !tunnels_reach_old_version(pipeline->worker)) {
+    } else if (nodes_find_shards(pipeline->worker, &shards) > 1) {
         struct buffer probe = {.account = LEDGER_CLIENTS};
         buffer_append_format(&probe, "*%u\r\n", 1 + request->argc);
         request_append_word(&probe, BYTES_LITERAL(PROBE_WRITE));

@@ -19,7 +19,6 @@ enum {
     TICK_MS = 250,
     PING_TICKS = 2,    /* Of silence. */
     DEPOSED_TICKS = 8, /* So long a silent node is waited for that has no slots any more. */
-    ASKING_TICKS = 8,  /* So long the members may take to tell their versions. */
     REDIAL_MS = 50,
     CAUSE_KEPT_MS = 500, /* Longer than a command pauses between two attempts. */
     REFUSAL_LOG_MS = 10000,
@@ -44,7 +43,6 @@ struct tunnel {
     bool is_entry; /* This end opens streams. */
     struct node_id node;
     struct cluster_peer dialled;
-    bool is_old;               /* The owner knows only FORWARD_OLD_VERSION. */
     struct resp_client *login; /* Outgoing, until it is ready; */
     struct link *link;         /* from then on. */
     uint32_t silent_ticks;
@@ -54,8 +52,6 @@ struct tunnel {
         *cause; /* Why its last connection has ended; NULL: none has since it was last ready. */
 
     struct tunnel_entry entry;
-    uint64_t age_ticks;
-    bool is_vouched_for;      /* may_be_old_member has held since the last tick. */
     bool is_forgotten;        /* The entry was no member any more when its last bytes came. */
     struct session *session;  /* Incoming; NULL: the connection has ended. */
     struct tunnel *other_end; /* Own. */
@@ -105,7 +101,7 @@ const char *tunnel_refusal(const struct tunnel *tunnel) {
 }
 
 bool tunnel_has_notes(const struct tunnel *tunnel) {
-    return tunnel->is_ready && !tunnel->is_old;
+    return tunnel->is_ready;
 }
 
 uint64_t tunnel_silent_ms(const struct tunnel *tunnel) {
@@ -191,20 +187,14 @@ static void send_forwardlink(struct tunnel *tunnel) {
         !cluster_is_removed(modules->cluster) && cluster_peer_at(modules->cluster, 0, &me);
     const struct bytes words[] = {
         command_table_name_now(modules->commands, BYTES_LITERAL("forwardlink")),
-        bytes_of_text(tunnel->is_old ? FORWARD_OLD_VERSION : FORWARD_VERSION),
-        bytes_of(tunnel->node.text, NODE_ID_LENGTH),
+        BYTES_LITERAL(FORWARD_VERSION), bytes_of(tunnel->node.text, NODE_ID_LENGTH),
         is_member ? bytes_of(me.id.text, NODE_ID_LENGTH) : BYTES_LITERAL(FORWARD_REMOVED)};
-    resp_client_send(tunnel->login, words, tunnel->is_old ? 3 : 4, on_answer, tunnel);
+    resp_client_send(tunnel->login, words, ARRAY_COUNT(words), on_answer, tunnel);
 }
 
 static void on_answer(void *arg, const struct reply *reply) {
     static const struct link_events events = {.received = on_received, .closed = on_link_closed};
     struct tunnel *tunnel = arg;
-    if (!tunnel->is_old && bytes_start_with(reply->text, "ERR wrong number")) {
-        tunnel->is_old = true;
-        send_forwardlink(tunnel);
-        return;
-    }
     if (reply->kind != REPLY_SIMPLE) {
         on_refused(tunnel, reply,
                    bytes_start_with(reply->text, "ERR") ? REFUSED_KIND : REFUSED_LOGIN);
@@ -226,7 +216,6 @@ static bool dial(struct tunnel *tunnel) {
                                                 .on_login = on_login,
                                                 .on_greeting = on_greeting,
                                                 .arg = tunnel};
-    tunnel->is_old = false;
     tunnel->login =
         node_client_connect(cluster_of(tunnel), &tunnel->node, &options, &tunnel->dialled);
     if (tunnel->login != NULL) send_forwardlink(tunnel);
@@ -321,16 +310,7 @@ void tunnels_explain(const struct forward_worker *worker, const struct node_id *
 
 bool tunnel_takes_probes(const struct forward_worker *worker, const struct node_id *node) {
     const struct tunnel *tunnel = find(worker, node);
-    return tunnel == NULL || !(tunnel->is_ready && (tunnel->is_old || tunnel_is_stalled(tunnel)));
-}
-
-bool tunnels_reach_old_version(const struct forward_worker *worker) {
-    const struct tunnel *tunnel = worker->tunnels;
-    while (tunnel != NULL &&
-           !(tunnel->is_ready && tunnel->is_old &&
-             cluster_has_member(worker->forward->modules->cluster, &tunnel->node)))
-        tunnel = tunnel->next;
-    return tunnel != NULL;
+    return tunnel == NULL || !(tunnel->is_ready && tunnel_is_stalled(tunnel));
 }
 
 /* -- incoming -- */
@@ -383,30 +363,10 @@ static bool is_forgotten(const struct tunnel *tunnel) {
            !cluster_has_member(tunnel->worker->forward->modules->cluster, &tunnel->entry.node);
 }
 
-/* An entry of version 1 tells neither its name nor the version of its users. It can't be a member if all
- * members speak version 2. One that the bus misses may have outdated shared users, and does not count. */
-static bool may_be_old_member(const struct tunnel *tunnel) {
-    struct forward_worker *worker = tunnel->worker;
-    struct cluster *cluster = worker->forward->modules->cluster;
-    struct cluster_peer peer;
-    bool is_in_doubt = false;
-    for (size_t i = 1; cluster_peer_at(cluster, i, &peer); i++) {
-        if (!peer.is_reachable && cluster_users_version(cluster) != 0) continue;
-        tunnel_to(worker, &peer.id);
-        const struct tunnel *outgoing = find(worker, &peer.id);
-        if (outgoing->is_ready && outgoing->is_old) return true;
-        is_in_doubt |= !outgoing->is_ready && peer.is_reachable;
-    }
-    // An owner without masterauth can't ask.
-    return is_in_doubt && tunnel->age_ticks >= ASKING_TICKS;
-}
-
 /* The streams of a node that is gone must not go on waiting, listening and being counted. */
 static void check_entry(struct tunnel *tunnel) {
     const struct command_modules *modules = tunnel->worker->forward->modules;
     struct cluster_peer peer;
-    tunnel->age_ticks++;
-    tunnel->is_vouched_for = false;
     bool has_failed =
         ++tunnel->silent_ticks >= DEPOSED_TICKS && tunnel->entry.kind == ENTRY_MEMBER &&
         cluster_find_peer(modules->cluster, &tunnel->entry.node, &peer) && !peer.is_reachable;
@@ -421,9 +381,7 @@ size_t tunnel_receive(struct session *session, struct bytes input) {
     size_t used = 0;
     if (tunnel == NULL) return input.len;
     tunnel->silent_ticks = 0;
-    bool is_unnamed = tunnel->entry.kind == ENTRY_UNNAMED;
-    if (is_unnamed && !tunnel->is_vouched_for) tunnel->is_vouched_for = may_be_old_member(tunnel);
-    tunnel->is_forgotten = is_unnamed ? !tunnel->is_vouched_for : is_forgotten(tunnel);
+    tunnel->is_forgotten = is_forgotten(tunnel);
     bool has_rights = session->access == SESSION_ACCESS_ALL && !session->close_now;
     if (has_rights && mux_receive(tunnel->mux, input, &used)) return used;
     log_warning("Forwarding: closing the connection from %s: %s", session->peer,

@@ -6,8 +6,6 @@
 #include "server/replication/replication.h"
 #include "server/resp/request.h"
 
-#define ENTRY_WORDS REPLICATION_PRIVATE_PREFIX, "CLUSTER", "SYNCSLOTS"
-
 static struct databases *databases_of(const struct slot_moves *moves) {
     return moves->cluster->made_of.databases;
 }
@@ -53,39 +51,28 @@ void labels_store(struct slot_moves *moves, enum slot_label label, const struct 
     buffer_deinit(&line);
 }
 
-static void append_entry(struct slot_moves *moves, const char *const *first,
-                         const struct slot_set *slots) {
-    struct slot_words words;
+/* "TAKEN AS" is the entry's name on the wire, for every label. */
+static void append_entry(struct slot_moves *moves, struct bytes line) {
+    const char *const prefix[] = {REPLICATION_PRIVATE_PREFIX, "CLUSTER", "SYNCSLOTS", "TAKEN",
+                                  "AS"};
+    struct bytes argv[ARRAY_COUNT(prefix) + 1];
     struct buffer entry = {0};
     if (!journal_has_backlog(journal_of(moves))) return;
-    slot_words_init(&words, first, slots);
-    request_append(&entry, words.argv, words.argc);
+    for (size_t i = 0; i < ARRAY_COUNT(prefix); i++)
+        argv[i] = bytes_of_text(prefix[i]);
+    argv[ARRAY_COUNT(prefix)] = line;
+    request_append(&entry, argv, ARRAY_COUNT(argv));
     journal_append_raw(journal_of(moves), buffer_view(&entry));
     buffer_deinit(&entry);
-    slot_words_deinit(&words);
-}
-
-void labels_write_list(struct slot_moves *moves) {
-    struct slot_set slots;
-    moves->old_arrivals = replication_old_arrivals(moves->cluster->made_of.modules->replication);
-    databases_find_labelled(databases_of(moves), &slots);
-    append_entry(moves, (const char *const[]){ENTRY_WORDS, "COPIES", NULL}, &slots);
 }
 
 void labels_write(struct slot_moves *moves, enum slot_label label, const struct slot_set *slots) {
-    static const struct slot_set none;
     struct buffer line = {0};
     if (slot_set_is_empty(slots)) return;
     INVARIANT(2, moves->cluster->is_primary);
     labels_store(moves, label, slots);
-    for (unsigned from = 0; slot_label_next_line(label, slots, &from, &line);) {
-        buffer_append_u8(&line, '\0');
-        // Earlier releases ignore TAKEN, and would fail on a new word.
-        append_entry(
-            moves, (const char *const[]){ENTRY_WORDS, "TAKEN", "AS", (const char *)line.data, NULL},
-            &none);
-    }
-    labels_write_list(moves);
+    for (unsigned from = 0; slot_label_next_line(label, slots, &from, &line);)
+        append_entry(moves, buffer_view(&line));
     buffer_deinit(&line);
 }
 
@@ -124,32 +111,15 @@ void labels_settle(struct slot_moves *moves) {
 
 /* -- reading -- */
 
-/* News only if the primary is of an earlier release. Its list leaves it to the owner whether keys are
- * data, as SLOT_LABEL_EXPORTING does. */
-static void apply_list(struct slot_moves *moves, struct slot_set *listed) {
-    struct slot_set labelled;
-    databases_find_labelled(databases_of(moves), &labelled);
-    struct slot_set unlisted = labelled;
-    slot_set_remove_all(&unlisted, listed);
-    slot_set_remove_all(listed, &labelled);
-    labels_store(moves, SLOT_LABEL_NONE, &unlisted);
-    labels_store(moves, SLOT_LABEL_EXPORTING, listed);
-}
-
 bool labels_apply_entry(struct slot_moves *moves, struct command_context *context) {
     enum slot_label label;
     struct slot_set slots;
-    if (context_argument_is(context, 2, "COPIES")) {
-        if (!slot_set_read_words(context->argv, context->argc, 3, &slots)) return false;
-        apply_list(moves, &slots);
-        return true;
-    }
-    bool is_taken = context_argument_is(context, 2, "TAKEN");
-    if (is_taken && context->argc == 5 && context_argument_is(context, 3, "AS")) {
-        if (!slot_label_parse(context->argv[4], &label, &slots)) return false;
-        labels_store(moves, label, &slots);
-    }
-    // Release 0.1.0 says these, too. The bus brings the owners anyway.
-    return is_taken || context_argument_is(context, 2, "GRANTED") ||
-           context_argument_is(context, 2, "LEFT");
+    // A primary of 0.5 or 0.6 also lists the labelled slots, which adds nothing to their labels.
+    if (context_argument_is(context, 2, "COPIES")) return true;
+    if (context->argc != 5 || !context_argument_is(context, 2, "TAKEN") ||
+        !context_argument_is(context, 3, "AS") ||
+        !slot_label_parse(context->argv[4], &label, &slots))
+        return false;
+    labels_store(moves, label, &slots);
+    return true;
 }

@@ -65,7 +65,6 @@ struct slot_moves {
     void (*work)(void *moves); /* What it runs then. */
     /* Monotonic time of the last check of the labels, which is throttled during deletions. */
     uint64_t settled_ms;
-    uint64_t old_arrivals; /* The last replication_old_arrivals. */
     /* Changed while everything is parked. */
     struct slot_stream *streams[BUS_SLOT_COUNT]; /* Where changes of a slot go; NULL: nowhere. */
     _Atomic uint8_t waits[BUS_SLOT_COUNT];       /* enum slot_wait; the bus reads it, too. */
@@ -118,8 +117,6 @@ void labels_store(struct slot_moves *moves, enum slot_label label, const struct 
 void labels_write(struct slot_moves *moves, enum slot_label label, const struct slot_set *slots);
 /* Applies the primary's entry. False: the command is none. */
 bool labels_apply_entry(struct slot_moves *moves, struct command_context *context);
-/* Appends the list of labelled slots, which is all that replicas of earlier releases understand. */
-void labels_write_list(struct slot_moves *moves);
 /* Hides and shows keys after owners or labels have changed. */
 void labels_hide(struct slot_moves *moves);
 /* Makes the transitions of slot_settle. Asking whether there are any needs only a turn. */

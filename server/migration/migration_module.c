@@ -173,23 +173,15 @@ static void work(void *arg) {
     strays_work(moves);
 }
 
-/* A replica of an earlier release ignores the labels in a snapshot, and keeps its own old list. */
-static bool owes_list(const struct slot_moves *moves) {
-    const struct command_modules *modules = moves->cluster->made_of.modules;
-    return moves->old_arrivals != replication_old_arrivals(modules->replication) &&
-           moves->cluster->is_primary && !dispatcher_writes_paused(modules->dispatcher);
-}
-
 static uint64_t tend(struct command_modules *modules) {
     if (modules->cluster == NULL || !modules->cluster->is_started) return 0;
     struct slot_moves *moves = modules->cluster->moves;
     bool has_more = discard_some(moves);
     if (has_more && clock_monotonic_ms() - moves->settled_ms < TICK_MS) return 1;
     moves->settled_ms = clock_monotonic_ms();
-    if (migration_needs_tick(&moves->core) || !labels_are_settled(moves) || owes_list(moves)) {
+    if (migration_needs_tick(&moves->core) || !labels_are_settled(moves)) {
         dispatch_exclusive_begin(modules->node_worker);
         tick(moves);
-        if (owes_list(moves)) labels_write_list(moves);
         dispatch_exclusive_end(modules->node_worker);
     }
     if (moves->exports != NULL || moves->requests != NULL) moves_wake(moves);

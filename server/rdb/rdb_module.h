@@ -55,9 +55,8 @@ MUST_USE bool rdb_skip_refused_module_value(struct rdb_reader *reader,
 
 /* Redis 8 has these only if it has loaded their modules. */
 enum {
-    RDB_FEATURES_OF_0_4 =
-        RDB_FEATURE_JSON | RDB_FEATURE_SKETCHES, /* Dunlin 0.3 and 0.4 have these. */
-    RDB_FEATURES_OF_MODULES = RDB_FEATURES_OF_0_4 | RDB_FEATURE_TIME_SERIES | RDB_FEATURE_SEARCH,
+    RDB_FEATURES_OF_MODULES =
+        RDB_FEATURE_JSON | RDB_FEATURE_SKETCHES | RDB_FEATURE_TIME_SERIES | RDB_FEATURE_SEARCH,
 };
 
 /* The enum rdb_feature bit of a type that is built in, or 0. */

@@ -227,9 +227,6 @@ bool replication_all_know_setslot(struct replication *replication);
 /* Whether no replica would fail on VRESTORE in the stream. */
 bool replication_all_know_vrestore(struct replication *replication);
 
-/* How often a replica of an earlier release has come online, which reads no labels of slots. */
-uint64_t replication_old_arrivals(const struct replication *replication);
-
 /* Writes are about to be paused for a manual failover: asks for the acknowledgements that replies
  * wait for, so that clients get them before another node is the primary. Everything is parked. */
 void replication_before_pause(struct replication *replication);

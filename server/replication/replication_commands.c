@@ -255,7 +255,7 @@ static bool set_version(struct command_context *context, uint32_t i) {
 }
 
 static const char *answer_version(struct replica *replica) {
-    if (replica->peer.kind < REPLICA_KIND_DUNLIN_0_4 || replica->purpose != PURPOSE_STREAM)
+    if (replica->peer.kind != REPLICA_KIND_DUNLIN || replica->purpose != PURPOSE_STREAM)
         return "OK";
     replica->peer.expects_valkey = replica->replication->primary.is_of_valkey;
     return replica->peer.expects_valkey ? STREAM_OF_VALKEY : STREAM_OF_REDIS;
@@ -325,11 +325,8 @@ static void set_capability(struct command_context *context, uint32_t i) {
         // For a backup. Other servers ignore it, since they would delay a streamed snapshot.
         {"eof-without-delay", CAPA_EOF, REPLICA_KIND_OLD},
         {"psync2", CAPA_PSYNC2, REPLICA_KIND_OLD},
-        {"slot-labels", CAPA_SLOT_LABELS, REPLICA_KIND_DUNLIN_0_2},
-        {"slot-moves", CAPA_SLOT_MOVES, REPLICA_KIND_DUNLIN_0_1},
+        {"slot-moves", CAPA_SLOT_MOVES, REPLICA_KIND_OLD},
         {"vrestore", CAPA_VRESTORE, REPLICA_KIND_OLD},
-        {"rdb-14", 0, REPLICA_KIND_DUNLIN_0_2},
-        {"module-types", 0, REPLICA_KIND_DUNLIN_0_4},
         {"indexes", 0, REPLICA_KIND_DUNLIN},
         {"dual-channel", CAPA_DUAL_CHANNEL, REPLICA_KIND_OLD},
         {"snapshot-channel", CAPA_SNAPSHOT_CHANNEL, REPLICA_KIND_OLD},

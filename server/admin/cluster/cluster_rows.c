@@ -271,8 +271,8 @@ static const struct argument trimslots_arguments[] = {
     {.name = NULL},
 };
 
-static const struct newer_option newer_cluster_options[] = {
-    {"FLUSHSLOT", IN_VALKEY | IN_DUNLIN_0_1}, {NULL, 0}};
+static const struct newer_option newer_cluster_options[] = {{"FLUSHSLOT", IN_VALKEY | IN_DUNLIN},
+                                                            {NULL, 0}};
 
 static const struct command cluster_subcommands[] = {
     {
@@ -811,7 +811,7 @@ const struct command cluster_commands[] = {
         .categories = CATEGORY_KEYSPACE | CATEGORY_DANGEROUS,
         .databases = DATABASES_ALL,
         .forwarding = {.refusal = FORWARD_NO_CLUSTER},
-        .replicas = {.kinds = IN_REDIS_8_8 | IN_DUNLIN_0_1},
+        .replicas = {.kinds = IN_REDIS_8_8 | IN_DUNLIN},
         .handler = cluster_command_trimslots,
         .since = "8.4.0",
         .summary = "Delete the keys of slots that this node does not own.",

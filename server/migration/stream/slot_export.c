@@ -64,7 +64,7 @@ struct slot_export {
     uint64_t due_number;     /* with this argument. */
     bool is_requested;       /* By the target. */
     bool knows_own_commands; /* The target and its replicas can take any value in steps. */
-    bool tells_origin;       /* This node has a follower, and the target knows ORIGIN. */
+    bool tells_origin;       /* This node has a follower, so it sends ORIGIN. */
     bool is_slowing;         /* Writers wait for the target. */
 };
 
@@ -357,7 +357,6 @@ static void on_features(void *arg, const struct reply *reply) {
         fail(export, "The target has got a replica that can't take a vector set in pieces");
 }
 
-/* An older release answers with an error. */
 static void ask_features(struct slot_export *export) {
     resp_client_send_words(export->client,
                            (const char *const[]){"CLUSTER", "SYNCSLOTS", "FEATURES", NULL},
@@ -368,20 +367,6 @@ static void ask_features(struct slot_export *export) {
 
 static struct replication *replication_of(const struct slot_export *export) {
     return export->moves->cluster->made_of.modules->replication;
-}
-
-/* A target that refuses the second ORIGIN refuses the grant, too, which ends the move. */
-static void on_origin(void *arg, const struct reply *reply) {
-    struct slot_export *export = arg;
-    export->tells_origin = reply->kind != REPLY_ERROR;
-}
-
-/* An older release answers with an error, which after BEGIN would end the move. */
-static void offer_origin(struct slot_export *export) {
-    if (!replication_is_followed(replication_of(export))) return;
-    resp_client_send_words(export->client,
-                           (const char *const[]){"CLUSTER", "SYNCSLOTS", "ORIGIN", NULL}, on_origin,
-                           export);
 }
 
 /* The slots' clients wait, so the present offset lies behind their last write. */
@@ -395,7 +380,7 @@ static void send_origin(struct slot_export *export) {
     resp_client_send_words(export->client,
                            (const char *const[]){"CLUSTER", "SYNCSLOTS", "ORIGIN",
                                                  export->move->name, history, offset, NULL},
-                           on_origin, export);
+                           NULL, export);
 }
 
 /* -- the words of CLUSTER SYNCSLOTS -- */
@@ -543,7 +528,7 @@ static void connect_target(struct slot_export *export) {
         resp_client_send_encoded(export->client, buffer_view(&functions), on_functions, export);
     buffer_deinit(&functions);
     ask_features(export);
-    offer_origin(export);
+    export->tells_origin = replication_is_followed(replication_of(export));
 }
 
 static struct slot_export *export_create(struct slot_moves *moves, const struct slot_set *slots,

@@ -36,12 +36,11 @@ enum replica_capability {
     CAPA_PSYNC2 = 1 << 1,
     CAPA_EOF = 1 << 2,
     CAPA_SETSLOT = 1 << 3,    /* Carries out CLUSTER SETSLOT of its primary's stream. */
-    CAPA_SLOT_MOVES = 1 << 4, /* The same of CLUSTER SYNCSLOTS. */
+    CAPA_SLOT_MOVES = 1 << 4, /* Every release of Dunlin sends this, and no other server. */
     CAPA_VRESTORE = 1 << 5,
     CAPA_RDB_CHANNEL = 1 << 6,
     CAPA_DUAL_CHANNEL = 1 << 7,
     CAPA_SNAPSHOT_CHANNEL = 1 << 8, /* Dunlin: a channel, whatever the options say. */
-    CAPA_SLOT_LABELS = 1 << 9,
 };
 
 /* What the other side has said of itself in the handshake. */
@@ -181,9 +180,8 @@ struct downstream {
     size_t trial_count;
     _Atomic uint32_t served_count;   /* Entries between PSYNC and their end. */
     _Atomic uint32_t expected_count; /* See replication_expect_replicas; UINT32_MAX: unknown. */
-    _Atomic uint64_t arrivals;
-    bool has_asked;        /* In this history a GETACK was put into the stream, */
-    uint64_t asked_offset; /* the last one after this offset. */
+    bool has_asked;                  /* In this history a GETACK was put into the stream, */
+    uint64_t asked_offset;           /* the last one after this offset. */
     /* The last part of the stream that has only requests to replicas, such as GETACK. */
     struct offset_range {
         uint64_t from, to;

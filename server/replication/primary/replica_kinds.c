@@ -1,4 +1,4 @@
-/* Replicas that are not Dunlin of this release: which snapshots they read, and where their stream
+/* Replicas that are not Dunlin: which snapshots they read, and where their stream
  * must end (adr/0106). */
 
 #include "server/base/crc.h"
@@ -19,9 +19,6 @@ unsigned replica_unreadable(const struct replica *replica) {
         [REPLICA_KIND_REDIS_8_0] = 1u << RDB_DIALECT_REDIS,
         [REPLICA_KIND_REDIS] = ~(1u << RDB_DIALECT_VALKEY),
         [REPLICA_KIND_VALKEY] = 1u << RDB_DIALECT_VALKEY,
-        [REPLICA_KIND_DUNLIN_0_1] = 1u << RDB_DIALECT_VALKEY | 1u << RDB_DIALECT_REDIS,
-        [REPLICA_KIND_DUNLIN_0_2] = ~0u,
-        [REPLICA_KIND_DUNLIN_0_4] = ~0u,
         [REPLICA_KIND_DUNLIN] = ~0u,
     };
     // A client that only asks for a file, and says nothing of itself, gets all the data.
@@ -42,7 +39,6 @@ static bool runs_modules(const struct replica *replica) {
 
 /* The RDB_FEATURES_OF_MODULES that the replica is known to have. */
 static unsigned modules_of(const struct replica *replica) {
-    if (replica->peer.kind == REPLICA_KIND_DUNLIN_0_4) return RDB_FEATURES_OF_0_4;
     return replica->peer.kind == REPLICA_KIND_DUNLIN || runs_modules(replica)
                ? RDB_FEATURES_OF_MODULES
                : 0;
@@ -55,7 +51,7 @@ static unsigned modules_of(const struct replica *replica) {
 
 static const char *refuse_modules(const struct replica *replica) {
     if (replica->purpose == PURPOSE_SNAPSHOT || !replica_can(replica, CAPA_PSYNC)) return NULL;
-    if (replica->peer.kind >= REPLICA_KIND_DUNLIN_0_4 && replica->purpose == PURPOSE_STREAM &&
+    if (replica->peer.kind == REPLICA_KIND_DUNLIN && replica->purpose == PURPOSE_STREAM &&
         replica->peer.expects_valkey != replica->replication->primary.is_of_valkey)
         return "NOMASTERLINK Can't SYNC: my primary has changed during the handshake";
     unsigned features = features_of(replica) & RDB_FEATURES_OF_MODULES & ~modules_of(replica);
@@ -74,6 +70,9 @@ static const char *refuse_modules(const struct replica *replica) {
 
 const char *replica_refusal(const struct replica *replica) {
     unsigned unreadable = replica_unreadable(replica);
+    if (replica_can(replica, CAPA_SLOT_MOVES) && replica->peer.kind != REPLICA_KIND_DUNLIN)
+        return "NOMASTERLINK Can't SYNC: this replica runs Dunlin 0.4 or older, and only "
+               "consecutive versions work together. Upgrade it";
     if (replica->peer.filter != FILTER_NONE) return NULL;
     if (unreadable == 0) return refuse_modules(replica);
     unsigned features = features_of(replica);
@@ -140,16 +139,14 @@ void replica_confirm_version(const struct replica *replica) {
 
 /* -- the stream -- */
 
-/* A type's commands without COMMAND_MODULE are Dunlin's own. A replica with only some of the modules is
- * an earlier Dunlin. */
+/* A type's commands without COMMAND_MODULE are Dunlin's own. */
 static const char *find_lacking(struct bytes name, unsigned features) {
     if (definitions_is_command(name))
         return (features & RDB_FEATURE_SEARCH) != 0 ? NULL : "a change of a search index";
     struct module_command found = registry_find_module_command(name);
     if (found.type == NULL) return NULL;
     bool has_module = (rdb_module_feature(bytes_of_text(found.type->name)) & features) != 0;
-    bool has_command = (found.row->flags & COMMAND_MODULE) != 0 || features == RDB_FEATURES_OF_0_4;
-    return has_module && has_command ? NULL : found.row->name;
+    return has_module && (found.row->flags & COMMAND_MODULE) != 0 ? NULL : found.row->name;
 }
 
 bool replica_can_run(struct replica *replica, struct bytes next) {

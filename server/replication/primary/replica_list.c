@@ -89,13 +89,10 @@ void replica_set_state(struct replica *replica, enum replica_state state) {
     bool has_foreign = false;
     for (REPLICAS_EACH(other, replication))
         has_foreign |= replica_is_listed(other) && other->purpose == PURPOSE_STREAM &&
-                       other->peer.kind < REPLICA_KIND_DUNLIN_0_2;
+                       other->peer.kind != REPLICA_KIND_DUNLIN;
     journal_set_foreign_readers(replication->journal, has_foreign);
     if (was_online != (state == REPLICA_ONLINE)) {
         atomic_fetch_add(&replication->downstream->online_count, was_online ? (uint32_t)-1 : 1);
-        atomic_fetch_add(&replication->downstream->arrivals,
-                         !was_online && replica_can(replica, CAPA_SLOT_MOVES) &&
-                             !replica_can(replica, CAPA_SLOT_LABELS));
         slot_costs_note_replicas(replication->modules->dispatcher,
                                  atomic_load(&replication->downstream->online_count));
     }

@@ -14,15 +14,15 @@ static bool is(const struct screen_word *word, const char *text) {
 
 static bool can_read_payload(const struct screen_word *payload, enum replica_kind kind) {
     static const unsigned newest_of_redis[] = {
-        [REPLICA_KIND_OLD] = 10,    [REPLICA_KIND_REDIS_8_0] = 12,  [REPLICA_KIND_REDIS] = 14,
-        [REPLICA_KIND_VALKEY] = 11, [REPLICA_KIND_DUNLIN_0_1] = 12,
+        [REPLICA_KIND_OLD] = 10,
+        [REPLICA_KIND_REDIS_8_0] = 12,
+        [REPLICA_KIND_REDIS] = 14,
+        [REPLICA_KIND_VALKEY] = 11,
     };
     if (payload->len <= SCREEN_TAIL_BYTES) return true; // No server has accepted it.
-    if (payload->head[0] == RDB_TYPE_MODULE && ((IN_REDIS_8_0 | IN_DUNLIN_0_1) >> kind & 1) == 0)
-        return false;
+    if (payload->head[0] == RDB_TYPE_MODULE && (IN_REDIS_8_0 >> kind & 1) == 0) return false;
     unsigned version = payload->tail[0] | (unsigned)payload->tail[1] << 8;
-    if (version == rdb_dialect_version(RDB_DIALECT_VALKEY))
-        return ((IN_VALKEY | IN_DUNLIN_0_1) >> kind & 1) != 0;
+    if (version == rdb_dialect_version(RDB_DIALECT_VALKEY)) return kind == REPLICA_KIND_VALKEY;
     return version <= newest_of_redis[kind];
 }
 
@@ -68,11 +68,10 @@ static bool allows_word(struct screen *screen, enum replica_kind kind) {
     const struct replica_support *rule = &screen->row->replicas;
     if (screen->index == 0) return rule->kinds == 0 || (rule->kinds >> kind & 1) != 0;
     if (rule->lead != NULL && !is(&screen->previous, rule->lead)) return true;
-    if (screen->index == rule->payload)
-        return kind >= REPLICA_KIND_DUNLIN_0_2 || can_read_payload(&screen->word, kind);
+    if (screen->index == rule->payload) return can_read_payload(&screen->word, kind);
     if (rule->options == NULL || screen->index < rule->first) return true;
     if (is_among_fields(screen)) return true;
-    if (screen->fields_end != 0) return ((IN_REDIS_8_8 | IN_DUNLIN_0_2) >> kind & 1) != 0;
+    if (screen->fields_end != 0) return (IN_REDIS_8_8 >> kind & 1) != 0;
     if ((rule->end == OPTIONS_ONLY_FIRST && screen->index > rule->first) || is_entry_id(screen)) {
         screen->row = NULL;
         return true;

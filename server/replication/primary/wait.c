@@ -327,10 +327,6 @@ bool replication_can_tell_slots(struct replication *replication) {
     return find_audience(replication).count > 0;
 }
 
-uint64_t replication_old_arrivals(const struct replication *replication) {
-    return atomic_load(&replication->downstream->arrivals);
-}
-
 /* The command has run, so its effects are in the stream and the session knows the offset. */
 static void wait_until_told(struct session *session, void *arg) {
     struct telling telling = *(struct telling *)arg;

@@ -159,10 +159,10 @@ static const struct argument setbit_arguments[] = {
 };
 
 static const struct newer_option newer_bitop_options[] = {
-    {"DIFF", IN_REDIS_8_8 | IN_DUNLIN_0_2},
-    {"DIFF1", IN_REDIS_8_8 | IN_DUNLIN_0_2},
-    {"ANDOR", IN_REDIS_8_8 | IN_DUNLIN_0_2},
-    {"ONE", IN_REDIS_8_8 | IN_DUNLIN_0_2},
+    {"DIFF", IN_REDIS_8_8 | IN_DUNLIN},
+    {"DIFF1", IN_REDIS_8_8 | IN_DUNLIN},
+    {"ANDOR", IN_REDIS_8_8 | IN_DUNLIN},
+    {"ONE", IN_REDIS_8_8 | IN_DUNLIN},
     {NULL, 0},
 };
 

@@ -92,8 +92,7 @@ static const struct argument move_arguments[] = {
     {.name = NULL},
 };
 
-static const struct newer_option newer_move_options[] = {{"REPLACE", 1 << REPLICA_KIND_DUNLIN},
-                                                         {0}};
+static const struct newer_option newer_move_options[] = {{"REPLACE", IN_DUNLIN}, {0}};
 
 static bool move_fits(const struct bytes *argv, uint32_t argc) {
     return argc == 3 || (argc == 4 && bytes_equal_text_nocase(argv[3], "REPLACE"));

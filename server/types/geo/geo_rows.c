@@ -215,7 +215,7 @@ static const struct argument geosearchstore_arguments[] = {
     {.name = NULL},
 };
 
-static const struct newer_option newer_geo_options[] = {{"BYPOLYGON", IN_VALKEY | IN_DUNLIN_0_1},
+static const struct newer_option newer_geo_options[] = {{"BYPOLYGON", IN_VALKEY | IN_DUNLIN},
                                                         {NULL, 0}};
 
 const struct command geo_commands[] = {

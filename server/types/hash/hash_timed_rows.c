@@ -116,7 +116,7 @@ static const struct argument hsetex_arguments[] = {
 };
 
 static const struct newer_option newer_hsetex_options[] = {
-    {"NX", IN_VALKEY | IN_DUNLIN_0_1}, {"XX", IN_VALKEY | IN_DUNLIN_0_1}, {NULL, 0}};
+    {"NX", IN_VALKEY | IN_DUNLIN}, {"XX", IN_VALKEY | IN_DUNLIN}, {NULL, 0}};
 
 const struct command hash_timed_commands[] = {
     {
@@ -127,7 +127,7 @@ const struct command hash_timed_commands[] = {
         .flags = COMMAND_WRITE | COMMAND_FAST | COMMAND_USES_CLOCK,
         .categories = CATEGORY_HASH,
         .keys = KEYS_AT(1, KEY_RW | KEY_UPDATE),
-        .replicas = {.kinds = IN_REDIS_8_0 | IN_VALKEY | IN_DUNLIN_0_1},
+        .replicas = {.kinds = IN_REDIS_8_0 | IN_VALKEY | IN_DUNLIN},
         .handler = hash_hexpire,
         .since = "9.0.0",
         .summary = "Expire fields after a time in seconds",
@@ -142,7 +142,7 @@ const struct command hash_timed_commands[] = {
         .flags = COMMAND_WRITE | COMMAND_FAST | COMMAND_USES_CLOCK,
         .categories = CATEGORY_HASH,
         .keys = KEYS_AT(1, KEY_RW | KEY_UPDATE),
-        .replicas = {.kinds = IN_REDIS_8_0 | IN_VALKEY | IN_DUNLIN_0_1},
+        .replicas = {.kinds = IN_REDIS_8_0 | IN_VALKEY | IN_DUNLIN},
         .handler = hash_hexpireat,
         .since = "9.0.0",
         .summary = "Expire fields at a Unix time in seconds",
@@ -171,7 +171,7 @@ const struct command hash_timed_commands[] = {
         .flags = COMMAND_WRITE | COMMAND_FAST,
         .categories = CATEGORY_HASH,
         .keys = KEYS_AT(1, KEY_RW | KEY_ACCESS | KEY_DELETE),
-        .replicas = {.kinds = IN_REDIS_8_0 | IN_VALKEY | IN_DUNLIN_0_1},
+        .replicas = {.kinds = IN_REDIS_8_0 | IN_VALKEY | IN_DUNLIN},
         .handler = hash_hgetdel,
         .since = "9.1.0",
         .summary = "Read fields and delete them",
@@ -186,7 +186,7 @@ const struct command hash_timed_commands[] = {
         .flags = COMMAND_WRITE | COMMAND_FAST | COMMAND_USES_CLOCK,
         .categories = CATEGORY_HASH,
         .keys = KEYS_AT(1, KEY_RW | KEY_ACCESS | KEY_UPDATE),
-        .replicas = {.kinds = IN_REDIS_8_0 | IN_VALKEY | IN_DUNLIN_0_1},
+        .replicas = {.kinds = IN_REDIS_8_0 | IN_VALKEY | IN_DUNLIN},
         .handler = hash_hgetex,
         .since = "9.0.0",
         .summary = "Read fields and change their expiry",
@@ -201,7 +201,7 @@ const struct command hash_timed_commands[] = {
         .flags = COMMAND_WRITE | COMMAND_FAST,
         .categories = CATEGORY_HASH,
         .keys = KEYS_AT(1, KEY_RW | KEY_UPDATE),
-        .replicas = {.kinds = IN_REDIS_8_0 | IN_VALKEY | IN_DUNLIN_0_1},
+        .replicas = {.kinds = IN_REDIS_8_0 | IN_VALKEY | IN_DUNLIN},
         .handler = hash_hpersist,
         .since = "9.0.0",
         .summary = "Remove the expiry time of hash fields",
@@ -216,7 +216,7 @@ const struct command hash_timed_commands[] = {
         .flags = COMMAND_WRITE | COMMAND_FAST | COMMAND_USES_CLOCK,
         .categories = CATEGORY_HASH,
         .keys = KEYS_AT(1, KEY_RW | KEY_UPDATE),
-        .replicas = {.kinds = IN_REDIS_8_0 | IN_VALKEY | IN_DUNLIN_0_1},
+        .replicas = {.kinds = IN_REDIS_8_0 | IN_VALKEY | IN_DUNLIN},
         .handler = hash_hpexpire,
         .since = "9.0.0",
         .summary = "Expire fields after a time in milliseconds",
@@ -231,7 +231,7 @@ const struct command hash_timed_commands[] = {
         .flags = COMMAND_WRITE | COMMAND_FAST | COMMAND_USES_CLOCK,
         .categories = CATEGORY_HASH,
         .keys = KEYS_AT(1, KEY_RW | KEY_UPDATE),
-        .replicas = {.kinds = IN_REDIS_8_0 | IN_VALKEY | IN_DUNLIN_0_1},
+        .replicas = {.kinds = IN_REDIS_8_0 | IN_VALKEY | IN_DUNLIN},
         .handler = hash_hpexpireat,
         .since = "9.0.0",
         .summary = "Expire fields at a Unix time in milliseconds",
@@ -275,7 +275,7 @@ const struct command hash_timed_commands[] = {
                  COMMAND_CONSUMES_VALUES,
         .categories = CATEGORY_HASH,
         .keys = KEYS_AT(1, KEY_RW | KEY_INSERT),
-        .replicas = {.kinds = IN_REDIS_8_0 | IN_VALKEY | IN_DUNLIN_0_1,
+        .replicas = {.kinds = IN_REDIS_8_0 | IN_VALKEY | IN_DUNLIN,
                      .first = 2,
                      .end = OPTIONS_TO_FIELDS,
                      .options = newer_hsetex_options},

@@ -226,9 +226,9 @@ static const struct argument xgroup_setid_arguments[] = {
 };
 
 static const struct newer_option newer_stream_options[] = {
-    {"KEEPREF", IN_REDIS_8_8 | IN_DUNLIN_0_2},  {"DELREF", IN_REDIS_8_8 | IN_DUNLIN_0_2},
-    {"ACKED", IN_REDIS_8_8 | IN_DUNLIN_0_2},    {"IDMP", IN_REDIS_8_8 | IN_DUNLIN_0_2},
-    {"IDMPAUTO", IN_REDIS_8_8 | IN_DUNLIN_0_2}, {NULL, 0},
+    {"KEEPREF", IN_REDIS_8_8 | IN_DUNLIN},  {"DELREF", IN_REDIS_8_8 | IN_DUNLIN},
+    {"ACKED", IN_REDIS_8_8 | IN_DUNLIN},    {"IDMP", IN_REDIS_8_8 | IN_DUNLIN},
+    {"IDMPAUTO", IN_REDIS_8_8 | IN_DUNLIN}, {NULL, 0},
 };
 
 static const struct command xgroup_subcommands[] = {
@@ -555,7 +555,7 @@ const struct command stream_commands[] = {
                   .index = 1,
                   .step = 1,
                   .flags = KEY_RW | KEY_UPDATE | KEY_DELETE}},
-        .replicas = {.kinds = IN_REDIS_8_8 | IN_DUNLIN_0_2},
+        .replicas = {.kinds = IN_REDIS_8_8 | IN_DUNLIN},
         .handler = stream_xackdel,
         .since = "8.2.0",
         .summary = "Mark entries as processed by a group, and delete them.",
@@ -605,7 +605,7 @@ const struct command stream_commands[] = {
         .flags = COMMAND_FAST | COMMAND_WRITE,
         .categories = CATEGORY_STREAM,
         .keys = {{.begin = KEY_BEGIN_INDEX, .index = 1, .step = 1, .flags = KEY_RW | KEY_UPDATE}},
-        .replicas = {.kinds = IN_REDIS_8_8 | IN_DUNLIN_0_2},
+        .replicas = {.kinds = IN_REDIS_8_8 | IN_DUNLIN},
         .handler = stream_xcfgset,
         .since = "8.6.0",
         .summary = "Set how long and how many ids of producers are kept.",
@@ -649,7 +649,7 @@ const struct command stream_commands[] = {
         .flags = COMMAND_FAST | COMMAND_WRITE,
         .categories = CATEGORY_STREAM,
         .keys = {{.begin = KEY_BEGIN_INDEX, .index = 1, .step = 1, .flags = KEY_RW | KEY_DELETE}},
-        .replicas = {.kinds = IN_REDIS_8_8 | IN_DUNLIN_0_2},
+        .replicas = {.kinds = IN_REDIS_8_8 | IN_DUNLIN},
         .handler = stream_xdelex,
         .since = "8.2.0",
         .summary = "Delete entries, with a rule for groups that need them.",
@@ -674,7 +674,7 @@ const struct command stream_commands[] = {
         .flags = COMMAND_DENY_OOM | COMMAND_FAST | COMMAND_WRITE,
         .categories = CATEGORY_STREAM,
         .keys = {{.begin = KEY_BEGIN_INDEX, .index = 1, .step = 1, .flags = KEY_RW | KEY_UPDATE}},
-        .replicas = {.kinds = IN_REDIS_8_8 | IN_DUNLIN_0_2},
+        .replicas = {.kinds = IN_REDIS_8_8 | IN_DUNLIN},
         .handler = stream_xidmprecord,
         .since = "8.6.2",
         .summary = "Note a producer's id for an existing entry.",
@@ -713,7 +713,7 @@ const struct command stream_commands[] = {
         .flags = COMMAND_FAST | COMMAND_WRITE,
         .categories = CATEGORY_STREAM,
         .keys = {{.begin = KEY_BEGIN_INDEX, .index = 1, .step = 1, .flags = KEY_RW | KEY_UPDATE}},
-        .replicas = {.kinds = IN_REDIS_8_8 | IN_DUNLIN_0_2},
+        .replicas = {.kinds = IN_REDIS_8_8 | IN_DUNLIN},
         .handler = stream_xnack,
         .since = "8.8.0",
         .summary = "Give pending entries back to their group.",

@@ -216,10 +216,10 @@ static const struct argument setrange_arguments[] = {
 };
 
 static const struct newer_option newer_set_options[] = {
-    {"IFEQ", IN_REDIS_8_8 | IN_VALKEY | IN_DUNLIN_0_1},
-    {"IFNE", IN_REDIS_8_8 | IN_DUNLIN_0_2},
-    {"IFDEQ", IN_REDIS_8_8 | IN_DUNLIN_0_2},
-    {"IFDNE", IN_REDIS_8_8 | IN_DUNLIN_0_2},
+    {"IFEQ", IN_REDIS_8_8 | IN_VALKEY | IN_DUNLIN},
+    {"IFNE", IN_REDIS_8_8 | IN_DUNLIN},
+    {"IFDEQ", IN_REDIS_8_8 | IN_DUNLIN},
+    {"IFDNE", IN_REDIS_8_8 | IN_DUNLIN},
     {NULL, 0},
 };
 
@@ -275,7 +275,7 @@ const struct command string_commands[] = {
         .categories = CATEGORY_STRING,
         .keys = KEYS_AT(1, KEY_RW | KEY_DELETE | KEY_VARIABLE_FLAGS),
         .key_flags = string_delex_key_flags,
-        .replicas = {.kinds = IN_REDIS_8_8 | IN_DUNLIN_0_2},
+        .replicas = {.kinds = IN_REDIS_8_8 | IN_DUNLIN},
         .handler = string_delex,
         .since = "8.4.0",
         .summary = "Remove a key, optionally only if its value or digest does or does not equal an "
@@ -291,7 +291,7 @@ const struct command string_commands[] = {
         .flags = COMMAND_WRITE | COMMAND_FAST,
         .categories = CATEGORY_STRING,
         .keys = KEYS_AT(1, KEY_RM | KEY_DELETE),
-        .replicas = {.kinds = IN_VALKEY | IN_DUNLIN_0_1},
+        .replicas = {.kinds = IN_VALKEY | IN_DUNLIN},
         .handler = string_delifeq,
         .since = "9.0.0",
         .summary = "Remove a key whose value is equal to an argument",
@@ -439,7 +439,7 @@ const struct command string_commands[] = {
         .flags = COMMAND_WRITE | COMMAND_DENY_OOM | COMMAND_FAST | COMMAND_USES_CLOCK,
         .categories = CATEGORY_STRING,
         .keys = KEYS_AT(1, KEY_RW | KEY_ACCESS | KEY_UPDATE),
-        .replicas = {.kinds = IN_REDIS_8_8 | IN_DUNLIN_0_2},
+        .replicas = {.kinds = IN_REDIS_8_8 | IN_DUNLIN},
         .handler = string_increx,
         .since = "8.8.0",
         .summary = "Add to a number within bounds and set its expiry time, in one step",
@@ -507,7 +507,7 @@ const struct command string_commands[] = {
                   .first_index = 1,
                   .step = 2,
                   .flags = KEY_OW | KEY_UPDATE}},
-        .replicas = {.kinds = IN_REDIS_8_8 | IN_VALKEY | IN_DUNLIN_0_1},
+        .replicas = {.kinds = IN_REDIS_8_8 | IN_VALKEY | IN_DUNLIN},
         .handler = string_msetex,
         .since = "9.1.0",
         .summary = "Write several strings with one expiry, or none of them",

@@ -288,8 +288,8 @@ static const struct argument zscan_arguments[] = {
     {.name = NULL},
 };
 
-static const struct newer_option newer_aggregate_options[] = {
-    {"COUNT", IN_REDIS_8_8 | IN_DUNLIN_0_2}, {NULL, 0}};
+static const struct newer_option newer_aggregate_options[] = {{"COUNT", IN_REDIS_8_8 | IN_DUNLIN},
+                                                              {NULL, 0}};
 
 const struct command zset_commands[] = {
     {

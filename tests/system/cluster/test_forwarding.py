@@ -66,9 +66,9 @@ def test_the_port_looks_like_a_standalone_server(client, entry, high):
 
 def test_a_link_needs_a_cluster_and_the_password(lab):
     with lab.node().connect() as connection:
-        assert 'cluster support disabled' in error_of(connection, 'FORWARDLINK', 1, 'a' * 40)
+        assert 'cluster support disabled' in error_of(connection, 'FORWARDLINK', 2, 'a' * 40, 'b' * 40)
     with lab.cluster_node({'requirepass': 'secret'}).connect() as connection:
-        assert error_of(connection, 'FORWARDLINK', 1, 'a' * 40).startswith('NOAUTH')
+        assert error_of(connection, 'FORWARDLINK', 2, 'a' * 40, 'b' * 40).startswith('NOAUTH')
 
 
 def test_a_pipeline_keeps_its_order(client):
@@ -155,28 +155,21 @@ def test_only_a_user_with_all_rights_may_act_for_others(low, high):
     high.call('ACL', 'SETUSER', 'limited', 'on', 'nopass', '~some:*', '&*', '+@all')
     with high.connect() as connection:
         connection.call('AUTH', 'limited', 'any')
-        assert error_of(connection, 'FORWARDLINK', 1, high.id).startswith('NOPERM')
+        assert error_of(connection, 'FORWARDLINK', 2, high.id, low.id).startswith('NOPERM')
     with plain(low) as connection:
-        assert error_of(connection, 'FORWARDLINK', 1, low.id).startswith('ERR')
+        assert error_of(connection, 'FORWARDLINK', 2, low.id, high.id).startswith('ERR')
     with high.connect() as connection:
-        assert error_of(connection, 'FORWARDLINK', 1, low.id).startswith('TRYAGAIN')
+        assert error_of(connection, 'FORWARDLINK', 2, low.id, high.id).startswith('TRYAGAIN')
+        assert 'version' in error_of(connection, 'FORWARDLINK', 1, high.id)
         assert 'version' in error_of(connection, 'FORWARDLINK', 2, high.id)
         assert 'not a member' in error_of(connection, 'FORWARDLINK', 2, high.id, 'a' * 40)
-        assert connection.call('FORWARDLINK', 1, high.id) == b'OK'
+        assert connection.call('FORWARDLINK', 2, high.id, low.id) == b'OK'
         connection.send_raw(frame(1, b'\0\2\0\0\0\0\0\0default'))
         connection.send_raw(frame(2, encode('CONFIG', 'GET', 'dir') + encode('SET', B, 'x')))
         assert b'^-ERR The node that has the keys does not take' in connection._line()
         connection.send_raw(frame(2, b'PING\r\n', stream=7))
         pytest.raises(Closed, connection._line)
     assert high.call('GET', B) != b'x'
-
-
-def test_a_link_without_a_name_is_not_served_when_no_member_is_of_that_version(lab):
-    [node] = join([lab.cluster_node()], [(0, 16383)]).nodes
-    with node.connect() as connection:
-        connection.call('FORWARDLINK', 1, node.id)
-        connection.send_raw(frame(1, b'\0\2\0\0\0\0\0\0default') + frame(2, encode('SET', B, 'x')))
-        assert b'not a member' in connection._line() and node.call('GET', B) is None
 
 
 def test_transactions_use_the_slots_of_one_node(client):

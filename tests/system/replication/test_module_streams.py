@@ -296,9 +296,7 @@ def test_a_file_of_an_unknown_server_gets_a_warning(lab):
 # -- to a replica --
 
 KINDS = {'redis 7': (), 'redis 8': ('capa', 'rdb-channel-repl'), 'valkey': ('version', '9.1.0'),
-         'valkey 8': ('version', '8.1.0'),
-         'dunlin 0.2': ('capa', 'slot-moves', 'capa', 'rdb-14', 'version', '9.1.0')}
-DUNLIN_0_4 = ('capa', 'module-types', *KINDS['dunlin 0.2'])
+         'valkey 8': ('version', '8.1.0')}
 ONE_LINK = {**OPTIONS, 'repl-rdb-channel': 'no', 'repl-ping-replica-period': 3600}
 MODULES = {**ONE_LINK, 'redis-replicas-have-modules': 'yes'}
 
@@ -306,7 +304,7 @@ MODULES = {**ONE_LINK, 'redis-replicas-have-modules': 'yes'}
 def attach(node, kind, history=('?', -1)):
     """A connection from which the stream can be read."""
     link = node.connect()
-    link.call('REPLCONF', 'listening-port', 1, 'capa', 'psync2', *KINDS.get(kind, DUNLIN_0_4))
+    link.call('REPLCONF', 'listening-port', 1, 'capa', 'psync2', *KINDS[kind])
     link.send('PSYNC', *history)
     answer = link._line().strip()
     if answer.startswith(b'-'):
@@ -338,18 +336,6 @@ def test_a_replica_without_these_commands_is_refused(lab, kind):
             next_write(link)
         with pytest.raises(ReplyError, match=name):
             attach(node, kind)
-
-
-def test_dunlin_0_4_gets_documents_but_no_time_series(lab):
-    node = lab.node(MODULES)
-    with attach(node, 'dunlin 0.4') as link:
-        node.call(*creations()[0])
-        assert next_write(link) == b'JSON.SET'
-        node.call('TS.CREATE', 'series')
-        with pytest.raises((Closed, ConnectionResetError)):
-            next_write(link)
-    with pytest.raises(ReplyError, match='time series'):
-        attach(node, 'dunlin 0.4')
 
 
 @pytest.mark.parametrize('kind', ['redis 7', 'redis 8'])

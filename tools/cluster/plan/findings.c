@@ -4,6 +4,7 @@
 #include <string.h>
 
 #include "server/base/mem.h"
+#include "server/base/releases.h"
 #include "tools/cluster/plan/node_readiness.h"
 #include "tools/cluster/plan/primary_spread.h"
 
@@ -54,6 +55,7 @@ static const struct {
     [FINDING_CANNOT_DIAL_UNUSED] = {"cannot-dial", DIAL_HINT},
     [FINDING_OPEN_BUS] = {"open-bus", "set cluster-secret or tls-cluster on all nodes"},
     [FINDING_STEMMER_MIX] = {"stemmer-mix", "install the same package or libstemmer on all nodes"},
+    [FINDING_OLD_VERSION] = {"unsupported-version", "upgrade it through each later version"},
 };
 
 /* ---- the list ---- */
@@ -428,6 +430,12 @@ static const char *version_of(const struct cluster_node *node) {
     return node->facts.version;
 }
 
+static bool runs_old_version(const struct cluster_node *node) {
+    const struct bytes text = bytes_of_text(node->facts.version);
+    return bytes_start_with(text, "dunlin ") &&
+           version_is_unsupported(bytes_from(text, strlen("dunlin ")));
+}
+
 static const char *stemmer_of(const struct cluster_node *node) {
     return node->facts.stemmer;
 }
@@ -532,6 +540,7 @@ void findings_collect(const struct node_list *nodes, const struct finding_option
     find_nodes(nodes, FINDING_CANNOT_DIAL_UNUSED, cannot_dial_unused, out);
     find_open_buses(nodes, out);
     find_mix(nodes, FINDING_STEMMER_MIX, stemmer_of, out);
+    find_nodes(nodes, FINDING_OLD_VERSION, runs_old_version, out);
 }
 
 /* ---- questions about findings ---- */
@@ -648,6 +657,8 @@ void finding_describe(const struct finding *finding, struct buffer *out) {
         [FINDING_OPEN_BUS] = "The cluster bus is open: set cluster-secret or tls-cluster",
         [FINDING_STEMMER_MIX] =
             "Nodes %1 and %2 have different stemmers, so a search can miss documents",
+        [FINDING_OLD_VERSION] =
+            "Node %1 runs Dunlin 0.4 or older, and only consecutive versions work together",
     };
     switch (finding->code) {
     case FINDING_OPEN_SLOT:

@@ -51,6 +51,7 @@ enum finding_code {
     FINDING_CANNOT_DIAL_UNUSED, /* As FINDING_CANNOT_DIAL, but no client has needed that yet. */
     FINDING_OPEN_BUS,           /* These nodes have neither cluster-secret nor tls-cluster. */
     FINDING_STEMMER_MIX,        /* The second node has another libstemmer than the first. */
+    FINDING_OLD_VERSION,        /* The node runs Dunlin 0.4 or older. */
 };
 
 struct finding {

@@ -66,9 +66,7 @@ static void receive_replies(struct link *link, const struct pending_batch *batch
         if (reply == NULL) slot_set_add_all(&link->failed, &batches[i].slots);
         is_installing |= reply != NULL && bytes_equal_text(reply->text, "INSTALLING");
         reply_destroy(reply);
-        bool lacks_origin = bytes_start_with(error, "ERR Can't apply 'ORIGIN'");
-        link->follower.omits_origin |= lacks_origin; // Only this thread reads it.
-        if (error.len == 0 || lacks_origin || bytes_start_with(error, "CONFLICT") ||
+        if (error.len == 0 || bytes_start_with(error, "CONFLICT") ||
             bytes_start_with(error, "MOVED") || bytes_start_with(error, "ASK"))
             continue;
         link_say(link, LINK_WARNING, "The standby has not taken a batch: %.*s",

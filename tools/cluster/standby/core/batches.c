@@ -124,8 +124,7 @@ uint64_t follower_read_effects(struct follower *follower, unsigned index, uint64
     struct effects *effects = &follower->effects;
     struct reading reading = {follower->streams[index], from};
     size_t used = 0;
-    effects->redis_version =
-        bytes_of_text(follower->omits_origin ? "" : reading.stream->beat.redis_version);
+    effects->redis_version = bytes_of_text(reading.stream->beat.redis_version);
     effects->clock_ms = date_command;
     effects->clock_arg = &reading;
     for (;; len *= 2) {

@@ -107,7 +107,6 @@ struct follower {
     uint64_t capacity; /* Bytes that the reader keeps of each stream. */
     uint64_t now_ms;   /* Monotonic. */
     struct effects effects;
-    bool omits_origin; /* The standby runs 0.4.0, which refuses ORIGIN. */
 
     struct stream *streams[STREAMS_MAX];
     unsigned stream_count;
