@@ -140,6 +140,8 @@ SOCKET_CALL = re.compile(r'(?<![\w.>])(recv|recvmsg|recvfrom|send|sendmsg|sendto
 SOCKET_FILES = ('server/net/io/ring.c', 'server/net/io/transport.c', 'server/net/io/socket.c', 'server/net/io/resolver.c',
                 'server/tls/socket_bio.c', 'server/tls/stream.c', 'server/lifecycle/supervisor.c')
 
+UNRANKED_LOCK = re.compile(r'pthread_(mutex|rwlock)_init\(|PTHREAD_(MUTEX|RWLOCK)_INITIALIZER')
+
 HANDLER_CALL = re.compile(r'(->|\.)handler\)?\(')
 HANDLER_CALLER = 'server/dispatch/execution/invoke_internal.h'
 
@@ -208,6 +210,7 @@ WRITABLE = {
     ('keyspace', 'counts_pending'): "the calling thread's changes of the counts of keys, until it unlocks their slots",
     ('dispatch', 'held_guard'): 'the guard of the calling thread, for the queue of pushes, which knows no worker',
     ('base', 'locked_slots'): 'how many slots the calling thread has locked, for assertions',
+    ('base', 'held_locks'): 'the ranks of the locks that the calling thread holds, for assertions',
     ('base', 'last_lock_holder'): 'the number that was given last',
     ('base', 'workers_run'): 'whether there are threads to park: asserted below all callers',
     ('base', 'held_turn'): 'the turn of the calling thread, for code that waits for a slot without a worker',
@@ -330,6 +333,9 @@ def check_file(path):
     if path != 'server/base/thread.c' and not is_test(path):
         problems += [(number, 'threads start in server/base/thread.c')
                      for number, line in enumerate(lines, 1) if 'pthread_create(' in line]
+    if path.startswith('server/') and not path.startswith('server/base/lock_order.') and not is_test(path):
+        problems += [(number, 'a lock needs a rank: use server/base/lock_order.h')
+                     for number, line in enumerate(lines, 1) if UNRANKED_LOCK.search(line)]
     if path != 'server/base/compiler.h':
         problems += [(number, 'the compiler may drop this: use PREFETCH (server/base/compiler.h)')
                      for number, line in enumerate(lines, 1) if '__builtin_prefetch' in line]
@@ -554,6 +560,14 @@ def check_contracts():
     return problems
 
 
+def check_lock_ranks() -> list[tuple[str, int, str]]:
+    """The page about locks lists the ranks of the code, in their order."""
+    header, page = 'server/base/lock_order.h', 'docs/internals/locks.md'
+    with open(os.path.join(ROOT, header), encoding='utf-8') as code, open(os.path.join(ROOT, page), encoding='utf-8') as text:
+        is_same = re.findall(r'X\((LOCK_\w+)', code.read()) == re.findall(r'^\| `(LOCK_\w+)`', text.read(), re.M)
+    return [] if is_same else [(page, 0, 'its table differs from LOCK_RANKS in ' + header)]
+
+
 def check_handler_calls():
     """The server calls a command's handler in one place. Sentinel's core has commands of its own."""
     calls = []
@@ -597,6 +611,7 @@ def main():
     options = arguments.parse_args()
     problems, files = check_sources()
     problems += check_bounds() + check_references() + check_contracts() + check_handler_calls() + check_pressure()
+    problems += check_lock_ranks()
     build = options.build or next((b for b in ('build', 'build-test') if os.path.isdir(os.path.join(ROOT, b))), None)
     libraries = 0
     if build and os.path.isdir(os.path.join(ROOT, build)):

@@ -11,7 +11,7 @@
  * A script may hold its turn for seconds. A section therefore waits for running scripts before it
  * raises *stop*, so that the other threads go on meanwhile (adr/0098).
  *
- * Order of locks: exclusive, turns, slots ascending, one leaf, mailbox.
+ * docs/internals/locks.md has the order of all locks.
  */
 #pragma once
 

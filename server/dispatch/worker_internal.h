@@ -125,7 +125,7 @@ struct dispatcher_room {
     command_evict_fn *evict;
     void *evict_state;
     struct background *evictor; /* The thread for `evict`; NULL: commands evict nothing. */
-    pthread_mutex_t lock;       /* A leaf, for the next two. */
+    pthread_mutex_t lock;       /* For the next two. */
     pthread_cond_t is_free;
     bool is_taken;                 /* A running command counts on the headroom. */
     _Atomic uint64_t large_script; /* The last script that did so for long; or 0. */
@@ -262,8 +262,8 @@ struct dispatcher {
     pthread_mutex_t long_replies_lock; /* A leaf, for the next two (long_reply.c). */
     uint32_t long_reply_count;
     struct awaited_key *awaited_keys;
-    pthread_mutex_t monitors_lock; /* A leaf. */
-    struct session_ids monitors;   /* Sessions in MONITOR mode (monitor.c). */
+    pthread_mutex_t monitors_lock;
+    struct session_ids monitors; /* Sessions in MONITOR mode (monitor.c). */
     struct tracking tracking;
     pthread_mutex_t workers_lock;
     struct dispatch_worker *workers;

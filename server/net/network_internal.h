@@ -335,7 +335,7 @@ struct network {
     ev_signal hangup;          /* SIGHUP: certificates are read anew. */
     struct greeter *greeter;   /* Created with the first TLS client. */
     struct network_room room;
-    pthread_mutex_t adoptions_lock;   /* A leaf; it protects: */
+    pthread_mutex_t adoptions_lock;   /* It protects: */
     struct adoption *adoptions;       /* Connections that have not reached their workers yet. */
     struct loop_timer *hold;          /* Ends network_hold_commands. */
     struct dispatch_worker *stand_in; /* Used by busy.c; created when it is first needed. */

@@ -225,7 +225,7 @@ struct transfer_chunk {
 struct transfer {
     struct replication *replication;
     const struct snapshot_pass *pass; /* What writes to it. */
-    pthread_mutex_t lock;             /* A leaf. */
+    pthread_mutex_t lock;
     pthread_cond_t room;
     struct transfer_chunk *first;
     struct transfer_chunk *last;

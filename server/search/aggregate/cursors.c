@@ -31,7 +31,7 @@ struct cursor {
 struct cursors {
     const struct fanout *fanout;
     struct row_disk disk;
-    pthread_mutex_t mutex; /* A leaf lock, for the rest. */
+    pthread_mutex_t mutex; /* For the rest. */
     struct cursor *first;
     size_t held_bytes;
 };

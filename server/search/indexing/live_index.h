@@ -7,7 +7,7 @@
  * A long query would thus hold up all later ones. These may *overtake* it instead: they apply the queue to
  * an overlay (index.h), and read that. An *interrupted* reader gives up soon, so that the queue can be applied.
  *
- * The mutex is a leaf lock. A reader of the contents never waits for a turn or a slot.
+ * The mutex ranks after the slots. A reader of the contents never waits for a turn or a slot.
  */
 #pragma once
 

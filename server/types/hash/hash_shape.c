@@ -19,7 +19,7 @@ enum {
 };
 
 struct registry {
-    CACHE_ALIGNED pthread_mutex_t lock; /* A leaf lock. Other threads take it to remove a shape. */
+    CACHE_ALIGNED pthread_mutex_t lock; /* Other threads take it to remove a shape. */
     struct hash_shape *rows[ROWS][WAYS];
 };
 
