@@ -456,9 +456,14 @@ static void settle(struct bus *bus) {
     me->ping_sent_ms = me->pong_received_ms = 0;
     bus->gossip->has_old_ip = true;
     node_drop_flags(me, BUS_NODE_HANDSHAKE); /* Such nodes are not saved. */
-    if (!node_is(me, BUS_NODE_REPLICA)) node_add_flags(me, BUS_NODE_PRIMARY);
+    node_drop_flags(me, BUS_NODE_PRIMARY | BUS_NODE_SUSPECTED | BUS_NODE_FAILED);
+    if (!node_is(me, BUS_NODE_REPLICA)) {
+        node_add_flags(me, BUS_NODE_PRIMARY);
+        node_set_primary(me, NULL);
+    }
     for (uint32_t i = 0; i < bus->table->count; i++) {
         struct node *node = bus->table->nodes[i];
+        if (node_is(node, BUS_NODE_FAILED)) node_drop_flags(node, BUS_NODE_SUSPECTED);
         if (node->primary != NULL) node->shard_id = node_top_primary(node)->shard_id;
         if (node->config_epoch > bus->gossip->current_epoch)
             bus->gossip->current_epoch = node->config_epoch;

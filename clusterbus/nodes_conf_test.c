@@ -113,6 +113,30 @@ Test(nodes_conf, no_config_epoch_is_above_the_current_one) {
     buffer_deinit(&out);
 }
 
+Test(nodes_conf, contradictory_flags_load_as_one_role_and_one_state) {
+    static const struct {
+        const char *mine, *other, *expected;
+    } cases[] = {
+        {"myself,master,slave " B40, "master", " myself,slave " B40},
+        {"myself,master " B40, "master", " myself,master - "},
+        {"myself,master,fail -", "master", " myself,master - "},
+        {"myself,master -", "master,fail?,fail", " master,fail - "},
+    };
+    for (size_t i = 0; i < ARRAY_COUNT(cases); i++) {
+        struct buffer text = {0};
+        struct buffer out = {0};
+        buffer_append_format(&text,
+                             A40 " 127.0.0.1:7000@17000 %s 0 0 1 connected\n" B40
+                                 " 127.0.0.1:7001@17001 %s - 0 0 2 connected 0-16383\n%c",
+                             cases[i].mine, cases[i].other, 0);
+        cr_assert_eq(load((const char *)text.data, &out), STATUS_OK);
+        buffer_append_u8(&out, 0);
+        cr_assert_not_null(strstr((const char *)out.data, cases[i].expected), "case %zu", i);
+        buffer_deinit(&text);
+        buffer_deinit(&out);
+    }
+}
+
 Test(nodes_conf, an_empty_file_makes_a_new_node_that_is_saved_at_once) {
     struct bus_options options = {.nodes_conf = {NULL, 0}};
     struct bus_effects effects;

@@ -74,10 +74,7 @@ static void note_sender(struct bus *bus, struct node *sender, const struct wire_
     agreement_note_header(bus, sender, header);
     census_note_header(bus, sender, header);
 
-    if (header->current_epoch > bus->gossip->current_epoch) {
-        bus->gossip->current_epoch = header->current_epoch;
-        bus_save_durably(bus);
-    }
+    current_epoch_raise(bus, header->current_epoch);
     bool claims_primary = node_id_is_zero(&header->replica_of);
     if (!withholds_spans(header)) note_config_epoch(bus, sender, header);
     sender->repl_offset = header->repl_offset;

@@ -100,7 +100,7 @@ void ending_on_last_state(struct bus *bus, struct bytes message) {
         agreement->log.view = state;
         agreement->log.applied_index = index;
         agreement->log.is_changed = true;
-        bus->gossip->current_epoch = later_of(bus->gossip->current_epoch, state->epoch);
+        current_epoch_raise(bus, state->epoch);
         state = older;
     }
     topology_destroy(state);

@@ -177,10 +177,7 @@ static void note_view(struct bus *bus, uint64_t index) {
     struct agreement *agreement = bus->agreement;
     const struct topology *view = agreement->log.view;
     const struct topology_member *me = member_of(bus, &bus->myself->id);
-    if (view != NULL && view->epoch > bus->gossip->current_epoch) {
-        bus->gossip->current_epoch = view->epoch;
-        bus_save_durably(bus);
-    }
+    if (view != NULL) current_epoch_raise(bus, view->epoch);
     if (agreement->is_current && me == NULL) log_note_forgotten(bus, index);
     if (me == NULL || me->incarnation != bus->log.status.incarnation) agreement->is_current = false;
     bus->log.is_due = true;

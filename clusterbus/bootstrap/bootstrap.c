@@ -195,7 +195,7 @@ static bool give(struct bus *bus, struct slot_range range, uint32_t *scores) {
     }
     if (best == NULL) return false;
     /* An epoch is never given twice. */
-    best->order = (struct slot_order){range, ++bus->gossip->current_epoch, bus->now_ms};
+    best->order = (struct slot_order){range, current_epoch_increment(bus), bus->now_ms};
     add_closeness(bus, best, scores);
     bus_save_durably(bus);
     message_send_brief(bus, best->out_link, WIRE_PING);
@@ -265,8 +265,7 @@ void bootstrap_obey(struct bus *bus, const struct node *sender, const struct wir
     if (header->given_epoch <= sender->config_epoch) return;
     for (uint32_t slot = header->given.first; slot <= header->given.last; slot++)
         slot_assign(bus, (uint16_t)slot, bus->myself);
-    if (bus->gossip->current_epoch < header->given_epoch)
-        bus->gossip->current_epoch = header->given_epoch;
+    current_epoch_raise(bus, header->given_epoch);
     /* It may have a higher one already, from a collision among new nodes. */
     if (bus->myself->config_epoch < header->given_epoch)
         node_set_epoch(bus, bus->myself, header->given_epoch);

@@ -10,7 +10,7 @@ static void resolve_collision(struct bus *bus, const struct node *sender, uint64
     if (bus->gossip->hands_slots_over) return; /* Or the target's claim. */
     if (epoch != me->config_epoch || sender->config_epoch != me->config_epoch) return;
     if (node_id_compare(&sender->id, &me->id) <= 0) return;
-    epoch_take(bus, bus->gossip->current_epoch + 1);
+    epoch_take(bus, current_epoch_increment(bus));
     bus_log(bus, LOG_LEVEL_NOTICE,
             "configEpoch collision with node " ID_FORMAT ". Updating my configEpoch to %llu",
             sender->id.text, (unsigned long long)bus->gossip->current_epoch);
@@ -511,6 +511,7 @@ static void take_missed_entry(struct bus *bus, uint64_t epoch, const uint8_t *sl
     bus_log(bus, LOG_LEVEL_NOTICE, "The metadata log had made me a primary with configEpoch %llu.",
             (unsigned long long)epoch);
     role_become_primary(bus);
+    if (was_replica) manual_failover_reset(bus);
     for (uint16_t slot = 0; slot < BUS_SLOT_COUNT; slot++) {
         const struct node *owner = node_of_member(bus, slot_map_owner(bus->slots, slot));
         if (!slot_bits_has(slots, slot)) {
@@ -575,7 +576,7 @@ void claims_on_update(struct bus *bus, const struct node *sender,
         return;
     }
     if (node_is(node, BUS_NODE_REPLICA)) sender_became_primary(bus, node);
-    if (epoch > bus->gossip->current_epoch) bus->gossip->current_epoch = epoch;
+    current_epoch_raise(bus, epoch);
     bus_save_durably(bus);
     claims_apply(bus, node, epoch, message->update.slots);
     /* Other nodes refused their votes because this node did not know the new epoch. */

@@ -1077,6 +1077,32 @@ Test(claims, an_empty_node_that_missed_its_election_waits_for_its_former_primary
     fixture_end(&f);
 }
 
+Test(claims, a_manual_failover_ends_when_the_node_learns_of_its_missed_election) {
+    struct fixture f;
+    struct bus_status status;
+    fixture_start_with_log(&f, 'd');
+    fixture_commit(&f, TOPOLOGY_END, 'b', 'b', false);
+    cr_assert_eq(fixture_command(&f, (struct bus_command){.type = BUS_COMMAND_FAILOVER}), BUS_OK);
+    update(&f, 'a', 50, 0, 5460);
+    bus_status_view(f.bus, &status);
+    cr_assert(status.is_primary);
+    cr_assert_not(status.manual_failover_runs);
+    fixture_end(&f);
+}
+
+Test(claims, the_current_epoch_does_not_wrap_around) {
+    struct fixture f;
+    struct wire_header header;
+    fixture_start(&f, fixture_three_primaries);
+    fixture_header(&f, 'b', WIRE_PONG, &header);
+    header.current_epoch = UINT64_MAX;
+    fixture_say(&f, BUS_LINK_NONE, &header, nothing);
+    fixture_command(&f, (struct bus_command){.type = BUS_COMMAND_BUMPEPOCH});
+    cr_assert_eq(bus_epochs_view(f.bus).current, UINT64_MAX);
+    cr_assert_eq(bus_epochs_view(f.bus).mine, UINT64_MAX);
+    fixture_end(&f);
+}
+
 /* Seed 14001288. Neither file names an offset, so each shows 1. */
 Test(claims, a_node_that_missed_its_election_serves_its_append_only_file) {
     struct fixture f;

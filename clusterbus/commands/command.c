@@ -175,7 +175,7 @@ static enum bus_result flush_slots(struct bus *bus, const struct bus_command *co
 }
 
 static void take_newest_epoch(struct bus *bus, uint64_t least) {
-    if (least > 0 && bus->gossip->current_epoch < least - 1) bus->gossip->current_epoch = least - 1;
+    if (least > 0) current_epoch_raise(bus, least - 1);
     if (!epoch_bump(bus) && bus->myself->config_epoch < least) epoch_take(bus, least);
 }
 
@@ -301,7 +301,7 @@ static enum bus_result set_config_epoch(struct bus *bus, const struct bus_comman
     if (bus->table->count > 1) return BUS_EPOCH_NOT_ALONE;
     if (bus->myself->config_epoch != 0) return BUS_EPOCH_NOT_ZERO;
     node_set_epoch(bus, bus->myself, command->epoch);
-    if (bus->gossip->current_epoch < command->epoch) bus->gossip->current_epoch = command->epoch;
+    current_epoch_raise(bus, command->epoch);
     bus->wants_state = true;
     bus_save_durably(bus);
     return BUS_OK;

@@ -307,7 +307,7 @@ static void run_manual_election(struct bus *bus) {
     } else if (bus->now_ms < election->at_ms) {
         return;
     }
-    ask_for_votes(bus, ++bus->gossip->current_epoch);
+    ask_for_votes(bus, current_epoch_increment(bus));
     election->at_ms = bus->now_ms + election->retry_ms + rng_below(bus->rng, election->retry_ms);
     election->retry_ms *= 2;
 }

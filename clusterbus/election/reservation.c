@@ -36,7 +36,7 @@ uint64_t reservation_take_epoch(struct bus *bus) {
     if (epoch == 0 && waited_ms < WAIT_MAX_MS && waited_ms < bus->config.node_timeout_ms / 4)
         return 0;
     *reservation = (struct reservation){0};
-    return epoch > bus->myself->primary->config_epoch ? epoch : ++bus->gossip->current_epoch;
+    return epoch > bus->myself->primary->config_epoch ? epoch : current_epoch_increment(bus);
 }
 
 void reservation_tell_spent(struct bus *bus, const struct node *candidate, uint64_t epoch) {
@@ -65,8 +65,7 @@ void reservation_on_news(struct bus *bus, struct node *sender, const struct wire
     switch (news->type) {
     case WIRE_EXTENSION_EPOCH_WANTED:
         if (bus->gossip->current_epoch == UINT64_MAX) break;
-        bus_save_durably(bus);
-        send_epoch(bus, sender, WIRE_EXTENSION_EPOCH_RESERVED, ++bus->gossip->current_epoch);
+        send_epoch(bus, sender, WIRE_EXTENSION_EPOCH_RESERVED, current_epoch_increment(bus));
         break;
     case WIRE_EXTENSION_EPOCH_RESERVED:
         /* A candidate's epochs must rise, or votes of an earlier round would count. */

@@ -68,6 +68,7 @@ static void add_node(struct bus *bus, const struct wire_gossip *entry) {
     if (node == NULL) return;
     /* A node is a primary or a replica, or neither while its role is unknown. */
     if (node_is(node, BUS_NODE_PRIMARY)) node_drop_flags(node, BUS_NODE_REPLICA);
+    if (node_is(node, BUS_NODE_FAILED)) node_drop_flags(node, BUS_NODE_SUSPECTED);
     if (node_is(node, BUS_NODE_FAILED)) node->failed_ms = bus->now_ms;
     memcpy(node->ip, entry->ip, BUS_IP_CAP);
     node->port = entry->port;

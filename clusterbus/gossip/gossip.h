@@ -152,6 +152,11 @@ struct gossip {
 /* Applies this node's own address and names from the configuration. */
 void myself_configure(struct bus *bus);
 void myself_set_ip(struct bus *bus, const char *ip);
+/* Raises the current epoch to `epoch`, durably, if it is lower. */
+void current_epoch_raise(struct bus *bus, uint64_t epoch);
+/* Increments the current epoch, durably, and returns it. A faulty peer can send the highest epoch
+ * there is; the epoch then stays there and does not wrap around. */
+uint64_t current_epoch_increment(struct bus *bus);
 /* The client port to use for replication. */
 uint16_t node_replication_port(const struct bus *bus, const struct node *node);
 uint16_t node_tcp_port(const struct bus *bus, const struct node *node);

@@ -26,6 +26,17 @@ void myself_set_ip(struct bus *bus, const char *ip) {
     if (ip[0] != '\0') bus_log(bus, LOG_LEVEL_NOTICE, "IP address for this node updated to %s", ip);
 }
 
+void current_epoch_raise(struct bus *bus, uint64_t epoch) {
+    if (epoch <= bus->gossip->current_epoch) return;
+    bus->gossip->current_epoch = epoch;
+    bus_save_durably(bus);
+}
+
+uint64_t current_epoch_increment(struct bus *bus) {
+    current_epoch_raise(bus, bus->gossip->current_epoch + 1);
+    return bus->gossip->current_epoch;
+}
+
 static void write_port(uint16_t port, char *out, size_t cap) {
     out[0] = '\0';
     if (port != 0) snprintf(out, cap, "%u", port);

@@ -52,7 +52,7 @@ static void settle_confirmed(struct bus *bus) {
 }
 
 void epoch_take(struct bus *bus, uint64_t epoch) {
-    bus->gossip->current_epoch = epoch;
+    current_epoch_raise(bus, epoch);
     set_unsettled(bus, bus->myself, epoch);
     if (!node_is_voting(bus, bus->myself) || bus->myself->replica_count == 0) epoch_settle(bus);
     settle_confirmed(bus);
@@ -66,16 +66,16 @@ bool epoch_bump(struct bus *bus) {
     /* A takeover needs a new epoch, since the last one may have been unsettled. */
     bool is_usable = i_am_primary(bus) || bus->myself->settled_epoch == max;
     if (max != 0 && bus->myself->config_epoch == max && is_usable) return false;
-    epoch_take(bus, max + 1);
+    current_epoch_raise(bus, max);
+    epoch_take(bus, current_epoch_increment(bus));
     bus_log(bus, LOG_LEVEL_NOTICE, "New configEpoch set to %llu",
             (unsigned long long)bus->gossip->current_epoch);
     return true;
 }
 
 void epoch_leap(struct bus *bus) {
-    if (bus->gossip->current_epoch > UINT64_MAX - EPOCH_LEAP - 1) return;
-    bus->gossip->current_epoch += EPOCH_LEAP;
-    bus_save_durably(bus);
+    if (bus->gossip->current_epoch < UINT64_MAX - EPOCH_LEAP)
+        current_epoch_raise(bus, bus->gossip->current_epoch + EPOCH_LEAP);
 }
 
 static uint64_t told_settled(uint64_t epoch, uint32_t span) {
