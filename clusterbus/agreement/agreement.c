@@ -105,7 +105,6 @@ void agreement_note_status(struct bus *bus, struct node *sender,
         its->released_ms = bus->answered_ping_ms;
     ending_note_status(bus, sender);
     members_note_status(bus, sender);
-    log_hide_old_voters(bus, sender);
     if (!(told.flags & WIRE_LOG_HAS_LEADER)) log_serve(bus, sender);
     bus->log.is_due |= (told.consent != 0 && founds_at_once(bus)) ||
                        node_same_shard(sender, bus->myself) ||

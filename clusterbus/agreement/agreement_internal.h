@@ -312,9 +312,6 @@ void log_note_forgotten(struct bus *bus, uint64_t index);
 void log_show_voters(struct bus *bus);
 /* Helps a node that has no leader. */
 void log_serve(struct bus *bus, const struct node *node);
-/* A node that went back to an earlier release can't read past voters. A snapshot has only the last, so
- * the leader makes one after each change of the voters that such a node lacks. */
-void log_hide_old_voters(struct bus *bus, const struct node *node);
 void log_tell_last_state(struct bus *bus, const struct node *to);
 /* All generations up to this one have ended: this node is free. */
 void log_end(struct bus *bus, uint64_t generation, const char *why);

@@ -274,7 +274,7 @@ void log_relay(struct bus *bus, struct bytes entry) {
         log_step(bus, (struct raft_input){.type = RAFT_INPUT_PROPOSE, .bytes = entry});
 }
 
-/* An operator's election reaches the leader as a relay, which an older release proposes at once. */
+/* An operator's election reaches the leader as a relay, so that the leader can hold it back. */
 static bool send_planned_election(struct bus *bus, struct bytes entry) {
     const struct node *leader = node_find(bus, &bus->agreement->log.leader);
     if (leader == bus->myself) return held_elections_add(bus, entry);
@@ -371,13 +371,6 @@ void log_watch_leader(struct bus *bus) {
             bus, relay != NULL ? relay
                                : bus->table->nodes[1 + rng_below(bus->rng, bus->table->count - 1)]);
     }
-}
-
-void log_hide_old_voters(struct bus *bus, const struct node *node) {
-    if (node->log.told.flags & WIRE_LOG_KNOWS_MANY_VOTERS || !log_is_leader(bus)) return;
-    const struct raft_entries *entries = &raft_stored_view(bus->agreement->log.raft)->entries;
-    if (later_of(node->log.told.applied_index, entries->snapshot.index) < entries->voters_index)
-        compact(bus);
 }
 
 void log_serve(struct bus *bus, const struct node *node) {

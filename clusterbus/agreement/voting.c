@@ -48,14 +48,8 @@ static struct raft_candidate candidate_of(const struct bus *bus, const struct no
 static struct raft_candidates list_candidates(const struct bus *bus) {
     struct raft_candidates candidates = {.count = bus->table->count};
     candidates.members = mem_alloc(candidates.count * sizeof(*candidates.members));
-    for (uint32_t i = 0; i < candidates.count; i++) {
-        const struct node *node = bus->table->nodes[i];
-        candidates.members[i] = candidate_of(bus, node);
-        candidates.needs_plain_weights |=
-            node->log.told_ms != 0 && !(node->log.told.flags & WIRE_LOG_KNOWS_WEIGHTS);
-        candidates.needs_small_set |=
-            node->log.told_ms != 0 && !(node->log.told.flags & WIRE_LOG_KNOWS_MANY_VOTERS);
-    }
+    for (uint32_t i = 0; i < candidates.count; i++)
+        candidates.members[i] = candidate_of(bus, bus->table->nodes[i]);
     return candidates;
 }
 
@@ -118,7 +112,6 @@ static struct raft_candidates assess_candidates(const struct bus *bus) {
 /* Covers all that raft_voters_plan reads. */
 static uint64_t digest_of_choice(const struct bus *bus, const struct raft_candidates *candidates) {
     uint64_t digest = digest_mix(entries_of(bus)->voters_index, bus->log.status.nonce);
-    digest = digest_mix(digest, candidates->needs_plain_weights + 2u * candidates->needs_small_set);
     for (uint32_t i = 0; i < candidates->count; i++) {
         const struct raft_candidate *member = &candidates->members[i];
         const uint64_t fields[] = {member->id.file_id, member->shard,   member->fitness,

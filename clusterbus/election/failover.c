@@ -114,7 +114,7 @@ static bool may_stand(const struct bus *bus) {
     if (is_manual(bus)) return true;
     if (!node_is_voting(bus, primary) || bus->config.replica_no_failover) return false;
     if (successor_is_chosen_by(bus, primary)) return primary->data.flags & WIRE_DATA_CHOOSES_YOU;
-    /* A primary of an earlier release chooses nobody, and waits for any replica with more data. */
+    /* The FAIL of a restarted primary may arrive before its data status names a successor. */
     return failover_has_recent_data(bus) ||
            (!primary->tells_data && failure_is_own_word(bus, primary) &&
             my_told_offset(bus) > primary->repl_offset);

@@ -225,7 +225,7 @@ static uint8_t *put_log_status(const struct bus *bus, const struct node *to, uin
                                struct wire_header *header) {
     struct wire_log_status status = bus->log.status;
     if (!bus->log.is_needed) status.flags |= WIRE_LOG_IS_OPTIONAL;
-    status.flags |= WIRE_LOG_KNOWS_WEIGHTS | WIRE_LOG_KNOWS_MANY_VOTERS;
+    status.flags |= WIRE_LOG_KNOWS_WEIGHTS | WIRE_LOG_KNOWS_MANY_VOTERS; /* 0.6 reads them. */
     if (to != NULL && to->primary == bus->myself && to->log.is_released)
         status.flags |= WIRE_LOG_RELEASES;
     if (to != NULL && to->primary != NULL && failure_is_refuted(bus, to->primary))

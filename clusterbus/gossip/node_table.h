@@ -100,7 +100,7 @@ struct node {
     uint64_t config_epoch;     /* Change it with node_set_epoch, since the slot map has it, too. */
     uint64_t settled_epoch;    /* At most config_epoch: slots/epochs.c. node_set_epoch sets both. */
     uint64_t answered_epoch;   /* The current epoch in its last answer to a ping. */
-    bool lacks_settled_epochs; /* The node runs another server, or an earlier release. */
+    bool lacks_settled_epochs; /* The node runs another server. */
     bool is_replaced; /* The node has a successor, but may keep slots that the successor lacks. */
     uint64_t created_ms;
     uint64_t answered_ms; /* When the last ping was sent that the node has answered. */

@@ -128,7 +128,7 @@ static uint32_t next_heavy(const struct ranking *ranking, uint32_t count, uint32
 }
 
 /* Tries each number of voters with those subsets: fewer than 256 sets. */
-static struct raft_voters weigh(const struct ranking *ranking, bool needs_plain_weights) {
+static struct raft_voters weigh(const struct ranking *ranking) {
     struct raft_voters voters = {0};
     struct raft_voters best = {0};
     uint64_t best_cost = UINT64_MAX;
@@ -139,8 +139,7 @@ static struct raft_voters weigh(const struct ranking *ranking, bool needs_plain_
     }
     for (uint32_t count = ranking->count; count > 0; count--) {
         uint64_t cost_of_count = (uint64_t)(ranking->count - count) << 8;
-        uint32_t end = needs_plain_weights ? 1 : 1u << count;
-        for (uint32_t heavy = 0; heavy < end && cost_of_count < best_cost;
+        for (uint32_t heavy = 0; heavy < 1u << count && cost_of_count < best_cost;
              heavy = next_heavy(ranking, count, heavy)) {
             bool can_tie = heavy == 0 ? count % 2 == 0 : !__builtin_parity(heavy);
             if (can_tie) continue;
@@ -169,15 +168,14 @@ static struct raft_voters choose(const struct raft_candidates *candidates, bool 
                               .seat_count = RAFT_VOTERS_SMALL,
                               .loss_count = fit > 0 ? (fit - 1) / 2 : 0};
     // Enough to outvote any minority of the primaries, also if `weigh` drops a seat.
-    if (primaries > RAFT_VOTERS_SMALL + 1 && !candidates->needs_small_set)
-        ranking.seat_count = (primaries + 1) | 1;
+    if (primaries > RAFT_VOTERS_SMALL + 1) ranking.seat_count = (primaries + 1) | 1;
     ranking.overlaps = mem_alloc_zero(candidates->count * sizeof(*ranking.overlaps));
     for (uint32_t i = 0; i < ranking.seat_count && i < RAFT_VOTERS_WANTED; i++)
         if (!rank_next(&ranking, candidates)) break;
     mem_free(ranking.overlaps);
     for (int kind = 0; kind < RAFT_DOMAIN_COUNT; kind++)
         list_domains(&ranking, candidates, kind);
-    return weigh(&ranking, candidates->needs_plain_weights);
+    return weigh(&ranking);
 }
 
 /* A server that is no candidate counts as down. */
@@ -213,13 +211,10 @@ static uint8_t next_weight(const struct raft_voters *voters,
                            const struct raft_candidates *candidates, const struct raft_id *id,
                            uint8_t wanted) {
     uint8_t present = raft_voters_weight_of(voters, id);
-    uint32_t count_max =
-        present == 0 && candidates->needs_small_set ? RAFT_VOTERS_SMALL + 1 : RAFT_VOTERS_MAX;
     for (uint8_t weight = wanted; weight != present;
          weight = (uint8_t)(weight < present ? weight + 1 : weight - 1)) {
         struct raft_voters next = *voters;
-        if (raft_voters_change(&next, id, weight) && next.count <= count_max &&
-            raft_voters_have_quorum(&next, candidates))
+        if (raft_voters_change(&next, id, weight) && raft_voters_have_quorum(&next, candidates))
             return weight;
     }
     return present;

@@ -29,8 +29,6 @@ struct raft_candidate {
 struct raft_candidates {
     struct raft_candidate *members;
     uint32_t count;
-    bool needs_plain_weights; /* A member can't decode others. */
-    bool needs_small_set;     /* A member can't decode more than RAFT_VOTERS_SMALL + 1 voters. */
 };
 
 /* Up to RAFT_VOTERS_WANTED voters among which no vote can tie. By falling priority: no domain holds

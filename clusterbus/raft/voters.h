@@ -7,7 +7,7 @@
 #include "clusterbus/node_id.h"
 #include "clusterbus/raft/codec.h"
 
-#define RAFT_VOTERS_SMALL 7u /* In a small cluster, and beside release 0.3.0. */
+#define RAFT_VOTERS_SMALL 7u /* In a small cluster. */
 #define RAFT_VOTERS_WANTED 29u
 #define RAFT_VOTERS_MAX (RAFT_VOTERS_WANTED + 1) /* One more while a voter is exchanged. */
 #define RAFT_WEIGHT_PLAIN 2u /* Of every voter in the encoding of release 0.2.0. */

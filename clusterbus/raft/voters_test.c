@@ -64,18 +64,19 @@ Test(raft_voters, primaries_weigh_more) {
     }
 }
 
-Test(raft_voters, plain_ones_are_the_largest_odd_number_up_to_the_limit) {
-    static const uint32_t wanted[] = {0, 1, 1, 3, 3, 5, 5, 7, 7, 7, 7};
-    candidates.needs_plain_weights = true;
-    for (uint32_t count = 1; count <= 10; count++) {
-        create(1, count - 1);
-        settle();
-        cr_assert_eq(voters.count, wanted[count]);
-        struct buffer bytes = {0};
-        raft_voters_encode(&voters, &bytes);
-        cr_assert_eq(bytes.len, 1 + voters.count * (NODE_ID_LENGTH + 8));
-        buffer_deinit(&bytes);
-    }
+Test(raft_voters, plain_ones_are_encoded_without_weights_as_in_old_files) {
+    struct buffer bytes = {0};
+    struct raft_voters decoded;
+    create(1, 2);
+    settle();
+    memset(voters.weights, RAFT_WEIGHT_PLAIN, voters.count);
+    raft_voters_encode(&voters, &bytes);
+    cr_assert_eq(bytes.len, 1 + 3 * (NODE_ID_LENGTH + 8));
+    struct codec_reader reader = {.rest = buffer_view(&bytes)};
+    raft_voters_decode(&reader, &decoded);
+    cr_assert(codec_is_done(&reader));
+    cr_assert_eq(raft_voters_weight_of(&decoded, &voters.ids[2]), RAFT_WEIGHT_PLAIN);
+    buffer_deinit(&bytes);
 }
 
 Test(raft_voters, survive_the_loss_of_any_of_three_domains) {
@@ -215,18 +216,13 @@ Test(raft_voters, survive_999_of_1000_losses_of_half_the_primaries) {
         }
 }
 
-Test(raft_voters, a_large_set_needs_no_replica_and_shrinks_for_an_earlier_release) {
+Test(raft_voters, a_large_set_needs_no_replica) {
     create(100, 200);
     settle();
     cr_assert_eq(voters.count, RAFT_VOTERS_WANTED);
     for (uint32_t i = 100; i < candidates.count; i++)
         members[i].is_down = true;
     cr_assert(raft_voters_have_quorum(&voters, &candidates));
-    candidates.needs_small_set = true;
-    for (uint32_t i = 100; i < candidates.count; i++)
-        members[i].is_down = false;
-    settle();
-    cr_assert_eq(voters.count, RAFT_VOTERS_SMALL);
 }
 
 static uint32_t count_changes(void) {
