@@ -165,8 +165,8 @@ struct bus_facts {
     uint64_t stream_number; /* Grows from 0 whenever a primary's stream begins. */
     /* A stream has come from some primary since the start, the last of it at this time. Without one
      * the age of the data is unknown. */
-    bool has_heard_primary;
-    uint64_t primary_heard_mono_ms;
+    bool has_received_stream;
+    uint64_t stream_received_mono_ms;
     /* A full synchronisation has deleted the old data and not finished loading the new. */
     bool data_are_incomplete;
     /* A full synchronisation is waiting for proof of the primary's identity. Its connection was
@@ -401,7 +401,7 @@ struct bus_input {
       "ERR This cluster and the node at %s own the same slots, so they can't be joined")           \
     X(BUS_MEET_OTHER_DATABASES,                                                                    \
       "ERR The node at %s has another list of cluster-unsharded-databases")                        \
-    X(BUS_MEET_TURNED_AWAY, "ERR The node at %s has refused: its log has the reason")              \
+    X(BUS_MEET_REJECTED, "ERR The node at %s has refused: its log has the reason")                 \
     X(BUS_FORGET_MYSELF, "ERR I tried hard but I can't forget myself...")                          \
     X(BUS_FORGET_PRIMARY, "ERR Can't forget my master!")                                           \
     X(BUS_REPLICATE_MYSELF, "ERR Can't replicate myself")                                          \
@@ -802,7 +802,7 @@ struct bus_position bus_position_view(const struct bus *bus);
  * since this node stopped at `stopped`. Before BUS_INPUT_DATASET_LOADED. */
 struct bus_position bus_restored_position(const struct bus *bus, struct bus_position stopped);
 
-bool bus_is_bound(const struct bus *bus);
+bool bus_has_log(const struct bus *bus);
 
 /* I may be shown as the primary, and don't serve yet: a manual failover has proposed my election, or
  * I was elected and wait for my last grant to run out or for the other primaries to hear of me. This

@@ -195,11 +195,11 @@ void fixture_header(struct fixture *fixture, char sender, uint16_t type, struct 
         bus_status_view(fixture->bus, &status);
         out->cluster_id = status.cluster_id;
         out->message_flags[1] = WIRE_SPEAKS_LOG;
-        out->message_flags[2] = WIRE_TELLS_CLUSTER | WIRE_CLUSTER_IS_AGREED;
+        out->message_flags[2] = WIRE_HAS_CLUSTER_ID | WIRE_CLUSTER_IS_AGREED;
     }
     if (fixture->peers_speak_lists) {
         out->message_flags[1] |= WIRE_SPEAKS_LISTS;
-        out->message_flags[2] |= WIRE_TELLS_CLUSTER;
+        out->message_flags[2] |= WIRE_HAS_CLUSTER_ID;
     }
     if (!fixture_view(fixture, sender, &view)) return;
     out->config_epoch = view.config_epoch;
@@ -268,12 +268,12 @@ void fixture_say_fail(struct fixture *fixture, char sender, char about) {
     fixture_say(fixture, BUS_LINK_NONE, &header, bytes_of(id.text, NODE_ID_LENGTH));
 }
 
-void fixture_hear_primary(struct fixture *fixture) {
+void fixture_link_primary(struct fixture *fixture) {
     fixture->facts.replicates = true;
     fixture->facts.stream_number += fixture->facts.primary_link != BUS_PRIMARY_LINKED;
     fixture->facts.primary_link = BUS_PRIMARY_LINKED;
-    fixture->facts.has_heard_primary = true;
-    fixture->facts.primary_heard_mono_ms = fixture->now.mono_ms;
+    fixture->facts.has_received_stream = true;
+    fixture->facts.stream_received_mono_ms = fixture->now.mono_ms;
 }
 
 uint64_t fixture_wait_for_request(struct fixture *fixture, uint64_t limit_ms) {

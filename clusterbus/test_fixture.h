@@ -83,7 +83,7 @@ void fixture_live(struct fixture *fixture, uint64_t ms, const char *silent);
 
 void fixture_say_fail(struct fixture *fixture, char sender, char about);
 /* From now on the server is linked to its primary, and hears from it at this moment. */
-void fixture_hear_primary(struct fixture *fixture);
+void fixture_link_primary(struct fixture *fixture);
 /* Ticks until a vote request is sent, while c and d answer. Returns how long that took, UINT64_MAX:
  * there was none. */
 uint64_t fixture_wait_for_request(struct fixture *fixture, uint64_t limit_ms);

@@ -14,7 +14,7 @@ static const struct raft_log_id log_id = {.generation = 1, .nonce = 77};
 
 /* A peer's file id and its incarnation are its letter. */
 static uint64_t incarnation_of(const struct fixture *fixture, char letter) {
-    return letter == 'a' ? bus_incarnation(fixture->bus) | !bus_is_bound(fixture->bus)
+    return letter == 'a' ? bus_incarnation(fixture->bus) | !bus_has_log(fixture->bus)
                          : (uint64_t)letter;
 }
 

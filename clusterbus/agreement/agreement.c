@@ -288,7 +288,7 @@ static void update_flags(struct bus *bus, bool is_shown) {
     if (i_lead(bus))
         flags |= WIRE_LOG_LEADS;
     else if (is_shown && candidacy_may_stand(bus))
-        flags |= WIRE_LOG_MAY_STAND;
+        flags |= WIRE_LOG_IS_ELIGIBLE;
     bool begins_to_lead = (flags & ~bus->log.status.flags & WIRE_LOG_LEADS) != 0;
     bool is_stop_news =
         ((flags ^ bus->log.status.flags) & (WIRE_LOG_IS_STOPPING | WIRE_LOG_RESIGNS)) != 0;

@@ -202,7 +202,7 @@ static bool is_my_turn(struct bus *bus) {
         bool has_told = node->log.told_ms >= since_ms;
         bool is_informed = has_told && is_up_to_date(bus, mate, node);
         bool may_stand = is_informed
-                             ? node->log.told.flags & WIRE_LOG_MAY_STAND
+                             ? node->log.told.flags & WIRE_LOG_IS_ELIGIBLE
                              : !node_is(node, BUS_NODE_NOFAILOVER) && !is_safe_successor(bus);
         bool is_rival = has_told && may_stand && is_better(bus, node);
         /* A former primary waits for a better replica that is gone again. */
@@ -236,7 +236,7 @@ static bool is_failure_confirmed(struct bus *bus) {
         const struct node *voter = bus->table->nodes[i];
         if (voter->log.vote_weight == 0) continue;
         bool has_answered = voter->answered_ms >= since_ms;
-        if (has_answered && !(voter->log.told.flags & WIRE_LOG_HEARS_PRIMARY))
+        if (has_answered && !(voter->log.told.flags & WIRE_LOG_PRIMARY_SERVES))
             weight += voter->log.vote_weight;
         if (!has_answered || bus->now_ms - voter->answered_ms >= BUS_TICK_MS)
             message_ping_if_idle(bus, voter);

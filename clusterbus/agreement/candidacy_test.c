@@ -8,7 +8,7 @@ static void start(struct fixture *f) {
     fixture_start_with_log(f, 'd');
     fixture_commit(f, TOPOLOGY_SET_CONFIRMING, 'd', 'd', false);
     f->facts.repl_offset = 100;
-    fixture_hear_primary(f);
+    fixture_link_primary(f);
     fixture_tick(f);
 }
 
@@ -116,7 +116,7 @@ Test(candidacy, a_restarted_node_never_tells_its_new_index_with_its_old_flags) {
     fixture_commit(&f, TOPOLOGY_RESTART, 'a', 'a', false);
     bus_log_view(f.bus, &log);
     cr_assert(fixture_sent(&f, 'b', WIRE_PONG, &pong) && wire_find_log_status(&pong, &told));
-    cr_assert(told.applied_index < log.applied_index || told.flags & WIRE_LOG_MAY_STAND);
+    cr_assert(told.applied_index < log.applied_index || told.flags & WIRE_LOG_IS_ELIGIBLE);
     fixture_end(&f);
 }
 
@@ -156,7 +156,7 @@ static bool tells_that_it_stands(struct fixture *f) {
     fixture_tick(f);
     hear_empty(f, 'c', 0);
     cr_assert(fixture_sent(f, 'c', WIRE_PONG, &pong) && wire_find_log_status(&pong, &told));
-    return told.flags & WIRE_LOG_MAY_STAND;
+    return told.flags & WIRE_LOG_IS_ELIGIBLE;
 }
 
 Test(candidacy, an_empty_node_stands_only_when_the_others_say_anew_that_they_are_empty) {
@@ -185,7 +185,7 @@ static struct wire_log_status restart_primary(struct fixture *f) {
     bus_log_view(f->bus, &log);
     status.applied_index = log.applied_index;
     status.incarnation++;
-    status.flags |= WIRE_LOG_MAY_STAND;
+    status.flags |= WIRE_LOG_IS_ELIGIBLE;
     status.term = status.offset = 1000;
     return status;
 }
@@ -253,7 +253,7 @@ Test(candidacy, a_failed_primary_is_awaited_once_the_log_shows_its_restart) {
     struct fixture f;
     start(&f);
     f.key_count = 1;
-    f.facts.has_heard_primary = false;
+    f.facts.has_received_stream = false;
     fixture_commit(&f, TOPOLOGY_REMOVE_IN_SYNC, 'd', 'a', false);
     fixture_live(&f, FIXTURE_NT + 200, "d");
     fixture_say_fail(&f, 'b', 'd');
@@ -309,7 +309,7 @@ Test(candidacy, writes_give_a_replica_the_term_although_their_link_has_ended) {
     status.offset = f.facts.repl_offset;
     hear_status(&f, 'd', status);
     fixture_tick(&f);
-    fixture_hear_primary(&f);
+    fixture_link_primary(&f);
     f.facts.primary_link = BUS_PRIMARY_LOST;
     fixture_tick(&f);
     cr_assert_lt((uint32_t)bus_position_view(f.bus).term_id, me.term);
@@ -326,7 +326,7 @@ static bool stands_without_log(bool was_in_sync, uint64_t offset) {
     fixture_commit(&f, TOPOLOGY_SET_CONFIRMING, 'd', 'd', true);
     if (!was_in_sync) fixture_commit(&f, TOPOLOGY_REMOVE_IN_SYNC, 'd', 'a', false);
     fixture_commit(&f, TOPOLOGY_END, 'b', 'b', false);
-    cr_assert(!bus_is_bound(f.bus));
+    cr_assert(!bus_has_log(f.bus));
     for (int i = 0; i < 2; i++) { /* The first answer may be to a ping from before. */
         if (offset != 0) fixture_pong_with_offset(&f, 'd', offset);
         fixture_tick(&f);
@@ -356,7 +356,7 @@ Test(candidacy, a_replica_whose_restart_the_log_lacks_at_its_end_must_catch_up_t
     cr_assert(!wins(&f)); /* The replica declines, which counts as a restart. */
     f.facts.confirms_some = true;
     fixture_commit(&f, TOPOLOGY_END, 'b', 'b', false);
-    fixture_hear_primary(&f);
+    fixture_link_primary(&f);
     fixture_say_fail(&f, 'b', 'd');
     for (int i = 0; i < 25; i++) {
         fixture_tick(&f);

@@ -89,7 +89,7 @@ static bool has_reached_term(struct bus *bus) {
         position->linked_offset = UINT64_MAX;
     }
     return was_linked(bus) && later_of(bus->facts.repl_offset, 1) >= position->goal.offset &&
-           bus->facts.primary_heard_mono_ms + BUS_TIME_BASE >= position->goal_ms;
+           bus->facts.stream_received_mono_ms + BUS_TIME_BASE >= position->goal_ms;
 }
 
 /* Without a log the config epoch stands in for the term. Both come from one counter. A new

@@ -23,7 +23,7 @@ Test(requests, a_new_member_waits_for_the_log_of_a_move) {
     fixture_start_fresh(&f, fixture_three_primaries);
     cr_assert_eq(bus_move_state(f.bus, MOVE_OF_GENERATION_1), BUS_MOVE_UNKNOWN);
     hear_bound_node(&f, 'b', WIRE_LOG_HAS_LEADER);
-    cr_assert(!bus_is_bound(f.bus));
+    cr_assert(!bus_has_log(f.bus));
     cr_assert_eq(bus_move_state(f.bus, MOVE_OF_GENERATION_1), BUS_MOVE_OPEN);
     struct bus_command commit = {
         .type = BUS_COMMAND_COMMIT_MOVE, .slot = 6000, .epoch = MOVE_OF_GENERATION_1};
@@ -34,7 +34,7 @@ Test(requests, a_new_member_waits_for_the_log_of_a_move) {
 static bool takes_over_beside_log(struct fixture *f, uint64_t flags) {
     fixture_start(f, fixture_replica);
     f->facts.repl_offset = 100;
-    fixture_hear_primary(f);
+    fixture_link_primary(f);
     hear_bound_node(f, 'c', flags);
     struct bus_command takeover = {.type = BUS_COMMAND_FAILOVER_TAKEOVER};
     cr_assert_eq(fixture_command(f, takeover), BUS_PENDING);
@@ -81,7 +81,7 @@ Test(requests, an_unreadable_entry_ends_the_log_before_a_later_one_is_applied) {
     const struct fixture_entry entries[] = {{TOPOLOGY_BUMP_EPOCH, 'b', '?', false},
                                             {TOPOLOGY_ELECT, 'd', 'a', true}};
     fixture_commit_all(&f, entries, ARRAY_COUNT(entries));
-    cr_assert_not(bus_is_bound(f.bus));
+    cr_assert_not(bus_has_log(f.bus));
     cr_assert_eq(fixture_owner(&f, 0), 'a');
     fixture_end(&f);
 }

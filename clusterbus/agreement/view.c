@@ -10,7 +10,7 @@ uint64_t bus_incarnation(const struct bus *bus) {
     return i_am_bound(bus) ? bus->log.status.incarnation : 0;
 }
 
-bool bus_is_bound(const struct bus *bus) {
+bool bus_has_log(const struct bus *bus) {
     return i_am_bound(bus);
 }
 

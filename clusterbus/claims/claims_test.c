@@ -353,7 +353,7 @@ Test(claims, a_new_node_whose_range_is_given_again_does_not_follow_the_winner) {
     bus_step(f.bus, &(struct bus_input){.type = BUS_INPUT_CONFIG, .config = &f.config}, f.now,
              &f.rng, &f.effects);
     fixture_header(&f, 'b', WIRE_PONG, &order);
-    order.message_flags[2] = WIRE_TELLS_CLUSTER | WIRE_SHARES_SLOTS | WIRE_GIVES_SLOTS;
+    order.message_flags[2] = WIRE_HAS_CLUSTER_ID | WIRE_SHARES_SLOTS | WIRE_GIVES_SLOTS;
     order.given = (struct slot_range){8192, 16383};
     order.given_epoch = 3;
     fixture_say(&f, BUS_LINK_NONE, &order, nothing);
@@ -582,7 +582,7 @@ Test(claims, a_new_primary_shows_the_strays_that_it_inherits) {
     struct fixture f;
     struct bus_slot_view slot;
     fixture_start(&f, fixture_replica); /* b has 0 to 5460, c the next. */
-    fixture_hear_primary(&f);
+    fixture_link_primary(&f);
     f.key_count = 3;
     fixture_tick(&f);
     bus_slot_view(f.bus, 6000, &slot);
@@ -615,7 +615,7 @@ Test(claims, a_node_that_has_not_served_yet_deletes_nothing) {
 Test(claims, a_primary_by_manual_failover_deletes_what_it_loses) {
     struct fixture f;
     fixture_start(&f, fixture_replica);
-    fixture_hear_primary(&f);
+    fixture_link_primary(&f);
     f.key_count = 3;
     cr_assert_eq(fixture_command(&f, (struct bus_command){.type = BUS_COMMAND_FAILOVER_TAKEOVER}),
                  BUS_OK);
@@ -654,7 +654,7 @@ static void ask_with_ids_withheld(struct fixture *f, char sender) {
     struct wire_header header;
     fixture_header(f, sender, WIRE_VOTE_REQUEST, &header);
     header.message_flags[1] |= WIRE_WITHHOLDS_IDS;
-    header.message_flags[2] |= WIRE_TELLS_CLUSTER;
+    header.message_flags[2] |= WIRE_HAS_CLUSTER_ID;
     fixture_say(f, BUS_LINK_NONE, &header, nothing);
 }
 
@@ -962,7 +962,7 @@ Test(claims, a_replica_that_is_told_of_the_last_slot_stays_with_its_primary) {
     struct bus_node_view me;
     struct node_id c = fixture_id('c');
     fixture_start(&f, fixture_replica);
-    fixture_hear_primary(&f);
+    fixture_link_primary(&f);
     for (uint16_t slot = 0; slot <= 5460; slot++) {
         struct bus_command command = {.type = BUS_COMMAND_SETSLOT_NODE,
                                       .slot = slot,

@@ -94,7 +94,7 @@ Test(concurrent, one_other_server_restores_the_rules_of_redis) {
 
 Test(concurrent, a_candidate_keeps_its_epoch_until_a_voter_has_spent_it) {
     start(fixture_replica);
-    fixture_hear_primary(&f);
+    fixture_link_primary(&f);
     fixture_say_fail(&f, 'c', 'b');
     cr_assert_neq(fixture_wait_for_request(&f, FIXTURE_NT), UINT64_MAX);
     uint64_t epoch = epoch_sent('d', WIRE_VOTE_REQUEST);

@@ -51,7 +51,7 @@ Test(data_origin, not_linked_since_the_start_is_not_linked_until_the_start) {
 Test(data_origin, another_shards_data_win_nothing) {
     struct fixture f;
     fixture_start(&f, fixture_replica);
-    fixture_hear_primary(&f);
+    fixture_link_primary(&f);
     f.facts.repl_offset = 100;
     fixture_tick(&f);
     cr_assert_eq(offset_told_to(&f, 'd'), 100u);
@@ -73,7 +73,7 @@ Test(data_origin, the_first_synchronisation_makes_the_data_count) {
     fixture_start(&f, fixture_replica);
     f.facts.repl_offset = 100;
     move_to_c(&f);
-    fixture_hear_primary(&f); /* With the new follow_number. */
+    fixture_link_primary(&f); /* With the new follow_number. */
     f.facts.repl_offset = 7;
     fixture_tick(&f);
     cr_assert_eq(offset_told_to(&f, 'd'), 7u);
@@ -86,7 +86,7 @@ Test(data_origin, a_link_that_came_and_went_between_two_steps_has_counted) {
     struct fixture f;
     fixture_start(&f, fixture_replica);
     move_to_c(&f);
-    fixture_hear_primary(&f);
+    fixture_link_primary(&f);
     f.facts.primary_link = BUS_PRIMARY_LOST;
     fixture_say_fail(&f, 'd', 'c');
     cr_assert_neq(fixture_wait_for_request(&f, 5000), UINT64_MAX);
@@ -100,7 +100,7 @@ static uint64_t restart_after_move(struct fixture *f) {
     move_to_c(f);
     nodes_conf_write(f->bus, &conf);
     buffer_append_u8(&conf, 0);
-    fixture_hear_primary(f);
+    fixture_link_primary(f);
     fixture_advance(f, 200);
     uint64_t term_id = bus_position_view(f->bus).term_id;
     fixture_end(f);
@@ -140,7 +140,7 @@ Test(data_origin, strays_alone_are_the_shards_data_when_they_came_from_its_prima
     fixture_start(&f, fixture_replica);
     f.key_count = 1;
     f.first_slot_with_keys = 16000; /* b has 0 to 5460. */
-    fixture_hear_primary(&f);
+    fixture_link_primary(&f);
     fixture_tick(&f);
     f.facts.primary_link = BUS_PRIMARY_LOST;
     fixture_say_fail(&f, 'd', 'b');
@@ -155,7 +155,7 @@ Test(data_origin, a_primary_that_went_to_another_shard_is_not_followed_there_by_
     struct wire_header header;
     struct node_id id = fixture_id('b');
     fixture_start(&f, fixture_replica);
-    fixture_hear_primary(&f);
+    fixture_link_primary(&f);
     f.key_count = 1;
     fixture_tick(&f);
     f.facts.primary_link = BUS_PRIMARY_LOST;
@@ -174,7 +174,7 @@ Test(data_origin, a_primary_that_went_to_another_shard_is_not_followed_there_by_
 Test(data_origin, a_synchronisation_that_was_cut_leaves_nothing_to_take_over_with) {
     struct fixture f;
     fixture_start(&f, fixture_replica);
-    fixture_hear_primary(&f);
+    fixture_link_primary(&f);
     f.facts.primary_link = BUS_PRIMARY_LOST;
     f.facts.data_are_incomplete = true;
     fixture_say_fail(&f, 'c', 'b');
@@ -209,7 +209,7 @@ static void say_data(struct fixture *f, char sender, struct wire_data_status sta
 static void follow_sibling(struct fixture *f) {
     struct wire_header header;
     fixture_start(f, siblings);
-    fixture_hear_primary(f);
+    fixture_link_primary(f);
     fixture_header(f, 'e', WIRE_PONG, &header);
     header.replica_of = (struct node_id){{0}};
     header.config_epoch = header.current_epoch = 4;
@@ -621,7 +621,7 @@ Test(data_origin, a_replica_leaves_its_shard_only_where_others_have_the_data) {
     fixture_live(&f, 7000, "");
     fixture_view(&f, 'a', &me);
     cr_assert_eq(me.primary_id.text[0], 'b', "b may be dead, and a have the only data");
-    fixture_hear_primary(&f);
+    fixture_link_primary(&f);
     say_offset_of(&f, 'd', 0);
     fixture_live(&f, 1000, "");
     fixture_view(&f, 'a', &me);
@@ -663,7 +663,7 @@ Test(data_origin, a_primary_without_data_waits_for_a_former_one_that_has_just_re
     struct wire_header header;
     start_as_empty_winner(&f, " 0-16383", "");
     fixture_header(&f, 'd', WIRE_PING, &header);
-    header.message_flags[2] |= WIRE_TELLS_CLUSTER;
+    header.message_flags[2] |= WIRE_HAS_CLUSTER_ID;
     fixture_say(&f, BUS_LINK_NONE, &header, BYTES_LITERAL(""));
     say_offset_of(&f, 'b', 0);
     fixture_live(&f, FIXTURE_NT - 200, "bd");

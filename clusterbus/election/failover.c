@@ -88,8 +88,8 @@ static bool data_are_too_old(const struct bus *bus) {
     uint32_t factor = bus->config.replica_validity_factor;
     if (factor == 0) return false;
     const struct bus_facts *facts = &bus->facts;
-    if (!facts->has_heard_primary) return true;
-    uint64_t since_ms = facts->primary_heard_mono_ms;
+    if (!facts->has_received_stream) return true;
+    uint64_t since_ms = facts->stream_received_mono_ms;
     uint64_t age_ms = bus->now.mono_ms > since_ms ? bus->now.mono_ms - since_ms : 0;
     uint64_t timeout_ms = bus->config.node_timeout_ms;
     if (age_ms > timeout_ms) age_ms -= timeout_ms;

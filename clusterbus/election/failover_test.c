@@ -119,7 +119,7 @@ Test(failover, a_replica_has_no_vote) {
 Test(failover, the_request_leaves_500_to_1000_ms_after_the_failure_under_the_next_epoch) {
     struct fixture f;
     fixture_start(&f, fixture_replica);
-    fixture_hear_primary(&f);
+    fixture_link_primary(&f);
     fixture_say_fail(&f, 'c', 'b');
     uint64_t waited_ms = fixture_wait_for_request(&f, 3000);
     cr_assert_geq(waited_ms, 500u);
@@ -134,7 +134,7 @@ Test(failover, the_request_leaves_500_to_1000_ms_after_the_failure_under_the_nex
 Test(failover, of_shards_that_fail_together_one_asks_after_the_other) {
     struct fixture f;
     fixture_start(&f, fixture_replica);
-    fixture_hear_primary(&f);
+    fixture_link_primary(&f);
     fixture_say_fail(&f, 'd', 'c');
     fixture_say_fail(&f, 'd', 'b');
     cr_assert_leq(fixture_wait_for_request(&f, 3000), 1200u);
@@ -148,7 +148,7 @@ Test(failover, of_shards_that_fail_together_one_asks_after_the_other) {
                                  "slave " B40
                                  " 0 0 1 connected") "vars currentEpoch 3 lastVoteEpoch 0\n";
     fixture_start(&f, later);
-    fixture_hear_primary(&f);
+    fixture_link_primary(&f);
     fixture_pong_with_offset(&f, 'e', 100);
     fixture_say_fail(&f, 'c', 'b');
     fixture_say_fail(&f, 'c', 'd');
@@ -165,7 +165,7 @@ Test(failover, of_shards_that_fail_together_one_asks_after_the_other) {
 Test(failover, nobody_waits_for_news_of_a_silence_that_all_have_heard) {
     struct fixture f;
     fixture_start(&f, fixture_replica);
-    fixture_hear_primary(&f);
+    fixture_link_primary(&f);
     fixture_live(&f, FIXTURE_NT, "b");
     fixture_say_fail(&f, 'c', 'b');
     cr_assert(!fixture_sent(&f, 'd', WIRE_FAIL, NULL), "this node alone may have stood still");
@@ -176,7 +176,7 @@ Test(failover, nobody_waits_for_news_of_a_silence_that_all_have_heard) {
 Test(failover, a_quorum_of_votes_promotes_and_one_short_does_not) {
     struct fixture f;
     fixture_start(&f, fixture_replica);
-    fixture_hear_primary(&f);
+    fixture_link_primary(&f);
     fixture_say_fail(&f, 'c', 'b');
     fixture_wait_for_request(&f, 3000);
     fixture_vote(&f, 'c', 3);
@@ -196,7 +196,7 @@ Test(failover, a_quorum_of_votes_promotes_and_one_short_does_not) {
 Test(failover, a_winner_serves_at_once_although_it_has_just_started) {
     struct fixture f;
     fixture_start_fresh(&f, fixture_replica);
-    fixture_hear_primary(&f);
+    fixture_link_primary(&f);
     fixture_say_fail(&f, 'c', 'b');
     cr_assert_leq(fixture_wait_for_request(&f, 3000), 1200u);
     cr_assert(!bus_is_ok(f.bus));
@@ -211,7 +211,7 @@ Test(failover, a_winner_serves_at_once_although_it_has_just_started) {
 Test(failover, a_vote_is_no_majority_because_the_other_voters_are_replicas_now) {
     struct fixture f;
     fixture_start(&f, fixture_replica);
-    fixture_hear_primary(&f);
+    fixture_link_primary(&f);
     fixture_say_fail(&f, 'c', 'b');
     fixture_wait_for_request(&f, 3000);
     fixture_vote(&f, 'c', 4);
@@ -230,7 +230,7 @@ Test(failover, a_vote_is_no_majority_because_the_other_voters_are_replicas_now) 
 Test(failover, a_failed_election_is_retried_no_sooner_than_four_timeouts_later) {
     struct fixture f;
     fixture_start(&f, fixture_replica);
-    fixture_hear_primary(&f);
+    fixture_link_primary(&f);
     fixture_say_fail(&f, 'c', 'b');
     cr_assert_neq(fixture_wait_for_request(&f, 3000), UINT64_MAX);
     cr_assert_eq(fixture_wait_for_request(&f, FIXTURE_NT * 4 - (uint64_t)2 * BUS_TICK_MS),
@@ -243,7 +243,7 @@ Test(failover, a_failed_election_is_retried_no_sooner_than_four_timeouts_later) 
 Test(failover, votes_that_do_not_come_are_soon_asked_for_again_when_the_failure_is_evident) {
     struct fixture f;
     fixture_start_fast(&f, fixture_replica);
-    fixture_hear_primary(&f);
+    fixture_link_primary(&f);
     f.facts.repl_offset = 10;
     fixture_tick(&f);
     f.facts.primary_link = BUS_PRIMARY_LOST;
@@ -267,7 +267,7 @@ static void win_without_a_slot(struct fixture *f) {
     struct wire_header header;
     uint8_t slots[BUS_SLOT_BYTES] = {0};
     fixture_start_fast(f, fixture_replica);
-    fixture_hear_primary(f);
+    fixture_link_primary(f);
     fixture_tick(f);
     for (uint16_t slot = 0; slot < 5460; slot++)
         slot_bits_add(slots, slot);
@@ -293,7 +293,7 @@ Test(failover, stale_data_and_no_failover_keep_a_replica_from_asking) {
     fixture_start(&f, fixture_replica);
     f.facts.replicates = true;
     f.facts.primary_link = BUS_PRIMARY_LOST;
-    f.facts.primary_heard_mono_ms = f.now.mono_ms;
+    f.facts.stream_received_mono_ms = f.now.mono_ms;
     f.now.mono_ms += 10000 + FIXTURE_NT * 12;
     fixture_say_fail(&f, 'c', 'b');
     for (int i = 0; i < 30; i++) {
@@ -302,7 +302,7 @@ Test(failover, stale_data_and_no_failover_keep_a_replica_from_asking) {
         fixture_tick(&f);
         cr_assert(!fixture_sent(&f, '*', WIRE_VOTE_REQUEST, NULL));
     }
-    fixture_hear_primary(&f);
+    fixture_link_primary(&f);
     f.config.replica_no_failover = true;
     bus_step(f.bus, &(struct bus_input){.type = BUS_INPUT_CONFIG, .config = &f.config}, f.now,
              &f.rng, &f.effects);
@@ -317,7 +317,7 @@ Test(failover, stale_data_and_no_failover_keep_a_replica_from_asking) {
 Test(failover, a_manual_failover_waits_for_the_offset_and_asks_with_force) {
     struct fixture f;
     fixture_start(&f, fixture_replica);
-    fixture_hear_primary(&f);
+    fixture_link_primary(&f);
     f.facts.repl_offset = 90;
     cr_assert_eq(fixture_command(&f, (struct bus_command){.type = BUS_COMMAND_FAILOVER}), BUS_OK);
     cr_assert(fixture_sent(&f, 'b', WIRE_MFSTART, NULL));
@@ -404,7 +404,7 @@ Test(failover, a_replica_moves_to_an_orphaned_primary_after_five_seconds) {
     struct fixture f;
     struct bus_node_view view;
     fixture_start(&f, lonely);
-    fixture_hear_primary(&f);
+    fixture_link_primary(&f);
     fixture_say_fail(&f, 'b', 'e');
     fixture_live(&f, 4900, "e");
     fixture_view(&f, 'a', &view);
@@ -434,7 +434,7 @@ Test(failover, a_replica_follows_its_primary_to_another_address) {
 Test(failover, the_only_replica_of_a_dead_primary_stands_at_once) {
     struct fixture f;
     fixture_start_fast(&f, fixture_replica);
-    fixture_hear_primary(&f);
+    fixture_link_primary(&f);
     f.facts.repl_offset = 10;
     fixture_tick(&f);
     f.facts.primary_link = BUS_PRIMARY_LOST;
@@ -449,7 +449,7 @@ Test(failover, the_only_replica_of_a_dead_primary_stands_at_once) {
 Test(failover, a_replica_first_applies_what_its_dead_primary_had_sent) {
     struct fixture f;
     fixture_start_fast(&f, fixture_replica);
-    fixture_hear_primary(&f);
+    fixture_link_primary(&f);
     f.facts.repl_offset = 10;
     fixture_tick(&f);
     fixture_die(&f, 'b');
@@ -468,7 +468,7 @@ Test(failover, a_replica_first_applies_what_its_dead_primary_had_sent) {
 Test(failover, a_replica_waits_for_the_end_of_its_dead_primarys_stream_for_the_node_timeout) {
     struct fixture f;
     fixture_start_fast(&f, fixture_replica);
-    fixture_hear_primary(&f);
+    fixture_link_primary(&f);
     fixture_tick(&f);
     fixture_die(&f, 'b');
     fixture_say_fail(&f, 'c', 'b');

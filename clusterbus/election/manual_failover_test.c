@@ -28,7 +28,7 @@ Test(manual_failover, writes_are_not_stopped_before_the_replica_can_follow_to_th
     order(&f);
     cr_assert(!fixture_sent(&f, 'b', WIRE_MFSTART, NULL));
     fixture_live(&f, 1000, "");
-    fixture_hear_primary(&f);
+    fixture_link_primary(&f);
     fixture_tick(&f);
     cr_assert(fixture_sent(&f, 'b', WIRE_MFSTART, NULL));
     fixture_end(&f);
@@ -37,7 +37,7 @@ Test(manual_failover, writes_are_not_stopped_before_the_replica_can_follow_to_th
 Test(manual_failover, a_request_without_answer_is_repeated) {
     struct fixture f;
     fixture_start(&f, fixture_replica);
-    fixture_hear_primary(&f);
+    fixture_link_primary(&f);
     order(&f);
     cr_assert(fixture_sent(&f, 'b', WIRE_MFSTART, NULL));
     fixture_live(&f, 900, "");
@@ -51,7 +51,7 @@ Test(manual_failover, a_request_without_answer_is_repeated) {
 Test(manual_failover, votes_that_do_not_come_are_asked_for_again_under_the_next_epoch) {
     struct fixture f;
     fixture_start(&f, fixture_replica);
-    fixture_hear_primary(&f);
+    fixture_link_primary(&f);
     order(&f);
     say_paused(&f, 0);
     cr_assert(fixture_sent(&f, 'c', WIRE_VOTE_REQUEST, NULL), "at once");
@@ -68,7 +68,7 @@ Test(manual_failover, votes_that_do_not_come_are_asked_for_again_under_the_next_
 Test(manual_failover, nothing_comes_of_it_when_its_time_passed_unseen) {
     struct fixture f;
     fixture_start(&f, fixture_replica);
-    fixture_hear_primary(&f);
+    fixture_link_primary(&f);
     order(&f);
     say_paused(&f, 0);
     cr_assert(fixture_sent(&f, 'c', WIRE_VOTE_REQUEST, NULL));
@@ -131,7 +131,7 @@ Test(manual_failover, an_order_to_go_back_may_come_before_the_news_of_the_fall) 
     header.config_epoch = header.current_epoch = 4;
     fixture_say(&f, BUS_LINK_NONE, &header, nothing);
     cr_assert(!bus_epochs_view(f.bus).is_primary);
-    fixture_hear_primary(&f);
+    fixture_link_primary(&f);
     fixture_tick(&f);
     cr_assert(fixture_sent(&f, 'd', WIRE_MFSTART, NULL));
     fixture_end(&f);
@@ -170,7 +170,7 @@ Test(manual_failover, a_candidate_that_learns_its_primarys_epoch_asks_anew) {
     struct wire_header header;
     struct node_id id = fixture_id('b');
     fixture_start(&f, fixture_replica);
-    fixture_hear_primary(&f);
+    fixture_link_primary(&f);
     fixture_say_fail(&f, 'c', 'b');
     cr_assert_neq(fixture_wait_for_request(&f, 2000), UINT64_MAX);
     fixture_view(&f, 'b', &view);

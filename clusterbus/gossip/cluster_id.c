@@ -24,7 +24,7 @@
 #define ID_SHIFT 11
 
 static bool knows_ids(const struct wire_header *header) {
-    return (header->message_flags[2] & WIRE_TELLS_CLUSTER) != 0;
+    return (header->message_flags[2] & WIRE_HAS_CLUSTER_ID) != 0;
 }
 
 static bool names_agreed_id(const struct wire_header *header) {
@@ -39,9 +39,9 @@ static bool has_any_slot(const uint8_t *slots) {
 void cluster_id_fill(const struct bus *bus, struct wire_header *header) {
     header->cluster_id = bus->gossip->cluster.id;
     header->unsharded_checksum = bus->config.unsharded_checksum;
-    header->message_flags[2] |= WIRE_TELLS_CLUSTER;
+    header->message_flags[2] |= WIRE_HAS_CLUSTER_ID;
     if (bus->gossip->cluster.is_agreed) header->message_flags[2] |= WIRE_CLUSTER_IS_AGREED;
-    if (bus->gossip->cluster.turns_away) header->message_flags[2] |= WIRE_TURNS_AWAY;
+    if (bus->gossip->cluster.turns_away) header->message_flags[2] |= WIRE_REJECTS;
 }
 
 /* ---- Agreement ---- */
@@ -98,7 +98,7 @@ static bool all_owners_name_it(const struct bus *bus) {
         if (!node_is_voting(bus, node)) continue;
         if (node->own_flags & WIRE_SHARES_SLOTS) return false;
         if (node->data_received_ms == 0) return false;
-        if (node->own_flags & WIRE_TELLS_CLUSTER && node->cluster_id != bus->gossip->cluster.id)
+        if (node->own_flags & WIRE_HAS_CLUSTER_ID && node->cluster_id != bus->gossip->cluster.id)
             return false;
     }
     return knows_all_owners(bus);
@@ -162,7 +162,7 @@ enum bus_result cluster_id_check(const struct bus *bus, const struct node *sende
         return BUS_MEET_OTHER_DATABASES;
     if (is_mate(bus, header)) return BUS_OK;
     bool is_stranger = sender == NULL && header->type <= WIRE_MEET;
-    if (is_stranger && header->message_flags[2] & WIRE_TURNS_AWAY) return BUS_MEET_TURNED_AWAY;
+    if (is_stranger && header->message_flags[2] & WIRE_REJECTS) return BUS_MEET_REJECTED;
     return is_stranger && claims_our_slots(bus, header) ? BUS_MEET_SAME_SLOTS : BUS_OK;
 }
 

@@ -8,7 +8,7 @@
 #include "clusterbus/test_fixture.h"
 #include "server/base/buffer.h"
 
-#define AGREED (WIRE_TELLS_CLUSTER | WIRE_CLUSTER_IS_AGREED)
+#define AGREED (WIRE_HAS_CLUSTER_ID | WIRE_CLUSTER_IS_AGREED)
 
 static const struct bytes nothing = {NULL, 0};
 
@@ -59,7 +59,7 @@ Test(cluster_id, a_replica_takes_only_an_agreed_id) {
     struct fixture f;
     fixture_start(&f, fixture_replica);
     cr_assert_eq(id_of(&f), 0u);
-    say(&f, 0, 'c', WIRE_PONG, 5, WIRE_TELLS_CLUSTER);
+    say(&f, 0, 'c', WIRE_PONG, 5, WIRE_HAS_CLUSTER_ID);
     fixture_tick(&f);
     cr_assert_eq(id_of(&f), 0u, "this is a proposal");
     say(&f, 0, 'c', WIRE_PONG, 5, AGREED);
@@ -83,7 +83,7 @@ Test(cluster_id, owners_of_different_slots_join_and_take_the_smaller_proposal) {
     fixture_header(&f, 'x', WIRE_PONG, &header);
     header.slots = rest;
     header.config_epoch = 1;
-    header.message_flags[2] = WIRE_TELLS_CLUSTER;
+    header.message_flags[2] = WIRE_HAS_CLUSTER_ID;
     fixture_say(&f, link, &header, nothing);
     fixture_say(&f, link, &header, nothing);
     fixture_tick(&f);
@@ -124,8 +124,8 @@ Test(cluster_id, a_meet_from_another_cluster_is_answered_with_a_refusal) {
     say(&f, fixture_accept(&f), 'x', WIRE_MEET, 8, AGREED);
     cr_assert_eq(bus_node_count(f.bus), 5u);
     cr_assert(fixture_sent(&f, '*', WIRE_PONG, &answer));
-    cr_assert(answer.header.message_flags[2] & WIRE_TURNS_AWAY);
-    say(&f, fixture_accept(&f), 'y', WIRE_MEET, 0, WIRE_TELLS_CLUSTER);
+    cr_assert(answer.header.message_flags[2] & WIRE_REJECTS);
+    say(&f, fixture_accept(&f), 'y', WIRE_MEET, 0, WIRE_HAS_CLUSTER_ID);
     cr_assert_eq(bus_node_count(f.bus), 6u, "a free node is welcome");
     fixture_end(&f);
 }
@@ -158,8 +158,8 @@ Test(cluster_id, the_operator_hears_how_a_meeting_ended) {
         uint8_t flags;
         enum bus_result result;
     } cases[] = {{8, AGREED, BUS_MEET_OTHER_CLUSTER},
-                 {0, WIRE_TELLS_CLUSTER | WIRE_TURNS_AWAY, BUS_MEET_TURNED_AWAY},
-                 {0, WIRE_TELLS_CLUSTER, BUS_OK}};
+                 {0, WIRE_HAS_CLUSTER_ID | WIRE_REJECTS, BUS_MEET_REJECTED},
+                 {0, WIRE_HAS_CLUSTER_ID, BUS_OK}};
     for (unsigned i = 0; i < sizeof(cases) / sizeof(cases[0]); i++) {
         say(&f, begin_meeting(&f), 'x', WIRE_PONG, cases[i].id, cases[i].flags);
         const struct bus_effect *met = fixture_effect(&f, BUS_EFFECT_MET);

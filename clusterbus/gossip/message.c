@@ -229,7 +229,7 @@ static uint8_t *put_log_status(const struct bus *bus, const struct node *to, uin
     if (to != NULL && to->primary == bus->myself && to->log.is_released)
         status.flags |= WIRE_LOG_RELEASES;
     if (to != NULL && to->primary != NULL && failure_is_refuted(bus, to->primary))
-        status.flags |= WIRE_LOG_HEARS_PRIMARY;
+        status.flags |= WIRE_LOG_PRIMARY_SERVES;
     if (bus->log.knows_all_members &&
         (to == NULL || !(to->log.is_member || node_is(to, BUS_NODE_HANDSHAKE))))
         status.flags |= WIRE_LOG_NOT_A_MEMBER;

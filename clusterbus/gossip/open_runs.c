@@ -2,7 +2,7 @@
  * keys have gone, and where others come from.
  *
  * This is an extension of our own, sent only to our replicas and only while slots are open. It
- * lists runs of slots, each with the node at the other end. WIRE_TELLS_OPEN_SLOTS says that the
+ * lists runs of slots, each with the node at the other end. WIRE_LISTS_OPEN_SLOTS says that the
  * sender supports it; without the extension no slot is open then. Other servers skip both.
  *
  *   2 first slot | 2 last slot | 2 direction | 2 unused | 40 id, for each run
@@ -61,7 +61,7 @@ uint8_t *open_slots_put(const struct bus *bus, uint8_t *at, struct wire_header *
     }
     /* Some runs may not have fitted: better no list than half of one. */
     if (count == RUNS_MAX) return at;
-    header->message_flags[2] |= WIRE_TELLS_OPEN_SLOTS;
+    header->message_flags[2] |= WIRE_LISTS_OPEN_SLOTS;
     if (count == 0) return at;
     header->extension_count++;
     return wire_put_extension(at, WIRE_EXTENSION_OPEN_SLOTS,

@@ -95,9 +95,9 @@ Test(seeds, a_new_node_joins_others_and_a_cluster_but_not_who_takes_no_part) {
         uint8_t flags;
         uint64_t cluster_id;
         bool joins;
-    } cases[] = {{WIRE_TELLS_CLUSTER, 0, false},
-                 {WIRE_TELLS_CLUSTER | WIRE_IS_SPARE, 0, true},
-                 {WIRE_TELLS_CLUSTER | WIRE_CLUSTER_IS_AGREED, 7, true}};
+    } cases[] = {{WIRE_HAS_CLUSTER_ID, 0, false},
+                 {WIRE_HAS_CLUSTER_ID | WIRE_IS_SPARE, 0, true},
+                 {WIRE_HAS_CLUSTER_ID | WIRE_CLUSTER_IS_AGREED, 7, true}};
     for (size_t i = 0; i < sizeof(cases) / sizeof(cases[0]); i++) {
         struct fixture f;
         struct wire_header header;

@@ -57,7 +57,7 @@ static void set_peers(struct bus *bus, uint16_t slot, uint16_t target, uint16_t 
 
 void open_slots_take(struct bus *bus, const struct node *sender,
                      const struct wire_message *message) {
-    bool is_told = (message->header.message_flags[2] & WIRE_TELLS_OPEN_SLOTS) != 0;
+    bool is_told = (message->header.message_flags[2] & WIRE_LISTS_OPEN_SLOTS) != 0;
     if (!is_told || i_am_primary(bus) || sender != bus->myself->primary) return;
     struct bytes cursor = message->extensions;
     struct wire_extension extension = {.type = 0};

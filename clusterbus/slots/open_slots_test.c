@@ -33,7 +33,7 @@ static struct bytes told_to_a_replica(struct fixture *f, struct wire_message *me
     cr_assert_eq(set_slot(f, BUS_COMMAND_SETSLOT_IMPORTING, 12000), BUS_OK);
     cr_assert(fixture_sent(f, 'd', WIRE_PONG, message), "it is told at once");
     cr_assert(!fixture_sent(f, 'b', WIRE_PONG, NULL), "others need not know");
-    cr_assert(message->header.message_flags[2] & WIRE_TELLS_OPEN_SLOTS);
+    cr_assert(message->header.message_flags[2] & WIRE_LISTS_OPEN_SLOTS);
     struct bytes cursor = message->extensions;
     struct wire_extension extension;
     while (wire_extension_next(&cursor, &extension))
@@ -79,9 +79,9 @@ Test(open_slots, a_replica_knows_what_its_primary_has_open) {
     struct bytes runs = told_to_a_replica(&primary, &message);
     cr_assert(runs.len > 0);
     fixture_start(&replica, i_am_a_replica);
-    hear(&replica, 'c', WIRE_TELLS_OPEN_SLOTS, runs);
+    hear(&replica, 'c', WIRE_LISTS_OPEN_SLOTS, runs);
     cr_assert(!is_open(&replica, 5), "another primary's slots are not ours");
-    hear(&replica, 'b', WIRE_TELLS_OPEN_SLOTS, runs);
+    hear(&replica, 'b', WIRE_LISTS_OPEN_SLOTS, runs);
     cr_assert(replica.effects.list[0].type == BUS_EFFECT_PERSIST);
     bus_slot_view(replica.bus, 7, &view);
     cr_assert(view.is_migrating && view.migrating_to.text[0] == 'c');
@@ -91,7 +91,7 @@ Test(open_slots, a_replica_knows_what_its_primary_has_open) {
 
     hear(&replica, 'b', 0, nothing);
     cr_assert(is_open(&replica, 5), "who does not tell of them has not closed them");
-    hear(&replica, 'b', WIRE_TELLS_OPEN_SLOTS, nothing);
+    hear(&replica, 'b', WIRE_LISTS_OPEN_SLOTS, nothing);
     cr_assert(!is_open(&replica, 5) && !is_open(&replica, 12000));
     fixture_end(&replica);
     fixture_end(&primary);
@@ -103,12 +103,12 @@ Test(open_slots, older_news_does_not_open_a_slot_that_has_arrived) {
     struct wire_message message;
     struct bytes runs = told_to_a_replica(&primary, &message);
     fixture_start(&replica, i_am_a_replica);
-    hear(&replica, 'b', WIRE_TELLS_OPEN_SLOTS, runs);
+    hear(&replica, 'b', WIRE_LISTS_OPEN_SLOTS, runs);
     cr_assert(is_open(&replica, 12000) && is_open(&replica, 5));
     take_from_stream(&replica, 12000, 'b');
     take_from_stream(&replica, 5, 'c');
     cr_assert(!is_open(&replica, 12000) && !is_open(&replica, 5));
-    hear(&replica, 'b', WIRE_TELLS_OPEN_SLOTS, runs);
+    hear(&replica, 'b', WIRE_LISTS_OPEN_SLOTS, runs);
     cr_assert(!is_open(&replica, 12000) && !is_open(&replica, 5) && is_open(&replica, 6));
     fixture_end(&replica);
     fixture_end(&primary);
@@ -123,10 +123,10 @@ Test(open_slots, older_news_does_not_close_an_import_that_has_begun) {
                                  .node = bytes_of(c.text, NODE_ID_LENGTH)};
     fixture_start(&f, i_am_a_replica);
     cr_assert_eq(fixture_command(&f, import), BUS_OK);
-    hear(&f, 'b', WIRE_TELLS_OPEN_SLOTS, nothing);
+    hear(&f, 'b', WIRE_LISTS_OPEN_SLOTS, nothing);
     cr_assert(is_open(&f, 12000));
     fixture_advance(&f, FIXTURE_NT * 2 / 3);
-    hear(&f, 'b', WIRE_TELLS_OPEN_SLOTS, nothing);
+    hear(&f, 'b', WIRE_LISTS_OPEN_SLOTS, nothing);
     cr_assert(!is_open(&f, 12000), "the answer to a later ping counts");
     fixture_end(&f);
 }
@@ -166,7 +166,7 @@ Test(open_slots, a_successor_gets_the_slot_that_its_source_had_claimed_again) {
         struct fixture f;
         hear_source_after_the_last_setslot(&f, primary_epoch);
         cr_assert(fixture_owner(&f, 12000) == 'c' && is_open(&f, 12000));
-        fixture_hear_primary(&f);
+        fixture_link_primary(&f);
         cr_assert_eq(
             fixture_command(&f, (struct bus_command){.type = BUS_COMMAND_FAILOVER_TAKEOVER}),
             BUS_OK);
@@ -196,9 +196,9 @@ Test(open_slots, runs_that_are_none_are_skipped) {
     uint8_t runs[96];
     memset(runs, 0xff, sizeof(runs));
     fixture_start(&f, i_am_a_replica);
-    hear(&f, 'b', WIRE_TELLS_OPEN_SLOTS, bytes_of(runs, sizeof(runs)));
+    hear(&f, 'b', WIRE_LISTS_OPEN_SLOTS, bytes_of(runs, sizeof(runs)));
     memset(runs, 0, sizeof(runs));
-    hear(&f, 'b', WIRE_TELLS_OPEN_SLOTS, bytes_of(runs, 40));
+    hear(&f, 'b', WIRE_LISTS_OPEN_SLOTS, bytes_of(runs, 40));
     cr_assert(!is_open(&f, 0));
     fixture_end(&f);
 }

@@ -57,10 +57,10 @@ enum wire_message_flag { /* mflags[0] */
 };
 
 enum wire_own_flag { /* mflags[2], which no other server uses. */
-                     WIRE_TELLS_OPEN_SLOTS = 0x01,
-                     WIRE_TELLS_CLUSTER = 0x02, /* cluster_id is valid; 0: it has none yet. */
+                     WIRE_LISTS_OPEN_SLOTS = 0x01,
+                     WIRE_HAS_CLUSTER_ID = 0x02, /* cluster_id is valid; 0: it has none yet. */
                      WIRE_CLUSTER_IS_AGREED = 0x04,
-                     WIRE_TURNS_AWAY = 0x08, /* PONG: the receiver is no mate. */
+                     WIRE_REJECTS = 0x08, /* PONG: the receiver is no mate. */
                      /* See bootstrap.c. */
                      WIRE_IS_SPARE = 0x10,
                      WIRE_SHARES_SLOTS = 0x20,
@@ -124,7 +124,7 @@ enum wire_log_flag {
     WIRE_LOG_HAS_LEADER = 0x01,
     WIRE_LOG_IS_STUCK = 0x02,       /* It holds no log, or one that has lost most of its voters. */
     WIRE_LOG_IS_JOINING = 0x04,     /* It has not had a place in the log since it was last free. */
-    WIRE_LOG_MAY_STAND = 0x08,      /* It would stand for election if its shard needed a primary. */
+    WIRE_LOG_IS_ELIGIBLE = 0x08,    /* It would stand for election if its shard needed a primary. */
     WIRE_LOG_LEADS = 0x10,          /* It is its shard's primary, */
     WIRE_LOG_RELEASES = 0x20,       /* and does not await the receiver. */
     WIRE_LOG_NEEDS_SNAPSHOT = 0x40, /* Its full synchronisation waits to be released. */
@@ -137,7 +137,7 @@ enum wire_log_flag {
     WIRE_LOG_IS_STOPPING = 0x1000, /* It writes its last files, and serves nothing. */
     WIRE_LOG_RESIGNS = 0x8000,     /* The sender stops. A primary sets this before IS_STOPPING. */
     WIRE_LOG_KNOWS_MANY_VOTERS = 0x100000, /* The sender can decode more than eight voters. */
-    WIRE_LOG_HEARS_PRIMARY = 0x200000,     /* The sender hears the receiver's primary serve. */
+    WIRE_LOG_PRIMARY_SERVES = 0x200000,    /* The sender hears the receiver's primary serve. */
 };
 
 /* What a node tells of its metadata log. On the wire: these numbers, 8 bytes each. */

@@ -170,7 +170,7 @@ static void publish_lease(struct cluster_confirmation *confirmation, uint64_t en
 }
 
 static bool is_cut_off(const struct bus *bus) {
-    if (bus_is_ok(bus) || !bus_is_bound(bus)) return false;
+    if (bus_is_ok(bus) || !bus_has_log(bus)) return false;
     struct bus_log_view log;
     bus_log_view(bus, &log);
     return 2 * log.reachable_weight <= log.total_weight;

@@ -15,7 +15,7 @@ static bool is_electable(const struct bus *bus, const struct bus_facts *facts) {
     struct bus_node_view me;
     struct bus_member_view member;
     if (!facts->replicates) return false;
-    if (!facts->confirms_all || !bus_is_bound(bus) || bus_config_view(bus)->replica_no_failover)
+    if (!facts->confirms_all || !bus_has_log(bus) || bus_config_view(bus)->replica_no_failover)
         return true;
     bus_node_view_at(bus, 0, &me);
     return bus_member_view(bus, &me.id, &member) && strcmp(member.standing, "in-sync") == 0;

@@ -43,7 +43,7 @@ static void end_transaction(void *arg) {
  * between would win, and the slot's keys would be lost. A bound node hears no such claims. The lock
  * is held. */
 static void begin_transaction(struct cluster *cluster) {
-    if (cluster->is_in_transaction || bus_is_bound(cluster->bus)) return;
+    if (cluster->is_in_transaction || bus_has_log(cluster->bus)) return;
     cluster->is_in_transaction = true;
     loop_post(cluster->made_of.node_loop, end_transaction, cluster);
 }

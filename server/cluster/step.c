@@ -195,8 +195,8 @@ struct bus_facts cluster_tell_facts(struct cluster *cluster) {
                         : from.primary_was_up ? BUS_PRIMARY_LOST
                                               : BUS_PRIMARY_NEVER_LINKED,
         .stream_number = from.stream_number,
-        .has_heard_primary = from.primary_heard_mono_ms != 0,
-        .primary_heard_mono_ms = from.primary_heard_mono_ms,
+        .has_received_stream = from.primary_heard_mono_ms != 0,
+        .stream_received_mono_ms = from.primary_heard_mono_ms,
         .data_are_incomplete = from.data_are_incomplete,
         .awaits_proof_mono_ms = from.awaits_proof_mono_ms,
         .stopping_mono_ms = cluster->stopping_ms,

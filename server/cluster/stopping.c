@@ -31,7 +31,7 @@ void cluster_set_stopping(struct cluster *cluster, bool is_stopping) {
     cluster_lock(cluster);
     cluster->stopping_ms = is_stopping ? clock_monotonic_ms() : 0;
     cluster_step(cluster, &(struct bus_input){.type = BUS_INPUT_FACTS});
-    bool is_excused = is_stopping && bus_is_bound(cluster->bus);
+    bool is_excused = is_stopping && bus_has_log(cluster->bus);
     atomic_store(&cluster->stalls.excused_until_ms,
                  is_excused ? cluster->stopping_ms + EXCUSED_MS : 0);
     bool is_awaited = is_stopping && bus_is_awaited(cluster->bus);

@@ -122,7 +122,7 @@ static uint32_t find_holder(const struct sim *sim, uint32_t winner, uint32_t sha
             other->bus != NULL ? &other->server.memory : &other->disk.data.data;
         struct bus_node_view view;
         /* The log may have elected the winner a lease's time ago, so that moment counts. */
-        bool is_back_late = bus_is_bound(bus) && other->started_term == other->standing.term;
+        bool is_back_late = bus_has_log(bus) && other->started_term == other->standing.term;
         if (other->has_died_empty && (other->bus == NULL || is_back_late)) continue;
         if (i != winner && data->shard == shard &&
             data->values[HOME_VALUE].write > sim->empty_starts[shard] &&
@@ -186,7 +186,7 @@ static void check_continuations(struct sim *sim, uint32_t node) {
 static void check_age(struct sim *sim, uint32_t node) {
     const struct server *server = &sim->machines[node].server;
     uint64_t factor = sim->config.replica_validity_factor;
-    if (factor == 0 || !server->has_synced || bus_is_bound(sim->machines[node].bus) ||
+    if (factor == 0 || !server->has_synced || bus_has_log(sim->machines[node].bus) ||
         sim->machines[server->heard_node].life != server->heard_life)
         return;
     uint64_t age_ms = sim->now_ms - server->heard_ms;
@@ -224,7 +224,7 @@ void sim_check_winner(struct sim *sim, uint32_t node) {
     if (begins_anew) sim->empty_starts[shard] = sim->write_count;
     bool was_ordered = machine->ordered_ms != 0 && sim->now_ms - machine->ordered_ms <= ORDER_MS;
     if (!was_ordered) check_age(sim, node);
-    if (server->replicates && !bus_is_bound(machine->bus))
+    if (server->replicates && !bus_has_log(machine->bus))
         sim_check_incumbent(sim, node, &sim->machines[server->primary].id);
 }
 

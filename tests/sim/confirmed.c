@@ -250,7 +250,7 @@ static void note_start(struct sim *sim, uint32_t node) {
 void sim_watch_log(struct sim *sim, uint32_t node) {
     struct machine *machine = &sim->machines[node];
     struct log_record *log = &sim->logs[cluster_of_node(sim, node)];
-    bool is_bound = bus_is_bound(machine->bus);
+    bool is_bound = bus_has_log(machine->bus);
     if (!is_bound && machine->generation == 0) return;
     struct bus_log_view view;
     bus_log_view(machine->bus, &view);

@@ -40,7 +40,7 @@ static bool is_heard_by_most(const struct sim *sim, uint32_t primary, uint64_t s
     struct bus_status status;
     bus_log_view(machine->bus, &log);
     bus_status_view(machine->bus, &status);
-    bool has_log = bus_is_bound(machine->bus);
+    bool has_log = bus_has_log(machine->bus);
     uint32_t total = has_log ? log.total_weight : status.size;
     uint32_t weight = 0;
     for (uint32_t i = 0; i < sim->options.node_count; i++) {

@@ -32,7 +32,7 @@ bool sim_is_handing_over(const struct sim *sim, uint32_t node, uint32_t key) {
     /* The server resumes a grant at once, and this host at its next step. */
     if (!sim->machines[node].server.moves[key].is_active)
         return sim_value(sim, node, key)->label == SLOT_LABEL_GRANTED &&
-               !bus_is_bound(sim->machines[node].bus);
+               !bus_has_log(sim->machines[node].bus);
     return phase == EXPORT_PAUSED || phase == EXPORT_GRANTED;
 }
 

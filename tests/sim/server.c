@@ -38,8 +38,8 @@ void sim_read_facts(struct sim *sim, uint32_t node, struct bus_facts *out) {
                         : server->has_synced ? BUS_PRIMARY_LOST
                                              : BUS_PRIMARY_NEVER_LINKED,
         .stream_number = server->stream_number,
-        .has_heard_primary = server->was_linked,
-        .primary_heard_mono_ms = server->heard_mono_ms,
+        .has_received_stream = server->was_linked,
+        .stream_received_mono_ms = server->heard_mono_ms,
         .data_are_incomplete = server->is_incomplete,
         .awaits_proof_mono_ms = server->awaits_proof ? server->connected_mono_ms : 0,
         .stopping_mono_ms = server->stopping_mono_ms,

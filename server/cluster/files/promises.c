@@ -36,7 +36,7 @@ static void note_number(struct cluster *cluster, uint64_t number, bool must_be_d
     cluster->step_promise = number;
     if (cluster->step_promise != 0) cluster->last_promise = cluster->step_promise;
     // The log's messages wait for this state, and clients wait for them.
-    if (must_be_durable && cluster->is_started && bus_is_bound(cluster->bus))
+    if (must_be_durable && cluster->is_started && bus_has_log(cluster->bus))
         nodes_file_hurry(cluster->nodes_file, cluster->step_promise);
 }
 

@@ -61,7 +61,7 @@ static enum telling telling_of(const struct command_context *context,
     cluster_lock(cluster);
     bus_slot_view(cluster->bus, command->slot, &slot);
     bus_node_view_at(cluster->bus, 0, &me);
-    bool is_bound = bus_is_bound(cluster->bus);
+    bool is_bound = bus_has_log(cluster->bus);
     cluster_unlock(cluster);
     if (is_bound || !replication_can_tell_slots(context_modules(context)->replication))
         return TELL_NOBODY;

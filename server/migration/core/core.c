@@ -8,7 +8,7 @@ void migration_set_facts(struct migration_core *core, const struct migration_fac
     core->facts = *facts;
     core->is_log_on = strcmp(log.state, "on") == 0;
     core->knows_owners = facts->is_applied && !bus_awaits_successor(facts->bus) &&
-                         (core->is_log_on || !bus_is_bound(facts->bus));
+                         (core->is_log_on || !bus_has_log(facts->bus));
 }
 
 void move_step(struct migration_core *core, struct move *move, const struct move_input *input,

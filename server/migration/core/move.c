@@ -82,6 +82,6 @@ const char *step_grant_failure(const struct step *step) {
 
 bool migration_may_raise_epoch(const struct migration_core *core) {
     for (const struct move *move = core->moves; move != NULL; move = move->next)
-        if (move->phase == EXPORT_GRANTED && !bus_is_bound(core->facts.bus)) return false;
+        if (move->phase == EXPORT_GRANTED && !bus_has_log(core->facts.bus)) return false;
     return true;
 }

@@ -51,7 +51,7 @@ enum slot_refusal slot_check_import(const struct migration_core *core, unsigned 
 bool slot_must_resume(const struct migration_core *core, unsigned slot) {
     struct slot_facts facts = facts_of(core, slot);
     return facts.label == SLOT_LABEL_GRANTED && facts.owner == SLOT_OWNER_ME &&
-           core->facts.is_primary && !bus_is_bound(core->facts.bus) &&
+           core->facts.is_primary && !bus_has_log(core->facts.bus) &&
            slot_move_of(core, slot) == NULL;
 }
 

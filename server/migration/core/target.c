@@ -34,7 +34,7 @@ static void take(const struct step *step) {
         return;
     }
     bool has_log =
-        move->id != 0 && (bus_is_bound(step->bus) || step_log_state(step) == BUS_MOVE_OPEN);
+        move->id != 0 && (bus_has_log(step->bus) || step_log_state(step) == BUS_MOVE_OPEN);
     const struct ownership *ownership = has_log ? &ownership_by_log : &ownership_by_gossip;
     ownership->take(step, move->since_ms + move->grant_ms + 1 - step->now_ms);
 }

@@ -174,7 +174,7 @@ static void carry_out(struct model *model, struct host *host, const struct bus_e
                               .type = BUS_INPUT_LOG_WRITTEN});
         break;
     case BUS_EFFECT_BECOME_REPLICA:
-        host->facts.replicates = host->facts.has_heard_primary = true;
+        host->facts.replicates = host->facts.has_received_stream = true;
         host->facts.follow_number = effect->follow_number;
         host->facts.primary_link = BUS_PRIMARY_LINKED;
         host->facts.stream_number++;
@@ -196,7 +196,7 @@ static struct bus_now now_of(const struct model *model) {
 static void step(struct model *model, struct host *host, const struct bus_input *input) {
     model->counts.steps++;
     if (host->facts.primary_link == BUS_PRIMARY_LINKED)
-        host->facts.primary_heard_mono_ms = model->now_ms;
+        host->facts.stream_received_mono_ms = model->now_ms;
     bus_set_facts(host->bus, &host->facts);
     bus_step(host->bus, input, now_of(model), &model->rng, &model->effects);
     for (size_t i = 0; i < model->effects.count; i++)
