@@ -34,7 +34,7 @@ static void on_config(struct bus *bus, const struct bus_config *config) {
     node_changed(bus, bus->myself);
     if (changes_rank) message_broadcast_pong(bus, false);
     bus_save(bus);
-    bus->log.is_due = true;
+    bus->wants_log_run = true;
 }
 
 /* ---- Life ---- */
@@ -60,7 +60,7 @@ static void end_step(struct bus *bus) {
     if (bus->has_loaded) data_note_history(bus);
     data_note_indexes(bus);
     vote_record_update(bus);
-    if (bus->wants_state) state_update(bus);
+    if (bus->wants_health_check) health_update(bus);
     links_reap(bus);
     effects_finish(bus->out);
     bus->out = NULL;
@@ -96,7 +96,8 @@ enum status bus_create(const struct bus_options *options, struct bus_now now, st
     }
     myself_configure(bus);
     agreement_create(bus, options->log_file);
-    bus->wants_state = false; /* The first evaluation of the cluster's state waits for the data. */
+    bus->wants_health_check =
+        false; /* The first evaluation of the cluster's state waits for the data. */
     end_step(bus);
     *out_bus = bus;
     return STATUS_OK;
@@ -111,7 +112,7 @@ void bus_destroy(struct bus *bus) {
     mem_free(bus->table->blacklist);
     mem_free(bus->gossip->seeds.addresses);
     buffer_deinit(&bus->gossip->census.suspects);
-    mem_free(bus->gossip->census.mates);
+    mem_free(bus->gossip->census.peers);
     mem_free(bus->boot);
     mem_free(bus->elections->votes.record);
     mem_free(bus->elections);
@@ -148,7 +149,7 @@ static void note_loaded_history(struct bus *bus, struct bus_position position) {
 }
 
 static void on_dataset_loaded(struct bus *bus, const struct bus_input *input) {
-    bus->has_loaded = bus->wants_state = true;
+    bus->has_loaded = bus->wants_health_check = true;
     bus->gossip->data.has_loaded_keys = bus->host.key_count(bus->host.context) > 0;
     /* The files of a synchronisation may be on disk before its note in nodes.conf. */
     if (position_is_of_primary(bus, input->position)) role_set_data_origin(bus, DATA_OF_PRIMARY);
@@ -164,13 +165,13 @@ static void on_dataset_loaded(struct bus *bus, const struct bus_input *input) {
         if (!bus->facts.replicates) role_follow_again(bus, false);
         return;
     }
-    if (!i_am_bound(bus)) strays_adopt_unowned(bus);
+    if (!log_is_held(bus)) strays_adopt_unowned(bus);
     strays_find(bus);
 }
 
 static void on_link_closed(struct bus *bus, struct link *link, bool is_refused) {
     struct node *node = link->node;
-    bool was_used = link->is_outbound && link->has_spoken;
+    bool was_used = link->is_outbound && link->has_received;
     link_closed(bus, link, is_refused);
     if (node == NULL) return;
     failover_note_end(bus, node);
@@ -181,7 +182,7 @@ enum bus_result bus_step(struct bus *bus, const struct bus_input *input, struct 
                          struct rng *rng, struct bus_effects *effects) {
     begin_step(bus, now, rng, effects);
     /* Only a tick shows that the adapter serves the links. Commands come from other threads. */
-    if (bus->now_ms - bus->ticked_ms > bus->config.node_timeout_ms) state_doubt(bus);
+    if (bus->now_ms - bus->ticked_ms > bus->config.node_timeout_ms) health_note_stall(bus);
     if (input->type == BUS_INPUT_TICK || !bus->has_loaded) bus->ticked_ms = bus->now_ms;
     /* Must be first: a process that was suspended finds old votes, while its primary has gone on
      * without it. */
@@ -241,7 +242,7 @@ enum bus_result bus_step(struct bus *bus, const struct bus_input *input, struct 
         agreement_note_written(bus, input->has_failed);
         break;
     case BUS_INPUT_FACTS:
-        bus->log.is_due = true;
+        bus->wants_log_run = true;
         break;
     case BUS_INPUT_RENEW_LEASE:
         agreement_renew_lease(bus);

@@ -15,7 +15,7 @@ static uint64_t handshake_timeout_ms(const struct bus *bus) {
  * dials this one, which ends its back-off. */
 static bool is_dial_due(const struct bus *bus, const struct node *node) {
     if (node->ping_sent_ms == 0 || node->data_received_ms >= node->dialled_ms ||
-        node_is_shard_mate(bus, node))
+        node_is_in_my_shard(bus, node))
         return true;
     uint64_t waited_ms = bus->now_ms - node->dialled_ms;
     return node->ping_sent_ms + waited_ms >= node->dialled_ms ||
@@ -59,7 +59,7 @@ static void ping_someone(struct bus *bus) {
     struct node *oldest = NULL;
     for (uint32_t i = 0; i < RANDOM_PING_DRAWS; i++) {
         struct node *node = bus->table->nodes[rng_below(bus->rng, bus->table->count)];
-        if (!node_is_reachable(node) || node->ping_sent_ms != 0) continue;
+        if (!node_is_connected(node) || node->ping_sent_ms != 0) continue;
         if (node == bus->myself || node_is(node, BUS_NODE_HANDSHAKE)) continue;
         if (oldest == NULL || node->pong_received_ms < oldest->pong_received_ms) oldest = node;
     }
@@ -73,7 +73,7 @@ static void drop_stale_link(struct bus *bus, struct node *node) {
     if (node->out_link == NULL || node->ping_sent_ms == 0) return;
     if (bus->now_ms - node->out_link->created_ms <= bus->config.node_timeout_ms) return;
     if (bus->now_ms - node->ping_sent_ms <= half_ms) return;
-    if (bus->now_ms - node->out_link->heard_ms <= half_ms) return;
+    if (bus->now_ms - node->out_link->received_ms <= half_ms) return;
     /* A closed link loses the message that is being sent, so a slow one gets the full node
      * timeout. */
     if (bus->now_ms - node->out_link->progress_ms <= bus->config.node_timeout_ms) return;
@@ -89,8 +89,8 @@ static void meet_again(struct bus *bus, struct node *node) {
     uint64_t timeout_ms = handshake_timeout_ms(bus);
     if (!node->is_awaited) return;
     /* The end of a link may get lost, and nothing is sent on this one that would show it. */
-    if (node->in_link != NULL && bus->now_ms - node->in_link->heard_ms <= timeout_ms) return;
-    if (!node_is_reachable(node) || node_is(node, unusual)) return;
+    if (node->in_link != NULL && bus->now_ms - node->in_link->received_ms <= timeout_ms) return;
+    if (!node_is_connected(node) || node_is(node, unusual)) return;
     if (!node_is(node, BUS_NODE_LIGHT_MODULE)) return; /* These handle a second MEET correctly. */
     /* Another node may have its address by now, perhaps one of another cluster. */
     if (node->answered_ms < node->out_link->created_ms) return;
@@ -133,17 +133,17 @@ static void watch_node(struct bus *bus, struct node *node) {
     drop_stale_link(bus, node);
     meet_again(bus, node);
     /* A source needs each node's own answer to end a hand-over. Gossip about the node is not enough. */
-    bool needs_answer = bus->gossip->hands_slots_over && !i_am_bound(bus);
-    uint64_t heard_ms = needs_answer ? node->answered_ms : node->pong_received_ms;
+    bool needs_answer = bus->gossip->hands_slots_over && !log_is_held(bus);
+    uint64_t received_ms = needs_answer ? node->answered_ms : node->pong_received_ms;
     if (node->ping_sent_ms == 0 &&
-        (bus->now_ms - heard_ms > ping_interval_ms(bus) || watch_is_due(bus, node) ||
+        (bus->now_ms - received_ms > ping_interval_ms(bus) || watch_is_due(bus, node) ||
          is_to_prove_itself(bus, node) || failure_may_end(bus, node)) &&
-        node_is_reachable(node)) {
+        node_is_connected(node)) {
         message_send_gossip(bus, node->out_link, WIRE_PING);
         return;
     }
     if (bus->elections->manual.end_ms != 0 && bus->elections->manual.replica == node &&
-        node_is_reachable(node)) {
+        node_is_connected(node)) {
         message_send_gossip(bus, node->out_link, WIRE_PING);
         return;
     }
@@ -180,8 +180,7 @@ void cron_run(struct bus *bus) {
     keep_links(bus);
     message_introduce_newcomers(bus);
     if (bus->tick_count % RANDOM_PING_EVERY == 0) ping_someone(bus);
-    for (uint32_t i = 0; i < bus->table->count; i++) {
-        struct node *node = bus->table->nodes[i];
+    FOR_EACH_NODE (node, bus) {
         replica_migration_note(bus, node);
         if (node == bus->myself || node_is(node, BUS_NODE_HANDSHAKE)) continue;
         /* Another node answers at its address. If the node lives elsewhere, we will hear of it;
@@ -197,5 +196,5 @@ void cron_run(struct bus *bus) {
     seeds_run(bus);
     bootstrap_run(bus);
     cluster_id_run(bus);
-    if (!bus->gossip->state.is_ok) bus->wants_state = true;
+    if (!bus->gossip->health.is_ok) bus->wants_health_check = true;
 }

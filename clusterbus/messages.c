@@ -17,7 +17,7 @@ bool bus_receive_message(struct bus *bus, uint64_t link, struct bytes packet,
     if (sender == NULL || sender == bus->myself || node_is(sender, BUS_NODE_HANDSHAKE) ||
         wire_decode(packet, &message) != STATUS_OK)
         return false;
-    from->heard_ms = sender->data_received_ms = bus->now_ms;
+    from->received_ms = sender->data_received_ms = bus->now_ms;
     bus->gossip->traffic.received[message.header.type]++;
     bus->gossip->traffic.received_bytes[message.header.type] += packet.len;
     *out = (struct bus_published){message.publish.channel, message.publish.message,

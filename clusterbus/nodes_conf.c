@@ -15,10 +15,10 @@ enum { FORMING = 1, FORMING_SHARES = 2 }; /* The variable `forming`: see bootstr
 
 /* ---- Writing ---- */
 
-static const struct flag_word {
+static const struct flag_name {
     uint16_t flag;
-    const char *word;
-} flag_words[] = {
+    const char *token;
+} flag_names[] = {
     {BUS_NODE_MYSELF, "myself"}, {BUS_NODE_PRIMARY, "master"},
     {BUS_NODE_REPLICA, "slave"}, {BUS_NODE_SUSPECTED, "fail?"},
     {BUS_NODE_FAILED, "fail"},   {BUS_NODE_HANDSHAKE, "handshake"},
@@ -27,10 +27,10 @@ static const struct flag_word {
 
 static void write_flags(uint16_t flags, struct buffer *out) {
     bool is_first = true;
-    for (size_t i = 0; i < ARRAY_COUNT(flag_words); i++) {
-        if (!(flags & flag_words[i].flag)) continue;
+    for (size_t i = 0; i < ARRAY_COUNT(flag_names); i++) {
+        if (!(flags & flag_names[i].flag)) continue;
         if (!is_first) buffer_append_u8(out, ',');
-        buffer_append_text(out, flag_words[i].word);
+        buffer_append_text(out, flag_names[i].token);
         is_first = false;
     }
     if (is_first) buffer_append_text(out, "noflags");
@@ -63,16 +63,15 @@ static void write_slots(const uint8_t *bitmap, uint32_t count_max, struct buffer
 
 static void write_open_slot(const struct bus *bus, uint16_t slot, const struct node *source,
                             struct buffer *out) {
-    const struct node *target = node_of_member(bus, slot_map_migrating(bus->slots, slot));
+    const struct node *target = slot_target(bus, slot);
     if (target != NULL) buffer_append_format(out, " [%u->-" ID_FORMAT "]", slot, target->id.text);
     if (source != NULL) buffer_append_format(out, " [%u-<-" ID_FORMAT "]", slot, source->id.text);
 }
 
 void nodes_line_write_open_slots(const struct bus *bus, struct buffer *out) {
-    for (uint32_t slot = slot_map_next_open(bus->slots, 0); slot < BUS_SLOT_COUNT;
-         slot = slot_map_next_open(bus->slots, slot + 1)) {
-        uint16_t source = slot_map_importing(bus->slots, (uint16_t)slot);
-        write_open_slot(bus, (uint16_t)slot, node_of_member(bus, source), out);
+    FOR_EACH_OPEN_SLOT (slot, bus->slots) {
+        uint16_t source = slot_map_importing(bus->slots, slot);
+        write_open_slot(bus, slot, node_of_member(bus, source), out);
     }
 }
 
@@ -200,13 +199,11 @@ void nodes_conf_write(const struct bus *bus, struct buffer *out) {
     if (bus->gossip->plan.is_forming)
         buffer_append_format(out, " forming %d",
                              bus->gossip->plan.shares ? FORMING_SHARES : FORMING);
-    for (uint32_t i = 1; i < bus->table->count; i++) {
-        const struct node *node = bus->table->nodes[i];
+    FOR_EACH_OTHER_NODE (node, bus) {
         if (node->is_awaited && !node_is(node, BUS_NODE_HANDSHAKE))
             buffer_append_format(out, " meeting %llu", (unsigned long long)node_id_hash(&node->id));
     }
-    for (uint32_t i = 0; i < bus->table->count; i++) {
-        const struct node *node = bus->table->nodes[i];
+    FOR_EACH_NODE (node, bus) {
         if (node->settled_epoch < node->config_epoch && node_is(node, BUS_NODE_PRIMARY))
             buffer_append_format(out, " " SETTLED_VAR ID_FORMAT " %llu", node->id.text,
                                  (unsigned long long)node->settled_epoch);
@@ -310,13 +307,13 @@ static bool load_address(struct bus *bus, struct node *node, struct bytes field,
 
 static bool load_flags(struct bus *bus, struct node *node, struct bytes field) {
     while (field.len > 0) {
-        struct bytes word = conf_take_until(&field, ',');
+        struct bytes token = conf_take_until(&field, ',');
         uint16_t flag = 0;
-        for (size_t i = 0; i < ARRAY_COUNT(flag_words); i++)
-            if (bytes_equal_text(word, flag_words[i].word)) flag = flag_words[i].flag;
-        if (bytes_equal_text(word, "primary")) flag = BUS_NODE_PRIMARY;
-        if (bytes_equal_text(word, "replica")) flag = BUS_NODE_REPLICA;
-        if (flag == 0 && !bytes_equal_text(word, "noflags")) return false;
+        for (size_t i = 0; i < ARRAY_COUNT(flag_names); i++)
+            if (bytes_equal_text(token, flag_names[i].token)) flag = flag_names[i].flag;
+        if (bytes_equal_text(token, "primary")) flag = BUS_NODE_PRIMARY;
+        if (bytes_equal_text(token, "replica")) flag = BUS_NODE_REPLICA;
+        if (flag == 0 && !bytes_equal_text(token, "noflags")) return false;
         if (flag == BUS_NODE_MYSELF && node != bus->myself) return false;
         if (flag == BUS_NODE_FAILED) {
             node->failed_ms = bus->now_ms;
@@ -332,14 +329,14 @@ static bool parse_slot(struct bytes text, uint16_t *out) {
 }
 
 /* [slot->-id] or [slot-<-id] */
-static bool load_open_slot(struct bus *bus, struct bytes word) {
-    if (word.len < 4 || word.data[word.len - 1] != ']') return false;
-    word = bytes_of(word.data + 1, word.len - 2);
+static bool load_open_slot(struct bus *bus, struct bytes token) {
+    if (token.len < 4 || token.data[token.len - 1] != ']') return false;
+    token = bytes_of(token.data + 1, token.len - 2);
     uint16_t slot;
-    if (!parse_slot(conf_take_until(&word, '-'), &slot) || word.len < 2) return false;
-    uint8_t direction = word.data[0];
-    if ((direction != '>' && direction != '<') || word.data[1] != '-') return false;
-    struct node *peer = find_or_create(bus, bytes_from(word, 2));
+    if (!parse_slot(conf_take_until(&token, '-'), &slot) || token.len < 2) return false;
+    uint8_t direction = token.data[0];
+    if ((direction != '>' && direction != '<') || token.data[1] != '-') return false;
+    struct node *peer = find_or_create(bus, bytes_from(token, 2));
     if (peer == NULL) return false;
     if (direction == '>')
         slot_set_migrating(bus, slot, peer);
@@ -349,17 +346,17 @@ static bool load_open_slot(struct bus *bus, struct bytes word) {
 }
 
 static bool load_slots(struct bus *bus, struct node *node, struct bytes line) {
-    for (struct bytes word = conf_take_word(&line); word.len > 0; word = conf_take_word(&line)) {
-        if (word.data[0] == '[') {
-            if (!load_open_slot(bus, word)) return false;
+    for (struct bytes token = conf_take_word(&line); token.len > 0; token = conf_take_word(&line)) {
+        if (token.data[0] == '[') {
+            if (!load_open_slot(bus, token)) return false;
             continue;
         }
-        bool is_range = memchr(word.data, '-', word.len) != NULL;
+        bool is_range = memchr(token.data, '-', token.len) != NULL;
         uint16_t first;
         uint16_t last;
-        if (!parse_slot(conf_take_until(&word, '-'), &first)) return false;
+        if (!parse_slot(conf_take_until(&token, '-'), &first)) return false;
         last = first;
-        if (is_range && (!parse_slot(word, &last) || last < first)) return false;
+        if (is_range && (!parse_slot(token, &last) || last < first)) return false;
         slot_assign_range(bus, first, last + 1u, node);
     }
     return true;
@@ -461,8 +458,7 @@ static void settle(struct bus *bus) {
         node_add_flags(me, BUS_NODE_PRIMARY);
         node_set_primary(me, NULL);
     }
-    for (uint32_t i = 0; i < bus->table->count; i++) {
-        struct node *node = bus->table->nodes[i];
+    FOR_EACH_NODE (node, bus) {
         if (node_is(node, BUS_NODE_FAILED)) node_drop_flags(node, BUS_NODE_SUSPECTED);
         if (node->primary != NULL) node->shard_id = node_top_primary(node)->shard_id;
         if (node->config_epoch > bus->gossip->current_epoch)

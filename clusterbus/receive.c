@@ -41,7 +41,7 @@ static bool take_address(struct bus *bus, struct node *node, const struct link *
     bus_log(bus, LOG_LEVEL_NOTICE, "Address updated for node " ID_FORMAT ", now %s:%u",
             node->id.text, node->ip, node->port);
     if (node == bus->myself->primary) role_follow_again(bus, false);
-    bus->wants_state = true;
+    bus->wants_health_check = true;
     bus_save(bus);
     return true;
 }
@@ -56,7 +56,7 @@ static void note_config_epoch(struct bus *bus, struct node *sender,
                               const struct wire_header *header) {
     sender->lacks_settled_epochs = header->epoch_span == 0;
     if (!node_id_is_zero(&header->replica_of)) return;
-    if (header->config_epoch > sender->config_epoch && !i_am_bound(bus)) {
+    if (header->config_epoch > sender->config_epoch && !log_is_held(bus)) {
         claims_on_new_epoch(bus, sender, header);
         bus_save_durably(bus);
     }
@@ -120,7 +120,7 @@ static void learn_own_ip(struct bus *bus, const struct link *link, bool is_new) 
 static void on_meet_of_stranger(struct bus *bus, struct link *link,
                                 const struct wire_message *message) {
     const struct wire_header *header = &message->header;
-    if (link->has_spoken && blacklist_has(bus, &header->sender)) return;
+    if (link->has_received && blacklist_has(bus, &header->sender)) return;
     const char *ip = header_ip(link, header);
     if (link->node == NULL && ip[0] != '\0' && header->bus_port != 0) {
         struct node *node =
@@ -142,7 +142,7 @@ static void on_meet_of_friend(struct bus *bus, struct node *sender, const struct
 /* The temporary node is removed. */
 static void end_handshake(struct bus *bus, struct node *node, enum bus_result result) {
     seeds_answered(bus, node);
-    handshake_tell(bus, node, result);
+    handshake_report(bus, node, result);
     if (node_is(node, BUS_NODE_HANDSHAKE)) node_delete(bus, node);
 }
 
@@ -223,7 +223,7 @@ static void turn_away(struct bus *bus, struct link *link, const struct node *sen
     if (header->type == WIRE_MEET || (is_meeting && node_is(node, BUS_NODE_MEET)))
         cluster_id_log(bus, why, header, header_ip(link, header));
     if (header->type == WIRE_PING || header->type == WIRE_MEET)
-        cluster_id_answer_stranger(bus, link, header);
+        cluster_id_send_rejection(bus, link, header);
     if (!is_answer) return;
     if (is_meeting)
         end_handshake(bus, node, why);
@@ -247,12 +247,12 @@ static void on_pong(struct bus *bus, struct node *node) {
     bus->answered_ping_ms = node->ping_sent_ms;
     if (node->ping_sent_ms != 0) node->answered_ms = node->ping_sent_ms;
     node->ping_sent_ms = 0;
-    if (bus->gossip->state.is_new_primary && node->member == bus->gossip->state.awaited)
-        bus->wants_state = true;
+    if (bus->gossip->health.is_new_primary && node->member == bus->gossip->health.awaited)
+        bus->wants_health_check = true;
     if (node_is(node, BUS_NODE_SUSPECTED)) {
         node_drop_flags(node, BUS_NODE_SUSPECTED);
         node_changed(bus, node);
-        bus->wants_state = true;
+        bus->wants_health_check = true;
         bus_save(bus);
     } else if (node_is(node, BUS_NODE_FAILED)) {
         failure_clear_if_possible(bus, node);
@@ -288,7 +288,7 @@ static void on_gossip_message(struct bus *bus, struct link *link, struct node *s
                 on_meet_of_friend(bus, sender, link);
             if (link->is_closed) return; /* The link's node has moved, as the gossip says. */
         }
-        if (sender != NULL && !i_am_bound(bus)) claims_name_successor(bus, link, sender, header);
+        if (sender != NULL && !log_is_held(bus)) claims_name_successor(bus, link, sender, header);
         answer_ping(bus, link, header);
     }
     if (sender != NULL) node_drop_flags(sender, BUS_NODE_MEET);
@@ -299,7 +299,7 @@ static void on_gossip_message(struct bus *bus, struct link *link, struct node *s
         } else if (!node_id_equal(&link->node->id, &header->sender)) {
             on_other_identity(bus, link);
             /* Nodes have exchanged their addresses. */
-            if (sender != NULL && !node_is_reachable(sender))
+            if (sender != NULL && !node_is_connected(sender))
                 take_address(bus, sender, link, header);
             return;
         }
@@ -318,16 +318,16 @@ static void on_gossip_message(struct bus *bus, struct link *link, struct node *s
     }
     if (sender == NULL || sender == bus->myself) return;
     agreement_note_status(bus, sender, message);
-    if (!i_am_bound(bus)) on_claims(bus, sender, message);
+    if (!log_is_held(bus)) on_claims(bus, sender, message);
     gossip_apply(bus, sender, message);
-    forget_as_told(bus, sender, message);
+    forget_listed_nodes(bus, sender, message);
     gossip_apply_extensions(bus, sender, message);
-    if (i_am_bound(bus)) {
-        sender->tells_shard = true;
+    if (log_is_held(bus)) {
+        sender->has_shard_id = true;
         return;
     }
     open_slots_take(bus, sender, message);
-    bootstrap_obey(bus, sender, header);
+    bootstrap_take_slots(bus, sender, header);
 }
 
 /* See cluster_id_differs. */
@@ -354,7 +354,8 @@ static bool is_late_news(const struct bus *bus, const struct node *sender,
 
 static void on_fail(struct bus *bus, const struct node *sender, struct node *node) {
     /* The news that a restarted primary serves can overtake its FAIL on the other link. */
-    if (node == sender && node->tells_data && !(node->data.flags & WIRE_DATA_IS_UNDECIDED)) return;
+    if (node == sender && node->has_data_status && !(node->data.flags & WIRE_DATA_IS_UNDECIDED))
+        return;
     if (node == sender) node->gave_up_ms = bus->now_ms;
     if (node == NULL || node == bus->myself || node_is(node, BUS_NODE_FAILED)) return;
     if (is_late_news(bus, sender, node)) return;
@@ -393,7 +394,7 @@ static void on_publish(struct bus *bus, const struct wire_message *message) {
 
 /* The role of a replica that asks for something may have changed a moment ago. */
 static void note_role(struct bus *bus, struct node *sender, const struct wire_header *header) {
-    if (!node_id_is_zero(&header->replica_of) && !i_am_bound(bus))
+    if (!node_id_is_zero(&header->replica_of) && !log_is_held(bus))
         claims_on_role(bus, sender, header);
 }
 
@@ -420,7 +421,7 @@ static void dispatch(struct bus *bus, struct link *link, struct node *sender,
         break;
     case WIRE_VOTE_REQUEST:
         note_role(bus, sender, &message->header);
-        if (!i_am_bound(bus)) failover_on_vote_request(bus, sender, message);
+        if (!log_is_held(bus)) failover_on_vote_request(bus, sender, message);
         break;
     case WIRE_VOTE:
         failover_on_vote(bus, sender, message);
@@ -430,12 +431,12 @@ static void dispatch(struct bus *bus, struct link *link, struct node *sender,
         manual_failover_on_request(bus, link, sender);
         break;
     case WIRE_UPDATE:
-        if (i_am_bound(bus) || withholds_spans(&message->header)) break;
+        if (log_is_held(bus) || withholds_spans(&message->header)) break;
         claims_on_update(bus, sender, message);
         break;
     case WIRE_LOG:
         /* It names no sender, so an address that we dialled must have answered as that node. */
-        if (!link->is_outbound || link->has_spoken) agreement_receive(bus, sender, message->log);
+        if (!link->is_outbound || link->has_received) agreement_receive(bus, sender, message->log);
         break;
     default:
         break; /* MODULE: there are no modules here. */
@@ -455,7 +456,7 @@ static void receive_light(struct bus *bus, struct link *link, const struct wire_
 
 /* During its handshake a node sends one packet on its link. It sends more only to a member. */
 static bool knows_me(const struct link *link) {
-    return !link->is_outbound && link->has_spoken;
+    return !link->is_outbound && link->has_received;
 }
 
 /* A link's first packet lacks the cluster's id while the peer may be another server. Between Dunlin's
@@ -464,9 +465,9 @@ static bool finds_out_kind(struct bus *bus, struct link *link, const struct wire
     link->peer_is_dunlin = header->message_flags[2] != 0;
     if (header->message_flags[0] & WIRE_HAS_EXTENSIONS) link->peer_has_extensions = true;
     if (!link->peer_is_dunlin || header->type > WIRE_MEET) return false;
-    if (link->is_outbound && link->has_withheld_ids && !link->has_spoken) {
+    if (link->is_outbound && link->has_withheld_ids && !link->has_received) {
         link->has_withheld_ids = false;
-        link_greet(bus, link);
+        link_send_first_ping(bus, link);
         return true;
     }
     if (!(header->message_flags[1] & WIRE_WITHHOLDS_IDS)) return false;
@@ -478,8 +479,9 @@ static bool finds_out_kind(struct bus *bus, struct link *link, const struct wire
  * count only on a link that has named its sender. */
 static void identify_link(struct bus *bus, struct link *link, struct node *sender) {
     link_set_inbound(bus, link, sender);
-    if (bus->log.is_needed && !link->has_spoken && sender->created_ms != bus->myself->created_ms &&
-        node_is_reachable(sender) && needs_direct_news(bus, sender))
+    if (bus->log.is_needed && !link->has_received &&
+        sender->created_ms != bus->myself->created_ms && node_is_connected(sender) &&
+        needs_direct_news(bus, sender))
         message_send_brief(bus, sender->out_link, WIRE_PONG);
 }
 
@@ -532,13 +534,13 @@ static void receive_unpacked(struct bus *bus, struct link *link, struct bytes pa
         bus_save_durably(bus); /* Or a restart would undo a later FORGET. */
     }
     dispatch(bus, link, sender, &message);
-    link->has_spoken = true; /* Closed links are freed when the step ends. */
+    link->has_received = true; /* Closed links are freed when the step ends. */
 }
 
 void receive_packet(struct bus *bus, struct link *link, struct bytes packet) {
     size_t len;
     bus->answered_ping_ms = 0;
-    link->heard_ms = bus->now_ms;
+    link->received_ms = bus->now_ms;
     if (bus_frame_length(packet, &len) != STATUS_OK || len != packet.len) {
         link_end(bus, link, false);
         return;

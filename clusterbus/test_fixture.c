@@ -227,7 +227,7 @@ void fixture_say(struct fixture *fixture, uint64_t link, const struct wire_heade
     }
     /* A peer that is Dunlin first answers the greeting that had no ids. */
     const struct link *greeted = link_find(fixture->bus, link);
-    if (greeted != NULL && greeted->has_withheld_ids && !greeted->has_spoken &&
+    if (greeted != NULL && greeted->has_withheld_ids && !greeted->has_received &&
         header->message_flags[2] != 0 && header->type <= WIRE_MEET)
         fixture_packet(fixture, link, packet, len);
     fixture_packet(fixture, link, packet, len);

@@ -101,8 +101,8 @@ bool bus_node_find(const struct bus *bus, struct bytes id, struct bus_node_view 
 }
 
 void bus_slot_view(const struct bus *bus, uint16_t slot, struct bus_slot_view *out) {
-    const struct node *owner = node_of_member(bus, slot_map_owner(bus->slots, slot));
-    const struct node *target = node_of_member(bus, slot_map_migrating(bus->slots, slot));
+    const struct node *owner = slot_owner(bus, slot);
+    const struct node *target = slot_target(bus, slot);
     const struct node *source = slot_source(bus, slot);
     *out = (struct bus_slot_view){.has_owner = owner != NULL,
                                   .is_mine = owner == bus->myself,
@@ -124,7 +124,7 @@ const char *bus_message_type_text(unsigned type) {
 }
 
 bool bus_is_ok(const struct bus *bus) {
-    return bus->gossip->state.is_ok;
+    return bus->gossip->health.is_ok;
 }
 
 uint64_t bus_due_mono_ms(const struct bus *bus) {
@@ -132,7 +132,7 @@ uint64_t bus_due_mono_ms(const struct bus *bus) {
 }
 
 uint64_t bus_certain_until_mono_ms(const struct bus *bus) {
-    if (!state_can_be_replaced(bus)) return UINT64_MAX;
+    if (!health_can_be_replaced(bus)) return UINT64_MAX;
     return bus->ticked_ms + bus->config.node_timeout_ms - BUS_TIME_BASE;
 }
 
@@ -140,7 +140,7 @@ uint64_t bus_primary_proven_mono_ms(const struct bus *bus) {
     const struct node *primary = bus->myself->primary;
     /* The server may still be connected to a former primary. */
     if (primary == NULL || bus->facts.follow_number != bus->gossip->data.follow_number) return 0;
-    uint64_t proven_ms = i_am_bound(bus) ? primary->log.released_ms : primary->answered_ms;
+    uint64_t proven_ms = log_is_held(bus) ? primary->log.released_ms : primary->answered_ms;
     return proven_ms > BUS_TIME_BASE ? proven_ms - BUS_TIME_BASE : 0;
 }
 
@@ -168,20 +168,19 @@ void bus_reset_traffic(struct bus *bus) {
 void bus_status_view(const struct bus *bus, struct bus_status *out) {
     const struct node *served = my_primary(bus);
     *out = (struct bus_status){
-        .is_ok = bus->gossip->state.is_ok,
+        .is_ok = bus->gossip->health.is_ok,
         .is_primary = i_am_primary(bus),
         .cluster_id = bus->gossip->cluster.is_agreed ? bus->gossip->cluster.id : 0,
         .current_epoch = bus->gossip->current_epoch,
         .last_vote_epoch = bus->elections->last_vote_epoch,
         .my_epoch = served != NULL ? served->config_epoch : bus->myself->config_epoch,
-        .size = bus->gossip->state.size,
+        .size = bus->gossip->health.size,
         .known_nodes = bus->table->count,
         .slots_assigned = slot_map_assigned_count(bus->slots),
         .manual_failover_runs = bus->elections->manual.end_ms != 0,
         .version = bus->version,
     };
-    for (uint32_t i = 0; i < bus->table->count; i++) {
-        const struct node *node = bus->table->nodes[i];
+    FOR_EACH_NODE (node, bus) {
         uint32_t slots = node_slot_count(bus, node);
         bool is_voting = node_is_voting(bus, node);
         if (node_is(node, BUS_NODE_FAILED)) {

@@ -4,8 +4,8 @@
 #include "clusterbus/agreement/agreement_internal.h"
 #include "server/base/mem.h"
 
-#define STANDSTILL_MS 500u /* Between two ticks. */
-#define STOP_NEWS_MS 200u
+#define STALL_MS 500u /* Between two ticks. */
+#define STOP_DELAY_MS 200u
 
 void agreement_create(struct bus *bus, struct bytes log_file) {
     struct agreement *agreement = mem_alloc_zero(sizeof(*agreement));
@@ -13,7 +13,7 @@ void agreement_create(struct bus *bus, struct bytes log_file) {
     if (bus->log.status.generation >= CODEC_COUNTER_MAX) bus->log.status.generation = 0;
     if (bus->log.status.ended >= CODEC_COUNTER_MAX) bus->log.status.ended = 0;
     agreement->founding.obstacle = "members-are-settling";
-    agreement->is_joining = bus->log.may_lead = !i_am_bound(bus);
+    agreement->is_joining = bus->log.may_lead = !log_is_held(bus);
     agreement->started_epoch = bus->gossip->current_epoch;
     bus->log.is_needed = !bus->config.log_is_auto;
     log_open(bus, log_file);
@@ -23,7 +23,7 @@ void agreement_destroy(struct bus *bus) {
     if (bus->agreement == NULL) return;
     log_close(bus);
     requests_deinit(bus);
-    mem_free(bus->agreement->in_sync.mates);
+    mem_free(bus->agreement->in_sync.peers);
     mem_free(bus->agreement->in_sync.links);
     mem_free(bus->agreement->survey.shards);
     mem_free(bus->agreement);
@@ -33,14 +33,14 @@ void agreement_start(struct bus *bus, enum bus_loaded loaded, struct bus_positio
     struct agreement *agreement = bus->agreement;
     agreement->started_ms = agreement->awake_ms = agreement->ticked_ms = bus->now_ms;
     position_load(bus, loaded, position);
-    bus->log.is_due = true;
+    bus->wants_log_run = true;
 }
 
 void agreement_begin_step(struct bus *bus) {
     struct agreement *agreement = bus->agreement;
     agreement->step_count++;
     if (!bus->has_loaded) return;
-    if (bus->now_ms - agreement->ticked_ms > STANDSTILL_MS + bus->config.node_timeout_ms / 8)
+    if (bus->now_ms - agreement->ticked_ms > STALL_MS + bus->config.node_timeout_ms / 8)
         agreement->awake_ms = bus->now_ms;
     position_update(bus);
 }
@@ -48,7 +48,7 @@ void agreement_begin_step(struct bus *bus) {
 void agreement_tick(struct bus *bus) {
     bus->agreement->ticked_ms = bus->now_ms;
     bus->agreement->log.is_changed |= bus->agreement->lacks_nodes;
-    bus->log.is_due = true;
+    bus->wants_log_run = true;
 }
 
 enum bus_result agreement_command(struct bus *bus, const struct bus_command *command) {
@@ -57,7 +57,7 @@ enum bus_result agreement_command(struct bus *bus, const struct bus_command *com
     bool is_reset =
         command->type == BUS_COMMAND_RESET_SOFT || command->type == BUS_COMMAND_RESET_HARD;
     if (is_reset && result == BUS_OK) log_reset(bus);
-    bus->log.is_due = true;
+    bus->wants_log_run = true;
     return result;
 }
 
@@ -73,43 +73,43 @@ static bool founds_at_once(const struct bus *bus) {
 void agreement_note_header(struct bus *bus, struct node *sender, const struct wire_header *header) {
     enum node_kind kind =
         header->message_flags[1] & WIRE_SPEAKS_LOG ? NODE_SPEAKS_LOG : NODE_OTHER_KIND;
-    bus->log.is_due |= kind != sender->kind && (kind == NODE_OTHER_KIND || founds_at_once(bus));
-    if (kind == NODE_OTHER_KIND) sender->log.told.generation = 0;
+    bus->wants_log_run |= kind != sender->kind && (kind == NODE_OTHER_KIND || founds_at_once(bus));
+    if (kind == NODE_OTHER_KIND) sender->log.reported.generation = 0;
     sender->kind = kind;
 }
 
 /* Whether this node may discard its data for the sender's. A forgotten replica is in no set, and
  * goes on replicating as in Redis. */
-static bool releases_me(const struct bus *bus, const struct wire_log_status *told) {
-    if (bus->agreement->is_current) return (told->flags & WIRE_LOG_RELEASES) != 0;
-    return bus->log.forgotten_index != 0 && told->nonce == bus->log.status.nonce &&
-           told->applied_index >= bus->log.forgotten_index && told->flags & WIRE_LOG_LEADS &&
-           told->flags & WIRE_LOG_NOT_A_MEMBER;
+static bool releases_me(const struct bus *bus, const struct wire_log_status *reported) {
+    if (bus->agreement->is_current) return (reported->flags & WIRE_LOG_RELEASES) != 0;
+    return bus->log.forgotten_index != 0 && reported->nonce == bus->log.status.nonce &&
+           reported->applied_index >= bus->log.forgotten_index &&
+           reported->flags & WIRE_LOG_LEADS && reported->flags & WIRE_LOG_NOT_A_MEMBER;
 }
 
 void agreement_note_status(struct bus *bus, struct node *sender,
                            const struct wire_message *message) {
     struct agreement *agreement = bus->agreement;
     struct node_log *its = &sender->log;
-    struct wire_log_status told;
-    if (!wire_find_log_status(message, &told)) return;
-    if (told.file_id != its->told.file_id) agreement->founding.version = 0;
-    bus->log.is_due |= log_is_leader(bus) && told.flags != its->told.flags;
-    its->told = told;
-    agreement->demand.has_heard_need |= !(told.flags & WIRE_LOG_IS_OPTIONAL);
-    its->told_ms = bus->now_ms;
+    struct wire_log_status reported;
+    if (!wire_find_log_status(message, &reported)) return;
+    if (reported.file_id != its->reported.file_id) agreement->founding.version = 0;
+    bus->wants_log_run |= log_is_leader(bus) && reported.flags != its->reported.flags;
+    its->reported = reported;
+    agreement->demand.has_peer_need |= !(reported.flags & WIRE_LOG_IS_OPTIONAL);
+    its->reported_ms = bus->now_ms;
     if (!node_id_is_zero(&message->header.replica_of) ||
-        !wire_find_shard_id(message, &its->told_shard))
-        its->told_shard = (struct node_id){0};
-    if (releases_me(bus, &told) && bus->answered_ping_ms != 0)
+        !wire_find_shard_id(message, &its->reported_shard))
+        its->reported_shard = (struct node_id){0};
+    if (releases_me(bus, &reported) && bus->answered_ping_ms != 0)
         its->released_ms = bus->answered_ping_ms;
     ending_note_status(bus, sender);
     members_note_status(bus, sender);
-    if (!(told.flags & WIRE_LOG_HAS_LEADER)) log_serve(bus, sender);
-    bus->log.is_due |= (told.consent != 0 && founds_at_once(bus)) ||
-                       node_same_shard(sender, bus->myself) ||
-                       (agreement->candidate_ms != 0 && its->vote_weight > 0) ||
-                       (agreement->is_current && !its->is_member);
+    if (!(reported.flags & WIRE_LOG_HAS_LEADER)) log_serve(bus, sender);
+    bus->wants_log_run |= (reported.consent != 0 && founds_at_once(bus)) ||
+                          node_same_shard(sender, bus->myself) ||
+                          (agreement->candidate_ms != 0 && its->vote_weight > 0) ||
+                          (agreement->is_current && !its->is_member);
 }
 
 void agreement_receive(struct bus *bus, struct node *sender, struct bytes message) {
@@ -120,10 +120,10 @@ void agreement_receive(struct bus *bus, struct node *sender, struct bytes messag
     switch (message.data[0]) {
     case LOG_MESSAGE_RAFT:
         log_on_message(bus, sender, body);
-        bus->log.is_due |= voting_awaits(bus, sender);
+        bus->wants_log_run |= voting_awaits(bus, sender);
         break;
     case LOG_MESSAGE_RELAY:
-        if (bus->agreement->is_current && sender->log.told.nonce == bus->log.status.nonce)
+        if (bus->agreement->is_current && sender->log.reported.nonce == bus->log.status.nonce)
             log_relay(bus, body);
         break;
     case LOG_MESSAGE_LAST_STATE:
@@ -151,28 +151,28 @@ void agreement_receive(struct bus *bus, struct node *sender, struct bytes messag
 
 /* Within a shard it matters at once whether the other's process has ended. */
 void agreement_note_closed(struct bus *bus, struct node *node, bool was_answered) {
-    bool is_mate = node_same_shard(node, bus->myself);
-    if (!i_am_bound(bus)) return;
-    if (is_mate && was_answered && node->out_link == NULL && node->ip[0] != '\0')
+    bool is_in_my_shard = node_same_shard(node, bus->myself);
+    if (!log_is_held(bus)) return;
+    if (is_in_my_shard && was_answered && node->out_link == NULL && node->ip[0] != '\0')
         link_dial(bus, node);
-    bus->log.is_due |= is_mate || node->log.vote_weight > 0;
+    bus->wants_log_run |= is_in_my_shard || node->log.vote_weight > 0;
 }
 
 void agreement_note_written(struct bus *bus, bool has_failed) {
     log_on_written(bus, has_failed);
-    bus->log.is_due |= voting_awaits(bus, bus->myself);
+    bus->wants_log_run |= voting_awaits(bus, bus->myself);
 }
 
 void agreement_renew_lease(struct bus *bus) {
     struct lease *lease = &bus->agreement->lease;
     lease->wanted_ms = later_of(bus->now_ms, lease->asked_ms + 1);
-    bus->log.is_due = true;
+    bus->wants_log_run = true;
 }
 
 /* ---- The end of a step ---- */
 
 /* The leader sends the log to these. */
-static void tell_raft_members(struct bus *bus) {
+static void update_raft_members(struct bus *bus) {
     struct log_driver *log = &bus->agreement->log;
     struct node_id *ids = mem_alloc(log->view->member_count * sizeof(*ids));
     for (uint32_t i = 0; i < log->view->member_count; i++)
@@ -185,9 +185,9 @@ static void tell_raft_members(struct bus *bus) {
 }
 
 /* It chooses voters among the nodes that say that they hold the log and can write it. */
-static void tell_leader(struct bus *bus) {
+static void send_status_to_leader(struct bus *bus) {
     const struct node *leader = node_find(bus, &bus->agreement->log.leader);
-    if (leader != NULL && node_is_reachable(leader))
+    if (leader != NULL && node_is_connected(leader))
         message_send_gossip(bus, leader->out_link, WIRE_PONG);
 }
 
@@ -199,7 +199,7 @@ static void become_current(struct bus *bus) {
     agreement->is_current = true;
     agreement->is_joining = agreement->serves_alone = false;
     agreement->admitted_ms = bus->log.forgotten_index = 0;
-    tell_leader(bus);
+    send_status_to_leader(bus);
 }
 
 /* As if the process had restarted: its RESTART entry leaves the shard without a primary, and the
@@ -228,7 +228,7 @@ static bool show_view(struct bus *bus) {
         return false;
     }
     projection_run(bus);
-    in_sync_list_mates(bus);
+    in_sync_list_peers(bus);
     if (!agreement->is_current) become_current(bus);
     if (!slot_set_is_empty(&bus->slot_state->moving) || agreement->had_moves)
         effects_add(bus->out, BUS_EFFECT_MOVE_ENDED);
@@ -240,13 +240,12 @@ static bool show_view(struct bus *bus) {
 /* Another member has data of a later term, and this node's view has yet to show why. */
 static bool is_superseded(const struct bus *bus) {
     const struct in_sync *set = &bus->agreement->in_sync;
-    for (uint32_t at = 0; at < set->mate_count; at++) {
-        const struct mate *mate = &set->mates[at];
-        const struct node *node = node_find(bus, &mate->id);
-        if (node != NULL && node->log.told.nonce == bus->log.status.nonce &&
-            node->log.told.applied_index > bus->agreement->log.applied_index &&
-            node->log.told.term > set->term && node->log.told.flags & WIRE_LOG_LEADS &&
-            node_id_equal(&node->log.told_shard, &bus->myself->shard_id))
+    FOR_EACH_SHARD_PEER (peer, bus) {
+        const struct node *node = node_find(bus, &peer->id);
+        if (node != NULL && node->log.reported.nonce == bus->log.status.nonce &&
+            node->log.reported.applied_index > bus->agreement->log.applied_index &&
+            node->log.reported.term > set->term && node->log.reported.flags & WIRE_LOG_LEADS &&
+            node_id_equal(&node->log.reported_shard, &bus->myself->shard_id))
             return true;
     }
     return false;
@@ -262,14 +261,14 @@ static void update_may_lead(struct bus *bus) {
     bool may_lead = agreement->is_current   ? i_lead(bus) && !is_superseded(bus)
                     : agreement->is_joining ? !bus->gossip->data.awaits_successor
                                             : agreement->serves_alone;
-    bus->wants_state |= may_lead != bus->log.may_lead;
+    bus->wants_health_check |= may_lead != bus->log.may_lead;
     bus->log.may_lead = may_lead;
 }
 
 /* A primary waits a moment, so that a cluster that is stopped as a whole keeps its roles. */
-static bool tells_of_stop(const struct bus *bus) {
+static bool announces_stop(const struct bus *bus) {
     uint64_t since_ms = bus->facts.stopping_mono_ms;
-    return since_ms != 0 && (!i_am_primary(bus) || bus->now.mono_ms >= since_ms + STOP_NEWS_MS);
+    return since_ms != 0 && (!i_am_primary(bus) || bus->now.mono_ms >= since_ms + STOP_DELAY_MS);
 }
 
 static void update_flags(struct bus *bus, bool is_shown) {
@@ -282,24 +281,24 @@ static void update_flags(struct bus *bus, bool is_shown) {
     if (ending_is_stuck(bus)) flags |= WIRE_LOG_IS_STUCK;
     if (agreement->is_joining) flags |= WIRE_LOG_IS_JOINING;
     if (bus->facts.awaits_proof_mono_ms != 0) flags |= WIRE_LOG_NEEDS_SNAPSHOT;
-    if (is_shown && tells_of_stop(bus)) flags |= WIRE_LOG_IS_STOPPING;
-    if (bus->facts.stopping_mono_ms != 0 && i_am_bound(bus)) flags |= WIRE_LOG_RESIGNS;
+    if (is_shown && announces_stop(bus)) flags |= WIRE_LOG_IS_STOPPING;
+    if (bus->facts.stopping_mono_ms != 0 && log_is_held(bus)) flags |= WIRE_LOG_RESIGNS;
     if (!log_can_write(bus)) flags |= WIRE_LOG_CANNOT_WRITE;
     if (i_lead(bus))
         flags |= WIRE_LOG_LEADS;
     else if (is_shown && candidacy_may_stand(bus))
         flags |= WIRE_LOG_IS_ELIGIBLE;
     bool begins_to_lead = (flags & ~bus->log.status.flags & WIRE_LOG_LEADS) != 0;
-    bool is_stop_news =
+    bool has_stop_changed =
         ((flags ^ bus->log.status.flags) & (WIRE_LOG_IS_STOPPING | WIRE_LOG_RESIGNS)) != 0;
-    bool has_disk_news = ((flags ^ bus->log.status.flags) & WIRE_LOG_CANNOT_WRITE) != 0;
+    bool has_disk_changed = ((flags ^ bus->log.status.flags) & WIRE_LOG_CANNOT_WRITE) != 0;
     /* Only together: a candidate reads the flags as this node's answer to that entry. */
     bus->log.status.flags = flags;
     bus->log.status.applied_index = agreement->log.applied_index;
     bus->log.knows_all_members = is_shown && !agreement->lacks_nodes;
-    if (has_disk_news) tell_leader(bus);
+    if (has_disk_changed) send_status_to_leader(bus);
     if (begins_to_lead) message_broadcast_pong(bus, true); /* See has_reached_term. */
-    if (is_stop_news) message_broadcast_pong(bus, false);
+    if (has_stop_changed) message_broadcast_pong(bus, false);
 }
 
 /* True when gossip's tables show the view of a log that is in force. */
@@ -308,21 +307,21 @@ static bool run_log(struct bus *bus) {
     log_watch_leader(bus);
     ending_run(bus);
     if (log->view == NULL) return false;
-    if (log_is_leader(bus) && log->members_index != log->applied_index) tell_raft_members(bus);
+    if (log_is_leader(bus) && log->members_index != log->applied_index) update_raft_members(bus);
     if (log->view->phase == TOPOLOGY_PREPARING) founding_prepare(bus);
     return log->view != NULL && log->view->phase == TOPOLOGY_IN_FORCE && show_view(bus);
 }
 
 void agreement_end_step(struct bus *bus) {
-    if (!bus->has_loaded || !(bus->log.is_due || bus->own_command.is_given)) return;
+    if (!bus->has_loaded || !(bus->wants_log_run || bus->own_command.is_given)) return;
     /* Without mates and slots a node has left its cluster: see cluster_id_run. */
     if (bus->gossip->cluster.id == 0 && bus->table->count == 1 && bus->log.status.ended != 0)
         log_reset(bus);
     demand_update(bus);
     ending_defend_slots(bus);
-    if (!i_am_bound(bus)) founding_run(bus);
-    bool is_shown = i_am_bound(bus) && run_log(bus);
-    if (i_am_bound(bus)) log_show_voters(bus);
+    if (!log_is_held(bus)) founding_run(bus);
+    bool is_shown = log_is_held(bus) && run_log(bus);
+    if (log_is_held(bus)) log_show_voters(bus);
     update_may_lead(bus);
     update_flags(bus, is_shown);
     if (is_shown) {
@@ -339,7 +338,7 @@ void agreement_end_step(struct bus *bus) {
     demand_answer(bus);
     in_sync_publish(bus);
     bus->log.is_confirming = bus->agreement->in_sync.confirmation.is_confirming;
-    bus->log.is_due = false;
+    bus->wants_log_run = false;
     if (log_is_leader(bus) && bus->agreement->is_current) voting_run(bus);
-    if (bus->log.is_due) bus_tick_at(bus, bus->now_ms + 1);
+    if (bus->wants_log_run) bus_tick_at(bus, bus->now_ms + 1);
 }

@@ -15,9 +15,9 @@ void agreement_create(struct bus *bus, struct bytes log_file); /* After nodes.co
 void agreement_destroy(struct bus *bus);
 void agreement_start(struct bus *bus, enum bus_loaded loaded, struct bus_position position);
 /* Whether a file with this position was written while this replica followed its present primary. */
-bool position_is_of_primary(const struct bus *bus, struct bus_position told);
+bool position_is_of_primary(const struct bus *bus, struct bus_position stored);
 /* Whether a node of this shard has written the file. */
-bool position_is_of_shard(const struct bus *bus, struct bus_position told);
+bool position_is_of_shard(const struct bus *bus, struct bus_position stored);
 
 void agreement_begin_step(struct bus *bus);
 void agreement_end_step(struct bus *bus);

@@ -81,17 +81,17 @@ struct founding {
     bool has_digest; /* The consent is that of this version. */
     bool has_consented;
     bool is_ready;
-    uint64_t preparing_ms;  /* Since when the view is in that phase. */
-    uint64_t deadlocked_ms; /* See is_deadlocked in ending.c; 0: it is not. */
-    uint64_t heard_ended;   /* Another node says that this generation has ended, */
-    uint64_t heard_ms;      /* since then. */
+    uint64_t preparing_ms;    /* Since when the view is in that phase. */
+    uint64_t deadlocked_ms;   /* See is_deadlocked in ending.c; 0: it is not. */
+    uint64_t reported_end;    /* Another node says that this generation has ended, */
+    uint64_t reported_end_ms; /* since then. */
 };
 
 /* demand.c */
 enum demand_level { DEMAND_NONE, DEMAND_SOON /* If the cluster keeps its shape. */, DEMAND_NOW };
 
 struct demand {
-    bool has_heard_need; /* False: no peer has a need, so none has to be looked at. */
+    bool has_peer_need; /* False: no peer has a need, so none has to be looked at. */
     enum demand_level level;
     uint32_t member_count, owner_count; /* Of a cluster with too few primaries, */
     uint64_t shaped_ms;                 /* since then. */
@@ -102,7 +102,7 @@ struct demand {
 
 /* position.c */
 struct data_position {
-    struct bus_position told;        /* By the file that was loaded, */
+    struct bus_position stored;      /* By the file that was loaded, */
     struct topology_position loaded; /* and what that is worth. */
     bool is_guessed;                 /* The file tells no position of this shard. */
     bool is_restored;
@@ -117,7 +117,7 @@ struct data_position {
 };
 
 /* Another member of this node's shard. The fields are of use on a primary only. */
-struct mate {
+struct shard_peer {
     struct node_id id;
     uint64_t incarnation;
     enum topology_standing standing;
@@ -136,8 +136,8 @@ struct mate {
 
 /* in_sync.c */
 struct in_sync {
-    struct mate *mates;
-    uint32_t mate_count;
+    struct shard_peer *peers;
+    uint32_t peer_count;
     uint64_t term;      /* For which the mates' fields hold. */
     uint64_t wanted_ms; /* Since when the confirming mark is wanted and missing. */
     bool is_unmarking;  /* Its removal was proposed, */
@@ -146,6 +146,12 @@ struct in_sync {
     uint64_t *links;
     struct bus_confirmation confirmation;
 };
+
+#define FOR_EACH_SHARD_PEER(peer, bus)                                                             \
+    for (struct shard_peer *peer = (bus)->agreement->in_sync.peers;                                \
+         (peer) != NULL &&                                                                         \
+         (peer) < (bus)->agreement->in_sync.peers + (bus)->agreement->in_sync.peer_count;          \
+         (peer)++)
 
 /* lease.c */
 struct lease {
@@ -163,7 +169,7 @@ struct requests {
     struct request *first, *last;
     uint32_t count;
     uint64_t last_ticket;
-    uint64_t released_ms; /* When bus->log.released last grew; 0: it is empty. */
+    uint64_t released_ms; /* When bus->released_slots last grew; 0: it is empty. */
     bool wants_acks;
 };
 
@@ -172,7 +178,7 @@ struct shard_survey {
     uint64_t step;
     bool has_leader;
     struct shard_health {
-        bool has_living, has_living_in_sync, has_gone_in_sync;
+        bool has_living, has_living_in_sync, has_down_in_sync;
     } * shards;
 };
 
@@ -246,7 +252,7 @@ static inline struct topology_entry entry_of(const struct bus *bus, enum topolog
 }
 
 static inline uint64_t file_of(const struct bus *bus, const struct node *node) {
-    return node == bus->myself ? bus->log.status.file_id : node->log.told.file_id;
+    return node == bus->myself ? bus->log.status.file_id : node->log.reported.file_id;
 }
 
 /* NULL counts as gone. */
@@ -268,9 +274,9 @@ static inline bool node_is_absent(const struct bus *bus, const struct node *node
 
 /* The word of an earlier process does not count. */
 static inline bool node_is_stopping(const struct bus *bus, const struct node *node) {
-    if (!(node->log.told.flags & WIRE_LOG_IS_STOPPING)) return false;
+    if (!(node->log.reported.flags & WIRE_LOG_IS_STOPPING)) return false;
     const struct topology_member *member = member_of(bus, &node->id);
-    return member != NULL && member->incarnation == node->log.told.incarnation;
+    return member != NULL && member->incarnation == node->log.reported.incarnation;
 }
 
 /* The time since that moment, but not the time in which this process stood still. */
@@ -312,14 +318,14 @@ void log_note_forgotten(struct bus *bus, uint64_t index);
 void log_show_voters(struct bus *bus);
 /* Helps a node that has no leader. */
 void log_serve(struct bus *bus, const struct node *node);
-void log_tell_last_state(struct bus *bus, const struct node *to);
+void log_send_last_state(struct bus *bus, const struct node *to);
 /* All generations up to this one have ended: this node is free. */
 void log_end(struct bus *bus, uint64_t generation, const char *why);
 void log_reset(struct bus *bus); /* The node has left its cluster. */
 
 /* ---- position.c ---- */
 
-void position_load(struct bus *bus, enum bus_loaded loaded, struct bus_position told);
+void position_load(struct bus *bus, enum bus_loaded loaded, struct bus_position stored);
 void position_update(struct bus *bus);
 struct topology_position position_now(const struct bus *bus);
 
@@ -373,9 +379,9 @@ void members_note_status(struct bus *bus, const struct node *sender);
 
 /* ---- in_sync.c ---- */
 
-void in_sync_list_mates(struct bus *bus); /* After a change of the view. */
-struct mate *in_sync_find(const struct bus *bus, const struct node_id *id);
-bool mate_is_awaited(const struct mate *mate);
+void in_sync_list_peers(struct bus *bus); /* After a change of the view. */
+struct shard_peer *in_sync_find(const struct bus *bus, const struct node_id *id);
+bool peer_is_awaited(const struct shard_peer *peer);
 void in_sync_run(struct bus *bus); /* On a node that leads. */
 /* Whether the replicas that are awaited or well have this offset. */
 bool in_sync_have(const struct bus *bus, uint64_t offset);

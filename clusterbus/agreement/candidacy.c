@@ -45,14 +45,15 @@ static bool needs_primary(struct bus *bus) {
 
 /* Its status is from after the shard's last change. A new process can't say whether it stands until
  * its RESTART has committed. */
-static bool is_up_to_date(const struct bus *bus, const struct mate *mate, const struct node *node) {
-    return node->log.told.applied_index >= my_shard(bus)->version &&
-           node->log.told.incarnation == mate->incarnation;
+static bool is_up_to_date(const struct bus *bus, const struct shard_peer *peer,
+                          const struct node *node) {
+    return node->log.reported.applied_index >= my_shard(bus)->version &&
+           node->log.reported.incarnation == peer->incarnation;
 }
 
 /* Positive: the node has told a later position than this one's. */
 static int compare_positions(const struct bus *bus, const struct node *node) {
-    const struct wire_log_status *its = &node->log.told;
+    const struct wire_log_status *its = &node->log.reported;
     const struct wire_log_status *mine = &bus->log.status;
     return topology_position_compare((struct topology_position){its->term, its->offset},
                                      (struct topology_position){mine->term, mine->offset});
@@ -60,11 +61,9 @@ static int compare_positions(const struct bus *bus, const struct node *node) {
 
 /* An older word does not count: the member may have been synchronised since. */
 static bool is_none_ahead(const struct bus *bus) {
-    const struct in_sync *set = &bus->agreement->in_sync;
-    for (uint32_t at = 0; at < set->mate_count; at++) {
-        const struct mate *mate = &set->mates[at];
-        const struct node *node = node_find(bus, &mate->id);
-        if (node == NULL || !is_up_to_date(bus, mate, node) || compare_positions(bus, node) > 0)
+    FOR_EACH_SHARD_PEER (peer, bus) {
+        const struct node *node = node_find(bus, &peer->id);
+        if (node == NULL || !is_up_to_date(bus, peer, node) || compare_positions(bus, node) > 0)
             return false;
     }
     return true;
@@ -72,12 +71,10 @@ static bool is_none_ahead(const struct bus *bus) {
 
 /* For is_none_ahead. Gossip's own pace would take half a node timeout. */
 static void ask_outdated(struct bus *bus) {
-    const struct in_sync *set = &bus->agreement->in_sync;
-    for (uint32_t at = 0; at < set->mate_count; at++) {
-        const struct mate *mate = &set->mates[at];
-        const struct node *node = node_find(bus, &mate->id);
-        if (node != NULL && !is_up_to_date(bus, mate, node) &&
-            bus->now_ms - node->log.told_ms >= ASK_AGAIN_MS)
+    FOR_EACH_SHARD_PEER (peer, bus) {
+        const struct node *node = node_find(bus, &peer->id);
+        if (node != NULL && !is_up_to_date(bus, peer, node) &&
+            bus->now_ms - node->log.reported_ms >= ASK_AGAIN_MS)
             message_ping_if_idle(bus, node);
     }
 }
@@ -94,7 +91,7 @@ static bool may_lack_all_keys(const struct bus *bus) {
 /* The log may show a primary's restart before the primary itself has told of it. */
 static bool may_have_restarted_as_primary(const struct bus *bus, const struct node *node) {
     return node != NULL && !node_is_absent(bus, node) &&
-           (node->answered_ms == 0 || (node->tells_data && node->claims_primary));
+           (node->answered_ms == 0 || (node->has_data_status && node->claims_primary));
 }
 
 /* The restarted primary that decides whether this replica stands; NULL: none. */
@@ -107,10 +104,8 @@ static const struct node *find_chooser(const struct bus *bus) {
     if (may_have_restarted_as_primary(bus, primary)) return primary;
     if (primary != NULL && primary->config_epoch >= shard->config_epoch) return NULL;
     /* This replica has missed an election, and the log no longer names its winner. */
-    const struct in_sync *set = &bus->agreement->in_sync;
-    for (uint32_t at = 0; at < set->mate_count; at++) {
-        const struct mate *mate = &set->mates[at];
-        const struct node *node = node_find(bus, &mate->id);
+    FOR_EACH_SHARD_PEER (peer, bus) {
+        const struct node *node = node_find(bus, &peer->id);
         if (may_have_restarted_as_primary(bus, node)) return node;
     }
     return NULL;
@@ -142,10 +137,8 @@ static bool has_fit_data(const struct bus *bus) {
 }
 
 static bool has_living_successor(const struct bus *bus) {
-    const struct in_sync *set = &bus->agreement->in_sync;
-    for (uint32_t at = 0; at < set->mate_count; at++) {
-        const struct mate *mate = &set->mates[at];
-        if (mate->standing == TOPOLOGY_IN_SYNC && !node_is_gone(node_find(bus, &mate->id)))
+    FOR_EACH_SHARD_PEER (peer, bus) {
+        if (peer->standing == TOPOLOGY_IN_SYNC && !node_is_gone(node_find(bus, &peer->id)))
             return true;
     }
     return false;
@@ -175,7 +168,7 @@ static bool is_better(const struct bus *bus, const struct node *rival) {
     int order = compare_positions(bus, rival);
     if (order != 0) return order > 0;
     /* Each goes by the role that the other tells of itself, so that both come to the same result. */
-    bool is_rival_primary = !node_id_is_zero(&rival->log.told_shard);
+    bool is_rival_primary = !node_id_is_zero(&rival->log.reported_shard);
     if (i_am_primary(bus) != is_rival_primary) return is_rival_primary;
     return failover_is_preferred(bus, rival, bus->myself);
 }
@@ -190,31 +183,29 @@ static uint64_t news_ms(const struct bus *bus) {
 
 /* Asks the other members for their positions. */
 static bool is_my_turn(struct bus *bus) {
-    const struct in_sync *set = &bus->agreement->in_sync;
     uint64_t since_ms = bus->agreement->candidate_ms;
     uint64_t waited_ms = watched_ms(bus, later_of(since_ms, bus->agreement->blocked_ms));
     bool lacks_news = false;
     uint32_t rank = 0;
-    for (uint32_t at = 0; at < set->mate_count; at++) {
-        const struct mate *mate = &set->mates[at];
-        const struct node *node = node_find(bus, &mate->id);
-        if (node == NULL || node_id_equal(&mate->id, &my_shard(bus)->primary)) continue;
-        bool has_told = node->log.told_ms >= since_ms;
-        bool is_informed = has_told && is_up_to_date(bus, mate, node);
+    FOR_EACH_SHARD_PEER (peer, bus) {
+        const struct node *node = node_find(bus, &peer->id);
+        if (node == NULL || node_id_equal(&peer->id, &my_shard(bus)->primary)) continue;
+        bool has_told = node->log.reported_ms >= since_ms;
+        bool is_informed = has_told && is_up_to_date(bus, peer, node);
         bool may_stand = is_informed
-                             ? node->log.told.flags & WIRE_LOG_IS_ELIGIBLE
+                             ? node->log.reported.flags & WIRE_LOG_IS_ELIGIBLE
                              : !node_is(node, BUS_NODE_NOFAILOVER) && !is_safe_successor(bus);
         bool is_rival = has_told && may_stand && is_better(bus, node);
         /* A former primary waits for a better replica that is gone again. */
         rank += is_rival && (i_am_primary(bus) || !node_is_absent(bus, node));
         /* The log may show the restart of a restored primary before that has told its position. */
         rank += !is_informed && node == bus->myself->primary &&
-                mate->standing == TOPOLOGY_IN_SYNC && !node_refuses(node);
+                peer->standing == TOPOLOGY_IN_SYNC && !node_refuses(node);
         /* A later primary has restarted too, and has yet to decide. */
         rank += i_am_primary(bus) && bus->myself->config_epoch < my_shard(bus)->config_epoch &&
                 !my_shard(bus)->is_confirming && successor_is_chosen_by(bus, node);
         lacks_news |= !is_informed && !node_is_absent(bus, node);
-        if (bus->now_ms - node->log.told_ms >= (is_informed ? BUS_TICK_MS : ASK_AGAIN_MS))
+        if (bus->now_ms - node->log.reported_ms >= (is_informed ? BUS_TICK_MS : ASK_AGAIN_MS))
             message_ping_if_idle(bus, node);
     }
     if ((lacks_news && waited_ms < news_ms(bus)) || successor_outcome(bus) == RESTART_WAIT) {
@@ -232,11 +223,10 @@ static bool is_failure_confirmed(struct bus *bus) {
     uint64_t since_ms = later_of(later_of(bus->agreement->candidate_ms, bus->agreement->blocked_ms),
                                  bus->now_ms - bus->config.node_timeout_ms);
     uint32_t weight = failure_is_refuted(bus, primary) ? 0 : bus->myself->log.vote_weight;
-    for (uint32_t i = 1; i < bus->table->count; i++) {
-        const struct node *voter = bus->table->nodes[i];
+    FOR_EACH_OTHER_NODE (voter, bus) {
         if (voter->log.vote_weight == 0) continue;
         bool has_answered = voter->answered_ms >= since_ms;
-        if (has_answered && !(voter->log.told.flags & WIRE_LOG_PRIMARY_SERVES))
+        if (has_answered && !(voter->log.reported.flags & WIRE_LOG_PRIMARY_SERVES))
             weight += voter->log.vote_weight;
         if (!has_answered || bus->now_ms - voter->answered_ms >= BUS_TICK_MS)
             message_ping_if_idle(bus, voter);

@@ -12,7 +12,7 @@
 
 static bool has_own_need(const struct bus *bus) {
     return !bus->config.log_is_auto || bus->facts.confirms_some || bus->facts.shares_state ||
-           i_am_bound(bus) || bus->log.status.ended != 0;
+           log_is_held(bus) || bus->log.status.ended != 0;
 }
 
 static void note_own_need(struct bus *bus) {
@@ -20,14 +20,14 @@ static void note_own_need(struct bus *bus) {
     bus->log.is_needed = has_own_need(bus);
     if (was_needed || !bus->log.is_needed || !bus->config.speaks_log) return;
     bus->agreement->demand.needed_ms = bus->now_ms;
-    if (!i_am_bound(bus)) message_broadcast_pong(bus, false);
+    if (!log_is_held(bus)) message_broadcast_pong(bus, false);
 }
 
 static bool is_needed_by_peer(const struct bus *bus) {
-    for (uint32_t i = 1; i < bus->table->count && bus->agreement->demand.has_heard_need; i++) {
+    for (uint32_t i = 1; i < bus->table->count && bus->agreement->demand.has_peer_need; i++) {
         const struct node *node = bus->table->nodes[i];
-        if (node->kind == NODE_SPEAKS_LOG && node->log.told_ms != 0 &&
-            !(node->log.told.flags & WIRE_LOG_IS_OPTIONAL))
+        if (node->kind == NODE_SPEAKS_LOG && node->log.reported_ms != 0 &&
+            !(node->log.reported.flags & WIRE_LOG_IS_OPTIONAL))
             return true;
     }
     return false;
@@ -68,7 +68,7 @@ static bool is_worth_waiting(const struct bus *bus) {
     return bus->config.log_is_auto && agreement->is_joining &&
            bus->now_ms - agreement->demand.needed_ms <
                later_of(bus->config.node_timeout_ms, WAIT_MIN_MS) &&
-           (i_am_bound(bus) || founding_lasting_obstacle(bus) == NULL);
+           (log_is_held(bus) || founding_lasting_obstacle(bus) == NULL);
 }
 
 void demand_update(struct bus *bus) {

@@ -13,29 +13,31 @@ static bool is_of_this_cluster(const struct bus *bus, const struct node *node) {
 /* A sole voter that starts twice from one file commits entries with the same indexes and terms, so Raft
  * can't tell them apart. But they name another incarnation. */
 static bool leads_in_other_copy(const struct bus *bus, const struct node *sender) {
-    const struct wire_log_status *told = &sender->log.told;
-    if (!bus->agreement->is_current || !(told->flags & WIRE_LOG_LEADS) ||
-        told->nonce != bus->log.status.nonce ||
-        told->applied_index != bus->agreement->log.applied_index)
+    const struct wire_log_status *theirs = &sender->log.reported;
+    if (!bus->agreement->is_current || !(theirs->flags & WIRE_LOG_LEADS) ||
+        theirs->nonce != bus->log.status.nonce ||
+        theirs->applied_index != bus->agreement->log.applied_index)
         return false;
     const struct topology_member *member = member_of(bus, &sender->id);
-    return member != NULL && member->incarnation != told->incarnation;
+    return member != NULL && member->incarnation != theirs->incarnation;
 }
 
 void ending_note_status(struct bus *bus, const struct node *sender) {
     struct founding *founding = &bus->agreement->founding;
-    const struct wire_log_status *told = &sender->log.told;
+    const struct wire_log_status *theirs = &sender->log.reported;
     const struct wire_log_status *mine = &bus->log.status;
-    if (!is_of_this_cluster(bus, sender) || told->ended >= CODEC_COUNTER_MAX) return;
-    if (told->generation != 0 && told->generation == mine->ended) log_tell_last_state(bus, sender);
+    if (!is_of_this_cluster(bus, sender) || theirs->ended >= CODEC_COUNTER_MAX) return;
+    if (theirs->generation != 0 && theirs->generation == mine->ended)
+        log_send_last_state(bus, sender);
     /* Two parts of a cluster that had forgotten each other. */
-    bool is_rival = told->generation == mine->generation && told->nonce != 0 && mine->nonce != 0 &&
-                    told->nonce != mine->nonce;
-    uint64_t ended = is_rival || leads_in_other_copy(bus, sender) ? mine->generation : told->ended;
-    if (ended <= later_of(mine->ended, founding->heard_ended)) return;
-    if (i_am_bound(bus) && ended >= mine->generation) {
-        founding->heard_ended = ended;
-        founding->heard_ms = bus->now_ms;
+    bool is_rival = theirs->generation == mine->generation && theirs->nonce != 0 &&
+                    mine->nonce != 0 && theirs->nonce != mine->nonce;
+    uint64_t ended =
+        is_rival || leads_in_other_copy(bus, sender) ? mine->generation : theirs->ended;
+    if (ended <= later_of(mine->ended, founding->reported_end)) return;
+    if (log_is_held(bus) && ended >= mine->generation) {
+        founding->reported_end = ended;
+        founding->reported_end_ms = bus->now_ms;
         message_ping_if_idle(bus, sender);
     } else {
         bus->log.status.ended = ended;
@@ -52,7 +54,7 @@ static void finish(struct bus *bus, uint64_t generation, const char *why) {
         projection_run(bus);
     bool is_forced = view != NULL && bus->gossip->current_epoch >= view->epoch + EPOCH_LEAP / 2;
     /* Right after a partition began, the operator's side still knows a leader but misses no node yet. */
-    bool is_given_up = log_has_leader(bus) && state_misses_replica(bus);
+    bool is_given_up = log_has_leader(bus) && health_misses_replica(bus);
     agreement->owes_epoch_ms =
         is_forced && node_is_voting(bus, bus->myself) && !is_given_up ? bus->now_ms : 0;
     log_end(bus, generation, why);
@@ -74,10 +76,10 @@ static bool have_replicas_answered(const struct bus *bus, uint64_t since_ms) {
  * serves on the operator's side takes an epoch from after the leap, as a promoted replica does. */
 void ending_defend_slots(struct bus *bus) {
     struct agreement *agreement = bus->agreement;
-    if (i_am_bound(bus) || !node_is_voting(bus, bus->myself)) agreement->owes_epoch_ms = 0;
-    if (agreement->owes_epoch_ms == 0 || !bus->gossip->state.is_ok) return;
+    if (log_is_held(bus) || !node_is_voting(bus, bus->myself)) agreement->owes_epoch_ms = 0;
+    if (agreement->owes_epoch_ms == 0 || !bus->gossip->health.is_ok) return;
     if (have_replicas_answered(bus, agreement->owes_epoch_ms)) agreement->owes_epoch_ms = 0;
-    if (!state_misses_replica(bus)) return;
+    if (!health_misses_replica(bus)) return;
     agreement->owes_epoch_ms = 0;
     epoch_bump(bus);
     epoch_settle(bus);
@@ -90,7 +92,7 @@ void ending_on_last_state(struct bus *bus, struct bytes message) {
     uint64_t generation = codec_read_counter(&reader);
     uint64_t index = codec_read_counter(&reader);
     struct topology *state = NULL;
-    if (reader.is_bad || !i_am_bound(bus) || generation != bus->log.status.generation ||
+    if (reader.is_bad || !log_is_held(bus) || generation != bus->log.status.generation ||
         topology_decode(reader.rest, &state) != STATUS_OK)
         return;
     const struct topology_member *me = topology_find_member(state, &bus->myself->id);
@@ -115,8 +117,9 @@ static bool is_lost(const struct bus *bus, const struct raft_id *voter) {
         node != NULL && bus->agreement->log.view != NULL && !bus->agreement->is_current;
     if (member_of(bus, &voter->node) == NULL && !may_be_new) return true;
     if (node == bus->myself) return voter->file_id != bus->log.status.file_id;
-    return node != NULL && (node->kind == NODE_OTHER_KIND ||
-                            (node->log.told_ms != 0 && node->log.told.file_id != voter->file_id));
+    return node != NULL &&
+           (node->kind == NODE_OTHER_KIND ||
+            (node->log.reported_ms != 0 && node->log.reported.file_id != voter->file_id));
 }
 
 bool ending_is_stuck(const struct bus *bus) {
@@ -128,7 +131,7 @@ bool ending_is_stuck(const struct bus *bus) {
 }
 
 static bool is_silent(const struct node *node) {
-    return node_is(node, BUS_NODE_SUSPECTED | BUS_NODE_FAILED) && node->log.told_ms == 0;
+    return node_is(node, BUS_NODE_SUSPECTED | BUS_NODE_FAILED) && node->log.reported_ms == 0;
 }
 
 static bool has_confirming_shard(const struct topology *view) {
@@ -147,12 +150,12 @@ static bool is_restored(const struct bus *bus) {
     for (uint32_t i = 0; i < bus->table->count; i++) {
         const struct node *node = bus->table->nodes[i];
         if (is_silent(node) || node_is(node, BUS_NODE_HANDSHAKE)) continue;
-        bool has_log = (i == 0 ? bus->log.status.nonce : node->log.told.nonce) != 0;
+        bool has_log = (i == 0 ? bus->log.status.nonce : node->log.reported.nonce) != 0;
         if (has_log && confirms) return false;
         nodes++;
         primaries += node_is_voting(bus, node);
     }
-    return primaries >= bus_quorum(bus) &&
+    return primaries >= primary_quorum(bus) &&
            (nodes * 2 >= bus->table->count || (nodes > 1 && !confirms));
 }
 
@@ -162,12 +165,12 @@ static bool are_all_stuck(struct bus *bus) {
     uint64_t since_ms = later_of(log->leaderless_ms, bus->agreement->started_ms);
     if (!node_id_is_zero(&log->leader) || !ending_is_stuck(bus)) return false;
     bool may_lack_nodes = is_restored(bus);
-    for (uint32_t i = 1; i < bus->table->count; i++) {
-        const struct node *node = bus->table->nodes[i];
+    FOR_EACH_OTHER_NODE (node, bus) {
         if (node->kind == NODE_OTHER_KIND || node_is(node, BUS_NODE_HANDSHAKE)) continue;
         if (may_lack_nodes && is_silent(node)) continue;
-        if (node->log.told_ms >= since_ms && node->log.told.flags & WIRE_LOG_IS_STUCK) continue;
-        if (bus->now_ms - node->log.told_ms >= BUS_TICK_MS) message_ping_if_idle(bus, node);
+        if (node->log.reported_ms >= since_ms && node->log.reported.flags & WIRE_LOG_IS_STUCK)
+            continue;
+        if (bus->now_ms - node->log.reported_ms >= BUS_TICK_MS) message_ping_if_idle(bus, node);
         return false;
     }
     /* A joining node may know only some of the members. */
@@ -185,8 +188,8 @@ static bool is_deadlocked(struct bus *bus) {
     for (uint32_t i = 1; i < bus->table->count && is_so; i++) {
         const struct node *node = bus->table->nodes[i];
         if (node->kind == NODE_OTHER_KIND || node_is(node, BUS_NODE_HANDSHAKE)) continue;
-        is_so = !node_is_absent(bus, node) && node->log.told_ms != 0 &&
-                !(node->log.told.flags & WIRE_LOG_HAS_LEADER);
+        is_so = !node_is_absent(bus, node) && node->log.reported_ms != 0 &&
+                !(node->log.reported.flags & WIRE_LOG_HAS_LEADER);
     }
     if (!is_so || founding->deadlocked_ms == 0) founding->deadlocked_ms = is_so ? bus->now_ms : 0;
     return is_so && watched_ms(bus, founding->deadlocked_ms) >
@@ -213,9 +216,9 @@ void ending_run(struct bus *bus) {
         finish(bus, generation, "its copies differ, as after a restore of an old file");
     } else if (!bus->config.speaks_log) {
         finish(bus, generation, "cluster-metadata-log is off");
-    } else if (founding->heard_ended >= generation &&
-               bus->now_ms - founding->heard_ms >= LAST_STATE_MS) {
-        finish(bus, founding->heard_ended, "another node says so");
+    } else if (founding->reported_end >= generation &&
+               bus->now_ms - founding->reported_end_ms >= LAST_STATE_MS) {
+        finish(bus, founding->reported_end, "another node says so");
     } else if (view != NULL && view->member_count == 1 && bus->table->count == 1) {
         finish(bus, generation, "this is the only node");
     } else if (is_deadlocked(bus) || are_all_stuck(bus)) {

@@ -19,8 +19,7 @@ const char *founding_lasting_obstacle(const struct bus *bus) {
     bool has_silent = false;
     if (!bus->config.speaks_log || bus->agreement->demand.level == DEMAND_NONE)
         return "switched-off";
-    for (uint32_t i = 1; i < bus->table->count; i++) {
-        const struct node *node = bus->table->nodes[i];
+    FOR_EACH_OTHER_NODE (node, bus) {
         if (node->kind == NODE_OTHER_KIND) return "a-member-does-not-speak-it";
         has_silent |= node_is_gone(node);
     }
@@ -38,10 +37,9 @@ static const char *find_obstacle(struct bus *bus) {
 }
 
 static bool knows_all_members(const struct bus *bus) {
-    for (uint32_t i = 1; i < bus->table->count; i++) {
-        const struct node *node = bus->table->nodes[i];
-        if (node->log.told_ms == 0 || node->log.told.generation > bus->log.status.ended ||
-            !node_is_reachable(node) || node->in_link == NULL)
+    FOR_EACH_OTHER_NODE (node, bus) {
+        if (node->log.reported_ms == 0 || node->log.reported.generation > bus->log.status.ended ||
+            !node_is_connected(node) || node->in_link == NULL)
             return false;
     }
     return bus->gossip->cluster.is_agreed;
@@ -50,14 +48,13 @@ static bool knows_all_members(const struct bus *bus) {
 /* Gossip's own pace would take half a node timeout to settle. One more ping a tick, for as long as
  * the picture changes or an answer is old: in a large cluster gossip replaces most pings, and a node
  * that gets no ping from a member never learns which inbound link is that one's. */
-static void hurry(struct bus *bus) {
+static void ping_stalest_peer(struct bus *bus) {
     struct founding *founding = &bus->agreement->founding;
     if (founding->version != bus->version) founding->changed_ms = bus->now_ms;
     if (bus->now_ms - founding->asked_ms < BUS_TICK_MS) return;
     const struct node *oldest = NULL;
-    for (uint32_t i = 1; i < bus->table->count; i++) {
-        const struct node *node = bus->table->nodes[i];
-        if (node_is_reachable(node) && node->ping_sent_ms == 0 &&
+    FOR_EACH_OTHER_NODE (node, bus) {
+        if (node_is_connected(node) && node->ping_sent_ms == 0 &&
             (oldest == NULL || node->answered_ms < oldest->answered_ms))
             oldest = node;
     }
@@ -82,8 +79,7 @@ static int compare_keys(const void *a, const void *b) {
 static bool are_primaries_distinct(const struct bus *bus) {
     uint64_t *keys = mem_alloc(sizeof(*keys) * 2 * bus->table->count);
     size_t count = 0;
-    for (uint32_t i = 0; i < bus->table->count; i++) {
-        const struct node *node = bus->table->nodes[i];
+    FOR_EACH_NODE (node, bus) {
         if (!node_is(node, BUS_NODE_PRIMARY)) continue;
         keys[count++] = node->config_epoch;
         keys[count++] = node_id_hash(&node->shard_id);
@@ -99,8 +95,7 @@ static bool are_primaries_distinct(const struct bus *bus) {
 /* 0: the picture is not settled. */
 static uint64_t digest_of_cluster(const struct bus *bus) {
     uint64_t sum = digest_mix(1, bus->log.status.ended);
-    for (uint32_t i = 0; i < bus->table->count; i++) {
-        const struct node *node = bus->table->nodes[i];
+    FOR_EACH_NODE (node, bus) {
         const uint8_t *slots = slot_map_bitmap_view(bus->slots, node->member);
         if (!is_settled(bus, node)) return 0;
         uint64_t digest = digest_mix(node_id_hash(&node->id), file_of(bus, node));
@@ -164,7 +159,7 @@ void founding_run(struct bus *bus) {
     uint64_t consent = bus->log.status.consent;
     const char *obstacle = find_obstacle(bus);
     founding->obstacle = obstacle != NULL ? obstacle : "members-are-settling";
-    if (obstacle == NULL) hurry(bus);
+    if (obstacle == NULL) ping_stalest_peer(bus);
     if (obstacle != NULL || !knows_all_members(bus) || bus->gossip->data.awaits_successor ||
         bus->elections->manual.end_ms != 0 || bus->agreement->demand.level != DEMAND_NOW) {
         bus->log.status.consent = 0;
@@ -181,17 +176,16 @@ void founding_run(struct bus *bus) {
 
     const struct node *founder = bus->myself;
     bool do_all_consent = consent != 0;
-    for (uint32_t i = 1; i < bus->table->count; i++) {
-        const struct node *node = bus->table->nodes[i];
+    FOR_EACH_OTHER_NODE (node, bus) {
         if (node_id_compare(&node->id, &founder->id) < 0) founder = node;
-        do_all_consent &= node->log.told.consent == consent;
+        do_all_consent &= node->log.reported.consent == consent;
     }
-    bool is_news = consent != 0 && consent != bus->log.status.consent;
+    bool has_changed = consent != 0 && consent != bus->log.status.consent;
     bus->log.status.consent = consent;
     founding->has_consented |= consent != 0;
     if (founder == bus->myself && do_all_consent)
         found(bus);
-    else if (is_news && node_is_reachable(founder))
+    else if (has_changed && node_is_connected(founder))
         message_send_gossip(bus, founder->out_link, WIRE_PONG);
 }
 

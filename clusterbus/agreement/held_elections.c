@@ -17,7 +17,7 @@ bool held_elections_add(struct bus *bus, struct bytes proposal) {
     }
     held->items[at].entry = entry;
     held->items[at].index = 0;
-    bus->log.is_due = true;
+    bus->wants_log_run = true;
     return true;
 }
 

@@ -7,24 +7,24 @@
 #define UNASKED_MS 2000u   /* Replicas that are not asked acknowledge once a second. */
 #define FIRST_SET_MS 2000u /* So long the first confirmed reply waits for replicas to join. */
 
-struct mate *in_sync_find(const struct bus *bus, const struct node_id *id) {
+struct shard_peer *in_sync_find(const struct bus *bus, const struct node_id *id) {
     const struct in_sync *set = &bus->agreement->in_sync;
-    for (uint32_t i = 0; i < set->mate_count; i++)
-        if (node_id_equal(&set->mates[i].id, id)) return &set->mates[i];
+    for (uint32_t i = 0; i < set->peer_count; i++)
+        if (node_id_equal(&set->peers[i].id, id)) return &set->peers[i];
     return NULL;
 }
 
-void in_sync_list_mates(struct bus *bus) {
+void in_sync_list_peers(struct bus *bus) {
     struct in_sync *set = &bus->agreement->in_sync;
     const struct topology *view = bus->agreement->log.view;
     const struct topology_shard *shard = my_shard(bus);
-    struct mate *mates = NULL;
+    struct shard_peer *peers = NULL;
     uint32_t count = 0;
     for (const struct topology_member *member = view->members;
          member < view->members + view->member_count; member++) {
         if (&view->shards[member->shard] != shard || node_id_equal(&member->id, &bus->myself->id))
             continue;
-        const struct mate *old = in_sync_find(bus, &member->id);
+        const struct shard_peer *old = in_sync_find(bus, &member->id);
         struct node *node = node_find(bus, &member->id);
         /* It has restarted, so it is alive, and a candidate must wait for its position. In this
          * process's first view, only the lack of a primary shows that. */
@@ -35,29 +35,29 @@ void in_sync_list_mates(struct bus *bus) {
             node->log.restarted_ms = bus->now_ms;
         }
         if (set->term != shard->term) old = NULL;
-        struct mate mate = {.id = member->id,
-                            .incarnation = member->incarnation,
-                            .standing = member->standing,
-                            .linked_ms = bus->now_ms};
-        if (old != NULL && old->incarnation == member->incarnation) mate = *old;
-        if (mate.standing != member->standing) {
-            mate.standing = member->standing;
-            mate.is_joining = false;
-            mate.goal_ms = 0;
+        struct shard_peer peer = {.id = member->id,
+                                  .incarnation = member->incarnation,
+                                  .standing = member->standing,
+                                  .linked_ms = bus->now_ms};
+        if (old != NULL && old->incarnation == member->incarnation) peer = *old;
+        if (peer.standing != member->standing) {
+            peer.standing = member->standing;
+            peer.is_joining = false;
+            peer.goal_ms = 0;
         }
-        mate.is_offered &= mate.offered_version == shard->version;
-        mates = mem_realloc(mates, (count + 1) * sizeof(*mates));
-        mates[count++] = mate;
+        peer.is_offered &= peer.offered_version == shard->version;
+        peers = mem_realloc(peers, (count + 1) * sizeof(*peers));
+        peers[count++] = peer;
     }
-    mem_free(set->mates);
-    set->mates = mates;
-    set->mate_count = count;
+    mem_free(set->peers);
+    set->peers = peers;
+    set->peer_count = count;
     set->term = shard->term;
     set->is_unmarking &= set->unmarking_version == shard->version;
 }
 
-bool mate_is_awaited(const struct mate *mate) {
-    return mate->standing != TOPOLOGY_OUTSIDE || mate->is_joining;
+bool peer_is_awaited(const struct shard_peer *peer) {
+    return peer->standing != TOPOLOGY_OUTSIDE || peer->is_joining;
 }
 
 /* The node's latest link; NULL: it has none. */
@@ -72,12 +72,13 @@ static const struct bus_replica_link *find_link(const struct bus *bus, const str
 
 /* A replica whose file still names an older term would lose an election against a file with fewer
  * writes. It takes the new term when its primary sends something, so this asks for an acknowledgement. */
-static bool has_told_term(struct bus *bus, const struct mate *mate) {
-    const struct node *node = node_find(bus, &mate->id);
+static bool has_reported_term(struct bus *bus, const struct shard_peer *peer) {
+    const struct node *node = node_find(bus, &peer->id);
     if (!bus->facts.confirms_some) return true;
     if (node == NULL) return false;
-    const struct wire_log_status *told = &node->log.told;
-    if (told->incarnation == mate->incarnation && told->term >= bus->agreement->in_sync.term)
+    const struct wire_log_status *reported = &node->log.reported;
+    if (reported->incarnation == peer->incarnation &&
+        reported->term >= bus->agreement->in_sync.term)
         return true;
     if (bus->now_ms == bus->agreement->ticked_ms) {
         effects_add(bus->out, BUS_EFFECT_ASK_ACKS);
@@ -87,114 +88,114 @@ static bool has_told_term(struct bus *bus, const struct mate *mate) {
 }
 
 /* The log has a restarted member's position, so what it acknowledges since must not count. */
-static void read_link(struct bus *bus, struct mate *mate) {
-    const struct bus_replica_link *link = find_link(bus, &mate->id);
-    mate->link = 0;
-    if (link == NULL || link->incarnation != mate->incarnation ||
-        mate->standing == TOPOLOGY_RESTARTED || !has_told_term(bus, mate))
+static void read_link(struct bus *bus, struct shard_peer *peer) {
+    const struct bus_replica_link *link = find_link(bus, &peer->id);
+    peer->link = 0;
+    if (link == NULL || link->incarnation != peer->incarnation ||
+        peer->standing == TOPOLOGY_RESTARTED || !has_reported_term(bus, peer))
         return;
-    mate->link = link->id;
-    mate->linked_ms = bus->now_ms;
-    mate->acked_offset = link->ack_offset;
-    mate->acked_ms = link->ack_mono_ms + BUS_TIME_BASE;
+    peer->link = link->id;
+    peer->linked_ms = bus->now_ms;
+    peer->acked_offset = link->ack_offset;
+    peer->acked_ms = link->ack_mono_ms + BUS_TIME_BASE;
 }
 
 /* Only a confirming shard has heartbeats, and only there silence shows so early. */
-static bool is_gone(const struct bus *bus, const struct mate *mate) {
-    const struct node *node = node_find(bus, &mate->id);
+static bool is_unavailable(const struct bus *bus, const struct shard_peer *peer) {
+    const struct node *node = node_find(bus, &peer->id);
     if (node_is_gone(node) || node_is_stopping(bus, node)) return true;
-    uint64_t heard_ms = later_of(node->data_received_ms, bus->agreement->lease.began_ms);
-    return my_shard(bus)->is_confirming && watched_ms(bus, heard_ms) > bus->config.node_timeout_ms;
+    uint64_t seen_ms = later_of(node->data_received_ms, bus->agreement->lease.began_ms);
+    return my_shard(bus)->is_confirming && watched_ms(bus, seen_ms) > bus->config.node_timeout_ms;
 }
 
 /* A manual failover to such a replica needs it in the set. */
-static bool never_stands(const struct bus *bus, const struct mate *mate) {
-    const struct node *node = node_find(bus, &mate->id);
+static bool is_never_candidate(const struct bus *bus, const struct shard_peer *peer) {
+    const struct node *node = node_find(bus, &peer->id);
     return node != NULL && node_is(node, BUS_NODE_NOFAILOVER) &&
            node != bus->elections->manual.replica;
 }
 
 /* ---- Goals: how far a replica lags ---- */
 
-static void ask_for_ack(struct bus *bus, struct mate *mate) {
-    if (!bus->facts.confirms_some || mate->was_asked) return;
-    mate->was_asked = true;
+static void ask_for_ack(struct bus *bus, struct shard_peer *peer) {
+    if (!bus->facts.confirms_some || peer->was_asked) return;
+    peer->was_asked = true;
     effects_add(bus->out, BUS_EFFECT_ASK_ACKS);
 }
 
-static void set_goal(const struct bus *bus, struct mate *mate) {
-    mate->goal_offset = bus->facts.full_offset;
-    mate->goal_ms = bus->now_ms;
-    mate->was_asked = false;
+static void set_goal(const struct bus *bus, struct shard_peer *peer) {
+    peer->goal_offset = bus->facts.full_offset;
+    peer->goal_ms = bus->now_ms;
+    peer->was_asked = false;
 }
 
-static bool has_goal(const struct mate *mate) {
-    return mate->link != 0 && mate->goal_ms != 0 && mate->acked_offset >= mate->goal_offset;
+static bool has_goal(const struct shard_peer *peer) {
+    return peer->link != 0 && peer->goal_ms != 0 && peer->acked_offset >= peer->goal_offset;
 }
 
-static bool is_lagging(const struct bus *bus, const struct mate *mate) {
+static bool is_lagging(const struct bus *bus, const struct shard_peer *peer) {
     uint64_t limit_ms = bus->config.node_timeout_ms + (bus->facts.confirms_some ? 0 : UNASKED_MS);
-    return (mate->link == 0 && watched_ms(bus, mate->linked_ms) > RELINK_MS) ||
-           (mate->goal_ms != 0 && watched_ms(bus, mate->goal_ms) > limit_ms);
+    return (peer->link == 0 && watched_ms(bus, peer->linked_ms) > RELINK_MS) ||
+           (peer->goal_ms != 0 && watched_ms(bus, peer->goal_ms) > limit_ms);
 }
 
-static void watch_member(struct bus *bus, struct mate *mate) {
-    if (mate->goal_ms == 0 || has_goal(mate))
-        set_goal(bus, mate);
-    else if (mate->link != 0 && bus->now_ms - mate->goal_ms > bus->config.node_timeout_ms / 2)
-        ask_for_ack(bus, mate);
+static void watch_member(struct bus *bus, struct shard_peer *peer) {
+    if (peer->goal_ms == 0 || has_goal(peer))
+        set_goal(bus, peer);
+    else if (peer->link != 0 && bus->now_ms - peer->goal_ms > bus->config.node_timeout_ms / 2)
+        ask_for_ack(bus, peer);
 }
 
 /* A replica is awaited once it keeps up. Its last goal is set in a later step, when the server no
  * longer confirms anything without it. */
-static void watch_outsider(struct bus *bus, struct mate *mate) {
-    if (mate->link == 0 || is_gone(bus, mate) || never_stands(bus, mate) ||
-        (mate->is_joining && is_lagging(bus, mate))) {
-        if (mate->is_offered) return;
-        mate->is_joining = false;
-        mate->goal_ms = 0;
+static void watch_outsider(struct bus *bus, struct shard_peer *peer) {
+    if (peer->link == 0 || is_unavailable(bus, peer) || is_never_candidate(bus, peer) ||
+        (peer->is_joining && is_lagging(bus, peer))) {
+        if (peer->is_offered) return;
+        peer->is_joining = false;
+        peer->goal_ms = 0;
         return;
     }
-    if (mate->goal_ms == 0 || (!mate->is_joining && bus->now_ms - mate->goal_ms > CATCH_UP_MS)) {
-        set_goal(bus, mate);
-        if (mate->is_joining || !has_goal(mate)) ask_for_ack(bus, mate);
+    if (peer->goal_ms == 0 || (!peer->is_joining && bus->now_ms - peer->goal_ms > CATCH_UP_MS)) {
+        set_goal(bus, peer);
+        if (peer->is_joining || !has_goal(peer)) ask_for_ack(bus, peer);
     }
-    if (mate->is_joining || !has_goal(mate)) return;
-    mate->is_joining = true;
-    mate->goal_ms = 0;
+    if (peer->is_joining || !has_goal(peer)) return;
+    peer->is_joining = true;
+    peer->goal_ms = 0;
     bus_tick_at(bus, bus->now_ms + 1);
 }
 
 /* ---- Proposals ---- */
 
-static bool must_leave(const struct bus *bus, const struct mate *mate, uint32_t in_sync_count) {
-    if (mate->standing == TOPOLOGY_OUTSIDE && !mate->is_offered) return false;
-    if (mate->standing == TOPOLOGY_RESTARTED || is_gone(bus, mate) || never_stands(bus, mate))
+static bool must_leave(const struct bus *bus, const struct shard_peer *peer,
+                       uint32_t in_sync_count) {
+    if (peer->standing == TOPOLOGY_OUTSIDE && !peer->is_offered) return false;
+    if (peer->standing == TOPOLOGY_RESTARTED || is_unavailable(bus, peer) ||
+        is_never_candidate(bus, peer))
         return true;
-    if (!is_lagging(bus, mate)) return false;
+    if (!is_lagging(bus, peer)) return false;
     /* Nothing could be confirmed without it anyway, and it can still take over. */
-    bool is_needed = mate->standing == TOPOLOGY_IN_SYNC && in_sync_count <= bus->facts.acks_wanted;
-    return !is_needed ||
-           (mate->link == 0 && node_find(bus, &mate->id)->log.told.flags & WIRE_LOG_NEEDS_SNAPSHOT);
+    bool is_needed = peer->standing == TOPOLOGY_IN_SYNC && in_sync_count <= bus->facts.acks_wanted;
+    return !is_needed || (peer->link == 0 &&
+                          node_find(bus, &peer->id)->log.reported.flags & WIRE_LOG_NEEDS_SNAPSHOT);
 }
 
 /* An old acknowledgement may be from a link that the replica has left for a full synchronisation. */
-static bool may_enter(const struct mate *mate) {
-    return mate->is_joining && has_goal(mate) && mate->acked_ms >= mate->goal_ms;
+static bool may_enter(const struct shard_peer *peer) {
+    return peer->is_joining && has_goal(peer) && peer->acked_ms >= peer->goal_ms;
 }
 
 static bool propose_change(struct bus *bus, uint32_t in_sync_count) {
-    struct in_sync *set = &bus->agreement->in_sync;
-    struct mate *entering = NULL;
-    for (uint32_t at = 0; at < set->mate_count; at++) {
-        struct mate *mate = &set->mates[at];
-        if (must_leave(bus, mate, in_sync_count)) {
+    struct shard_peer *entering = NULL;
+    FOR_EACH_SHARD_PEER (peer, bus) {
+        if (must_leave(bus, peer, in_sync_count)) {
             struct topology_entry entry = entry_of(bus, TOPOLOGY_REMOVE_IN_SYNC);
-            entry.other = mate->id;
+            entry.other = peer->id;
             log_propose(bus, PROPOSER_IN_SYNC, &entry);
             return true;
         }
-        if (entering == NULL && may_enter(mate)) entering = mate;
+        if (entering == NULL && may_enter(peer)) entering = peer;
     }
     if (entering == NULL) return false;
     struct topology_entry entry = entry_of(bus, TOPOLOGY_ADD_IN_SYNC);
@@ -231,38 +232,35 @@ void in_sync_run(struct bus *bus) {
     uint32_t counting = 0;    /* For min-replicas-to-ack. */
     bool has_outsider = false;
     bool is_growing = false;
-    for (uint32_t at = 0; at < set->mate_count; at++) {
-        struct mate *mate = &set->mates[at];
-        read_link(bus, mate);
-        if (mate->standing == TOPOLOGY_OUTSIDE)
-            watch_outsider(bus, mate);
+    FOR_EACH_SHARD_PEER (peer, bus) {
+        read_link(bus, peer);
+        if (peer->standing == TOPOLOGY_OUTSIDE)
+            watch_outsider(bus, peer);
         else
-            watch_member(bus, mate);
-        bool is_linked = find_link(bus, &mate->id) != NULL;
-        if (mate->standing == TOPOLOGY_IN_SYNC) {
+            watch_member(bus, peer);
+        bool is_linked = find_link(bus, &peer->id) != NULL;
+        if (peer->standing == TOPOLOGY_IN_SYNC) {
             in_sync_count++;
             counting++;
-        } else if (never_stands(bus, mate)) {
+        } else if (is_never_candidate(bus, peer)) {
             never_count++;
             counting += is_linked;
         } else if (is_linked) {
             has_outsider = true;
-            is_growing |= !is_gone(bus, mate);
+            is_growing |= !is_unavailable(bus, peer);
         }
     }
     /* The server would count an outsider's acknowledgement. */
     bool is_short = has_outsider && counting < bus->facts.acks_wanted;
     if (!propose_change(bus, in_sync_count))
-        propose_mark(bus, in_sync_count + never_count == set->mate_count, is_growing);
+        propose_mark(bus, in_sync_count + never_count == set->peer_count, is_growing);
     set->is_open = my_shard(bus)->is_confirming && !set->is_unmarking && !is_short;
 }
 
 bool in_sync_have(const struct bus *bus, uint64_t offset) {
-    const struct in_sync *set = &bus->agreement->in_sync;
-    for (uint32_t at = 0; at < set->mate_count; at++) {
-        const struct mate *mate = &set->mates[at];
-        bool counts = mate_is_awaited(mate) || (mate->link != 0 && !is_gone(bus, mate));
-        if (counts && (mate->acked_ms == 0 || mate->acked_offset < offset)) return false;
+    FOR_EACH_SHARD_PEER (peer, bus) {
+        bool counts = peer_is_awaited(peer) || (peer->link != 0 && !is_unavailable(bus, peer));
+        if (counts && (peer->acked_ms == 0 || peer->acked_offset < offset)) return false;
     }
     return true;
 }
@@ -282,18 +280,17 @@ static void await_link(struct in_sync *set, uint64_t link) {
 static void await_set(struct bus *bus) {
     struct in_sync *set = &bus->agreement->in_sync;
     struct bus_confirmation *out = &set->confirmation;
-    for (uint32_t at = 0; at < set->mate_count; at++) {
-        const struct mate *mate = &set->mates[at];
-        struct node *node = node_find(bus, &mate->id);
-        if (node != NULL) node->log.is_released = !mate_is_awaited(mate);
-        bool is_about_to_join = mate->standing == TOPOLOGY_OUTSIDE && mate->goal_ms != 0;
-        out->wants_acks |= is_about_to_join || mate->link == 0;
-        if (!mate_is_awaited(mate)) continue;
-        if (mate->link != 0)
-            await_link(set, mate->link);
-        else if (mate->acked_offset < out->limit_offset)
-            out->limit_offset = mate->acked_offset;
-        uint64_t end_ms = later_of(mate->grant_end_ms, BUS_TIME_BASE) - BUS_TIME_BASE;
+    FOR_EACH_SHARD_PEER (peer, bus) {
+        struct node *node = node_find(bus, &peer->id);
+        if (node != NULL) node->log.is_released = !peer_is_awaited(peer);
+        bool is_about_to_join = peer->standing == TOPOLOGY_OUTSIDE && peer->goal_ms != 0;
+        out->wants_acks |= is_about_to_join || peer->link == 0;
+        if (!peer_is_awaited(peer)) continue;
+        if (peer->link != 0)
+            await_link(set, peer->link);
+        else if (peer->acked_offset < out->limit_offset)
+            out->limit_offset = peer->acked_offset;
+        uint64_t end_ms = later_of(peer->grant_end_ms, BUS_TIME_BASE) - BUS_TIME_BASE;
         if (end_ms < out->lease_end_mono_ms) out->lease_end_mono_ms = end_ms;
     }
 }
@@ -310,7 +307,7 @@ static void await_living(struct bus *bus) {
 void in_sync_publish(struct bus *bus) {
     struct agreement *agreement = bus->agreement;
     struct in_sync *set = &agreement->in_sync;
-    size_t cap = (size_t)set->mate_count + bus->facts.replica_count + 1;
+    size_t cap = (size_t)set->peer_count + bus->facts.replica_count + 1;
     set->links = mem_realloc(set->links, cap * sizeof(*set->links));
     set->confirmation = (struct bus_confirmation){.links = set->links,
                                                   .limit_offset = UINT64_MAX,
@@ -321,7 +318,7 @@ void in_sync_publish(struct bus *bus) {
     set->confirmation.is_confirming = agreement->is_current && my_shard(bus)->is_confirming;
     if (i_lead(bus)) await_set(bus);
     /* After its READY a node can't know whether the log is in force. */
-    if (!i_am_bound(bus) ||
+    if (!log_is_held(bus) ||
         (agreement->is_joining && agreement->led_term == 0 && !agreement->founding.is_ready))
         await_living(bus);
     else if (!i_lead(bus) || !set->is_open)

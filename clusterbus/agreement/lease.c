@@ -34,14 +34,13 @@ static void ask_for_grants(struct bus *bus) {
         bus_tick_at(bus, lease->asked_ms + ASK_AGAIN_MS);
         return;
     }
-    for (uint32_t at = 0; at < set->mate_count; at++) {
-        const struct mate *mate = &set->mates[at];
-        if (!mate_is_awaited(mate) || mate->grant_end_ms > bus->now_ms + BUS_LEASE_RENEW_MS)
+    FOR_EACH_SHARD_PEER (peer, bus) {
+        if (!peer_is_awaited(peer) || peer->grant_end_ms > bus->now_ms + BUS_LEASE_RENEW_MS)
             continue;
-        uint64_t length_ms = later_of(BUS_LEASE_MS, mate->round_trip_ms * 3);
+        uint64_t length_ms = later_of(BUS_LEASE_MS, peer->round_trip_ms * 3);
         uint64_t numbers[] = {set->term, bus->now_ms,
                               length_ms < LEASE_MAX_MS ? length_ms : LEASE_MAX_MS};
-        send_numbers(bus, node_find(bus, &mate->id), LOG_MESSAGE_LEASE_ASK, numbers,
+        send_numbers(bus, node_find(bus, &peer->id), LOG_MESSAGE_LEASE_ASK, numbers,
                      ARRAY_COUNT(numbers));
     }
     lease->asked_ms = bus->now_ms;
@@ -50,13 +49,11 @@ static void ask_for_grants(struct bus *bus) {
 /* Pings are too rare to show a silence within the node timeout. */
 static void send_heartbeats(struct bus *bus) {
     struct lease *lease = &bus->agreement->lease;
-    const struct in_sync *set = &bus->agreement->in_sync;
     uint64_t since_ms = bus->now_ms - lease->heartbeat_ms;
     if (since_ms < bus->config.node_timeout_ms / 8 && since_ms < HEARTBEAT_MAX_MS) return;
     lease->heartbeat_ms = bus->now_ms;
-    for (uint32_t at = 0; at < set->mate_count; at++) {
-        const struct mate *mate = &set->mates[at];
-        log_send(bus, node_find(bus, &mate->id), LOG_MESSAGE_HEARTBEAT, BYTES_LITERAL(""));
+    FOR_EACH_SHARD_PEER (peer, bus) {
+        log_send(bus, node_find(bus, &peer->id), LOG_MESSAGE_HEARTBEAT, BYTES_LITERAL(""));
     }
 }
 
@@ -78,7 +75,7 @@ void lease_on_return(struct bus *bus, const struct node *sender, struct bytes me
         term < bus->agreement->lease.granted_term)
         return;
     bus->agreement->lease.returned_term = term;
-    bus->log.is_due = true;
+    bus->wants_log_run = true;
 }
 
 void lease_run(struct bus *bus) {
@@ -114,11 +111,11 @@ void lease_on_grant(struct bus *bus, const struct node *sender, struct bytes mes
     uint64_t asked_ms = codec_read(&reader, 8, bus->now_ms);
     uint64_t length_ms = codec_read(&reader, 8, LEASE_MAX_MS);
     uint64_t incarnation = codec_read_u64(&reader);
-    struct mate *mate = in_sync_find(bus, &sender->id);
+    struct shard_peer *peer = in_sync_find(bus, &sender->id);
     if (!codec_is_done(&reader) || !i_lead(bus) || term != bus->agreement->led_term ||
-        mate == NULL || mate->incarnation != incarnation)
+        peer == NULL || peer->incarnation != incarnation)
         return;
-    mate->grant_end_ms = later_of(mate->grant_end_ms, asked_ms + length_ms);
-    mate->round_trip_ms = bus->now_ms - asked_ms;
-    bus->log.is_due = true;
+    peer->grant_end_ms = later_of(peer->grant_end_ms, asked_ms + length_ms);
+    peer->round_trip_ms = bus->now_ms - asked_ms;
+    bus->wants_log_run = true;
 }

@@ -34,11 +34,11 @@ static void create_raft(struct bus *bus, struct raft_stored *stored) {
 /* nodes.conf says which log counts. To ignore a file is always safe. */
 void log_open(struct bus *bus, struct bytes file) {
     struct raft_stored stored = {0};
-    enum status status = i_am_bound(bus) ? raft_file_decode(file, &stored) : STATUS_NOT_FOUND;
+    enum status status = log_is_held(bus) ? raft_file_decode(file, &stored) : STATUS_NOT_FOUND;
     bool is_mine = status == STATUS_OK && node_id_equal(&stored.myself.node, &bus->myself->id) &&
                    stored.log.generation == bus->log.status.generation &&
                    stored.entries.snapshot.index > 0;
-    if (i_am_bound(bus) && !is_mine)
+    if (log_is_held(bus) && !is_mine)
         bus_log(bus, LOG_LEVEL_WARNING,
                 "The file of the metadata log is %s: this node gets the log from the others.",
                 file.len == 0         ? "missing"
@@ -149,14 +149,14 @@ static void note_leader(struct bus *bus, const struct node_id *leader) {
     held_elections_clear(bus);
     bus->agreement->voting = (struct voting){0};
     memset(log->proposals, 0, sizeof(log->proposals));
-    bus->log.is_due = true;
+    bus->wants_log_run = true;
     if (!node_id_is_zero(leader))
         bus_log(bus, LOG_LEVEL_NOTICE, "The leader of the metadata log is " ID_FORMAT,
                 leader->text);
 }
 
 /* Raft holds a log that nodes.conf does not name yet. */
-static void bind_to(struct bus *bus, uint64_t generation) {
+static void adopt_generation(struct bus *bus, uint64_t generation) {
     bus->log.status.generation = generation;
     bus->log.status.consent = 0;
     failover_cancel(bus);
@@ -170,7 +170,7 @@ void log_note_forgotten(struct bus *bus, uint64_t index) {
     bus->log.forgotten_index = index;
     bus->agreement->is_joining = true;
     bus->agreement->is_current = false;
-    bus->log.is_due = bus->wants_state = true;
+    bus->wants_log_run = bus->wants_health_check = true;
 }
 
 static void note_view(struct bus *bus, uint64_t index) {
@@ -180,7 +180,7 @@ static void note_view(struct bus *bus, uint64_t index) {
     if (view != NULL) current_epoch_raise(bus, view->epoch);
     if (agreement->is_current && me == NULL) log_note_forgotten(bus, index);
     if (me == NULL || me->incarnation != bus->log.status.incarnation) agreement->is_current = false;
-    bus->log.is_due = true;
+    bus->wants_log_run = true;
 }
 
 enum status log_step(struct bus *bus, struct raft_input input) {
@@ -196,7 +196,8 @@ enum status log_step(struct bus *bus, struct raft_input input) {
     const struct raft_stored *stored = raft_stored_view(log->raft);
     if (stored->entries.snapshot.index == 0) return status;
     struct raft_status now = raft_status(log->raft);
-    if (stored->log.generation != bus->log.status.generation) bind_to(bus, stored->log.generation);
+    if (stored->log.generation != bus->log.status.generation)
+        adopt_generation(bus, stored->log.generation);
     bus->log.status.nonce = stored->log.nonce;
     if (now.commit_index != log->applied_index) note_view(bus, now.commit_index);
     if (!log->is_unreadable) log->applied_index = now.commit_index;
@@ -207,12 +208,12 @@ enum status log_step(struct bus *bus, struct raft_input input) {
 
 void log_on_message(struct bus *bus, const struct node *sender, struct bytes message) {
     const struct wire_log_status *mine = &bus->log.status;
-    uint64_t over = later_of(mine->ended, i_am_bound(bus) ? mine->generation - 1 : 0);
+    uint64_t over = later_of(mine->ended, log_is_held(bus) ? mine->generation - 1 : 0);
     if (raft_stored_view(bus->agreement->log.raft)->log.generation < over)
         log_step(bus, (struct raft_input){.type = RAFT_INPUT_END, .generation = over});
     log_step(bus, (struct raft_input){.type = RAFT_INPUT_MESSAGE,
                                       .node = sender->id,
-                                      .known_file_id = sender->log.told.file_id,
+                                      .known_file_id = sender->log.reported.file_id,
                                       .bytes = message});
 }
 
@@ -243,12 +244,11 @@ bool log_is_leader(const struct bus *bus) {
 
 static const struct node *find_relay(const struct bus *bus) {
     const struct node *relay = NULL;
-    for (uint32_t i = 1; i < bus->table->count; i++) {
-        const struct node *node = bus->table->nodes[i];
-        if (node->log.told.flags & WIRE_LOG_HAS_LEADER && node_is_reachable(node) &&
-            node->log.told_ms > bus->agreement->log.leaderless_ms &&
-            bus->now_ms - node->log.told_ms < log_election_ms(bus) + RELAY_ASK_MS &&
-            (relay == NULL || node->log.told_ms > relay->log.told_ms))
+    FOR_EACH_OTHER_NODE (node, bus) {
+        if (node->log.reported.flags & WIRE_LOG_HAS_LEADER && node_is_connected(node) &&
+            node->log.reported_ms > bus->agreement->log.leaderless_ms &&
+            bus->now_ms - node->log.reported_ms < log_election_ms(bus) + RELAY_ASK_MS &&
+            (relay == NULL || node->log.reported_ms > relay->log.reported_ms))
             relay = node;
     }
     return relay;
@@ -261,7 +261,7 @@ bool log_has_leader(const struct bus *bus) {
 static bool send_proposal(struct bus *bus, struct bytes entry) {
     const struct node *leader = node_find(bus, &bus->agreement->log.leader);
     if (leader == bus->myself ||
-        (leader != NULL && (node_is_reachable(leader) || leader->in_link != NULL)))
+        (leader != NULL && (node_is_connected(leader) || leader->in_link != NULL)))
         return log_step(bus, (struct raft_input){.type = RAFT_INPUT_PROPOSE, .bytes = entry}) ==
                STATUS_OK;
     const struct node *relay = find_relay(bus);
@@ -278,7 +278,7 @@ void log_relay(struct bus *bus, struct bytes entry) {
 static bool send_planned_election(struct bus *bus, struct bytes entry) {
     const struct node *leader = node_find(bus, &bus->agreement->log.leader);
     if (leader == bus->myself) return held_elections_add(bus, entry);
-    if (leader == NULL || !node_is_reachable(leader)) return send_proposal(bus, entry);
+    if (leader == NULL || !node_is_connected(leader)) return send_proposal(bus, entry);
     /* The PONG shows the leader that both nodes hold the same log. */
     message_send_gossip(bus, leader->out_link, WIRE_PONG);
     log_send(bus, leader, LOG_MESSAGE_RELAY, entry);
@@ -298,7 +298,7 @@ enum topology_verdict log_propose(struct bus *bus, enum proposer proposer,
      * link until a packet on it names its sender. Gossip may replace such pings for a long time. */
     const struct node *leader = node_find(bus, &log->leader);
     if (last->sent_ms != 0 && last->kind == entry->kind && leader != NULL &&
-        node_is_reachable(leader))
+        node_is_connected(leader))
         message_send_gossip(bus, leader->out_link,
                             leader->ping_sent_ms == 0 ? WIRE_PING : WIRE_PONG);
     struct buffer bytes = {0};
@@ -375,12 +375,12 @@ void log_watch_leader(struct bus *bus) {
 
 void log_serve(struct bus *bus, const struct node *node) {
     const struct log_driver *log = &bus->agreement->log;
-    const struct wire_log_status *told = &node->log.told;
+    const struct wire_log_status *reported = &node->log.reported;
     if (log_is_leader(bus)) {
         log_step(bus, (struct raft_input){.type = RAFT_INPUT_LINK_UP, .node = node->id});
     } else if (bus->agreement->is_current && !node_id_is_zero(&log->leader) &&
-               told->flags & WIRE_LOG_NEEDS_RELAY && node->log.is_member &&
-               told->applied_index < log->applied_index) {
+               reported->flags & WIRE_LOG_NEEDS_RELAY && node->log.is_member &&
+               reported->applied_index < log->applied_index) {
         compact(bus);
         log_step(bus, (struct raft_input){.type = RAFT_INPUT_SHARE, .node = node->id});
     }
@@ -397,7 +397,7 @@ void log_show_voters(struct bus *bus) {
         total_weight += voters->weights[i];
     }
     /* Without a leader, mere time can make a primary stop: see hears_majority. */
-    bus->wants_state |=
+    bus->wants_health_check |=
         bus->log.total_weight != total_weight || bus->agreement->log.leaderless_ms != 0;
     bus->log.voter_count = voters->count;
     bus->log.total_weight = total_weight;
@@ -405,7 +405,7 @@ void log_show_voters(struct bus *bus) {
 
 /* ---- The end of a log ---- */
 
-void log_tell_last_state(struct bus *bus, const struct node *to) {
+void log_send_last_state(struct bus *bus, const struct node *to) {
     const struct buffer *state = &bus->agreement->log.last_state;
     if (state->len > 0) log_send(bus, to, LOG_MESSAGE_LAST_STATE, buffer_view(state));
 }
@@ -426,21 +426,22 @@ static void set_free(struct bus *bus, uint64_t ended) {
     agreement->admitted_ms = agreement->led_term = agreement->in_sync.term = 0;
     for (uint32_t i = 0; i < bus->table->count; i++) {
         struct node_log *its = &bus->table->nodes[i]->log;
-        *its = (struct node_log){
-            .told = its->told, .told_ms = its->told_ms, .told_shard = its->told_shard};
+        *its = (struct node_log){.reported = its->reported,
+                                 .reported_ms = its->reported_ms,
+                                 .reported_shard = its->reported_shard};
     }
     log_step(bus, (struct raft_input){.type = RAFT_INPUT_END, .generation = ended});
     bus->log.voter_count = bus->log.total_weight = 0;
     bus->log.forgotten_index = 0;
     log->is_unreadable = bus->log.knows_all_members = false;
-    bus->log.is_due = bus->wants_state = true;
+    bus->wants_log_run = bus->wants_health_check = true;
     bus->version++;
     effects_add(bus->out, BUS_EFFECT_MOVE_ENDED);
     bus_save_durably(bus);
 }
 
 /* An operator who ends the log for one shard has not given up the confirmed writes of the others. */
-static void remember_standing(struct bus *bus) {
+static void remember_in_sync_state(struct bus *bus) {
     const struct topology_member *me = member_of(bus, &bus->myself->id);
     if (me == NULL || (i_am_primary(bus) && !bus_awaits_successor(bus))) return;
     /* A view without this replica's restart may lack its removal from the set, too. */
@@ -461,17 +462,17 @@ void log_end(struct bus *bus, uint64_t generation, const char *why) {
         codec_write(&log->last_state, 8, bus->log.status.generation);
         codec_write(&log->last_state, 8, log->applied_index);
         topology_encode(log->view, &log->last_state);
-        remember_standing(bus);
+        remember_in_sync_state(bus);
     }
     set_free(bus, generation);
     for (uint32_t i = 1; i < bus->table->count && was_leader; i++)
-        log_tell_last_state(bus, bus->table->nodes[i]);
+        log_send_last_state(bus, bus->table->nodes[i]);
     message_broadcast_pong(bus, false);
 }
 
 void log_reset(struct bus *bus) {
     struct log_driver *log = &bus->agreement->log;
-    bool had_file = i_am_bound(bus) || bus->log.status.ended != 0;
+    bool had_file = log_is_held(bus) || bus->log.status.ended != 0;
     raft_destroy(log->raft);
     create_raft(bus, NULL);
     log->void_writes = log->running_writes;

@@ -75,10 +75,11 @@ static bool brings_own_state(struct bus *bus) {
 /* The leader sends nothing to a node that it has forgotten, but everybody still answers its pings. */
 void members_note_status(struct bus *bus, const struct node *sender) {
     struct agreement *agreement = bus->agreement;
-    const struct wire_log_status *told = &sender->log.told;
-    if (told->flags & WIRE_LOG_NOT_A_MEMBER && !agreement->is_joining &&
-        told->nonce == bus->log.status.nonce && told->applied_index > agreement->log.applied_index)
-        log_note_forgotten(bus, told->applied_index);
+    const struct wire_log_status *reported = &sender->log.reported;
+    if (reported->flags & WIRE_LOG_NOT_A_MEMBER && !agreement->is_joining &&
+        reported->nonce == bus->log.status.nonce &&
+        reported->applied_index > agreement->log.applied_index)
+        log_note_forgotten(bus, reported->applied_index);
 }
 
 bool members_take_place(struct bus *bus) {
@@ -130,34 +131,33 @@ bool members_may_serve_alone(const struct bus *bus) {
     if (agreement->serves_alone) return true;
     if (successor_outcome(bus) != RESTART_SERVE) return false;
     uint32_t gone_weight = 0;
-    for (uint32_t i = 1; i < bus->table->count; i++) {
-        const struct node *node = bus->table->nodes[i];
+    FOR_EACH_OTHER_NODE (node, bus) {
         if (node_is_absent(bus, node)) gone_weight += node->log.vote_weight;
     }
-    return gone_weight > bus->log.total_weight / 2 && !state_misses_replica(bus) &&
+    return gone_weight > bus->log.total_weight / 2 && !health_misses_replica(bus) &&
            bus->now_ms - agreement->started_ms >= ALONE_MS;
 }
 
 /* ---- Other nodes ---- */
 
 static bool may_be_admitted(const struct bus *bus, const struct node *node) {
-    const struct wire_log_status *told = &node->log.told;
-    return node->kind == NODE_SPEAKS_LOG && node->log.told_ms != 0 && !node_is_gone(node) &&
-           (told->generation == 0 || told->generation == bus->log.status.generation);
+    const struct wire_log_status *reported = &node->log.reported;
+    return node->kind == NODE_SPEAKS_LOG && node->log.reported_ms != 0 && !node_is_gone(node) &&
+           (reported->generation == 0 || reported->generation == bus->log.status.generation);
 }
 
 /* It has just said that it has a new shard id and a new incarnation, as after CLUSTER RESET. */
 static bool was_reset(const struct bus *bus, const struct node *node) {
     const struct topology_member *member = member_of(bus, &node->id);
-    return node->log.told.flags & WIRE_LOG_IS_JOINING && !node_id_is_zero(&node->log.told_shard) &&
-           node->log.told.incarnation != member->incarnation &&
-           !node_id_equal(&node->log.told_shard, &node->shard_id) &&
-           bus->now_ms - node->log.told_ms < BUS_TICK_MS * 5;
+    return node->log.reported.flags & WIRE_LOG_IS_JOINING &&
+           !node_id_is_zero(&node->log.reported_shard) &&
+           node->log.reported.incarnation != member->incarnation &&
+           !node_id_equal(&node->log.reported_shard, &node->shard_id) &&
+           bus->now_ms - node->log.reported_ms < BUS_TICK_MS * 5;
 }
 
 void members_admit(struct bus *bus) {
-    for (uint32_t i = 1; i < bus->table->count; i++) {
-        struct node *node = bus->table->nodes[i];
+    FOR_EACH_OTHER_NODE (node, bus) {
         if (node->log.is_member ? !log_is_leader(bus) || !was_reset(bus, node)
                                 : !may_be_admitted(bus, node))
             continue;
@@ -165,8 +165,8 @@ void members_admit(struct bus *bus) {
                                                                    : TOPOLOGY_ADMIT,
                                        .seen_index = bus->agreement->log.applied_index,
                                        .node = node->id,
-                                       .incarnation = node->log.told.incarnation,
-                                       .other = node->log.told_shard,
+                                       .incarnation = node->log.reported.incarnation,
+                                       .other = node->log.reported_shard,
                                        .flag = true};
         if (node_id_is_zero(&entry.other) ||
             topology_check(bus->agreement->log.view, &entry) == TOPOLOGY_WRONG_SHARD)

@@ -20,32 +20,32 @@ struct bus_position bus_restored_position(const struct bus *bus, struct bus_posi
     return (struct bus_position){term_id(bus, term), stopped.offset + RESTORED_LEAD_BYTES};
 }
 
-bool position_is_of_primary(const struct bus *bus, struct bus_position told) {
+bool position_is_of_primary(const struct bus *bus, struct bus_position stored) {
     const struct node *primary = bus->myself->primary;
-    return primary != NULL && told.term_id != 0 &&
-           told.term_id == term_id(bus, primary->config_epoch);
+    return primary != NULL && stored.term_id != 0 &&
+           stored.term_id == term_id(bus, primary->config_epoch);
 }
 
-bool position_is_of_shard(const struct bus *bus, struct bus_position told) {
-    return told.term_id != 0 && told.term_id == term_id(bus, (uint32_t)told.term_id);
+bool position_is_of_shard(const struct bus *bus, struct bus_position stored) {
+    return stored.term_id != 0 && stored.term_id == term_id(bus, (uint32_t)stored.term_id);
 }
 
-void position_load(struct bus *bus, enum bus_loaded loaded, struct bus_position told) {
+void position_load(struct bus *bus, enum bus_loaded loaded, struct bus_position stored) {
     struct data_position *position = &bus->agreement->position;
-    uint64_t term = (uint32_t)told.term_id;
+    uint64_t term = (uint32_t)stored.term_id;
     struct topology_position at = {0, later_of(bus->facts.repl_offset, 1)};
-    bool is_told = position_is_of_shard(bus, told);
-    if (is_told) {
-        at = (struct topology_position){term, later_of(told.offset, 1)};
+    bool is_of_shard = position_is_of_shard(bus, stored);
+    if (is_of_shard) {
+        at = (struct topology_position){term, later_of(stored.offset, 1)};
     } else if (loaded == BUS_LOADED_LOG) {
         /* A primary's append-only file has what its replicas have, but after a power cut. */
         at.term = bus->log.status.term;
         at.offset = i_am_primary(bus) ? OFFSET_COMPLETE : 1;
     }
     if (at.term > CODEC_COUNTER_MAX) at.term = 0;
-    *position = (struct data_position){.told = told,
+    *position = (struct data_position){.stored = stored,
                                        .loaded = at,
-                                       .is_guessed = !is_told,
+                                       .is_guessed = !is_of_shard,
                                        .is_restored = loaded == BUS_LOADED_RESTORED,
                                        .is_as_loaded = true,
                                        .term = at.term};
@@ -82,8 +82,8 @@ static bool has_reached_term(struct bus *bus) {
     if (primary == NULL || !node_id_equal(&primary->id, &shard->primary)) return false;
     if (position->goal.term != shard->term ||
         position->goal_follow_number != bus->gossip->data.follow_number) {
-        if (primary->log.told.term != shard->term) return false;
-        position->goal = (struct topology_position){shard->term, primary->log.told.offset};
+        if (primary->log.reported.term != shard->term) return false;
+        position->goal = (struct topology_position){shard->term, primary->log.reported.offset};
         position->goal_ms = bus->now_ms;
         position->goal_follow_number = bus->gossip->data.follow_number;
         position->linked_offset = UINT64_MAX;
@@ -96,7 +96,7 @@ static bool has_reached_term(struct bus *bus) {
  * node's epoch does not: it may be above the term with which a log admits the node. */
 static uint64_t reached_term(struct bus *bus, bool serves) {
     const struct node *primary = my_primary(bus);
-    if (!i_am_bound(bus)) {
+    if (!log_is_held(bus)) {
         bool is_fed = serves || my_primary_link(bus) == BUS_PRIMARY_LINKED;
         return primary != NULL && node_slot_count(bus, primary) > 0 && is_fed &&
                        primary->config_epoch <= CODEC_COUNTER_MAX
@@ -117,21 +117,21 @@ void position_update(struct bus *bus) {
                          : later_of(position->term, reached_term(bus, serves));
 
     struct topology_position at = position_now(bus);
-    bool is_new_term = at.term > bus->log.status.term && i_am_bound(bus);
+    bool is_new_term = at.term > bus->log.status.term && log_is_held(bus);
     bus->log.status.term = at.term;
     bus->log.status.offset = agreement->serves_alone ? OFFSET_COMPLETE : at.offset;
     if (!is_new_term) return;
     bus_save_durably(bus);
     /* The primary counts no acknowledgement before it knows. */
     const struct node *primary = bus->myself->primary;
-    if (primary != NULL && node_is_reachable(primary))
+    if (primary != NULL && node_is_connected(primary))
         message_send_gossip(bus, primary->out_link, WIRE_PONG);
 }
 
 struct bus_position bus_position_view(const struct bus *bus) {
     const struct data_position *position = &bus->agreement->position;
     if (!bus->has_loaded || !has_data(bus)) return (struct bus_position){0};
-    if (position->is_as_loaded && !bus->agreement->serves_alone) return position->told;
+    if (position->is_as_loaded && !bus->agreement->serves_alone) return position->stored;
     uint64_t id = term_id(bus, position->term);
     return (struct bus_position){id, id != 0 ? BUS_OFFSET_OF_SERVER : 0};
 }

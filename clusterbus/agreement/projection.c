@@ -155,10 +155,9 @@ static void show_marks(struct bus *bus, struct node *const *primaries) {
                 slot_set_importing(bus, (uint16_t)slot, peer);
         }
     }
-    for (uint32_t slot = slot_map_next_open(bus->slots, 0); slot < BUS_SLOT_COUNT;
-         slot = slot_map_next_open(bus->slots, slot + 1)) {
-        if (!slot_set_has(&leaving, slot)) slot_set_migrating(bus, (uint16_t)slot, NULL);
-        if (!slot_set_has(&coming, slot)) slot_set_importing(bus, (uint16_t)slot, NULL);
+    FOR_EACH_OPEN_SLOT (slot, bus->slots) {
+        if (!slot_set_has(&leaving, slot)) slot_set_migrating(bus, slot, NULL);
+        if (!slot_set_has(&coming, slot)) slot_set_importing(bus, slot, NULL);
     }
 }
 
@@ -184,7 +183,7 @@ static bool lead(struct bus *bus, bool is_same_shard) {
     role_become_primary(bus);
     role_set_data_origin(bus, DATA_OF_PRIMARY);
     if (is_promoted) manual_failover_reset(bus);
-    bus->gossip->state.minority_ms = 0; /* The election has shown that nobody else leads. */
+    bus->gossip->health.minority_ms = 0; /* The election has shown that nobody else leads. */
     bus_save_durably(bus);
     return is_promoted;
 }
@@ -231,7 +230,7 @@ void projection_run(struct bus *bus) {
     bus->agreement->log.is_changed = false;
     bus->agreement->node_count = bus->table->count;
     if (bus->version == version) return;
-    bus->wants_state = true;
+    bus->wants_health_check = true;
     /* The log may end while this node is down. Then nodes.conf is all that it knows of itself. */
     if (bus->myself->config_epoch != own_epoch || bus->myself->replica_count > replica_count ||
         node_slot_count(bus, bus->myself) != own_slot_count)

@@ -16,7 +16,7 @@ static uint64_t move_id_of(const struct bus *bus, uint64_t index) {
 enum bus_move_state bus_move_state(const struct bus *bus, uint64_t id) {
     const struct log_driver *log = &bus->agreement->log;
     uint64_t index = id & MOVE_INDEX_MASK;
-    if (!i_am_bound(bus)) {
+    if (!log_is_held(bus)) {
         /* A new member may hear of a move before it has the log. */
         bool is_to_come = requests_use_log(bus) && id >> MOVE_INDEX_BITS > bus->log.status.ended;
         return is_to_come ? BUS_MOVE_OPEN : BUS_MOVE_UNKNOWN;
@@ -185,9 +185,9 @@ static struct slot_set own_slots(const struct bus *bus) {
 static void mark_released(struct bus *bus, const struct slot_set *slots, bool is_released) {
     SLOT_SET_FOR_EACH (slot, slots) {
         if (is_released)
-            slot_bits_add(bus->log.released, (uint16_t)slot);
+            slot_bits_add(bus->released_slots, (uint16_t)slot);
         else
-            slot_bits_remove(bus->log.released, (uint16_t)slot);
+            slot_bits_remove(bus->released_slots, (uint16_t)slot);
     }
     if (is_released) bus->agreement->requests.released_ms = bus->now_ms;
 }
@@ -253,8 +253,8 @@ static enum bus_result set_slot_node(struct bus *bus, struct request *request) {
     if (result != BUS_OK) return result;
     if (!is_mine && !is_for_me && owner != MEMBER_NONE &&
         !node_is(node_of_member(bus, owner), BUS_NODE_FAILED)) {
-        bool is_news = !node_id_equal(&node_of_member(bus, owner)->id, &request->node);
-        if (is_news && may_lag(bus, request)) return BUS_PENDING;
+        bool is_other_owner = !node_id_equal(&node_of_member(bus, owner)->id, &request->node);
+        if (is_other_owner && may_lag(bus, request)) return BUS_PENDING;
         entry.kind = TOPOLOGY_SET_STABLE;
         return slot_map_migrating(bus->slots, request->command.slot) == MEMBER_NONE
                    ? BUS_OK

@@ -16,11 +16,11 @@ static bool is_for_log(enum bus_command_type type) {
 }
 
 static bool holds_log(const struct bus *bus, const struct node *node) {
-    return node->log.told.generation > bus->log.status.ended && !node_is_gone(node);
+    return node->log.reported.generation > bus->log.status.ended && !node_is_gone(node);
 }
 
 bool requests_use_log(const struct bus *bus) {
-    if (i_am_bound(bus) || !bus->config.speaks_log) return i_am_bound(bus);
+    if (log_is_held(bus) || !bus->config.speaks_log) return log_is_held(bus);
     for (uint32_t i = 1; i < bus->table->count; i++)
         if (holds_log(bus, bus->table->nodes[i])) return true;
     return false;
@@ -28,13 +28,12 @@ bool requests_use_log(const struct bus *bus) {
 
 /* 0: the log has a leader. Without one a free node never gets it, and goes by what its holders say. */
 static uint64_t leaderless_generation(const struct bus *bus) {
-    if (i_am_bound(bus)) return log_has_leader(bus) ? 0 : bus->log.status.generation;
+    if (log_is_held(bus)) return log_has_leader(bus) ? 0 : bus->log.status.generation;
     uint64_t generation = 0;
-    for (uint32_t i = 1; i < bus->table->count; i++) {
-        const struct node *node = bus->table->nodes[i];
+    FOR_EACH_OTHER_NODE (node, bus) {
         if (!holds_log(bus, node)) continue;
-        if (node->log.told.flags & WIRE_LOG_HAS_LEADER) return 0;
-        generation = later_of(generation, node->log.told.generation);
+        if (node->log.reported.flags & WIRE_LOG_HAS_LEADER) return 0;
+        generation = later_of(generation, node->log.reported.generation);
     }
     return generation < CODEC_COUNTER_MAX ? generation : 0;
 }
@@ -78,7 +77,7 @@ static bool is_silent(const struct node *node) {
 /* The operator says that a silent node is gone for good. A slow election is no reason for that. */
 static bool gives_node_up(const struct bus *bus, const struct request *request) {
     enum bus_command_type type = request->command.type;
-    if (!i_am_bound(bus)) return type == BUS_COMMAND_FAILOVER_TAKEOVER && !i_am_primary(bus);
+    if (!log_is_held(bus)) return type == BUS_COMMAND_FAILOVER_TAKEOVER && !i_am_primary(bus);
     if (type == BUS_COMMAND_FAILOVER_TAKEOVER || request->ticket == 0) return request->ticket != 0;
     if (watched_ms(bus, bus->agreement->log.leaderless_ms) < bus->config.node_timeout_ms)
         return false;
@@ -86,7 +85,7 @@ static bool gives_node_up(const struct bus *bus, const struct request *request) 
     /* SETSLOT NODE does not count: a tool that moves slots sends it to a minority, too. */
     if (type != BUS_COMMAND_ADDSLOTS) return false;
     SLOT_SET_FOR_EACH (slot, &request->slots) {
-        if (is_silent(node_of_member(bus, slot_map_owner(bus->slots, (uint16_t)slot)))) return true;
+        if (is_silent(slot_owner(bus, slot))) return true;
     }
     return false;
 }
@@ -100,20 +99,18 @@ static bool may_have_missed_election(const struct bus *bus, const struct bus_com
         command->type == BUS_COMMAND_REPLICATE || command->type == BUS_COMMAND_REPLICATE_NO_ONE;
     return leaves && bus->log.status.ended != 0 && bus->facts.stream_number == 0 &&
            primary != NULL && node_slot_count(bus, primary) > 0 && !is_silent(primary) &&
-           (!primary->claims_primary || primary->log.told.generation != 0);
+           (!primary->claims_primary || primary->log.reported.generation != 0);
 }
 
 /* A replica migrates by itself only if enough others have the confirmed writes. */
 static bool must_stay(const struct bus *bus, const struct request *request) {
-    const struct in_sync *set = &bus->agreement->in_sync;
     if (request->ticket != 0 || request->command.type != BUS_COMMAND_REPLICATE ||
         request->is_proposed || i_am_primary(bus) || !my_shard(bus)->is_confirming)
         return false;
     uint32_t others = 0;
-    for (uint32_t at = 0; at < set->mate_count; at++) {
-        const struct mate *mate = &set->mates[at];
-        others += mate->standing == TOPOLOGY_IN_SYNC &&
-                  !node_id_equal(&mate->id, &my_shard(bus)->primary);
+    FOR_EACH_SHARD_PEER (peer, bus) {
+        others += peer->standing == TOPOLOGY_IN_SYNC &&
+                  !node_id_equal(&peer->id, &my_shard(bus)->primary);
     }
     return others < later_of(bus->facts.acks_wanted, 1);
 }
@@ -199,25 +196,23 @@ static void answer(struct bus *bus, const struct request *request, enum bus_resu
 }
 
 static bool has_released_dead_slots(const struct bus *bus) {
-    uint32_t slot = slot_bits_next(bus->log.released, 0, true);
-    return slot < BUS_SLOT_COUNT &&
-           is_silent(node_of_member(bus, slot_map_owner(bus->slots, (uint16_t)slot)));
+    uint32_t slot = slot_bits_next(bus->released_slots, 0, true);
+    return slot < BUS_SLOT_COUNT && is_silent(slot_owner(bus, slot));
 }
 
 /* Without a leader, DELSLOTS gives a silent owner up as FORGET does, and then acts as in Redis. */
 static void free_dead_slots(struct bus *bus) {
     uint64_t leaderless_ms = bus->agreement->log.leaderless_ms;
-    if (i_am_bound(bus)) {
+    if (log_is_held(bus)) {
         if (log_has_leader(bus) || bus->agreement->requests.released_ms < leaderless_ms ||
             watched_ms(bus, leaderless_ms) < bus->config.node_timeout_ms)
             return;
         ending_force(bus, bus->log.status.generation);
     }
     for (uint16_t slot = 0; slot < BUS_SLOT_COUNT; slot++)
-        if (slot_bits_has(bus->log.released, slot) &&
-            is_silent(node_of_member(bus, slot_map_owner(bus->slots, slot))))
+        if (slot_bits_has(bus->released_slots, slot) && is_silent(slot_owner(bus, slot)))
             slot_assign(bus, slot, NULL);
-    bus->wants_state = true;
+    bus->wants_health_check = true;
     bus_save(bus);
 }
 
@@ -229,19 +224,19 @@ static void end_release(struct bus *bus) {
     uint8_t own[BUS_SLOT_BYTES];
     const uint8_t *owned = slot_map_bitmap_view(bus->slots, bus->myself->member);
     for (uint32_t i = 0; i < BUS_SLOT_BYTES; i++)
-        own[i] = bus->log.released[i] & owned[i];
+        own[i] = bus->released_slots[i] & owned[i];
     uint32_t first = slot_bits_next(own, 0, true);
     if (first < BUS_SLOT_COUNT) {
         struct slot_range range = {(uint16_t)first,
                                    (uint16_t)(slot_bits_next(own, first, false) - 1)};
         for (uint32_t slot = range.first; slot <= range.last; slot++)
-            slot_bits_remove(bus->log.released, (uint16_t)slot);
+            slot_bits_remove(bus->released_slots, (uint16_t)slot);
         struct bus_command command = {
             .type = BUS_COMMAND_DELSLOTS, .ranges = &range, .range_count = 1};
         requests_submit(bus, &command, true);
     } else if (bus->now_ms - requests->released_ms > bus->config.blacklist_ttl_ms &&
                !has_released_dead_slots(bus)) {
-        memset(bus->log.released, 0, sizeof(bus->log.released));
+        memset(bus->released_slots, 0, sizeof(bus->released_slots));
         requests->released_ms = 0;
     }
 }

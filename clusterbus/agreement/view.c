@@ -7,15 +7,15 @@ struct bus_confirmation bus_confirmation_view(const struct bus *bus) {
 }
 
 uint64_t bus_incarnation(const struct bus *bus) {
-    return i_am_bound(bus) ? bus->log.status.incarnation : 0;
+    return log_is_held(bus) ? bus->log.status.incarnation : 0;
 }
 
 bool bus_has_log(const struct bus *bus) {
-    return i_am_bound(bus);
+    return log_is_held(bus);
 }
 
 bool bus_is_taking_over(const struct bus *bus) {
-    if (i_am_primary(bus)) return state_awaits_pongs(bus);
+    if (i_am_primary(bus)) return health_awaits_pongs(bus);
     if (!bus->agreement->is_current) return false;
     if (bus->elections->manual.end_ms != 0 && bus->elections->manual.can_start) return true;
     return member_of(bus, &bus->myself->id) != NULL &&
@@ -29,7 +29,7 @@ void agreement_reset_traffic(struct bus *bus) {
 
 static const char *state_of(const struct bus *bus) {
     const struct agreement *agreement = bus->agreement;
-    if (!i_am_bound(bus)) return "off";
+    if (!log_is_held(bus)) return "off";
     if (agreement->is_current) return "on";
     return agreement->is_joining && agreement->founding.has_consented ? "preparing" : "catching-up";
 }
@@ -46,7 +46,7 @@ void bus_log_view(const struct bus *bus, struct bus_log_view *out) {
     const struct log_driver *log = &bus->agreement->log;
     *out = (struct bus_log_view){
         .state = state_of(bus),
-        .reason = i_am_bound(bus) ? "" : bus->agreement->founding.obstacle,
+        .reason = log_is_held(bus) ? "" : bus->agreement->founding.obstacle,
         .generation = bus->log.status.generation,
         .applied_index = log->applied_index,
         .has_leader = !node_id_is_zero(&log->leader),
@@ -74,11 +74,11 @@ static const struct shard_survey *survey_shards(const struct bus *bus) {
                                     mem_alloc_zero(view->shard_count * sizeof(*survey->shards))};
     for (uint32_t i = 0; i < view->member_count; i++) {
         struct shard_health *health = &survey->shards[view->members[i].shard];
-        bool is_gone = node_is_gone(node_find(bus, &view->members[i].id));
+        bool is_down = node_is_gone(node_find(bus, &view->members[i].id));
         bool is_in_sync = view->members[i].standing == TOPOLOGY_IN_SYNC;
-        health->has_living |= !is_gone;
-        health->has_living_in_sync |= is_in_sync && !is_gone;
-        health->has_gone_in_sync |= is_in_sync && is_gone;
+        health->has_living |= !is_down;
+        health->has_living_in_sync |= is_in_sync && !is_down;
+        health->has_down_in_sync |= is_in_sync && is_down;
     }
     return survey;
 }
@@ -92,10 +92,10 @@ static const char *problem_of(const struct bus *bus, uint16_t number) {
     const struct shard_survey *survey = survey_shards(bus);
     struct shard_health health = survey->shards[number];
     /* Without a leader, a primary can't remove the replica that its replies wait for. */
-    if (has_primary && (survey->has_leader || !health.has_gone_in_sync)) return "";
+    if (has_primary && (survey->has_leader || !health.has_down_in_sync)) return "";
     if (!survey->has_leader) return "most-voters-are-unreachable";
     if (!health.has_living) return "all-its-nodes-are-unreachable";
-    if (shard->is_confirming && health.has_gone_in_sync && !health.has_living_in_sync)
+    if (shard->is_confirming && health.has_down_in_sync && !health.has_living_in_sync)
         return "all-in-sync-members-are-unreachable";
     return "no-node-has-taken-over";
 }

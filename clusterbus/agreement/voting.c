@@ -19,7 +19,7 @@ static uint64_t name_digest(const char *name) {
 }
 
 static const struct wire_log_status *status_of(const struct bus *bus, const struct node *node) {
-    return node == bus->myself ? &bus->log.status : &node->log.told;
+    return node == bus->myself ? &bus->log.status : &node->log.reported;
 }
 
 static bool has_resigned(const struct bus *bus, const struct node *node) {
@@ -64,20 +64,19 @@ struct raft_voters voting_first_voters(const struct bus *bus) {
 }
 
 static bool can_vote(const struct bus *bus, const struct node *node, bool is_voter) {
-    const struct wire_log_status *told = status_of(bus, node);
-    if (!node->log.is_member || told->flags & (WIRE_LOG_CANNOT_WRITE | WIRE_LOG_RESIGNS))
+    const struct wire_log_status *reported = status_of(bus, node);
+    if (!node->log.is_member || reported->flags & (WIRE_LOG_CANNOT_WRITE | WIRE_LOG_RESIGNS))
         return false;
-    if (!is_voter) return !node_is_gone(node) && told->nonce == bus->log.status.nonce;
+    if (!is_voter) return !node_is_gone(node) && reported->nonce == bus->log.status.nonce;
     return !node_is_gone(node) ||
            (!node_is(node, BUS_NODE_SUSPECTED | BUS_NODE_FAILED | BUS_NODE_NOADDR) &&
             watched_ms(bus, node->data_received_ms) < RETURN_MS);
 }
 
 /* After a start the leader knows too little of the others to choose among them. */
-static bool has_heard_voters(const struct bus *bus) {
-    for (uint32_t i = 1; i < bus->table->count; i++) {
-        const struct node *node = bus->table->nodes[i];
-        if (node->log.vote_weight > 0 && node->log.told_ms == 0 && can_vote(bus, node, true))
+static bool has_status_of_all_voters(const struct bus *bus) {
+    FOR_EACH_OTHER_NODE (node, bus) {
+        if (node->log.vote_weight > 0 && node->log.reported_ms == 0 && can_vote(bus, node, true))
             return false;
     }
     return true;
@@ -144,7 +143,7 @@ static bool plan_change(const struct bus *bus, struct raft_input *out) {
 static bool move_votes(struct bus *bus) {
     struct voting *voting = &bus->agreement->voting;
     struct raft_input change;
-    if (bus->agreement->log.is_changed || !has_heard_voters(bus)) return false;
+    if (bus->agreement->log.is_changed || !has_status_of_all_voters(bus)) return false;
     if (!plan_change(bus, &change)) {
         voting->barrier_index = 0;
         return true;

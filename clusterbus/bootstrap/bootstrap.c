@@ -32,7 +32,7 @@
 #define ORDER_AGAIN_MS 300u   /* The packet may be lost. */
 #define FORGET_CHECKS_PER_TICK 64u
 #define SETTLE_MS 1000u /* So long a spare hears of no new node before it chooses a primary. */
-#define TURN_MS 1000u   /* And so much longer for each spare that chooses before it. */
+#define RANK_MS 1000u   /* And so much longer for each spare that chooses before it. */
 #define LOG_EVERY_MS 10000u
 #define RETURN_MAX_MS 30000u /* A machine may take so long to start again. */
 
@@ -59,7 +59,7 @@ static bool is_spare(const struct bus *bus) {
 
 /* Well, as far as can be seen from here, and a spare. */
 static bool is_fellow(const struct node *node) {
-    return node_is_reachable(node) && node->own_flags & WIRE_IS_SPARE &&
+    return node_is_connected(node) && node->own_flags & WIRE_IS_SPARE &&
            node_is(node, BUS_NODE_PRIMARY) &&
            !node_is(node, BUS_NODE_SUSPECTED | BUS_NODE_FAILED | BUS_NODE_HANDSHAKE);
 }
@@ -114,8 +114,7 @@ static void take_all(struct bus *bus) {
 /* A node that was chosen stays so while it wants to be the planner itself. */
 static bool is_still_good(const struct bus *bus, uint64_t planner) {
     if (planner == name_of(bus->myself)) return false; /* A smaller id may have come. */
-    for (uint32_t i = 1; i < bus->table->count; i++) {
-        const struct node *node = bus->table->nodes[i];
+    FOR_EACH_OTHER_NODE (node, bus) {
         if (name_of(node) != planner) continue;
         return node->own_flags & WIRE_IS_SPARE && node->planner == planner &&
                !node_is(node, BUS_NODE_SUSPECTED | BUS_NODE_FAILED | BUS_NODE_NOADDR);
@@ -138,8 +137,7 @@ static void choose_planner(struct bus *bus) {
     uint64_t me = name_of(bus->myself);
     uint32_t present = 1;
     uint32_t supporters = 1;
-    for (uint32_t i = 1; i < bus->table->count; i++) {
-        const struct node *node = bus->table->nodes[i];
+    FOR_EACH_OTHER_NODE (node, bus) {
         if (!is_fellow(node)) continue;
         present++;
         supporters += node->planner == me;
@@ -187,8 +185,7 @@ static bool is_better_primary(const struct node *a, const struct node *b, const 
 /* False: no spare is left. */
 static bool give(struct bus *bus, struct slot_range range, uint32_t *scores) {
     struct node *best = NULL;
-    for (uint32_t i = 1; i < bus->table->count; i++) {
-        struct node *node = bus->table->nodes[i];
+    FOR_EACH_OTHER_NODE (node, bus) {
         if (bootstrap_is_free(bus, node) && node->order.epoch == 0 &&
             (best == NULL || is_better_primary(node, best, scores)))
             best = node;
@@ -205,8 +202,7 @@ static bool give(struct bus *bus, struct slot_range range, uint32_t *scores) {
 /* `open` has the first slot of each range that needs an order. */
 static void give_all(struct bus *bus, const struct slot_set *open) {
     uint32_t *scores = mem_alloc_zero(bus->table->count * sizeof(*scores));
-    for (uint32_t i = 0; i < bus->table->count; i++) {
-        const struct node *node = bus->table->nodes[i];
+    FOR_EACH_NODE (node, bus) {
         if (node_is_voting(bus, node) || node->order.epoch != 0) add_closeness(bus, node, scores);
     }
     for (uint32_t shard = 1; shard < shard_count(bus); shard++) {
@@ -223,8 +219,7 @@ static void follow_orders(struct bus *bus, struct slot_set *open) {
     uint64_t limit_ms = ORDER_MS + (uint64_t)bus->table->count * ORDER_MS_PER_NODE;
     bool asks_again = bus->now_ms - bus->boot->asked_ms >= ORDER_AGAIN_MS;
     if (asks_again) bus->boot->asked_ms = bus->now_ms;
-    for (uint32_t i = 1; i < bus->table->count; i++) {
-        struct node *node = bus->table->nodes[i];
+    FOR_EACH_OTHER_NODE (node, bus) {
         if (!is_fellow(node) || !slot_set_has(open, node->order.range.first) ||
             bus->now_ms - node->order.given_ms >= limit_ms)
             node->order.epoch = 0;
@@ -257,7 +252,8 @@ static void share_out(struct bus *bus) {
     message_broadcast_pong(bus, false);
 }
 
-void bootstrap_obey(struct bus *bus, const struct node *sender, const struct wire_header *header) {
+void bootstrap_take_slots(struct bus *bus, const struct node *sender,
+                          const struct wire_header *header) {
     if (!(header->message_flags[2] & WIRE_GIVES_SLOTS) || !is_spare(bus)) return;
     if (header->given.first > header->given.last || header->given.last >= BUS_SLOT_COUNT) return;
     for (uint32_t slot = header->given.first; slot <= header->given.last; slot++)
@@ -280,13 +276,12 @@ void bootstrap_obey(struct bus *bus, const struct node *sender, const struct wir
 /* ---- Replicas ---- */
 
 /* Whose replica a node is, it says itself; it counts when that primary is known, too. */
-static bool has_heard_all(const struct bus *bus) {
-    for (uint32_t i = 1; i < bus->table->count; i++) {
-        const struct node *node = bus->table->nodes[i];
+static bool knows_all_nodes(const struct bus *bus) {
+    FOR_EACH_OTHER_NODE (node, bus) {
         if (node_is(node, BUS_NODE_FAILED)) continue;
         if (node->data_received_ms == 0) return false;
         /* Its zone and machine arrive with its shard's id, which the handshake does not bring. */
-        if (is_fellow(node) && !node->tells_shard) return false;
+        if (is_fellow(node) && !node->has_shard_id) return false;
         if (node_is(node, BUS_NODE_REPLICA) && node->primary == NULL) return false;
     }
     return true;
@@ -319,13 +314,13 @@ static struct node *choose_primary(struct bus *bus) {
         return primary;
     /* Views may differ: one spare after the other, so that each sees the choices before its own. */
     primary = pairing_choose_primary(bus, &rank);
-    return bus->now_ms - boot->settled_ms < SETTLE_MS + (uint64_t)rank * TURN_MS ? NULL : primary;
+    return bus->now_ms - boot->settled_ms < SETTLE_MS + (uint64_t)rank * RANK_MS ? NULL : primary;
 }
 
 static void find_place(struct bus *bus) {
     struct bootstrap *boot = bus->boot;
     struct plan *plan = &bus->gossip->plan;
-    if (boot->known_nodes != bus->table->count || !has_heard_all(bus)) boot->settled_ms = 0;
+    if (boot->known_nodes != bus->table->count || !knows_all_nodes(bus)) boot->settled_ms = 0;
     boot->known_nodes = bus->table->count;
     if (boot->settled_ms == 0) {
         boot->settled_ms = bus->now_ms;
@@ -333,7 +328,7 @@ static void find_place(struct bus *bus) {
         return;
     }
     struct node *primary = choose_primary(bus);
-    if (primary == NULL || !node_is_reachable(primary) ||
+    if (primary == NULL || !node_is_connected(primary) ||
         node_is(primary, BUS_NODE_SUSPECTED | BUS_NODE_FAILED))
         return;
     bus_log(bus, LOG_LEVEL_NOTICE, "This node becomes a replica of " ID_FORMAT ", which lacks one",
@@ -345,10 +340,9 @@ static void find_place(struct bus *bus) {
 /* ---- Those that are gone ---- */
 
 static const struct node *find_replacement(const struct bus *bus, const struct node *gone) {
-    for (uint32_t i = 0; i < bus->table->count; i++) {
-        const struct node *node = bus->table->nodes[i];
+    FOR_EACH_NODE (node, bus) {
         bool is_there =
-            node == bus->myself || (node_is_reachable(node) && !node_is(node, BUS_NODE_FAILED));
+            node == bus->myself || (node_is_connected(node) && !node_is(node, BUS_NODE_FAILED));
         if (node != gone && is_there && node->names[NAME_HOST] != NULL &&
             strcmp(node->names[NAME_HOST], gone->names[NAME_HOST]) == 0 && node->port == gone->port)
             return node;
@@ -358,8 +352,7 @@ static const struct node *find_replacement(const struct bus *bus, const struct n
 
 /* Without one, members have only exchanged their addresses. */
 static bool has_newcomer_since(const struct bus *bus, const struct node *gone) {
-    for (uint32_t i = 1; i < bus->table->count; i++) {
-        const struct node *node = bus->table->nodes[i];
+    FOR_EACH_OTHER_NODE (node, bus) {
         if (node != gone && node->created_ms > gone->data_received_ms &&
             !node_is(node, BUS_NODE_HANDSHAKE))
             return true;
@@ -394,7 +387,7 @@ static void forget_replaced(struct bus *bus) {
 
 /* The planner has gone for good before anybody else had slots: its slots never had keys. */
 static void start_anew_if_lost(struct bus *bus) {
-    const struct node *owner = node_of_member(bus, slot_map_owner(bus->slots, 0));
+    const struct node *owner = slot_owner(bus, 0);
     if (owner == NULL || owner == bus->myself) return;
     if (node_slot_count(bus, owner) != BUS_SLOT_COUNT) return;
     uint64_t patience_ms = bus->config.node_timeout_ms * 4 + RETURN_MAX_MS;
@@ -417,7 +410,7 @@ void bootstrap_run(struct bus *bus) {
     if (bus->config.bootstrap_expect > 0) forget_replaced(bus);
     if (plan->is_forming && bus->gossip->cluster.is_agreed && !plan->shares) {
         plan->is_forming = false;
-        bus->wants_state = true;
+        bus->wants_health_check = true;
         bus_save(bus);
     }
     if (plan->shares) {

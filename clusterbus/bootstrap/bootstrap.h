@@ -30,4 +30,5 @@ bool bootstrap_is_free(const struct bus *bus, const struct node *node); /* Anoth
 void bootstrap_leave(struct bus *bus);
 void bootstrap_yield(struct bus *bus);
 /* Takes the slots that a planner gives to this node. */
-void bootstrap_obey(struct bus *bus, const struct node *sender, const struct wire_header *header);
+void bootstrap_take_slots(struct bus *bus, const struct node *sender,
+                          const struct wire_header *header);

@@ -61,8 +61,7 @@ static int compare_sizes_then_ids(const void *a, const void *b) {
 
 static struct seating list_spares(const struct bus *bus) {
     struct seating seating = {.seats = mem_alloc_zero(bus->table->count * sizeof(struct seat))};
-    for (uint32_t i = 0; i < bus->table->count; i++) {
-        struct node *node = bus->table->nodes[i];
+    FOR_EACH_NODE (node, bus) {
         if (node == bus->myself || bootstrap_is_free(bus, node))
             seating.seats[seating.count++].spare = node;
     }

@@ -47,7 +47,7 @@ static bool may_cross_adoption(const struct bus *bus) {
  * finished too early. And `redis-cli --cluster fix` gives a slot to the node with most of its keys,
  * before it fetches those of the former owner. */
 static void note_lost_keys(struct bus *bus, struct claim *claim, uint16_t slot) {
-    const struct node *target = node_of_member(bus, slot_map_migrating(bus->slots, slot));
+    const struct node *target = slot_target(bus, slot);
     bool is_repair = (claim->node->own_flags & WIRE_HAS_STRAYS) != 0 && !claim->same_shard;
     if (is_repair || may_cross_adoption(bus) ||
         (target != NULL && node_same_shard(target, claim->node))) {
@@ -61,7 +61,7 @@ static void note_lost_keys(struct bus *bus, struct claim *claim, uint16_t slot) 
 
 static bool outranks_owner(const struct bus *bus, const struct claim *claim, uint16_t slot) {
     if (slot_map_is_unclaimed(bus->slots, slot)) return true;
-    const struct node *owner = node_of_member(bus, slot_map_owner(bus->slots, slot));
+    const struct node *owner = slot_owner(bus, slot);
     if (claim->node->is_replaced && epoch_succeeds(owner, claim->node)) return false;
     if (claim->may_succeed && epoch_succeeds(claim->node, owner)) return true;
     if (owner->primary == claim->node && claim->epoch == owner->config_epoch) return true;
@@ -77,7 +77,7 @@ static void take_slot(struct bus *bus, struct claim *claim, uint16_t slot) {
     claim->needs_epoch |= crossing == CROSSING_UNRELEASED && !bus->gossip->hands_slots_over;
     if (crossing == CROSSING_MAY_BE_OLD || crossing == CROSSING_UNRELEASED) return;
 
-    struct node *owner = node_of_member(bus, slot_map_owner(bus->slots, slot));
+    struct node *owner = slot_owner(bus, slot);
     if (owner == bus->myself && bus->host.slot_key_count(bus->host.context, slot) > 0)
         note_lost_keys(bus, claim, slot);
     if (owner != NULL && claim->may_succeed && epoch_succeeds(claim->node, owner))
@@ -101,8 +101,7 @@ static void take_slot(struct bus *bus, struct claim *claim, uint16_t slot) {
  * claim it by now in every answer to a later ping. Failed nodes without slots are not waited for.
  */
 static bool nobody_else_claims(const struct bus *bus, const struct node *source) {
-    for (uint32_t i = 0; i < bus->table->count; i++) {
-        const struct node *node = bus->table->nodes[i];
+    FOR_EACH_NODE (node, bus) {
         bool is_other = node != bus->myself && node != source && !node_is(node, BUS_NODE_REPLICA);
         bool may_own = !node_is(node, BUS_NODE_FAILED) || node_slot_count(bus, node) > 0;
         if (is_other && may_own && node->answered_ms <= bus->slot_state->given_up_ms) return false;
@@ -114,7 +113,7 @@ static bool nobody_else_claims(const struct bus *bus, const struct node *source)
  * over, or the source has given the slot up. */
 static void follow_open_slot(struct bus *bus, struct claim *claim, uint16_t slot) {
     struct node *node = claim->node;
-    struct node *target = node_of_member(bus, slot_map_migrating(bus->slots, slot));
+    struct node *target = slot_target(bus, slot);
     if (target != NULL && target != node && node_same_shard(target, node) && !node->is_replaced &&
         (target->config_epoch < claim->epoch || node_is(target, BUS_NODE_REPLICA))) {
         slot_set_migrating(bus, slot, node);
@@ -146,8 +145,8 @@ static void follow_open_slot(struct bus *bus, struct claim *claim, uint16_t slot
 static void note_claimed(struct bus *bus, const struct claim *claim, uint16_t slot,
                          bool is_claimed) {
     if (claim->epoch < claim->node->config_epoch) return;
-    bool is_news = !is_claimed && !slot_map_is_unclaimed(bus->slots, slot);
-    if (is_news && slot_map_importing(bus->slots, slot) == claim->node->member)
+    bool is_change = !is_claimed && !slot_map_is_unclaimed(bus->slots, slot);
+    if (is_change && slot_map_importing(bus->slots, slot) == claim->node->member)
         bus->slot_state->given_up_ms = bus->now_ms;
     slot_map_mark_unclaimed(bus->slots, slot, !is_claimed);
 }
@@ -206,7 +205,7 @@ static uint32_t count_slots(const uint8_t *bitmap) {
 /* A successor had no slots before, and now has exactly those of its predecessor. That tells its
  * shard when it is unknown, since older servers do not send it. */
 static bool is_successor(const struct claim *claim, const uint8_t *claimed) {
-    return claim->same_shard || (!claim->node->tells_shard && !claim->had_slots &&
+    return claim->same_shard || (!claim->node->has_shard_id && !claim->had_slots &&
                                  claim->took_from_served == count_slots(claimed));
 }
 
@@ -223,7 +222,7 @@ static bool keeps_strays(const struct bus *bus, const struct claim *claim) {
     if (!i_am_primary(bus)) return false;
     uint64_t lost = 0;
     for (uint16_t slot = 0;
-         slot < BUS_SLOT_COUNT && claim->has_dirty && bus->gossip->state.has_served; slot++)
+         slot < BUS_SLOT_COUNT && claim->has_dirty && bus->gossip->health.has_served; slot++)
         if (slot_set_has(&claim->dirty, slot))
             lost += bus->host.slot_key_count(bus->host.context, slot);
     return bus->host.key_count(bus->host.context) > lost;
@@ -243,7 +242,7 @@ static void settle_lost_keys(struct bus *bus, const struct claim *claim) {
     if (claim->has_unmoved) keep_as_strays(bus, claim, &claim->unmoved, "slots were moving");
     if (!claim->has_dirty) return;
     slot_set_add_all(&bus->slot_state->lost, &claim->dirty);
-    if (!bus->gossip->state.has_served) {
+    if (!bus->gossip->health.has_served) {
         keep_as_strays(bus, claim, &claim->dirty, "this node was down");
         return;
     }
@@ -254,11 +253,10 @@ static void settle_lost_keys(struct bus *bus, const struct claim *claim) {
 
 void claims_hand_over(struct bus *bus, const uint8_t *slots, struct node *owner) {
     struct claim claim = {.node = owner};
-    for (uint32_t slot = slot_bits_next(slots, 0, true); slot < BUS_SLOT_COUNT;
-         slot = slot_bits_next(slots, slot + 1, true)) {
-        if (bus->host.slot_key_count(bus->host.context, (uint16_t)slot) > 0)
-            note_lost_keys(bus, &claim, (uint16_t)slot);
-        slot_assign(bus, (uint16_t)slot, owner);
+    FOR_EACH_SLOT_IN (slot, slots) {
+        if (bus->host.slot_key_count(bus->host.context, slot) > 0)
+            note_lost_keys(bus, &claim, slot);
+        slot_assign(bus, slot, owner);
     }
     settle_lost_keys(bus, &claim);
     if (node_slot_count(bus, bus->myself) == 0 && bus->config.allow_replica_migration &&
@@ -273,8 +271,7 @@ void claims_hand_over(struct bus *bus, const uint8_t *slots, struct node *owner)
 /* The node of my shard that has taken over from me; NULL: none. Some of its slots may have gone to
  * other shards since, and I may hear of those last. */
 static struct node *find_successor(const struct bus *bus) {
-    for (uint32_t i = 0; i < bus->table->count; i++) {
-        struct node *node = bus->table->nodes[i];
+    FOR_EACH_NODE (node, bus) {
         if (node != bus->myself && node_same_shard(node, bus->myself) &&
             node_is(node, BUS_NODE_PRIMARY) && node_slot_count(bus, node) > 0)
             return node;
@@ -283,7 +280,7 @@ static struct node *find_successor(const struct bus *bus) {
 }
 
 /* This node has only heard of that one from others, so it knows neither its slots nor its shard. */
-static bool is_hearsay(const struct bus *bus, const struct node *node) {
+static bool is_known_by_gossip_only(const struct bus *bus, const struct node *node) {
     return node->data_received_ms == 0 && node->created_ms > bus->myself->created_ms;
 }
 
@@ -311,7 +308,7 @@ void claims_apply(struct bus *bus, struct node *node, uint64_t epoch, const uint
      * looks the same while their primary is unknown, and the two would follow each other. */
     if (!follows && me->primary != node && is_empty_bitmap(claimed) &&
         node_slot_count(bus, me) == 0 && claim.same_shard && claim.served != NULL &&
-        claim.served->config_epoch < epoch && !is_hearsay(bus, claim.served))
+        claim.served->config_epoch < epoch && !is_known_by_gossip_only(bus, claim.served))
         follows = true;
 
     if (follows && claim.served != NULL && node_slot_count(bus, claim.served) == 0) {
@@ -345,14 +342,14 @@ void claims_apply(struct bus *bus, struct node *node, uint64_t epoch, const uint
 /* Tells a sender with an outdated claim which node has the first such slot. */
 static void correct_stale_claim(struct bus *bus, struct node *sender, uint64_t epoch,
                                 const uint8_t *claimed) {
-    if (!node_is_reachable(sender)) return;
+    if (!node_is_connected(sender)) return;
     const uint8_t *owned = slot_map_bitmap_view(bus->slots, sender->member);
     for (uint32_t i = 0; i < SLOT_WORDS; i++) {
         uint64_t word = slot_bits_word(claimed, i) & ~slot_bits_word(owned, i);
         for (; word != 0; word &= word - 1) {
             uint16_t slot = (uint16_t)(i * 64 + (uint32_t)__builtin_ctzll(word));
             if (slot_map_is_unclaimed(bus->slots, slot)) continue;
-            const struct node *owner = node_of_member(bus, slot_map_owner(bus->slots, slot));
+            const struct node *owner = slot_owner(bus, slot);
             bool has_replaced_it = sender->is_replaced && epoch_succeeds(owner, sender);
             if (owner == sender || (owner->config_epoch <= epoch && !has_replaced_it)) continue;
             message_send_update(bus, sender->out_link, owner);
@@ -377,7 +374,7 @@ void claims_name_successor(struct bus *bus, struct link *link, const struct node
 static void correct_stale_replica(struct bus *bus, const struct node *sender, uint64_t epoch) {
     struct node *primary = sender->primary;
     if (primary == NULL || primary == bus->myself || primary->config_epoch <= epoch) return;
-    if (node_is_voting(bus, primary) && node_is_reachable(sender))
+    if (node_is_voting(bus, primary) && node_is_connected(sender))
         message_send_update(bus, sender->out_link, primary);
 }
 
@@ -391,7 +388,7 @@ static void sender_became_primary(struct bus *bus, struct node *sender) {
     node_drop_flags(sender, BUS_NODE_REPLICA);
     node_add_flags(sender, BUS_NODE_PRIMARY);
     node_changed(bus, sender);
-    bus->wants_state = true;
+    bus->wants_health_check = true;
     bus_save(bus);
 }
 
@@ -399,7 +396,7 @@ static void mark_as_replica(struct bus *bus, struct node *node) {
     node_drop_flags(node, BUS_NODE_PRIMARY | BUS_NODE_MIGRATE_TO);
     node_add_flags(node, BUS_NODE_REPLICA);
     node_changed(bus, node);
-    bus->wants_state = true;
+    bus->wants_health_check = true;
     bus_save(bus);
 }
 
@@ -494,7 +491,7 @@ static void follow_successor(struct bus *bus, struct node *node) {
  * log ended. Nobody else can claim those slots, so it is told what the log gave it. */
 static void correct_missed_entry(struct bus *bus, const struct node *sender, uint64_t epoch) {
     if (bus->log.status.ended != 0 && node_is_voting(bus, sender) && sender->config_epoch > epoch &&
-        node_is_reachable(sender))
+        node_is_connected(sender))
         message_send_update(bus, sender->out_link, sender);
 }
 
@@ -513,7 +510,7 @@ static void take_missed_entry(struct bus *bus, uint64_t epoch, const uint8_t *sl
     role_become_primary(bus);
     if (was_replica) manual_failover_reset(bus);
     for (uint16_t slot = 0; slot < BUS_SLOT_COUNT; slot++) {
-        const struct node *owner = node_of_member(bus, slot_map_owner(bus->slots, slot));
+        const struct node *owner = slot_owner(bus, slot);
         if (!slot_bits_has(slots, slot)) {
             if (owner == me) slot_assign(bus, slot, NULL);
         } else if (!slot_map_claim_is_stale(bus->slots, slot, me->member, epoch)) {
@@ -569,7 +566,7 @@ void claims_on_update(struct bus *bus, const struct node *sender,
     if (node != bus->myself) epoch_learn(bus, node, epoch, message->header.update_epoch_span);
     /* The sender has missed an election, and would refuse its vote in the next one. */
     const struct node *successor = epoch_find_successor(bus, node);
-    if (successor != NULL && successor->config_epoch <= epoch && node_is_reachable(sender))
+    if (successor != NULL && successor->config_epoch <= epoch && node_is_connected(sender))
         message_send_update(bus, sender->out_link, successor);
     if (node == bus->myself) {
         take_missed_entry(bus, epoch, message->update.slots);

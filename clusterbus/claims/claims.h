@@ -27,4 +27,5 @@ void claims_hand_over(struct bus *bus, const uint8_t *slots, struct node *owner)
 /* ---- forget.c ---- */
 
 void node_delete(struct bus *bus, struct node *node); /* Removes a node, which is not myself. */
-void forget_as_told(struct bus *bus, const struct node *sender, const struct wire_message *message);
+void forget_listed_nodes(struct bus *bus, const struct node *sender,
+                         const struct wire_message *message);

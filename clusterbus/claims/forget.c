@@ -7,12 +7,11 @@
 #define FORGET_ROUNDING_MS 2000u
 
 static void leave_open_slots(struct bus *bus, const struct node *node) {
-    for (uint32_t slot = slot_map_next_open(bus->slots, 0); slot < BUS_SLOT_COUNT;
-         slot = slot_map_next_open(bus->slots, slot + 1)) {
-        if (slot_map_migrating(bus->slots, (uint16_t)slot) == node->member)
-            slot_set_migrating(bus, (uint16_t)slot, NULL);
-        if (slot_map_importing(bus->slots, (uint16_t)slot) == node->member)
-            slot_set_importing(bus, (uint16_t)slot, NULL);
+    FOR_EACH_OPEN_SLOT (slot, bus->slots) {
+        if (slot_map_migrating(bus->slots, slot) == node->member)
+            slot_set_migrating(bus, slot, NULL);
+        if (slot_map_importing(bus->slots, slot) == node->member)
+            slot_set_importing(bus, slot, NULL);
     }
 }
 
@@ -54,8 +53,8 @@ static void on_forgotten(struct bus *bus, const struct node *sender, struct byte
     bus_save_durably(bus); /* Nobody says it again. */
 }
 
-void forget_as_told(struct bus *bus, const struct node *sender,
-                    const struct wire_message *message) {
+void forget_listed_nodes(struct bus *bus, const struct node *sender,
+                         const struct wire_message *message) {
     struct bytes cursor = message->extensions;
     struct wire_extension extension;
     while (wire_extension_next(&cursor, &extension))

@@ -103,9 +103,9 @@ static enum bus_result replicate_no_one(struct bus *bus) {
 /* By gossip a node does not learn the slots of a shard that was dead when it joined, and may take
  * them. The log tells it the owner, which must not stand in the way of that recipe. */
 static bool is_released(const struct bus *bus, uint16_t slot) {
-    const struct node *owner = node_of_member(bus, slot_map_owner(bus->slots, slot));
-    if (slot_bits_has(bus->log.released, slot)) return true;
-    return i_am_bound(bus) && owner != NULL && owner->created_ms > bus->myself->created_ms &&
+    const struct node *owner = slot_owner(bus, slot);
+    if (slot_bits_has(bus->released_slots, slot)) return true;
+    return log_is_held(bus) && owner != NULL && owner->created_ms > bus->myself->created_ms &&
            owner->data_received_ms == 0 && !failure_has_candidate(owner) &&
            (node_is(owner, BUS_NODE_SUSPECTED | BUS_NODE_FAILED) || node_refuses(owner));
 }
@@ -127,7 +127,7 @@ static enum bus_result check_ranges(struct bus *bus, const struct bus_command *c
             bool is_assigned = slot_map_owner(bus->slots, number) != MEMBER_NONE;
             if (!wants_assigned && is_released(bus, number)) is_assigned = false;
             /* Tools send DELSLOTS to each node, and the log has told the later ones already. */
-            if (wants_assigned && i_am_bound(bus)) is_assigned = true;
+            if (wants_assigned && log_is_held(bus)) is_assigned = true;
             if (is_assigned != wants_assigned)
                 return wants_assigned ? BUS_SLOT_UNASSIGNED : BUS_SLOT_BUSY;
             if (slot_bits_has(seen, number)) return BUS_SLOT_REPEATED;
@@ -159,7 +159,7 @@ static enum bus_result change_ranges(struct bus *bus, const struct bus_command *
                 slot_set_importing(bus, (uint16_t)slot, NULL);
             slot_assign(bus, (uint16_t)slot, is_adding ? bus->myself : NULL);
         }
-    bus->wants_state = true;
+    bus->wants_health_check = true;
     bus_save_durably(bus);
     if (is_adding) message_broadcast_pong(bus, true); /* A replica takes over what it knows of. */
     return BUS_OK;
@@ -169,7 +169,7 @@ static enum bus_result flush_slots(struct bus *bus, const struct bus_command *co
     if (key_count(bus) > 0) return BUS_FLUSHSLOTS_NOT_EMPTY;
     if (command->only_checks) return BUS_OK;
     slot_assign_all(bus, bus->myself, NULL);
-    bus->wants_state = true;
+    bus->wants_health_check = true;
     bus_save_durably(bus);
     return BUS_OK;
 }
@@ -233,7 +233,7 @@ static enum bus_result set_slot_node(struct bus *bus, const struct bus_command *
     struct node *target = find_named(bus, command);
     if (target == NULL) return BUS_UNKNOWN_NODE;
     if (node_is(target, BUS_NODE_REPLICA)) return BUS_TARGET_IS_REPLICA;
-    struct node *owner = node_of_member(bus, slot_map_owner(bus->slots, slot));
+    struct node *owner = slot_owner(bus, slot);
     bool has_keys = bus->host.slot_key_count(bus->host.context, slot) > 0;
     bool was_importing = slot_source(bus, slot) != NULL;
     if (owner == me && target != me && has_keys) return BUS_SLOT_HAS_KEYS;
@@ -288,7 +288,7 @@ static enum bus_result set_slot(struct bus *bus, const struct bus_command *comma
         result = set_slot_peer(bus, command);
     }
     if (result != BUS_OK || command->only_checks) return result;
-    bus->wants_state = true;
+    bus->wants_health_check = true;
     save_slot(bus, command);
     /* Replicas know of the open slot before keys move. */
     if (i_am_primary(bus)) message_broadcast_pong(bus, true);
@@ -302,7 +302,7 @@ static enum bus_result set_config_epoch(struct bus *bus, const struct bus_comman
     if (bus->myself->config_epoch != 0) return BUS_EPOCH_NOT_ZERO;
     node_set_epoch(bus, bus->myself, command->epoch);
     current_epoch_raise(bus, command->epoch);
-    bus->wants_state = true;
+    bus->wants_health_check = true;
     bus_save_durably(bus);
     return BUS_OK;
 }
@@ -342,7 +342,7 @@ static enum bus_result reset(struct bus *bus, bool is_hard) {
         node_rename(bus, me, &id);
         bus_log(bus, LOG_LEVEL_NOTICE, "Node hard reset, now I'm " ID_FORMAT, me->id.text);
     }
-    bus->wants_state = true;
+    bus->wants_health_check = true;
     bus_save_durably(bus);
     return BUS_OK;
 }

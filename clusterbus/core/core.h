@@ -15,7 +15,7 @@
 #define BUS_TIME_BASE (UINT64_C(1) << 41)
 
 /* What the other rooms need to know of the metadata log. agreement/ writes it. */
-struct log_binding {
+struct log_summary {
     /* As it is told to others. `generation`, `ended` and `term` are in nodes.conf. */
     struct wire_log_status status;
     uint32_t voter_count;   /* 0: the voters are unknown. */
@@ -23,12 +23,10 @@ struct log_binding {
     bool knows_all_members; /* Gossip's table marks each member of the view that `status` tells. */
     /* The log had forgotten this node by that entry; 0: not, or it is a member again. */
     uint64_t forgotten_index;
-    uint8_t released[BUS_SLOT_BYTES]; /* Slots after DELSLOTS that still have their owner. */
     bool may_lead;      /* As a primary this node may serve, and synchronise replicas. */
     bool is_confirming; /* The log has that mark for this node's shard. */
     bool is_needed;     /* This node has a reason of its own to have a log. */
     bool is_busy;       /* Commands wait for the log. */
-    bool is_due;        /* Something has happened that should not wait for the tick. */
 };
 
 /* A command that this node gives itself, at the end of the step. */
@@ -46,7 +44,8 @@ struct bus {
     uint64_t version;
     /* The rooms' state, from the lowest room up. */
     struct slot_map *slots;
-    struct log_binding log;
+    uint8_t released_slots[BUS_SLOT_BYTES]; /* Slots after DELSLOTS that still have their owner. */
+    struct log_summary log;
     struct node *myself;
     struct node_table *table;
     struct gossip *gossip;
@@ -65,7 +64,8 @@ struct bus {
     struct bus_effects *out;
     uint64_t answered_ping_ms; /* When the ping was sent that this packet answers; 0: none. */
     struct own_command own_command;
-    bool wants_state;
+    bool wants_health_check;
+    bool wants_log_run;
 };
 
 /* ---- effects.c ---- */
@@ -102,7 +102,7 @@ static inline void bus_save_durably(struct bus *bus) {
     effects_persist(bus->out, true);
 }
 
-static inline bool i_am_bound(const struct bus *bus) {
+static inline bool log_is_held(const struct bus *bus) {
     return bus->log.status.generation != 0;
 }
 

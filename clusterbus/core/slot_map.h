@@ -85,5 +85,12 @@ static inline uint32_t slot_map_open_count(const struct slot_map *map) {
  * during such a walk. */
 uint32_t slot_map_next_open(const struct slot_map *map, uint32_t slot);
 
+#define FOR_EACH_OPEN_SLOT(slot, map)                                                              \
+    for (uint16_t slot = (uint16_t)slot_map_next_open(map, 0); (slot) < BUS_SLOT_COUNT;            \
+         (slot) = (uint16_t)slot_map_next_open(map, (slot) + 1u))
+#define FOR_EACH_SLOT_IN(slot, bitmap)                                                             \
+    for (uint16_t slot = (uint16_t)slot_bits_next(bitmap, 0, true); (slot) < BUS_SLOT_COUNT;       \
+         (slot) = (uint16_t)slot_bits_next(bitmap, (slot) + 1u, true))
+
 /* Frees the member's number. The caller has unassigned its slots and closed its open ones. */
 void slot_map_release(struct slot_map *map, uint16_t member);

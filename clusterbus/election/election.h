@@ -51,8 +51,8 @@ struct manual_failover {
 struct successor_wait {
     struct restart_facts facts;
     enum restart_outcome outcome;
-    uint64_t run_ms;  /* When the outcome was decided. */
-    uint64_t told_ms; /* When this node last said that it has failed. */
+    uint64_t run_ms;      /* When the outcome was decided. */
+    uint64_t reported_ms; /* When this node last said that it has failed. */
 };
 
 struct elections {

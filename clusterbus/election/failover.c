@@ -59,7 +59,7 @@ static bool was_linked_for(const struct bus *bus, const struct node *primary) {
 /* A replaced primary deletes the keys that it loses, on its replicas too. */
 static bool has_writes_of_replaced(const struct bus *bus, const struct node *primary) {
     struct bus_history mine = bus->facts.history;
-    return bus->gossip->data.origin == DATA_OF_SHARD && primary->tells_data &&
+    return bus->gossip->data.origin == DATA_OF_SHARD && primary->has_data_status &&
            mine.offset > history_shared(mine, primary->data.history) + bus->facts.idle_bytes;
 }
 
@@ -100,7 +100,7 @@ static bool may_lack_confirmed_writes(const struct bus *bus) {
     const struct own_data *data = &bus->gossip->data;
     /* An earlier primary's data will do, unless its successor may have confirmed writes without a log. */
     bool is_behind =
-        data->origin != DATA_OF_PRIMARY && bus->facts.confirms_some && !i_am_bound(bus);
+        data->origin != DATA_OF_PRIMARY && bus->facts.confirms_some && !log_is_held(bus);
     return (is_behind || data->out_of_sync_ms != 0) && !bus->config.allow_data_loss;
 }
 
@@ -116,13 +116,13 @@ static bool may_stand(const struct bus *bus) {
     if (successor_is_chosen_by(bus, primary)) return primary->data.flags & WIRE_DATA_CHOOSES_YOU;
     /* The FAIL of a restarted primary may arrive before its data status names a successor. */
     return failover_has_recent_data(bus) ||
-           (!primary->tells_data && failure_is_own_word(bus, primary) &&
-            my_told_offset(bus) > primary->repl_offset);
+           (!primary->has_data_status && failure_is_own_word(bus, primary) &&
+            my_advertised_offset(bus) > primary->repl_offset);
 }
 
 static bool lacks_majority(const struct bus *bus) {
-    if (i_am_bound(bus)) return bus->log.status.flags & WIRE_LOG_NEEDS_RELAY;
-    return bus->now_ms - bus->gossip->state.minority_ms <= UINT64_C(2) * BUS_TICK_MS;
+    if (log_is_held(bus)) return bus->log.status.flags & WIRE_LOG_NEEDS_RELAY;
+    return bus->now_ms - bus->gossip->health.minority_ms <= UINT64_C(2) * BUS_TICK_MS;
 }
 
 /* Otherwise an operator sees a shard without a primary, and a replica that does nothing. */
@@ -179,12 +179,12 @@ static bool goes_first(const struct bus *bus, const struct node *rival) {
     struct bus_history mine = data_history(bus);
     struct bus_history its = rival->data.history;
     struct bus_history served = bus->myself->primary->data.history;
-    int order = compare_numbers(rival->repl_offset, my_told_offset(bus));
-    if (rival->tells_data && its.id == mine.id && mine.id != 0)
+    int order = compare_numbers(rival->repl_offset, my_advertised_offset(bus));
+    if (rival->has_data_status && its.id == mine.id && mine.id != 0)
         order = compare_numbers(its.offset, mine.offset);
-    else if (rival->tells_data && (mine.id != 0) != (its.id != 0))
+    else if (rival->has_data_status && (mine.id != 0) != (its.id != 0))
         order = its.id != 0 ? 1 : -1;
-    else if (rival->tells_data && mine.id != 0 && served.id != 0)
+    else if (rival->has_data_status && mine.id != 0 && served.id != 0)
         order = compare_numbers(history_shared(served, its), history_shared(served, mine));
     return order != 0 ? order > 0 : failover_is_preferred(bus, rival, bus->myself);
 }
@@ -194,8 +194,7 @@ static bool goes_first(const struct bus *bus, const struct node *rival) {
 static uint64_t rivals_turns_ms(const struct bus *bus) {
     const struct node *primary = bus->myself->primary;
     uint64_t turns_ms = 0;
-    for (uint32_t i = 0; i < primary->replica_count; i++) {
-        const struct node *other = primary->replicas[i];
+    FOR_EACH_REPLICA (other, primary) {
         if (!is_rival(bus, other)) continue;
         if (goes_first(bus, other))
             turns_ms += ELECTION_RANK_MS;
@@ -212,8 +211,7 @@ static uint32_t my_shards_rank(const struct bus *bus) {
     if (census_view(bus)->uses_lists) return 0;
     const struct node *primary = bus->myself->primary;
     uint32_t rank = 0;
-    for (uint32_t i = 0; i < bus->table->count; i++) {
-        const struct node *node = bus->table->nodes[i];
+    FOR_EACH_NODE (node, bus) {
         if (node == primary || !node_is(node, BUS_NODE_FAILED) || !node_is_voting(bus, node))
             continue;
         if (!failure_has_candidate(node)) continue;
@@ -247,8 +245,7 @@ static void schedule(struct bus *bus) {
 /* Whether all siblings that may take over have told how much they have. */
 static bool has_news(const struct bus *bus) {
     const struct node *primary = bus->myself->primary;
-    for (uint32_t i = 0; i < primary->replica_count; i++) {
-        const struct node *other = primary->replicas[i];
+    FOR_EACH_REPLICA (other, primary) {
         if (!is_rival(bus, other)) continue;
         if (other->data_received_ms < bus->elections->current.since_ms) return false;
     }
@@ -289,7 +286,7 @@ static void ask_for_votes(struct bus *bus, uint64_t epoch) {
     election->is_concurrent = census_view(bus)->uses_lists && !bus->gossip->runs_manual_failover;
     election->reservation = (struct reservation){0};
     election->votes = 0;
-    election->quorum = bus_quorum(bus);
+    election->quorum = primary_quorum(bus);
     bus_log(bus, LOG_LEVEL_NOTICE, "Starting a failover election for epoch %llu.",
             (unsigned long long)epoch);
     bus_save_durably(bus);
@@ -380,7 +377,7 @@ void failover_note_end(struct bus *bus, const struct node *node) {
 static bool has_won(const struct bus *bus) {
     const struct election *election = &bus->elections->current;
     return election->is_sent && election->votes >= election->quorum &&
-           election->votes >= bus_quorum(bus) && !is_over(bus);
+           election->votes >= primary_quorum(bus) && !is_over(bus);
 }
 
 void failover_run(struct bus *bus) {
@@ -389,10 +386,10 @@ void failover_run(struct bus *bus) {
     const struct node *primary = bus->myself->primary;
     if (i_am_primary(bus) || primary == NULL) return;
     /* Without a majority the primary is never marked as failed, so no election explains the wait. */
-    if (lacks_majority(bus) && node_is_voting(bus, primary) && !node_is_reachable(primary) &&
+    if (lacks_majority(bus) && node_is_voting(bus, primary) && !node_is_connected(primary) &&
         node_is(primary, BUS_NODE_SUSPECTED | BUS_NODE_FAILED))
         failover_explain_wait(bus, NOT_STANDING "no majority of the voters answers");
-    if (i_am_bound(bus)) return;
+    if (log_is_held(bus)) return;
     if (!node_is(primary, BUS_NODE_FAILED) && !is_manual(bus)) return;
     if (!may_stand(bus)) {
         failover_explain_not_standing(bus);
@@ -419,7 +416,7 @@ void failover_replace_primary(struct bus *bus) {
     /* Also those that it had stopped claiming: a voter that knew a new owner would have said so. */
     slot_assign_all(bus, old_primary, bus->myself);
     strays_find(bus); /* The old primary had such keys, or never came to delete them. */
-    state_update(bus);
+    health_update(bus);
     bus_save_durably(bus);
     message_broadcast_pong(bus, false);
     manual_failover_reset(bus);
@@ -430,7 +427,7 @@ void failover_observe_epoch(struct bus *bus, const struct node *sender, uint64_t
     struct election *election = &bus->elections->current;
     if (i_am_primary(bus) || !election->is_sent || config_epoch < election->epoch) return;
     if (election->is_concurrent && config_epoch > election->epoch &&
-        !node_is_shard_mate(bus, sender))
+        !node_is_in_my_shard(bus, sender))
         return;
     *election = (struct election){0};
     bus->elections->wants_failover = true;
@@ -493,7 +490,7 @@ static const char *refusal(const struct bus *bus, const struct node *sender,
         for (; word != 0; word &= word - 1) {
             uint16_t slot = (uint16_t)(i * 64 + (uint32_t)__builtin_ctzll(word));
             if (slot_map_is_unclaimed(bus->slots, slot)) continue;
-            const struct node *owner = node_of_member(bus, slot_map_owner(bus->slots, slot));
+            const struct node *owner = slot_owner(bus, slot);
             if (owner->config_epoch <= header->config_epoch) continue;
             *out_owner = owner;
             return "it does not know who has a slot that it claims, or under which epoch";
@@ -517,7 +514,7 @@ void failover_on_vote_request(struct bus *bus, struct node *sender,
     uint64_t epoch = message->header.current_epoch;
     let_sibling_go_first(bus, sender);
     const char *why = refusal(bus, sender, &message->header, &owner);
-    if (owner != NULL && node_is_reachable(sender))
+    if (owner != NULL && node_is_connected(sender))
         message_send_update(bus, sender->out_link, owner);
     if (why != NULL) {
         bus_log(bus, LOG_LEVEL_NOTICE, "Failover auth denied to " ID_FORMAT " for epoch %llu: %s",

@@ -26,7 +26,7 @@ void manual_failover_reset(struct bus *bus) {
 static void ask_primary(struct bus *bus) {
     struct manual_failover *manual = &bus->elections->manual;
     struct node *primary = bus->myself->primary;
-    if (my_primary_link(bus) != BUS_PRIMARY_LINKED || !node_is_reachable(primary)) return;
+    if (my_primary_link(bus) != BUS_PRIMARY_LINKED || !node_is_connected(primary)) return;
     if (manual->asked_ms != 0 && bus->now_ms - manual->asked_ms < ASK_AGAIN_MS) return;
     manual->asked_ms = bus->now_ms;
     message_send_mfstart(bus, primary);
@@ -55,24 +55,24 @@ enum bus_result manual_failover_start(struct bus *bus, enum bus_command_type typ
     if (i_am_primary(bus)) return keep_order(bus, type);
     if (primary == NULL) return BUS_FAILOVER_NO_PRIMARY;
     if (type == BUS_COMMAND_FAILOVER &&
-        (node_is(primary, BUS_NODE_FAILED) || !node_is_reachable(primary)))
+        (node_is(primary, BUS_NODE_FAILED) || !node_is_connected(primary)))
         return BUS_FAILOVER_PRIMARY_DOWN;
     if (type != BUS_COMMAND_FAILOVER && !failover_accepts_any_data(bus) && !failover_has_data(bus))
         return BUS_FAILOVER_NO_DATA;
 
     manual_failover_reset(bus);
     start_timeout(bus);
-    if (type == BUS_COMMAND_FAILOVER_TAKEOVER && !i_am_bound(bus)) {
+    if (type == BUS_COMMAND_FAILOVER_TAKEOVER && !log_is_held(bus)) {
         bus_log(bus, LOG_LEVEL_NOTICE, "Taking over the primary (user request).");
         /* The majority that is out of reach could elect a sibling. */
-        if (primary->replica_count > 1 && !bus->gossip->state.is_ok && state_is_doubtful(bus))
+        if (primary->replica_count > 1 && !bus->gossip->health.is_ok && health_had_minority(bus))
             epoch_leap(bus);
         epoch_bump(bus);
         failover_replace_primary(bus);
     } else if (type != BUS_COMMAND_FAILOVER) {
         bus_log(bus, LOG_LEVEL_NOTICE, "Forced failover user request accepted.");
         bus->elections->manual.can_start = bus->elections->manual.is_forced = true;
-        bus->elections->wants_failover = bus->log.is_due = true;
+        bus->elections->wants_failover = bus->wants_log_run = true;
     } else {
         bus_log(bus, LOG_LEVEL_NOTICE, "Manual failover user request accepted.");
         ask_primary(bus);
@@ -109,7 +109,7 @@ void manual_failover_run(struct bus *bus) {
         return;
     manual->can_start = true;
     failover_cancel(bus);
-    bus->elections->wants_failover = bus->log.is_due = true;
+    bus->elections->wants_failover = bus->wants_log_run = true;
     bus_log(bus, LOG_LEVEL_NOTICE,
             "All primary replication stream processed, manual failover can start.");
 }
@@ -126,7 +126,7 @@ bool bus_hand_over_target(const struct bus *bus, uint64_t offset, bool is_ordere
     for (uint32_t i = 0; i < bus->facts.replica_count; i++) {
         const struct node *node = node_find(bus, &bus->facts.replicas[i].node);
         if (node == NULL || bus->facts.replicas[i].ack_offset < offset ||
-            node->log.told.flags & WIRE_LOG_RESIGNS)
+            node->log.reported.flags & WIRE_LOG_RESIGNS)
             continue;
         if (node_is(node, BUS_NODE_NOFAILOVER) && (!is_ordered || best != NULL)) continue;
         if (best == NULL || node_is(best, BUS_NODE_NOFAILOVER) ||

@@ -3,7 +3,7 @@
 #include "clusterbus/election/election.h"
 
 #define MIGRATION_DELAY_MS 5000u
-#define HEARD_MS 200u /* Two ticks. */
+#define RECENT_MS 200u /* Two ticks. */
 
 static bool is_orphaned(const struct node *node) {
     return node_is(node, BUS_NODE_PRIMARY) && !node_is(node, BUS_NODE_FAILED) &&
@@ -13,8 +13,7 @@ static bool is_orphaned(const struct node *node) {
 /* Replicas that could take over. One that has not synchronised yet sends offset 0. */
 static uint32_t healthy_replicas(const struct bus *bus, const struct node *primary) {
     uint32_t count = 0;
-    for (uint32_t i = 0; i < primary->replica_count; i++) {
-        const struct node *replica = primary->replicas[i];
+    FOR_EACH_REPLICA (replica, primary) {
         bool has_data =
             replica == bus->myself || replica->repl_offset > 0 || primary->repl_offset == 0;
         count += has_data && !node_is(replica, BUS_NODE_FAILED | BUS_NODE_SUSPECTED);
@@ -23,18 +22,18 @@ static uint32_t healthy_replicas(const struct bus *bus, const struct node *prima
 }
 
 /* Pings the node if not. */
-static bool was_just_heard(struct bus *bus, const struct node *node) {
-    if (node == bus->myself || bus->now_ms - node->data_received_ms <= HEARD_MS) return true;
+static bool was_just_seen(struct bus *bus, const struct node *node) {
+    if (node == bus->myself || bus->now_ms - node->data_received_ms <= RECENT_MS) return true;
     message_ping_if_idle(bus, node);
     return false;
 }
 
 /* A node that has died counts as healthy until the node timeout, and this may be the last one left. */
 static bool is_shard_alive(struct bus *bus, const struct node *primary) {
-    bool is_alive = was_just_heard(bus, primary);
+    bool is_alive = was_just_seen(bus, primary);
     for (uint32_t i = 0; i < primary->replica_count; i++)
         if (!node_is(primary->replicas[i], BUS_NODE_FAILED | BUS_NODE_SUSPECTED))
-            is_alive &= was_just_heard(bus, primary->replicas[i]);
+            is_alive &= was_just_seen(bus, primary->replicas[i]);
     return is_alive;
 }
 
@@ -49,7 +48,7 @@ void replica_migration_note(struct bus *bus, struct node *node) {
 void replica_migration_run(struct bus *bus, uint32_t max_replicas) {
     struct node *primary = bus->myself->primary;
     /* A replica that must take over from its own primary stays. */
-    if (!bus->gossip->state.is_ok || primary == NULL || bus->elections->manual.end_ms != 0 ||
+    if (!bus->gossip->health.is_ok || primary == NULL || bus->elections->manual.end_ms != 0 ||
         bus->log.is_busy)
         return;
     /* The primary may be dead without our knowing, and my data may be the only copy. */
@@ -58,8 +57,7 @@ void replica_migration_run(struct bus *bus, uint32_t max_replicas) {
 
     struct node *target = NULL;
     struct node *candidate = bus->myself;
-    for (uint32_t i = 0; i < bus->table->count; i++) {
-        struct node *node = bus->table->nodes[i];
+    FOR_EACH_NODE (node, bus) {
         if (target == NULL && node->orphaned_ms != 0 && node_slot_count(bus, node) > 0)
             target = node;
         if (!node_is(node, BUS_NODE_PRIMARY) || node_working_replicas(node) != max_replicas)

@@ -9,12 +9,11 @@
 static void send_epoch(struct bus *bus, const struct node *to, uint16_t type, uint64_t epoch) {
     uint8_t data[8];
     wire_put_u64(data, epoch);
-    message_send_news(bus, to, (struct wire_extension){type, bytes_of(data, sizeof(data))});
+    message_send_extension(bus, to, (struct wire_extension){type, bytes_of(data, sizeof(data))});
 }
 
 static bool may_others_stand(const struct bus *bus) {
-    for (uint32_t i = 1; i < bus->table->count; i++) {
-        const struct node *node = bus->table->nodes[i];
+    FOR_EACH_OTHER_NODE (node, bus) {
         if (node != bus->myself->primary && node_is_voting(bus, node) && node->replica_count > 0 &&
             !news_is_responsive(bus, node))
             return true;
@@ -48,8 +47,7 @@ bool reservation_is_spent(const struct bus *bus) {
     const struct election *election = &bus->elections->current;
     uint32_t possible = election->votes;
     bool has_refusal = false;
-    for (uint32_t i = 1; i < bus->table->count; i++) {
-        const struct node *node = bus->table->nodes[i];
+    FOR_EACH_OTHER_NODE (node, bus) {
         if (!node_is_voting(bus, node) || node->vote_epoch == election->epoch) continue;
         has_refusal |= node->spent_epoch == election->epoch;
         possible += node->spent_epoch != election->epoch && news_is_responsive(bus, node);
@@ -60,7 +58,7 @@ bool reservation_is_spent(const struct bus *bus) {
 
 void reservation_on_news(struct bus *bus, struct node *sender, const struct wire_extension *news) {
     struct election *election = &bus->elections->current;
-    if (news->data.len != 8 || i_am_bound(bus)) return;
+    if (news->data.len != 8 || log_is_held(bus)) return;
     uint64_t epoch = wire_get_u64(news->data.data);
     switch (news->type) {
     case WIRE_EXTENSION_EPOCH_WANTED:

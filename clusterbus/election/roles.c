@@ -44,14 +44,13 @@ void role_become_replica(struct bus *bus, struct node *primary, struct replicate
         dropped[i] = (uint8_t)(dropped[i] | ~kept[i]);
     manual_failover_reset(bus);
     failover_cancel(bus);
-    bus->wants_state = true;
+    bus->wants_health_check = true;
 }
 
 /* A replica that has missed an election is chosen by the winner, which it does not follow yet. */
 static bool is_chosen_by_a_primary(const struct bus *bus) {
-    for (uint32_t i = 1; i < bus->table->count; i++) {
-        const struct node *node = bus->table->nodes[i];
-        if (node->data.flags & WIRE_DATA_CHOOSES_YOU && node_is_shard_mate(bus, node)) return true;
+    FOR_EACH_OTHER_NODE (node, bus) {
+        if (node->data.flags & WIRE_DATA_CHOOSES_YOU && node_is_in_my_shard(bus, node)) return true;
     }
     return false;
 }
@@ -65,21 +64,21 @@ void role_become_primary(struct bus *bus) {
     node_add_flags(me, BUS_NODE_PRIMARY);
     node_changed(bus, me);
     failover_cancel(bus);
-    bus->gossip->state.is_new_primary = true;
-    bus->gossip->state.told_ms = 0;
-    bus->gossip->state.has_served |=
-        bus->gossip->state.is_ok; /* In a manual failover the cluster's state does not change. */
+    bus->gossip->health.is_new_primary = true;
+    bus->gossip->health.reported_ms = 0;
+    bus->gossip->health.has_served |=
+        bus->gossip->health.is_ok; /* In a manual failover the cluster's state does not change. */
     bus->gossip->data.out_of_sync_ms = 0;
     role_set_data_origin(bus, DATA_OF_PRIMARY);
     effects_add(bus->out, BUS_EFFECT_BECOME_PRIMARY)->is_chosen = is_chosen;
-    bus->wants_state = true;
+    bus->wants_health_check = true;
 }
 
 static bool is_contained(const struct bus *bus) {
     const struct node *primary = bus->myself->primary;
     struct bus_history loaded = bus->gossip->data.loaded;
     return primary != NULL && primary->claims_primary && loaded.id != 0 &&
-           bus->facts.stream_number == 0 && !bus->gossip->state.has_served &&
+           bus->facts.stream_number == 0 && !bus->gossip->health.has_served &&
            history_shared(loaded, primary->data.history) >= loaded.offset;
 }
 
@@ -88,7 +87,7 @@ struct bus_copy_view bus_copy_view(const struct bus *bus) {
         i_am_primary(bus) ? NULL : node_find(bus, &bus->elections->copied_from);
     /* A primary that forgets this node closes the bus's links, but goes on replicating. */
     bool is_linked = source == bus->myself->primary && my_primary_link(bus) == BUS_PRIMARY_LINKED;
-    bool answers = source != NULL && (is_linked || node_is_reachable(source)) &&
+    bool answers = source != NULL && (is_linked || node_is_connected(source)) &&
                    !node_refuses(source) && !node_is(source, BUS_NODE_SUSPECTED | BUS_NODE_FAILED);
     return (struct bus_copy_view){.has_left_shard = bus->gossip->data.origin == DATA_OF_OTHERS,
                                   .has_other_copy = answers || source == bus->myself,

@@ -29,7 +29,7 @@ void successor_await(struct bus *bus, enum bus_loaded loaded, bool has_stopped_c
             !has_stopped_cleanly && (is_lost || is_log || loaded == BUS_LOADED_SNAPSHOT),
         .loaded_offset = is_lost ? 0 : offset,
     };
-    data->awaits_successor = has_place && (facts.may_lack_writes || i_am_bound(bus));
+    data->awaits_successor = has_place && (facts.may_lack_writes || log_is_held(bus));
     data->chosen = (struct node_id){0};
     bus->elections->successor =
         (struct successor_wait){.facts = facts, .outcome = RESTART_WAIT, .run_ms = bus->now_ms};
@@ -39,7 +39,7 @@ void successor_await(struct bus *bus, enum bus_loaded loaded, bool has_stopped_c
 static uint64_t shown_offset(const struct bus *bus, const struct node *replica) {
     const struct own_data *data = &bus->gossip->data;
     /* Other servers name no history, and stand only if they have followed this node. */
-    if (!replica->tells_data) return replica->repl_offset;
+    if (!replica->has_data_status) return replica->repl_offset;
     /* The replica has seen a later nodes.conf of this node, so the folder was restored. */
     if (replica->data.history.id == data->served.id &&
         replica->data.stored_offset > data->served.offset)
@@ -73,14 +73,13 @@ static bool may_need_failed_replica(const struct bus *bus, const struct restart_
 static const struct node *survey_replicas(struct bus *bus, struct restart_facts *facts) {
     const struct node *best = NULL;
     facts->is_replica_silent = false;
-    for (uint32_t i = 1; i < bus->table->count; i++) {
-        const struct node *node = bus->table->nodes[i];
+    FOR_EACH_OTHER_NODE (node, bus) {
         if (node_slot_count(bus, node) > 0 || node_is(node, BUS_NODE_NOFAILOVER)) continue;
         bool follows_other = node->primary != NULL && node->primary != bus->myself &&
                              node_is_voting(bus, node->primary);
         bool is_awaited =
             node->answered_ms != 0 || !is_given_up(node) || may_need_failed_replica(bus, facts);
-        if (!node_is_shard_mate(bus, node) || follows_other || !is_awaited) {
+        if (!node_is_in_my_shard(bus, node) || follows_other || !is_awaited) {
             facts->is_replica_silent |= node->answered_ms == 0 && facts->waited_ms < HEAR_MS;
         } else if (node->answered_ms == 0 || node->claims_primary) {
             facts->is_replica_silent |= !bus->config.allow_data_loss;
@@ -109,13 +108,13 @@ void successor_end_wait(struct bus *bus) {
     data->out_of_sync_ms = 0;
     role_set_data_origin(bus, DATA_OF_PRIMARY);
     message_broadcast_pong(bus, false);
-    bus->wants_state = true;
+    bus->wants_health_check = true;
 }
 
 void successor_tell_outage(struct bus *bus) {
     struct successor_wait *wait = &bus->elections->successor;
-    if (bus->now_ms - wait->told_ms < SUCCESSOR_TELL_MS) return;
-    wait->told_ms = bus->now_ms;
+    if (bus->now_ms - wait->reported_ms < SUCCESSOR_TELL_MS) return;
+    wait->reported_ms = bus->now_ms;
     message_broadcast_pong(bus, false);
     message_broadcast_fail(bus, bus->myself);
 }
@@ -129,7 +128,7 @@ void successor_run(struct bus *bus) {
     wait->run_ms = bus->now_ms;
     facts->node_timeout_ms = bus->config.node_timeout_ms;
     facts->waited_ms += step_ms;
-    if (wait->outcome == RESTART_YIELD && !state_is_doubtful(bus)) facts->yielded_ms += step_ms;
+    if (wait->outcome == RESTART_YIELD && !health_had_minority(bus)) facts->yielded_ms += step_ms;
 
     const struct node *best = survey_replicas(bus, facts);
     enum restart_outcome outcome = restart_decide(facts);
@@ -143,7 +142,7 @@ void successor_run(struct bus *bus) {
     bool may_serve = outcome == RESTART_SERVE || node_slot_count(bus, bus->myself) == 0;
     /* One that may serve waits only for the log, which has a node timeout to elect its leader. */
     uint64_t grace_ms = HEAR_MS + (may_serve ? facts->node_timeout_ms : 0);
-    if (i_am_bound(bus) ? bus->log.may_lead : may_serve)
+    if (log_is_held(bus) ? bus->log.may_lead : may_serve)
         successor_end_wait(bus);
     else if (outcome == RESTART_YIELD || facts->waited_ms > grace_ms)
         successor_tell_outage(bus);

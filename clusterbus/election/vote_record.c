@@ -24,7 +24,7 @@ void vote_record_update(struct bus *bus) {
     struct past_votes *votes = &bus->elections->votes;
     uint64_t top = bus->gossip->current_epoch;
     if (top < bus->elections->last_vote_epoch) top = bus->elections->last_vote_epoch;
-    bool is_voter = node_is_voting(bus, bus->myself) && !i_am_bound(bus);
+    bool is_voter = node_is_voting(bus, bus->myself) && !log_is_held(bus);
     if (!is_voter || !votes->was_voter || top - votes->floor >= RECORD_EPOCHS)
         start_anew(votes, top);
     votes->was_voter = is_voter;
@@ -34,8 +34,7 @@ bool vote_record_allows(const struct bus *bus, uint64_t epoch, const uint8_t *sl
     const struct past_votes *votes = &bus->elections->votes;
     if (epoch <= votes->floor || epoch - votes->floor >= RECORD_EPOCHS) return false;
     if (votes->record == NULL) return true;
-    for (uint32_t slot = slot_bits_next(slots, 0, true); slot < BUS_SLOT_COUNT;
-         slot = slot_bits_next(slots, slot + 1, true))
+    FOR_EACH_SLOT_IN (slot, slots)
         if (votes->record->last_of_slot[slot] > epoch - votes->floor) return false;
     return !votes->record->has_voted[epoch - votes->floor];
 }
@@ -46,7 +45,6 @@ void vote_record_add(struct bus *bus, uint64_t epoch, const uint8_t *slots) {
     if (epoch - votes->floor >= RECORD_EPOCHS) start_anew(votes, epoch);
     if (votes->record == NULL) votes->record = mem_alloc_zero(sizeof(*votes->record));
     votes->record->has_voted[epoch - votes->floor] = true;
-    for (uint32_t slot = slot_bits_next(slots, 0, true); slot < BUS_SLOT_COUNT;
-         slot = slot_bits_next(slots, slot + 1, true))
+    FOR_EACH_SLOT_IN (slot, slots)
         votes->record->last_of_slot[slot] = (uint16_t)(epoch - votes->floor);
 }

@@ -2,12 +2,12 @@
 #include "clusterbus/gossip/gossip.h"
 #include "server/base/mem.h"
 
-static void add_mate(struct census *census, struct node *node) {
-    if (census->mate_count == census->mate_cap) {
-        census->mate_cap = census->mate_cap == 0 ? 4 : census->mate_cap * 2;
-        census->mates = mem_realloc(census->mates, census->mate_cap * sizeof(struct node *));
+static void add_peer(struct census *census, struct node *node) {
+    if (census->peer_count == census->peer_cap) {
+        census->peer_cap = census->peer_cap == 0 ? 4 : census->peer_cap * 2;
+        census->peers = mem_realloc(census->peers, census->peer_cap * sizeof(struct node *));
     }
-    census->mates[census->mate_count++] = node;
+    census->peers[census->peer_count++] = node;
 }
 
 const struct census *census_view(const struct bus *bus) {
@@ -15,14 +15,13 @@ const struct census *census_view(const struct bus *bus) {
     if (census->version == bus->version) return census;
     census->version = bus->version;
     census->uses_lists = bus->config.speaks_lists;
-    census->mate_count = 0;
+    census->peer_count = 0;
     buffer_clear(&census->suspects);
-    for (uint32_t i = 1; i < bus->table->count; i++) {
-        struct node *node = bus->table->nodes[i];
+    FOR_EACH_OTHER_NODE (node, bus) {
         if (node_is(node, BUS_NODE_HANDSHAKE)) continue;
         if (node->dialect == DIALECT_PLAIN) census->uses_lists = false;
         if (node_is(node, BUS_NODE_SUSPECTED)) news_list_add(&census->suspects, node);
-        if (node_same_shard(node, bus->myself)) add_mate(census, node);
+        if (node_same_shard(node, bus->myself)) add_peer(census, node);
     }
     return census;
 }

@@ -41,7 +41,7 @@ void cluster_id_fill(const struct bus *bus, struct wire_header *header) {
     header->unsharded_checksum = bus->config.unsharded_checksum;
     header->message_flags[2] |= WIRE_HAS_CLUSTER_ID;
     if (bus->gossip->cluster.is_agreed) header->message_flags[2] |= WIRE_CLUSTER_IS_AGREED;
-    if (bus->gossip->cluster.turns_away) header->message_flags[2] |= WIRE_REJECTS;
+    if (bus->gossip->cluster.is_rejecting) header->message_flags[2] |= WIRE_REJECTS;
 }
 
 /* ---- Agreement ---- */
@@ -49,14 +49,14 @@ void cluster_id_fill(const struct bus *bus, struct wire_header *header) {
 /* Another owner may agree on what this node has named, so a proposal must outlast a restart. */
 static void propose(struct bus *bus, uint64_t id) {
     bus->gossip->cluster.id = id;
-    bus->gossip->cluster.owes_news = true;
+    bus->gossip->cluster.must_announce = true;
     bus_save_durably(bus);
 }
 
 static void agree(struct bus *bus, uint64_t id) {
     bus->gossip->cluster.id = id;
     bus->gossip->cluster.is_agreed = true;
-    bus->gossip->cluster.owes_news = false;
+    bus->gossip->cluster.must_announce = false;
     bus->version++;
     bus_save_durably(bus);
     bus_log(bus, LOG_LEVEL_NOTICE, "The id of this cluster is %llu", (unsigned long long)id);
@@ -93,8 +93,7 @@ static bool knows_all_owners(const struct bus *bus) {
 /* True when every other owner has named this id, or is of a kind that has none. */
 static bool all_owners_name_it(const struct bus *bus) {
     if (bus->gossip->plan.shares) return false;
-    for (uint32_t i = 1; i < bus->table->count; i++) {
-        const struct node *node = bus->table->nodes[i];
+    FOR_EACH_OTHER_NODE (node, bus) {
         if (!node_is_voting(bus, node)) continue;
         if (node->own_flags & WIRE_SHARES_SLOTS) return false;
         if (node->data_received_ms == 0) return false;
@@ -129,9 +128,9 @@ void cluster_id_run(struct bus *bus) {
     if (all_owners_name_it(bus)) {
         agree(bus, cluster->id);
         message_broadcast_pong(bus, false);
-    } else if (cluster->owes_news) {
-        cluster->owes_news = false;
-        message_tell_voters(bus);
+    } else if (cluster->must_announce) {
+        cluster->must_announce = false;
+        message_pong_voters(bus);
     }
 }
 
@@ -140,30 +139,30 @@ void cluster_id_run(struct bus *bus) {
 /* A slot of the sender belongs to somebody else here. The slots of a replica are its primary's. */
 static bool claims_our_slots(const struct bus *bus, const struct wire_header *header) {
     const struct node *primary = node_find(bus, &header->replica_of);
-    for (uint32_t slot = slot_bits_next(header->slots, 0, true); slot < BUS_SLOT_COUNT;
-         slot = slot_bits_next(header->slots, slot + 1, true)) {
-        uint16_t owner = slot_map_owner(bus->slots, (uint16_t)slot);
-        if (slot_bits_has(bus->log.released, (uint16_t)slot)) continue;
+    FOR_EACH_SLOT_IN (slot, header->slots) {
+        uint16_t owner = slot_map_owner(bus->slots, slot);
+        if (slot_bits_has(bus->released_slots, slot)) continue;
         if (owner != MEMBER_NONE && (primary == NULL || owner != primary->member)) return true;
     }
     return false;
 }
 
-static bool is_mate(const struct bus *bus, const struct wire_header *header) {
+static bool is_of_this_cluster(const struct bus *bus, const struct wire_header *header) {
     return bus->gossip->cluster.is_agreed && names_agreed_id(header) &&
            header->cluster_id == bus->gossip->cluster.id;
 }
 
 enum bus_result cluster_id_check(const struct bus *bus, const struct node *sender,
                                  const struct wire_header *header) {
-    if (bus->gossip->cluster.is_agreed && names_agreed_id(header) && !is_mate(bus, header))
+    if (bus->gossip->cluster.is_agreed && names_agreed_id(header) &&
+        !is_of_this_cluster(bus, header))
         return BUS_MEET_OTHER_CLUSTER;
     if ((knows_ids(header) ? header->unsharded_checksum : 0) != bus->config.unsharded_checksum)
         return BUS_MEET_OTHER_DATABASES;
-    if (is_mate(bus, header)) return BUS_OK;
-    bool is_stranger = sender == NULL && header->type <= WIRE_MEET;
-    if (is_stranger && header->message_flags[2] & WIRE_REJECTS) return BUS_MEET_REJECTED;
-    return is_stranger && claims_our_slots(bus, header) ? BUS_MEET_SAME_SLOTS : BUS_OK;
+    if (is_of_this_cluster(bus, header)) return BUS_OK;
+    bool is_unknown = sender == NULL && header->type <= WIRE_MEET;
+    if (is_unknown && header->message_flags[2] & WIRE_REJECTS) return BUS_MEET_REJECTED;
+    return is_unknown && claims_our_slots(bus, header) ? BUS_MEET_SAME_SLOTS : BUS_OK;
 }
 
 bool cluster_id_differs(const struct bus *bus, const struct wire_header *header) {
@@ -184,10 +183,10 @@ void cluster_id_log(struct bus *bus, enum bus_result why, const struct wire_head
 
 /* A node of another kind would take an answer for consent. One that knows ids learns from the answer
  * that we are of another cluster. */
-void cluster_id_answer_stranger(struct bus *bus, struct link *link,
-                                const struct wire_header *header) {
+void cluster_id_send_rejection(struct bus *bus, struct link *link,
+                               const struct wire_header *header) {
     if (!knows_ids(header)) return;
-    bus->gossip->cluster.turns_away = true;
+    bus->gossip->cluster.is_rejecting = true;
     message_send_gossip(bus, link, WIRE_PONG);
-    bus->gossip->cluster.turns_away = false;
+    bus->gossip->cluster.is_rejecting = false;
 }

@@ -36,7 +36,7 @@ uint64_t bus_primary_offset(const struct bus *bus) {
 
 void data_note_failure(struct bus *bus, const struct node *node) {
     bool is_current = i_am_primary(bus) ? !bus_awaits_successor(bus) : bus->facts.stream_number > 0;
-    if (!is_current || !node_is_shard_mate(bus, node)) return;
+    if (!is_current || !node_is_in_my_shard(bus, node)) return;
     bus->gossip->data.given_up_offset =
         bus->log.is_confirming ? bus->facts.history.offset - bus->facts.idle_bytes : 0;
 }
@@ -77,7 +77,7 @@ bool data_status_for(const struct bus *bus, const struct node *to, struct wire_d
     if (data->has_stopped) out->flags |= WIRE_DATA_HAS_STOPPED;
     if (data->awaits_successor && node_id_equal(&data->chosen, &to->id))
         out->flags |= WIRE_DATA_CHOOSES_YOU;
-    return node_is_shard_mate(bus, to) || out->flags != 0;
+    return node_is_in_my_shard(bus, to) || out->flags != 0;
 }
 
 static void remember(struct bus *bus, uint64_t *field, uint64_t value) {
@@ -103,7 +103,7 @@ static void note_stop(struct bus *bus, const struct node *sender) {
 void data_status_note(struct bus *bus, struct node *sender, const struct wire_message *message) {
     bool was_undecided = sender->data.flags & WIRE_DATA_IS_UNDECIDED;
     sender->data = (struct wire_data_status){0};
-    sender->tells_data = wire_find_data_status(message, &sender->data);
+    sender->has_data_status = wire_find_data_status(message, &sender->data);
     note_stop(bus, sender);
     /* A crash can come between the dump of a synchronisation and its note in nodes.conf. */
     if (sender == bus->myself->primary && bus->facts.stream_number == 0 &&

@@ -9,20 +9,20 @@
 
 /* A shard counts also between the news that its primary is a replica now, and the claim of the new
  * one. Otherwise a single vote could be a majority. */
-uint32_t bus_quorum(const struct bus *bus) {
+uint32_t primary_quorum(const struct bus *bus) {
     return slot_map_owner_count(bus->slots) / 2 + 1;
 }
 
 /* A firewall may refuse connections for a node that is alive and serves clients. So a refusal counts
  * only at the operator's request, and not while writes are confirmed without a log to keep them. */
 static bool trusts_refusals(const struct bus *bus) {
-    return bus->config.fast_failover && (i_am_bound(bus) || !bus->facts.confirms_all);
+    return bus->config.fast_failover && (log_is_held(bus) || !bus->facts.confirms_all);
 }
 
 /* The news of a death may come before this node has dialled, and the process may be back by then. */
 static bool has_just_closed(const struct bus *bus, const struct node *node) {
     return !node_is_voting(bus, bus->myself) && trusts_refusals(bus) && node->in_link == NULL &&
-           !node_is_reachable(node) &&
+           !node_is_connected(node) &&
            bus->now_ms - node->data_received_ms <= bus->config.node_timeout_ms;
 }
 
@@ -32,10 +32,10 @@ void failure_set(struct bus *bus, struct node *node) {
     node->failed_ms = bus->now_ms;
     node->is_soon_well = failure_has_died(bus, node) || has_just_closed(bus, node);
     node_changed(bus, node);
-    bus->wants_state = true;
+    bus->wants_health_check = true;
     if (node == bus->myself->primary) bus->gossip->primary_has_failed = true;
     data_note_failure(bus, node);
-    bus->log.is_due = true;
+    bus->wants_log_run = true;
     bus_save(bus);
 }
 
@@ -53,7 +53,7 @@ static bool has_quorum(const struct bus *bus, struct node *node) {
         primaries += node_is_voting(bus, reporter);
         weight += reporter->log.vote_weight;
     }
-    return primaries >= bus_quorum(bus) || weight > bus->log.total_weight / 2;
+    return primaries >= primary_quorum(bus) || weight > bus->log.total_weight / 2;
 }
 
 static void promote_if_quorum(struct bus *bus, struct node *node) {
@@ -73,7 +73,7 @@ void failure_add_report(struct bus *bus, struct node *node, struct node *reporte
                 "Node " ID_FORMAT " reported node " ID_FORMAT " as not reachable.",
                 reporter->id.text, node->id.text);
     /* The reports are counted only if this one can complete a quorum. */
-    if (reporter->log.vote_weight > 0 || node->report_count + 1 >= bus_quorum(bus))
+    if (reporter->log.vote_weight > 0 || node->report_count + 1 >= primary_quorum(bus))
         promote_if_quorum(bus, node);
 }
 
@@ -84,8 +84,7 @@ bool failure_has_died(const struct bus *bus, const struct node *node) {
 
 bool failure_has_candidate(const struct node *node) {
     const unsigned unfit = BUS_NODE_NOFAILOVER | BUS_NODE_SUSPECTED | BUS_NODE_FAILED;
-    for (uint32_t i = 0; i < node->replica_count; i++) {
-        const struct node *replica = node->replicas[i];
+    FOR_EACH_REPLICA (replica, node) {
         if (!node_is(replica, unfit) && replica->repl_offset > 0) return true;
     }
     return false;
@@ -97,7 +96,7 @@ static void report(struct bus *bus, struct node *node) {
     if (!node_is_voting(bus, node) || node_is(node, BUS_NODE_FAILED)) return;
     /* In a large cluster gossip replaces most pings, so a replica's last offset may be very old. */
     bool may_have_candidate = node_takes_lists(bus, node) && node_working_replicas(node) > 0 &&
-                              bus->gossip->state.size > COLLECTORS_MAX;
+                              bus->gossip->health.size > COLLECTORS_MAX;
     bus->gossip->news.is_owed |= failure_has_candidate(node) || may_have_candidate;
 }
 
@@ -106,14 +105,14 @@ void failure_suspect(struct bus *bus, struct node *node) {
     node_add_flags(node, BUS_NODE_SUSPECTED);
     node_changed(bus, node);
     bus->gossip->news.urgent_count++;
-    bus->wants_state = true;
+    bus->wants_health_check = true;
     report(bus, node);
 }
 
 void failure_note_end(struct bus *bus, struct node *node) {
     node->is_soon_well |= has_just_closed(bus, node);
     if (!failure_has_died(bus, node)) return;
-    bus->wants_state = true;
+    bus->wants_health_check = true;
     if (node_is(node, BUS_NODE_SUSPECTED | BUS_NODE_FAILED)) return;
     if (!node_is_voting(bus, node) || !failure_has_candidate(node)) return;
     bus_log(bus, LOG_LEVEL_NOTICE, "Node " ID_FORMAT " refuses connections: it has died",
@@ -139,13 +138,13 @@ bool failure_is_evident(const struct bus *bus, const struct node *node) {
 
 bool failure_is_refuted(const struct bus *bus, const struct node *node) {
     if (node == bus->myself)
-        return i_am_primary(bus) && bus->gossip->state.is_ok && bus->facts.stopping_mono_ms == 0;
+        return i_am_primary(bus) && bus->gossip->health.is_ok && bus->facts.stopping_mono_ms == 0;
     /* In a large cluster gossip about a node replaces most pings. */
-    uint64_t heard_ms = node->data_received_ms > node->pong_received_ms ? node->data_received_ms
-                                                                        : node->pong_received_ms;
+    uint64_t received_ms = node->data_received_ms > node->pong_received_ms ? node->data_received_ms
+                                                                           : node->pong_received_ms;
     return node->claims_primary && node->claims_ok && node->in_link != NULL &&
-           heard_ms + bus->config.node_timeout_ms * 3 / 4 >= bus->now_ms &&
-           !(node->log.told.flags & WIRE_LOG_IS_STOPPING) && !failure_is_own_word(bus, node);
+           received_ms + bus->config.node_timeout_ms * 3 / 4 >= bus->now_ms &&
+           !(node->log.reported.flags & WIRE_LOG_IS_STOPPING) && !failure_is_own_word(bus, node);
 }
 
 /* A primary that still has slots is given time in which a replica may take them. It is given less
@@ -167,7 +166,7 @@ void failure_clear_if_possible(struct bus *bus, struct node *node) {
             node->id.text);
     node_drop_flags(node, BUS_NODE_FAILED);
     node_changed(bus, node);
-    bus->wants_state = true;
+    bus->wants_health_check = true;
     bus_save(bus);
 }
 
@@ -177,14 +176,14 @@ static uint64_t rejoin_delay_ms(const struct bus *bus) {
     return delay_ms < REJOIN_DELAY_MIN_MS ? REJOIN_DELAY_MIN_MS : delay_ms;
 }
 
-bool state_is_doubtful(const struct bus *bus) {
-    return bus->gossip->state.minority_ms != 0 &&
-           bus->now_ms - bus->gossip->state.minority_ms < rejoin_delay_ms(bus);
+bool health_had_minority(const struct bus *bus) {
+    return bus->gossip->health.minority_ms != 0 &&
+           bus->now_ms - bus->gossip->health.minority_ms < rejoin_delay_ms(bus);
 }
 
-bool state_can_be_replaced(const struct bus *bus) {
+bool health_can_be_replaced(const struct bus *bus) {
     return i_am_primary(bus) && bus->myself->replica_count > 0 &&
-           (bus->gossip->state.size > 1 ||
+           (bus->gossip->health.size > 1 ||
             bus->myself->log.vote_weight * 2u < bus->log.total_weight);
 }
 
@@ -192,7 +191,7 @@ static bool is_heard(const struct bus *bus, const struct node *node) {
     if (failure_is_own_word(bus, node)) return true;
     /* If this node is cut off, the others may replace it as soon as they see it die. */
     return !node_is(node, BUS_NODE_SUSPECTED | BUS_NODE_FAILED) &&
-           !(is_gone(bus, node) && state_can_be_replaced(bus));
+           !(is_gone(bus, node) && health_can_be_replaced(bus));
 }
 
 /* Suspicion counts from the first ping without an answer, up to half a node timeout later. */
@@ -204,9 +203,8 @@ static bool is_in_contact(const struct bus *bus, const struct node *node) {
     return is_heard(bus, node) && (!is_silent || bus->log.status.flags & WIRE_LOG_HAS_LEADER);
 }
 
-bool state_misses_replica(const struct bus *bus) {
-    for (uint32_t i = 0; i < bus->myself->replica_count; i++) {
-        const struct node *replica = bus->myself->replicas[i];
+bool health_misses_replica(const struct bus *bus) {
+    FOR_EACH_REPLICA (replica, bus->myself) {
         if (node_is(replica, BUS_NODE_NOFAILOVER)) continue;
         if (replica->answered_ms == 0 || !is_in_contact(bus, replica)) return true;
     }
@@ -221,29 +219,28 @@ static bool hears_majority(const struct bus *bus) {
     uint32_t heard_weight = 0;
     uint32_t missing_weight = 0;
     if (bus->log.forgotten_index != 0 && node_is_voting(bus, bus->myself)) return false;
-    for (uint32_t i = 0; i < bus->table->count; i++) {
-        const struct node *node = bus->table->nodes[i];
+    FOR_EACH_NODE (node, bus) {
         primaries += node_is_voting(bus, node);
         heard_primaries += node_is_voting(bus, node) && is_heard(bus, node);
         *(is_in_contact(bus, node) ? &heard_weight : &missing_weight) += node->log.vote_weight;
     }
     if (heard_weight > bus->log.total_weight / 2 && primaries > 0) return true;
     return heard_primaries > primaries / 2 &&
-           !(missing_weight > bus->log.total_weight / 2 && state_misses_replica(bus));
+           !(missing_weight > bus->log.total_weight / 2 && health_misses_replica(bus));
 }
 
 static void set_state(struct bus *bus, bool is_ok) {
-    bus->gossip->state.is_ok = is_ok;
-    bus->gossip->state.has_served |= is_ok && i_am_primary(bus);
+    bus->gossip->health.is_ok = is_ok;
+    bus->gossip->health.has_served |= is_ok && i_am_primary(bus);
     bus->version++;
     effects_add(bus->out, BUS_EFFECT_STATE)->is_ok = is_ok;
     bus_log(bus, LOG_LEVEL_NOTICE, "Cluster state changed: %s", is_ok ? "ok" : "fail");
 }
 
-void state_doubt(struct bus *bus) {
-    if (!state_can_be_replaced(bus)) return;
-    bus->gossip->state.minority_ms = bus->now_ms;
-    if (!bus->gossip->state.is_ok) return;
+void health_note_stall(struct bus *bus) {
+    if (!health_can_be_replaced(bus)) return;
+    bus->gossip->health.minority_ms = bus->now_ms;
+    if (!bus->gossip->health.is_ok) return;
     bus_log(bus, LOG_LEVEL_WARNING,
             "This process stood still for longer than the node timeout: it serves again when it "
             "has heard that no replica has taken over.");
@@ -253,56 +250,54 @@ void state_doubt(struct bus *bus) {
 /* A new primary serves as soon as the other primaries know of it. Clients are redirected between
  * them (ASK, MOVED), and must not be told there that the cluster is down. */
 static bool must_be_heard(struct bus *bus) {
-    if (!bus->gossip->state.is_new_primary) return false;
-    bool is_told = bus->gossip->state.told_ms != 0;
+    if (!bus->gossip->health.is_new_primary) return false;
+    bool is_told = bus->gossip->health.reported_ms != 0;
     bool is_known = true;
-    if (!is_told) bus->gossip->state.told_ms = bus->now_ms;
-    for (uint32_t i = 0; i < bus->table->count; i++) {
-        struct node *node = bus->table->nodes[i];
-        if (node == bus->myself || !node_is_voting(bus, node) || !node_is_reachable(node) ||
+    if (!is_told) bus->gossip->health.reported_ms = bus->now_ms;
+    FOR_EACH_NODE (node, bus) {
+        if (node == bus->myself || !node_is_voting(bus, node) || !node_is_connected(node) ||
             node_is(node, BUS_NODE_SUSPECTED | BUS_NODE_FAILED))
             continue;
         if (!is_told) message_send_brief(bus, node->out_link, WIRE_PING);
         if (node->ping_sent_ms == 0) continue;
         is_known = false;
-        bus->gossip->state.awaited = node->member;
+        bus->gossip->health.awaited = node->member;
     }
-    if (!is_known && bus->now_ms - bus->gossip->state.told_ms < TELL_MAX_MS) return true;
-    bus->gossip->state.is_new_primary = false;
+    if (!is_known && bus->now_ms - bus->gossip->health.reported_ms < TELL_MAX_MS) return true;
+    bus->gossip->health.is_new_primary = false;
     return false;
 }
 
-bool state_awaits_pongs(const struct bus *bus) {
-    return bus->gossip->state.is_new_primary && bus->gossip->state.told_ms != 0 &&
-           bus->now_ms - bus->gossip->state.told_ms < TELL_MAX_MS + BUS_TICK_MS;
+bool health_awaits_pongs(const struct bus *bus) {
+    return bus->gossip->health.is_new_primary && bus->gossip->health.reported_ms != 0 &&
+           bus->now_ms - bus->gossip->health.reported_ms < TELL_MAX_MS + BUS_TICK_MS;
 }
 
-void state_update(struct bus *bus) {
-    bus->wants_state = false;
-    if (bus->gossip->state.first_evaluation_ms == 0)
-        bus->gossip->state.first_evaluation_ms = bus->now_ms;
+void health_update(struct bus *bus) {
+    bus->wants_health_check = false;
+    if (bus->gossip->health.first_evaluation_ms == 0)
+        bus->gossip->health.first_evaluation_ms = bus->now_ms;
 
     bool is_covered = slot_map_assigned_count(bus->slots) == BUS_SLOT_COUNT;
-    for (uint32_t i = 0; i < bus->table->count; i++) {
-        const struct node *node = bus->table->nodes[i];
+    FOR_EACH_NODE (node, bus) {
         if (node_is(node, BUS_NODE_FAILED) && node_slot_count(bus, node) > 0) is_covered = false;
     }
-    bus->gossip->state.size = slot_map_owner_count(bus->slots);
+    bus->gossip->health.size = slot_map_owner_count(bus->slots);
 
     /* A node that has started as a primary may have been replaced. */
-    if (i_am_primary(bus) && !bus->gossip->state.is_ok && !bus->gossip->state.is_new_primary &&
-        bus->now_ms - bus->gossip->state.first_evaluation_ms < STARTUP_WRITABLE_DELAY_MS)
+    if (i_am_primary(bus) && !bus->gossip->health.is_ok && !bus->gossip->health.is_new_primary &&
+        bus->now_ms - bus->gossip->health.first_evaluation_ms < STARTUP_WRITABLE_DELAY_MS)
         return;
     bool is_ok = is_covered || !bus->config.require_full_coverage;
     if (!hears_majority(bus)) {
         is_ok = false;
-        bus->gossip->state.minority_ms = bus->now_ms;
+        bus->gossip->health.minority_ms = bus->now_ms;
     }
     is_ok = is_ok && !bus_awaits_successor(bus) && !bus->gossip->plan.is_forming;
     /* After a planned failover no node thinks that the cluster is down, so none is awaited. */
-    if (is_ok && bus->gossip->state.is_ok) bus->gossip->state.is_new_primary = false;
-    if (is_ok == bus->gossip->state.is_ok) return;
-    if (is_ok && i_am_primary(bus) && state_is_doubtful(bus)) return;
+    if (is_ok && bus->gossip->health.is_ok) bus->gossip->health.is_new_primary = false;
+    if (is_ok == bus->gossip->health.is_ok) return;
+    if (is_ok && i_am_primary(bus) && health_had_minority(bus)) return;
     if (is_ok && i_am_primary(bus) && must_be_heard(bus)) return;
     set_state(bus, is_ok);
 }

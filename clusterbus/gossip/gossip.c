@@ -35,10 +35,10 @@ static void on_reachability(struct bus *bus, struct node *sender, struct node *n
     if (is_bad || node->ping_sent_ms != 0 || entry->pong_received_s == 0) return;
     uint64_t oldest = bus->now_ms - bus->config.node_timeout_ms * 2;
     if (node->report_count > 0 && node_count_reports(node, oldest) > 0) return;
-    uint64_t heard_wall_ms = (uint64_t)entry->pong_received_s * 1000;
-    if (heard_wall_ms > bus->now.wall_ms + CLOCK_SKEW_MS) return;
-    uint64_t heard_ms = bus->now_ms + heard_wall_ms - bus->now.wall_ms;
-    if (heard_ms > node->pong_received_ms) node->pong_received_ms = heard_ms;
+    uint64_t pong_wall_ms = (uint64_t)entry->pong_received_s * 1000;
+    if (pong_wall_ms > bus->now.wall_ms + CLOCK_SKEW_MS) return;
+    uint64_t pong_ms = bus->now_ms + pong_wall_ms - bus->now.wall_ms;
+    if (pong_ms > node->pong_received_ms) node->pong_received_ms = pong_ms;
 }
 
 /* We can't reach the node, but the sender can, at another address: use that one. */
@@ -184,8 +184,7 @@ static void adopt_shard(struct bus *bus, struct node *node, const struct node_id
         node_changed(bus, node);
         bus_save(bus);
     }
-    for (uint32_t i = 0; i < node->replica_count; i++) {
-        struct node *replica = node->replicas[i];
+    FOR_EACH_REPLICA (replica, node) {
         if (node_same_shard(replica, node)) continue;
         replica->shard_id = node->shard_id;
         node_changed(bus, replica);
@@ -195,11 +194,11 @@ static void adopt_shard(struct bus *bus, struct node *node, const struct node_id
 
 void gossip_apply_shard(struct bus *bus, struct node *sender, const struct wire_message *message) {
     struct node_id shard_id;
-    bool is_told = wire_find_shard_id(message, &shard_id);
-    sender->tells_shard |= is_told;
+    bool has_id = wire_find_shard_id(message, &shard_id);
+    sender->has_shard_id |= has_id;
     /* Redis 7.0 has no shard ids, so each node makes up another one for such a primary. */
-    bool is_valid = is_told && (sender->primary == NULL || sender->primary == bus->myself ||
-                                sender->primary->tells_shard);
+    bool is_valid = has_id && (sender->primary == NULL || sender->primary == bus->myself ||
+                               sender->primary->has_shard_id);
     adopt_shard(bus, sender, is_valid ? &shard_id : &node_top_primary(sender)->shard_id);
 }
 

@@ -11,7 +11,7 @@
 
 struct link_table {
     struct pointer_table by_id;
-    uint32_t stranger_count; /* Links whose peers have not said who they are. */
+    uint32_t unidentified_count; /* Links whose peers have not said who they are. */
     struct link **closed;
     uint32_t closed_count, closed_cap;
     uint64_t next_id;
@@ -53,16 +53,16 @@ struct own_data {
     uint64_t out_of_sync_ms;
 };
 
-/* See state_update. */
+/* See health_update. */
 struct cluster_health {
     bool is_ok;
     uint32_t size; /* Number of shards with slots at the last evaluation. */
     uint64_t first_evaluation_ms;
     uint64_t minority_ms;
-    bool has_served;     /* The state was ok since the start, while this node was a primary. */
-    bool is_new_primary; /* The state has not been ok since it became one. */
-    uint64_t told_ms;    /* When the others were told that; 0: not yet. */
-    uint16_t awaited;    /* A member that has yet to answer that news. */
+    bool has_served;      /* The state was ok since the start, while this node was a primary. */
+    bool is_new_primary;  /* The state has not been ok since it became one. */
+    uint64_t reported_ms; /* When the others were told that; 0: not yet. */
+    uint16_t awaited;     /* A member that has yet to answer that news. */
 };
 
 /* What packets need to know of the whole table. It is computed once for each version of the bus. */
@@ -70,14 +70,14 @@ struct census {
     uint64_t version;
     bool uses_lists;        /* Specification 4.7 and 6.10 apply. */
     struct buffer suspects; /* The content of WIRE_EXTENSION_SUSPECTS. */
-    struct node **mates;    /* The nodes with this node's shard id. */
-    uint32_t mate_count, mate_cap;
+    struct node **peers;    /* The nodes with this node's shard id. */
+    uint32_t peer_count, peer_cap;
 };
 
 /* See news.c and watch.c. */
 struct failure_news {
     uint32_t urgent_count; /* Suspected nodes at the last tick, and those since. */
-    uint64_t told_ms;      /* When the voters were last told of a death, */
+    uint64_t reported_ms;  /* When the voters were last told of a death, */
     bool is_owed;          /* and whether there was another since. */
     uint64_t failures_told_ms;
     bool owes_failures;    /* A node has is_failure_untold. */
@@ -87,10 +87,10 @@ struct failure_news {
 
 /* See cluster_id.c. */
 struct cluster_identity {
-    uint64_t id;     /* 0: none yet. */
-    bool is_agreed;  /* Otherwise it is only proposed. In nodes.conf when it is. */
-    bool owes_news;  /* The other owners don't know the proposal yet. */
-    bool turns_away; /* The answer that is being written goes to a stranger. */
+    uint64_t id;        /* 0: none yet. */
+    bool is_agreed;     /* Otherwise it is only proposed. In nodes.conf when it is. */
+    bool must_announce; /* The other owners don't know the proposal yet. */
+    bool is_rejecting;  /* The answer that is being written goes to a stranger. */
 };
 
 /* See seeds.c. */
@@ -129,7 +129,7 @@ struct bus_traffic {
 struct gossip {
     struct link_table links;
     struct own_data data;
-    struct cluster_health state;
+    struct cluster_health health;
     struct failure_news news;
     struct census census;
     struct cluster_identity cluster;
@@ -174,7 +174,7 @@ static inline uint64_t my_offset(const struct bus *bus) {
 
 /* The same as it is told to others, for whom 0 means that this node has no data of its shard. Data
  * from an append-only file or from an earlier primary counts as 1. */
-static inline uint64_t my_told_offset(const struct bus *bus) {
+static inline uint64_t my_advertised_offset(const struct bus *bus) {
     if (my_offset(bus) > 0 || i_am_primary(bus)) return my_offset(bus);
     bool has_keys = bus->facts.stream_number == 0 ? bus->gossip->data.has_loaded_keys
                                                   : bus->host.key_count(bus->host.context) > 0;
@@ -226,7 +226,7 @@ void data_note_history(struct bus *bus); /* At each step. */
 void data_note_indexes(struct bus *bus); /* Likewise. */
 void data_note_failure(struct bus *bus, const struct node *node);
 
-static inline bool node_is_shard_mate(const struct bus *bus, const struct node *node) {
+static inline bool node_is_in_my_shard(const struct bus *bus, const struct node *node) {
     return node_same_shard(node, bus->myself) || node->primary == bus->myself ||
            node == bus->myself->primary;
 }
@@ -237,7 +237,7 @@ struct link *link_find(const struct bus *bus, uint64_t id);
 void link_dial(struct bus *bus, struct node *node);
 void link_accept(struct bus *bus, uint64_t id, const char *peer_ip, const char *local_ip);
 void link_connected(struct bus *bus, struct link *link, const char *local_ip);
-void link_greet(struct bus *bus, struct link *link); /* Sends the first PING or MEET. */
+void link_send_first_ping(struct bus *bus, struct link *link); /* Sends the first PING or MEET. */
 void link_progress(struct bus *bus, struct link *link, bool is_received);
 /* The adapter has closed it, or could not connect. */
 void link_closed(struct bus *bus, struct link *link, bool is_refused);
@@ -247,12 +247,12 @@ void link_set_inbound(struct bus *bus, struct link *link, struct node *node);
 void links_reap(struct bus *bus);
 void links_destroy_all(struct bus *bus);
 
-static inline bool node_is_reachable(const struct node *node) {
+static inline bool node_is_connected(const struct node *node) {
     return node->out_link != NULL && node->out_link->is_connected;
 }
 
 static inline bool node_answers(const struct node *node) {
-    return node->answered_ms != 0 && node_is_reachable(node) &&
+    return node->answered_ms != 0 && node_is_connected(node) &&
            !node_is(node, BUS_NODE_SUSPECTED | BUS_NODE_FAILED);
 }
 
@@ -270,7 +270,7 @@ void message_send_gossip(struct bus *bus, struct link *link, enum wire_type type
 /* Like message_send_gossip, but with few gossip entries if the cluster uses lists. */
 void message_send_brief(struct bus *bus, struct link *link, enum wire_type type);
 /* A brief PONG with this extension, if the node has a link. */
-void message_send_news(struct bus *bus, const struct node *to, struct wire_extension news);
+void message_send_extension(struct bus *bus, const struct node *to, struct wire_extension news);
 /* Pings the node, unless it has no link or still owes an answer. */
 void message_ping_if_idle(struct bus *bus, const struct node *node);
 /* An UPDATE with the slots that the node claims. */
@@ -289,7 +289,7 @@ void message_broadcast_pong(struct bus *bus, bool only_my_shard);
  * the news of my new role: Redis 7 leaves the slots of a demoted primary without an owner, and
  * answers CLUSTERDOWN until it hears the winner. */
 void message_introduce_successor(struct bus *bus, const struct node *successor);
-void message_tell_voters(struct bus *bus); /* A PONG to each, for what it says of others. */
+void message_pong_voters(struct bus *bus); /* A PONG to each, for what it says of others. */
 void message_publish(struct bus *bus, struct bytes channel, struct bytes message, bool is_shard);
 
 /* ---- cluster_id.c ---- */
@@ -310,8 +310,8 @@ enum bus_result cluster_id_check(const struct bus *bus, const struct node *sende
 bool cluster_id_differs(const struct bus *bus, const struct wire_header *header);
 void cluster_id_log(struct bus *bus, enum bus_result why, const struct wire_header *header,
                     const char *ip);
-void cluster_id_answer_stranger(struct bus *bus, struct link *link,
-                                const struct wire_header *header);
+void cluster_id_send_rejection(struct bus *bus, struct link *link,
+                               const struct wire_header *header);
 
 /* ---- seeds.c ---- */
 
@@ -327,7 +327,7 @@ const struct seed_address *seeds_silent(struct bus *bus);
 struct node *handshake_start(struct bus *bus, const char *ip, uint16_t port, uint16_t other_port,
                              uint16_t bus_port, uint16_t flags);
 /* Tells the operator how the meeting went that he has asked for. */
-void handshake_tell(struct bus *bus, const struct node *node, enum bus_result result);
+void handshake_report(struct bus *bus, const struct node *node, enum bus_result result);
 void gossip_apply(struct bus *bus, struct node *sender, const struct wire_message *message);
 /* True when nodes.conf can hold this name of a node or a zone. */
 bool gossip_is_name(struct bytes text);
@@ -376,20 +376,20 @@ static inline bool failure_may_report(const struct bus *bus, const struct node *
 static inline bool node_refuses(const struct node *node) {
     return node->is_refused && node->in_link == NULL;
 }
-void state_update(struct bus *bus);
+void health_update(struct bus *bus);
 /* This new primary is about to serve, when the other primaries have heard of it. */
-bool state_awaits_pongs(const struct bus *bus);
+bool health_awaits_pongs(const struct bus *bus);
 /* This process was suspended for longer than the node timeout: my replica may serve my slots by
  * now, so the state is fail until the other nodes have been heard. */
-void state_doubt(struct bus *bus);
+void health_note_stall(struct bus *bus);
 /* True when my replica may have taken over without my knowledge. */
-bool state_can_be_replaced(const struct bus *bus);
+bool health_can_be_replaced(const struct bus *bus);
 /* A replica of this node may have been elected without this node hearing of it. */
-bool state_misses_replica(const struct bus *bus);
+bool health_misses_replica(const struct bus *bus);
 /* A moment ago a majority was out of reach, or this process stood still. What has happened since
  * may not have arrived yet. */
-bool state_is_doubtful(const struct bus *bus);
-uint32_t bus_quorum(const struct bus *bus);
+bool health_had_minority(const struct bus *bus);
+uint32_t primary_quorum(const struct bus *bus);
 
 /* ---- watch.c ---- */
 

@@ -6,8 +6,7 @@
 struct node *handshake_start(struct bus *bus, const char *ip, uint16_t port, uint16_t other_port,
                              uint16_t bus_port, uint16_t flags) {
     uint32_t others = 0;
-    for (uint32_t i = 0; i < bus->table->count; i++) {
-        const struct node *node = bus->table->nodes[i];
+    FOR_EACH_NODE (node, bus) {
         if (!node_is(node, BUS_NODE_HANDSHAKE)) continue;
         if (strcmp(node->ip, ip) == 0 && node->port == port && node->bus_port == bus_port)
             return NULL;
@@ -24,7 +23,7 @@ struct node *handshake_start(struct bus *bus, const char *ip, uint16_t port, uin
     return node;
 }
 
-void handshake_tell(struct bus *bus, const struct node *node, enum bus_result result) {
+void handshake_report(struct bus *bus, const struct node *node, enum bus_result result) {
     if (!node_is(node, BUS_NODE_MEET)) return;
     const char *ip = effects_copy_text(bus->out, node->ip);
     struct bus_effect *effect = effects_add(bus->out, BUS_EFFECT_MET);

@@ -51,15 +51,15 @@ void link_dial(struct bus *bus, struct node *node) {
     effect->tls = bus->config.tls_cluster;
 }
 
-static bool is_stranger(const struct link *link) {
+static bool is_unidentified(const struct link *link) {
     return !link->is_outbound && link->node == NULL;
 }
 
-static struct link *oldest_stranger(const struct bus *bus) {
+static struct link *oldest_unidentified(const struct bus *bus) {
     struct link *oldest = NULL;
     for (uint32_t i = 0; i < bus->gossip->links.by_id.cap; i++) {
         struct link *link = bus->gossip->links.by_id.items[i];
-        if (link != NULL && is_stranger(link) && (oldest == NULL || link->id < oldest->id))
+        if (link != NULL && is_unidentified(link) && (oldest == NULL || link->id < oldest->id))
             oldest = link;
     }
     return oldest;
@@ -72,11 +72,11 @@ void link_accept(struct bus *bus, uint64_t id, const char *peer_ip, const char *
         return;
     }
     /* A member says who it is at once. So the link that has been silent for longest is closed. */
-    if (bus->gossip->links.stranger_count == BUS_STRANGERS_MAX)
-        link_end(bus, oldest_stranger(bus), false);
+    if (bus->gossip->links.unidentified_count == BUS_STRANGERS_MAX)
+        link_end(bus, oldest_unidentified(bus), false);
     struct link *link = link_create(bus, id);
     link->is_connected = true;
-    bus->gossip->links.stranger_count++;
+    bus->gossip->links.unidentified_count++;
     copy_ip(link->peer_ip, address_clean(peer_ip == NULL ? "" : peer_ip));
     copy_ip(link->local_ip, address_clean(local_ip == NULL ? "" : local_ip));
 }
@@ -87,12 +87,12 @@ void link_connected(struct bus *bus, struct link *link, const char *local_ip) {
     link->is_connected = true;
     copy_ip(link->local_ip, address_clean(local_ip == NULL ? "" : local_ip));
     struct node *node = link->node;
-    if (node->is_refused) bus->wants_state = true;
+    if (node->is_refused) bus->wants_health_check = true;
     node->is_refused = false;
-    link_greet(bus, link);
+    link_send_first_ping(bus, link);
 }
 
-void link_greet(struct bus *bus, struct link *link) {
+void link_send_first_ping(struct bus *bus, struct link *link) {
     struct node *node = link->node;
     uint64_t ping_sent_ms = node->ping_sent_ms;
     /* Who was lost may have left its address to a node of another cluster. */
@@ -112,7 +112,7 @@ void link_progress(struct bus *bus, struct link *link, bool is_received) {
     if (is_received && link->node != NULL) link->node->data_received_ms = bus->now_ms;
 }
 
-void link_end(struct bus *bus, struct link *link, bool is_told) {
+void link_end(struct bus *bus, struct link *link, bool is_closed_already) {
     if (link->is_closed) return;
     struct node *node = link->node;
     if (node != NULL && node->out_link == link) {
@@ -120,7 +120,7 @@ void link_end(struct bus *bus, struct link *link, bool is_told) {
         bus->version++;
     }
     if (node != NULL && node->in_link == link) node->in_link = NULL;
-    bus->gossip->links.stranger_count -= is_stranger(link);
+    bus->gossip->links.unidentified_count -= is_unidentified(link);
     pointer_table_remove(&bus->gossip->links.by_id, link_hash(link->id), link);
     link->node = NULL;
     link->is_closed = true;
@@ -132,14 +132,14 @@ void link_end(struct bus *bus, struct link *link, bool is_told) {
             bus->gossip->links.closed, bus->gossip->links.closed_cap * sizeof(struct link *));
     }
     bus->gossip->links.closed[bus->gossip->links.closed_count++] = link;
-    if (!is_told) effects_link(bus->out, BUS_EFFECT_CLOSE, link->id);
+    if (!is_closed_already) effects_link(bus->out, BUS_EFFECT_CLOSE, link->id);
 }
 
 void link_closed(struct bus *bus, struct link *link, bool is_refused) {
     struct node *node = link->node;
     if (link->is_outbound) node->is_refused = is_refused;
     /* Nobody is there yet. It is tried again, but the operator need not wait. */
-    if (link->is_outbound && node_is(node, BUS_NODE_HANDSHAKE)) handshake_tell(bus, node, BUS_OK);
+    if (link->is_outbound && node_is(node, BUS_NODE_HANDSHAKE)) handshake_report(bus, node, BUS_OK);
     link_end(bus, link, true);
     if (node != NULL) failure_note_end(bus, node);
 }
@@ -148,7 +148,7 @@ void link_set_inbound(struct bus *bus, struct link *link, struct node *node) {
     if (node->in_link == link) return;
     if (node->in_link != NULL) link_end(bus, node->in_link, false);
     node->in_link = link;
-    bus->gossip->links.stranger_count -= is_stranger(link);
+    bus->gossip->links.unidentified_count -= is_unidentified(link);
     link->node = node;
     if (link->peer_has_extensions) node_add_flags(node, BUS_NODE_EXTENSIONS);
 }

@@ -44,7 +44,7 @@ static void fill_header(const struct bus *bus, enum wire_type type, struct wire_
     out->bus_port = me->bus_port;
     out->current_epoch = bus->gossip->current_epoch;
     out->config_epoch = primary->config_epoch;
-    out->repl_offset = my_told_offset(bus);
+    out->repl_offset = my_advertised_offset(bus);
     /* Voters of earlier releases refuse a candidate that tells 0. */
     if (type == WIRE_VOTE_REQUEST && out->repl_offset == 0) out->repl_offset = 1;
     out->sender = me->id;
@@ -58,9 +58,9 @@ static void fill_header(const struct bus *bus, enum wire_type type, struct wire_
     if (bus->now_ms < bus->gossip->has_strays_until_ms) out->message_flags[2] |= WIRE_HAS_STRAYS;
     if (bus->config.speaks_log) out->message_flags[1] |= WIRE_SPEAKS_LOG;
     if (bus->config.speaks_lists) out->message_flags[1] |= WIRE_SPEAKS_LISTS;
-    out->state = bus->gossip->state.is_ok ? 0 : 1;
+    out->state = bus->gossip->health.is_ok ? 0 : 1;
     /* By gossip, a replica that won during a hand-over would serve slots that the target has too. */
-    bool may_lose_slots = bus->gossip->hands_slots_over && !i_am_bound(bus);
+    bool may_lose_slots = bus->gossip->hands_slots_over && !log_is_held(bus);
     if (i_am_primary(bus) && bus->gossip->runs_manual_failover && !may_lose_slots)
         out->message_flags[0] |= WIRE_PAUSED;
 }
@@ -109,7 +109,8 @@ static void describe(const struct bus *bus, const struct node *node, struct wire
 }
 
 /* Whether each packet for the receiver speaks of the node. */
-static bool is_told(const struct bus *bus, const struct node *node, const struct node *receiver) {
+static bool is_always_included(const struct bus *bus, const struct node *node,
+                               const struct node *receiver) {
     if (node == bus->myself->primary && node != receiver &&
         bus->gossip->news.alerted_ms == bus->now_ms)
         return true;
@@ -127,7 +128,8 @@ static uint8_t *put_gossip(struct bus *bus, uint8_t *at, const struct node *rece
     struct wire_gossip entry;
     for (uint32_t draws = wanted * 3; draws > 0 && fresh > 0 && count < wanted; draws--) {
         struct node *node = bus->table->nodes[rng_below(bus->rng, bus->table->count)];
-        if (node == bus->myself || node == receiver || is_told(bus, node, receiver)) continue;
+        if (node == bus->myself || node == receiver || is_always_included(bus, node, receiver))
+            continue;
         /* A lost node must still be mentioned, since its replicas need the others' votes. */
         bool is_nowhere = node_is(node, BUS_NODE_NOADDR) && !node_is(node, BUS_NODE_FAILED);
         if (node_is(node, BUS_NODE_HANDSHAKE) || is_nowhere ||
@@ -144,7 +146,7 @@ static uint8_t *put_gossip(struct bus *bus, uint8_t *at, const struct node *rece
     }
     for (uint32_t i = 0; i < bus->table->count && urgent_wanted > 0; i++) {
         const struct node *node = bus->table->nodes[i];
-        if (!is_told(bus, node, receiver) || node_is(node, BUS_NODE_HANDSHAKE)) continue;
+        if (!is_always_included(bus, node, receiver) || node_is(node, BUS_NODE_HANDSHAKE)) continue;
         describe(bus, node, &entry);
         at = wire_put_gossip(at, &entry);
         urgent_wanted--;
@@ -244,7 +246,7 @@ static uint8_t *put_list(uint8_t *at, struct wire_extension list, struct wire_he
 }
 
 static void send_gossip(struct bus *bus, struct link *link, enum wire_type type, bool is_brief,
-                        struct wire_extension news) {
+                        struct wire_extension extra) {
     struct node *node = link->node;
     bool takes_lists = node_takes_lists(bus, node);
     struct wire_extension suspects = {.type = WIRE_EXTENSION_SUSPECTS};
@@ -258,21 +260,21 @@ static void send_gossip(struct bus *bus, struct link *link, enum wire_type type,
     bool sends_extensions =
         link->peer_has_extensions || (node != NULL && node_is(node, BUS_NODE_EXTENSIONS));
     /* On one link only: what comes later there is newer. */
-    bool tells_open_slots = sends_extensions && node != NULL && node->primary == bus->myself &&
-                            i_am_primary(bus) && link->is_outbound && !i_am_bound(bus);
-    bool tells_log = sends_extensions &&
-                     (link->peer_speaks_log || (node != NULL && node->kind == NODE_SPEAKS_LOG));
+    bool sends_open_slots = sends_extensions && node != NULL && node->primary == bus->myself &&
+                            i_am_primary(bus) && link->is_outbound && !log_is_held(bus);
+    bool sends_log_status = sends_extensions && (link->peer_speaks_log ||
+                                                 (node != NULL && node->kind == NODE_SPEAKS_LOG));
     struct wire_data_status data;
-    bool tells_data = sends_extensions && node != NULL && leads_to_dunlin(link) &&
-                      data_status_for(bus, node, &data);
+    bool sends_data_status = sends_extensions && node != NULL && leads_to_dunlin(link) &&
+                             data_status_for(bus, node, &data);
     if (bus->table->blacklist_count > 0) blacklist_purge(bus);
 
     size_t cap = WIRE_HEADER_SIZE + (wanted + urgent) * (size_t)WIRE_GOSSIP_SIZE +
-                 WIRE_EXTENSION_SIZE(suspects.data.len) + WIRE_EXTENSION_SIZE(news.data.len) +
+                 WIRE_EXTENSION_SIZE(suspects.data.len) + WIRE_EXTENSION_SIZE(extra.data.len) +
                  (sends_extensions ? extensions_size(bus) : 0) +
-                 (tells_open_slots ? open_slots_size(bus) : 0) +
-                 (tells_data ? WIRE_EXTENSION_SIZE(sizeof(data)) : 0) +
-                 (tells_log ? WIRE_EXTENSION_SIZE(WIRE_LOG_STATUS_LEN) : 0);
+                 (sends_open_slots ? open_slots_size(bus) : 0) +
+                 (sends_data_status ? WIRE_EXTENSION_SIZE(sizeof(data)) : 0) +
+                 (sends_log_status ? WIRE_EXTENSION_SIZE(WIRE_LOG_STATUS_LEN) : 0);
     struct bus_packet *packet = packet_create((uint32_t)cap);
     struct wire_header header;
     fill_header(bus, type, &header);
@@ -282,11 +284,11 @@ static void send_gossip(struct bus *bus, struct link *link, enum wire_type type,
     uint8_t *end = put_gossip(bus, packet->data + WIRE_HEADER_SIZE, node, wanted, urgent,
                               &header.gossip_count);
     if (sends_extensions) end = put_extensions(bus, end, &header.extension_count);
-    if (tells_open_slots) end = open_slots_put(bus, end, &header);
-    if (tells_data) end = wire_put_data_status(end, &data);
-    header.extension_count += tells_data;
-    if (tells_log) end = put_log_status(bus, node, end, &header);
-    end = put_list(put_list(end, suspects, &header), news, &header);
+    if (sends_open_slots) end = open_slots_put(bus, end, &header);
+    if (sends_data_status) end = wire_put_data_status(end, &data);
+    header.extension_count += sends_data_status;
+    if (sends_log_status) end = put_log_status(bus, node, end, &header);
+    end = put_list(put_list(end, suspects, &header), extra, &header);
     wire_put_header(packet->data, &header);
     wire_finish(packet->data, end);
     packet->len = (uint32_t)(end - packet->data);
@@ -311,13 +313,13 @@ void message_send_brief(struct bus *bus, struct link *link, enum wire_type type)
     send_gossip(bus, link, type, census_view(bus)->uses_lists, (struct wire_extension){0});
 }
 
-void message_send_news(struct bus *bus, const struct node *to, struct wire_extension news) {
-    if (node_is_reachable(to) && to->dialect == DIALECT_LISTS)
-        send_gossip(bus, to->out_link, WIRE_PONG, true, news);
+void message_send_extension(struct bus *bus, const struct node *to, struct wire_extension extra) {
+    if (node_is_connected(to) && to->dialect == DIALECT_LISTS)
+        send_gossip(bus, to->out_link, WIRE_PONG, true, extra);
 }
 
 void message_ping_if_idle(struct bus *bus, const struct node *node) {
-    if (node_is_reachable(node) && node->ping_sent_ms == 0)
+    if (node_is_connected(node) && node->ping_sent_ms == 0)
         message_send_gossip(bus, node->out_link, WIRE_PING);
 }
 
@@ -328,7 +330,7 @@ void message_broadcast_pong(struct bus *bus, bool only_my_shard) {
     uint32_t count = only_my_shard ? primary->replica_count : bus->table->count;
     for (uint32_t i = 0; i < count; i++)
         if (nodes[i] != bus->myself && !node_is(nodes[i], BUS_NODE_HANDSHAKE) &&
-            node_is_reachable(nodes[i]))
+            node_is_connected(nodes[i]))
             message_send_brief(bus, nodes[i]->out_link, WIRE_PONG);
 }
 
@@ -345,10 +347,9 @@ void message_introduce_newcomers(struct bus *bus) {
     bus->gossip->newcomer_count = 0;
 }
 
-void message_tell_voters(struct bus *bus) {
-    for (uint32_t i = 0; i < bus->table->count; i++) {
-        struct node *node = bus->table->nodes[i];
-        if (node != bus->myself && failure_may_report(bus, node) && node_is_reachable(node))
+void message_pong_voters(struct bus *bus) {
+    FOR_EACH_NODE (node, bus) {
+        if (node != bus->myself && failure_may_report(bus, node) && node_is_connected(node))
             message_send_brief(bus, node->out_link, WIRE_PONG);
     }
 }
@@ -366,9 +367,8 @@ static struct bus_packet *start_packet(struct bus *bus, enum wire_type type, uin
 }
 
 static void broadcast(struct bus *bus, struct bus_packet *packet, enum wire_type type) {
-    for (uint32_t i = 0; i < bus->table->count; i++) {
-        struct node *node = bus->table->nodes[i];
-        if (node == bus->myself || node_is(node, BUS_NODE_HANDSHAKE) || !node_is_reachable(node))
+    FOR_EACH_NODE (node, bus) {
+        if (node == bus->myself || node_is(node, BUS_NODE_HANDSHAKE) || !node_is_connected(node))
             continue;
         send_packet(bus, node->out_link, packet, type);
     }
@@ -395,23 +395,22 @@ static struct bus_packet *election_packet(struct bus *bus, enum wire_type type, 
 
 void message_request_votes(struct bus *bus, uint64_t epoch, bool is_selective) {
     struct bus_packet *packet = election_packet(bus, WIRE_VOTE_REQUEST, epoch);
-    for (uint32_t i = 1; i < bus->table->count; i++) {
-        struct node *node = bus->table->nodes[i];
+    FOR_EACH_OTHER_NODE (node, bus) {
         bool is_asked = !is_selective || node->primary == bus->myself->primary ||
                         (node_is_voting(bus, node) && node->vote_epoch != epoch);
-        if (is_asked && !node_is(node, BUS_NODE_HANDSHAKE) && node_is_reachable(node))
+        if (is_asked && !node_is(node, BUS_NODE_HANDSHAKE) && node_is_connected(node))
             send_packet(bus, node->out_link, packet, WIRE_VOTE_REQUEST);
     }
     bus_packet_unref(packet);
 }
 
 void message_send_vote(struct bus *bus, struct node *to, uint64_t epoch) {
-    if (!node_is_reachable(to)) return;
+    if (!node_is_connected(to)) return;
     send_once(bus, to->out_link, election_packet(bus, WIRE_VOTE, epoch), WIRE_VOTE);
 }
 
 void message_send_mfstart(struct bus *bus, struct node *to) {
-    if (!node_is_reachable(to)) return;
+    if (!node_is_connected(to)) return;
     send_once(bus, to->out_link, start_packet(bus, WIRE_MFSTART, 0), WIRE_MFSTART);
 }
 
@@ -429,7 +428,7 @@ void message_send_update(struct bus *bus, struct link *link, const struct node *
 
 uint32_t message_send_log(struct bus *bus, const struct node *to, uint8_t kind, struct bytes body) {
     /* A node that can't dial, as when no name resolves, still has the links that others opened. */
-    const struct link *link = node_is_reachable(to) ? to->out_link : to->in_link;
+    const struct link *link = node_is_connected(to) ? to->out_link : to->in_link;
     if (to->kind != NODE_SPEAKS_LOG || link == NULL) return 0;
     uint32_t len = (uint32_t)(WIRE_LIGHT_HEADER_SIZE + 1 + body.len);
     struct bus_packet *packet = packet_create(len);
@@ -444,10 +443,9 @@ uint32_t message_send_log(struct bus *bus, const struct node *to, uint8_t kind, 
 }
 
 void message_introduce_successor(struct bus *bus, const struct node *successor) {
-    for (uint32_t i = 0; i < bus->table->count; i++) {
-        struct node *node = bus->table->nodes[i];
+    FOR_EACH_NODE (node, bus) {
         if (node == bus->myself || node == successor || node->own_flags != 0) continue;
-        if (!node_is(node, BUS_NODE_HANDSHAKE) && node_is_reachable(node))
+        if (!node_is(node, BUS_NODE_HANDSHAKE) && node_is_connected(node))
             message_send_update(bus, node->out_link, successor);
     }
 }
@@ -479,11 +477,11 @@ void message_publish(struct bus *bus, struct bytes channel, struct bytes message
     }
     enum wire_type type = is_shard ? WIRE_PUBLISH_SHARD : WIRE_PUBLISH;
     struct bus_packet *forms[2] = {NULL, NULL};
-    struct node *const *nodes = is_shard ? census_view(bus)->mates : bus->table->nodes;
-    uint32_t count = is_shard ? census_view(bus)->mate_count : bus->table->count;
+    struct node *const *nodes = is_shard ? census_view(bus)->peers : bus->table->nodes;
+    uint32_t count = is_shard ? census_view(bus)->peer_count : bus->table->count;
     for (uint32_t i = 0; i < count; i++) {
         struct node *node = nodes[i];
-        if (node == bus->myself || node_is(node, BUS_NODE_HANDSHAKE) || !node_is_reachable(node))
+        if (node == bus->myself || node_is(node, BUS_NODE_HANDSHAKE) || !node_is_connected(node))
             continue;
         bool is_light = node_is(node, BUS_NODE_LIGHT_PUBLISH);
         if (forms[is_light] == NULL)

@@ -73,7 +73,7 @@ void myself_configure(struct bus *bus) {
     };
     for (int i = 0; i < NAME_COUNT; i++)
         node_set_name(me, (enum node_name)i, bytes_of_text(names[i]));
-    bus->wants_state = true;
+    bus->wants_health_check = true;
 }
 
 void role_set_data_origin(struct bus *bus, enum data_origin origin) {
@@ -98,5 +98,5 @@ void role_follow_again(struct bus *bus, bool full_resync) {
 
 bool bus_awaits_successor(const struct bus *bus) {
     return i_am_primary(bus) &&
-           (i_am_bound(bus) ? !bus->log.may_lead : bus->gossip->data.awaits_successor);
+           (log_is_held(bus) ? !bus->log.may_lead : bus->gossip->data.awaits_successor);
 }

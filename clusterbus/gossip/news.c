@@ -37,8 +37,7 @@ static bool collects_before(const struct node *a, const struct node *b) {
 
 uint32_t news_find_collectors(const struct bus *bus, struct node *out[COLLECTORS_MAX]) {
     uint32_t count = 0;
-    for (uint32_t i = 0; i < bus->table->count; i++) {
-        struct node *node = bus->table->nodes[i];
+    FOR_EACH_NODE (node, bus) {
         if (!failure_may_report(bus, node) || !news_is_responsive(bus, node)) continue;
         if (count < COLLECTORS_MAX)
             count++;
@@ -54,15 +53,15 @@ uint32_t news_find_collectors(const struct bus *bus, struct node *out[COLLECTORS
 
 static void tell_suspicions(struct bus *bus) {
     struct failure_news *news = &bus->gossip->news;
-    uint64_t waited_ms = bus->now_ms - news->told_ms;
+    uint64_t waited_ms = bus->now_ms - news->reported_ms;
     if (waited_ms < BUS_TICK_MS) return;
     bool uses_lists = census_view(bus)->uses_lists;
-    if (!uses_lists && waited_ms < (uint64_t)bus->gossip->state.size * PAUSE_MS_PER_VOTER) return;
+    if (!uses_lists && waited_ms < (uint64_t)bus->gossip->health.size * PAUSE_MS_PER_VOTER) return;
     news->is_owed = false;
-    news->told_ms = bus->now_ms;
+    news->reported_ms = bus->now_ms;
     struct node *collectors[COLLECTORS_MAX];
     if (!uses_lists || news_find_collectors(bus, collectors) < COLLECTORS_MAX) {
-        message_tell_voters(bus);
+        message_pong_voters(bus);
         return;
     }
     for (uint32_t i = 0; i < COLLECTORS_MAX; i++)
@@ -81,16 +80,15 @@ static void tell_failures(struct bus *bus) {
     news->owes_failures = false;
     news->failures_told_ms = bus->now_ms;
     struct buffer failed = {0};
-    for (uint32_t i = 1; i < bus->table->count; i++) {
-        struct node *node = bus->table->nodes[i];
+    FOR_EACH_OTHER_NODE (node, bus) {
         if (node->is_failure_untold && node_is(node, BUS_NODE_FAILED)) news_list_add(&failed, node);
         node->is_failure_untold = false;
     }
     struct bytes list = buffer_view(&failed);
     if (uses_lists && list.len > 8) {
         for (uint32_t i = 1; i < bus->table->count; i++)
-            message_send_news(bus, bus->table->nodes[i],
-                              (struct wire_extension){WIRE_EXTENSION_FAILED, list});
+            message_send_extension(bus, bus->table->nodes[i],
+                                   (struct wire_extension){WIRE_EXTENSION_FAILED, list});
     } else {
         for (const struct node *node; (node = news_list_next(bus, &list)) != NULL;)
             message_broadcast_fail(bus, node);

@@ -175,7 +175,7 @@ void node_remove(struct bus *bus, struct node *node) {
     last->index = node->index;
     node_free(node);
     bus->version++;
-    bus->wants_state = true;
+    bus->wants_health_check = true;
 }
 
 void node_rename(struct bus *bus, struct node *node, const struct node_id *id) {

@@ -15,10 +15,10 @@ struct link {
     bool peer_speaks_log;
     bool peer_is_dunlin;
     bool has_withheld_ids; /* From a PING or MEET, which is repeated if the peer is Dunlin. */
-    bool has_spoken;       /* A packet has arrived on it. */
+    bool has_received;     /* A packet has arrived on it. */
     bool is_closed;        /* Closed in this step; freed when the step ends. */
     uint64_t created_ms;
-    uint64_t heard_ms;    /* When a packet last came on it. */
+    uint64_t received_ms; /* When a packet last came on it. */
     uint64_t progress_ms; /* When a part of a long packet was last received or sent. */
     char peer_ip[BUS_IP_CAP];
     char local_ip[BUS_IP_CAP];
@@ -47,9 +47,9 @@ enum node_name {
 
 /* A node's part in the metadata log. agreement/ writes it. */
 struct node_log {
-    struct wire_log_status told;
-    uint64_t told_ms;          /* 0: it has told nothing since the start. */
-    struct node_id told_shard; /* All zero: it is a replica by its own word. */
+    struct wire_log_status reported;
+    uint64_t reported_ms;          /* 0: it has told nothing since the start. */
+    struct node_id reported_shard; /* All zero: it is a replica by its own word. */
     uint64_t released_ms; /* When the last ping was sent that it answered with WIRE_LOG_RELEASES. */
     uint64_t term;        /* Of its shard, */
     uint64_t elected_ms;  /* and when a new one was seen to begin with this node as the primary. */
@@ -64,7 +64,7 @@ struct node_log {
 };
 
 /* Whether a node can take part in the log, by its last header. */
-enum node_kind { NODE_UNHEARD, NODE_SPEAKS_LOG, NODE_OTHER_KIND };
+enum node_kind { NODE_KIND_UNKNOWN, NODE_SPEAKS_LOG, NODE_OTHER_KIND };
 
 /* Whether a node has WIRE_SPEAKS_LISTS, by its last header. */
 enum node_dialect { DIALECT_UNKNOWN, DIALECT_PLAIN, DIALECT_LISTS };
@@ -93,7 +93,7 @@ struct node {
     uint64_t repl_offset;
 
     struct node_id shard_id;
-    bool tells_shard;       /* The node has sent this shard id itself; it was not made up here. */
+    bool has_shard_id;      /* The node has sent this shard id itself; it was not made up here. */
     uint32_t index;         /* Index in the table. */
     bool is_failure_untold; /* This node has reached the quorum, and has yet to tell the others. */
     uint32_t replica_cap;
@@ -112,9 +112,9 @@ struct node {
     uint64_t meet_sent_ms; /* When a MEET was last sent to the node, on any link. */
     /* When it was first heard since the start; 0: known from the file or from others only. */
     uint64_t met_ms;
-    bool claims_primary; /* In its last header. A metadata log may give it another role. */
-    bool claims_ok;      /* Its cluster state, in that header. */
-    bool tells_data;     /* The node's last gossip packet had `data`, which is zero otherwise. */
+    bool claims_primary;  /* In its last header. A metadata log may give it another role. */
+    bool claims_ok;       /* Its cluster state, in that header. */
+    bool has_data_status; /* The node's last gossip packet had `data`, which is zero otherwise. */
     struct wire_data_status data;
     uint64_t gossip_ms;  /* When its last packet with gossip came. It names all whom it suspects. */
     uint64_t vote_epoch; /* The election epoch in which it has voted for this node. */
@@ -165,6 +165,17 @@ struct node_table {
     struct blacklist_entry *blacklist;
     uint32_t blacklist_count;
 };
+
+/* The body of these loops must not add or remove nodes. */
+#define FOR_EACH_OF(name, array, first, count)                                                     \
+    for (struct node **name##_at = (array), *name;                                                 \
+         name##_at != NULL && name##_at + (first) < (array) + (count) &&                           \
+         (name = name##_at[first], true);                                                          \
+         name##_at++)
+#define FOR_EACH_NODE(name, bus) FOR_EACH_OF(name, (bus)->table->nodes, 0, (bus)->table->count)
+#define FOR_EACH_OTHER_NODE(name, bus)                                                             \
+    FOR_EACH_OF(name, (bus)->table->nodes, 1, (bus)->table->count)
+#define FOR_EACH_REPLICA(name, of) FOR_EACH_OF(name, (of)->replicas, 0, (of)->replica_count)
 
 /* Adds a node; `id` NULL: a random one. NULL when the table is full. The first node is myself. */
 struct node *node_create(struct bus *bus, const struct node_id *id, uint16_t flags);
@@ -229,6 +240,16 @@ static inline bool node_same_shard(const struct node *a, const struct node *b) {
 
 static inline uint32_t node_slot_count(const struct bus *bus, const struct node *node) {
     return slot_map_count(bus->slots, node->member);
+}
+
+/* NULL if the slot has no owner. */
+static inline struct node *slot_owner(const struct bus *bus, uint32_t slot) {
+    return node_of_member(bus, slot_map_owner(bus->slots, (uint16_t)slot));
+}
+
+/* The node to which the slot is migrating, or NULL. */
+static inline struct node *slot_target(const struct bus *bus, uint16_t slot) {
+    return node_of_member(bus, slot_map_migrating(bus->slots, slot));
 }
 
 static inline bool node_is_voting(const struct bus *bus, const struct node *node) {

@@ -34,42 +34,42 @@ static void look_up(struct bus *bus, struct bytes name, uint16_t bus_port) {
     effect->port = bus_port;
 }
 
-static size_t count_colons(struct bytes word) {
+static size_t count_colons(struct bytes token) {
     size_t count = 0;
-    for (size_t i = 0; i < word.len; i++)
-        count += word.data[i] == ':';
+    for (size_t i = 0; i < token.len; i++)
+        count += token.data[i] == ':';
     return count;
 }
 
 /* host, host:port, host:port@bus-port; an IPv6 address in brackets when a port follows. */
-static void look_up_seed(struct bus *bus, struct bytes word) {
+static void look_up_seed(struct bus *bus, struct bytes token) {
     uint64_t port = 0;
     uint64_t bus_port = bus->myself->bus_port;
-    struct bytes host = word;
-    bool has_brackets = word.len > 0 && word.data[0] == '[';
+    struct bytes host = token;
+    bool has_brackets = token.len > 0 && token.data[0] == '[';
     if (has_brackets) {
-        word = bytes_from(word, 1);
-        host = conf_take_until(&word, ']');
-        if (word.len > 0) word = bytes_from(word, 1);
-    } else if (count_colons(word) <= 1) {
-        host = conf_take_until(&word, ':');
+        token = bytes_from(token, 1);
+        host = conf_take_until(&token, ']');
+        if (token.len > 0) token = bytes_from(token, 1);
+    } else if (count_colons(token) <= 1) {
+        host = conf_take_until(&token, ':');
     } else {
-        word.len = 0;
+        token.len = 0;
     }
-    if (word.len > 0) {
-        struct bytes first = conf_take_until(&word, '@');
+    if (token.len > 0) {
+        struct bytes first = conf_take_until(&token, '@');
         if (!number_parse_u64(first, &port)) return;
         bus_port = port + BUS_PORT_OFFSET;
-        if (word.len > 0 && !number_parse_u64(word, &bus_port)) return;
+        if (token.len > 0 && !number_parse_u64(token, &bus_port)) return;
     }
     if (bus_port <= UINT16_MAX) look_up(bus, host, (uint16_t)bus_port);
 }
 
 static bool is_lost(const struct bus *bus, const struct node *node) {
-    return node != bus->myself && !node_is(node, BUS_NODE_HANDSHAKE) && !node_is_reachable(node);
+    return node != bus->myself && !node_is(node, BUS_NODE_HANDSHAKE) && !node_is_connected(node);
 }
 
-static bool misses_mates(const struct bus *bus) {
+static bool misses_members(const struct bus *bus) {
     for (uint32_t i = 1; i < bus->table->count; i++)
         if (is_lost(bus, bus->table->nodes[i])) return true;
     return false;
@@ -91,7 +91,7 @@ static void look_up_lost(struct bus *bus) {
 void seeds_run(struct bus *bus) {
     struct seeds *seeds = &bus->gossip->seeds;
     bool is_seeking = i_am_seeking(bus);
-    if (!is_seeking && !misses_mates(bus)) {
+    if (!is_seeking && !misses_members(bus)) {
         seeds->next_ms = 0;
         return;
     }
@@ -104,8 +104,8 @@ void seeds_run(struct bus *bus) {
     seeds->next_ms = bus->now_ms + seeds->pause_ms;
     seeds->pause_ms = seeds->pause_ms * 2 < max_ms ? seeds->pause_ms * 2 : max_ms;
     struct bytes list = bytes_of_text(bus->config.seeds);
-    for (struct bytes word = conf_take_word(&list); word.len > 0; word = conf_take_word(&list))
-        look_up_seed(bus, word);
+    for (struct bytes token = conf_take_word(&list); token.len > 0; token = conf_take_word(&list))
+        look_up_seed(bus, token);
     look_up_lost(bus);
 }
 
@@ -148,8 +148,7 @@ static struct seed_address *note_address(struct bus *bus, const char *ip, uint16
 }
 
 static const struct node *member_at(const struct bus *bus, const char *ip, uint16_t bus_port) {
-    for (uint32_t i = 0; i < bus->table->count; i++) {
-        const struct node *node = bus->table->nodes[i];
+    FOR_EACH_NODE (node, bus) {
         if (!node_is(node, BUS_NODE_HANDSHAKE) && node->bus_port == bus_port &&
             strcmp(node->ip, ip) == 0)
             return node;
@@ -180,7 +179,7 @@ void seeds_found(struct bus *bus, const char *ip, uint16_t bus_port, bool is_dua
     /* IPv4 has until the next look-up to answer. */
     if (is_dual_stack && is_ipv6(ip) && (is_new || family_answers(bus, false))) return;
     const struct node *node = member_at(bus, ip, bus_port);
-    if (node != NULL && node != bus->myself && node_is_reachable(node)) {
+    if (node != NULL && node != bus->myself && node_is_connected(node)) {
         if (address != NULL) address->has_answered = true;
         return;
     }

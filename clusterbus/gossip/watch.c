@@ -26,8 +26,7 @@ static uint64_t interval_ms(const struct bus *bus, uint64_t max_ms) {
 /* The ping of one of my replicas is late, and the voter has not been heard since: I may be cut off,
  * and must find that out no later than the others. Replicas of other kinds do not ping so often. */
 static bool may_be_cut_off_from(const struct bus *bus, const struct node *voter) {
-    for (uint32_t i = 0; i < bus->myself->replica_count; i++) {
-        const struct node *replica = bus->myself->replicas[i];
+    FOR_EACH_REPLICA (replica, bus->myself) {
         uint64_t late_ms =
             replica->data_received_ms + interval_ms(bus, REPLICA_PING_MAX_MS) + LATE_MS;
         if (replica->own_flags != 0 && late_ms <= bus->now_ms && voter->data_received_ms < late_ms)
@@ -38,7 +37,7 @@ static bool may_be_cut_off_from(const struct bus *bus, const struct node *voter)
 
 bool watch_is_due(const struct bus *bus, const struct node *node) {
     uint64_t silence_ms = bus->now_ms - node->data_received_ms;
-    bool has_few = bus->gossip->state.size <= FEW_VOTERS;
+    bool has_few = bus->gossip->health.size <= FEW_VOTERS;
     if (!is_on(bus)) return false;
     if (node == bus->myself->primary)
         return !has_few && silence_ms >= interval_ms(bus, REPLICA_PING_MAX_MS);
@@ -52,7 +51,7 @@ bool watch_is_due(const struct bus *bus, const struct node *node) {
 
 static bool must_alert(const struct bus *bus) {
     const struct node *primary = bus->myself->primary;
-    return bus->gossip->state.size > FEW_VOTERS &&
+    return bus->gossip->health.size > FEW_VOTERS &&
            primary->ping_sent_ms > bus->gossip->news.alerted_ms &&
            bus->now_ms - primary->ping_sent_ms >= LATE_MS &&
            bus->now_ms - bus->gossip->news.alerted_ms >=
@@ -65,11 +64,11 @@ void watch_run(struct bus *bus) {
     bool has_data = my_offset(bus) > 0;
     bool is_alert = must_alert(bus);
     if (is_alert) bus->gossip->news.alerted_ms = bus->now_ms;
-    if (is_alert || (has_data && !bus->gossip->news.has_told_of_data)) message_tell_voters(bus);
+    if (is_alert || (has_data && !bus->gossip->news.has_told_of_data)) message_pong_voters(bus);
     bus->gossip->news.has_told_of_data = has_data;
 }
 
 void watch_on_alert(struct bus *bus, const struct node *primary) {
-    if (is_on(bus) && bus->gossip->state.size > FEW_VOTERS && node_is_voting(bus, bus->myself))
+    if (is_on(bus) && bus->gossip->health.size > FEW_VOTERS && node_is_voting(bus, bus->myself))
         message_ping_if_idle(bus, primary);
 }

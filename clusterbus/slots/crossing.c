@@ -31,20 +31,20 @@ bool crossing_may_be_old(const struct bus *bus, uint16_t slot) {
 static const struct node *find_source(const struct bus *bus, uint16_t slot) {
     const struct slot_state *state = bus->slot_state;
     const struct node *served = my_primary(bus);
-    if (!slot_set_has(&state->unreleased, slot) || i_am_bound(bus) || served == NULL ||
+    if (!slot_set_has(&state->unreleased, slot) || log_is_held(bus) || served == NULL ||
         slot_map_owner(bus->slots, slot) != served->member)
         return NULL;
     return node_of_member(bus, state->came_from[slot]);
 }
 
 static bool is_returning(const struct bus *bus, uint16_t slot, const struct node *source) {
-    const struct node *target = node_of_member(bus, slot_map_migrating(bus->slots, slot));
+    const struct node *target = slot_target(bus, slot);
     return slot_set_has(&bus->slot_state->moving, slot) ||
            (target != NULL && node_same_shard(target, source));
 }
 
 enum crossing crossing_judge(struct bus *bus, uint16_t slot, const struct node *claimant) {
-    const struct node *owner = node_of_member(bus, slot_map_owner(bus->slots, slot));
+    const struct node *owner = slot_owner(bus, slot);
     if (owner == NULL || node_same_shard(owner, claimant)) return CROSSING_NONE;
     if (crossing_may_be_old(bus, slot)) return CROSSING_MAY_BE_OLD;
     const struct node *source = find_source(bus, slot);

@@ -32,20 +32,19 @@ static uint64_t next_confirmed(const struct bus *bus) {
     const struct node *me = bus->myself;
     uint64_t epoch = me->config_epoch;
     uint32_t count = 0;
-    for (uint32_t i = 0; i < bus->table->count; i++) {
-        const struct node *node = bus->table->nodes[i];
+    FOR_EACH_NODE (node, bus) {
         if (node == me || !node_is_voting(bus, node)) continue;
         if (node_same_shard(node, me)) return 0;
         if (node->answered_epoch <= me->settled_epoch) continue;
         count++;
         if (node->answered_epoch < epoch) epoch = node->answered_epoch;
     }
-    return count > 0 && count + 1 >= bus_quorum(bus) ? epoch : 0;
+    return count > 0 && count + 1 >= primary_quorum(bus) ? epoch : 0;
 }
 
 static void settle_confirmed(struct bus *bus) {
     struct node *me = bus->myself;
-    if (!node_is_voting(bus, me) || !bus->gossip->state.is_ok) return;
+    if (!node_is_voting(bus, me) || !bus->gossip->health.is_ok) return;
     for (uint64_t epoch;
          me->settled_epoch < me->config_epoch && (epoch = next_confirmed(bus)) != 0;)
         raise_settled(bus, me, epoch);
@@ -78,19 +77,19 @@ void epoch_leap(struct bus *bus) {
         current_epoch_raise(bus, bus->gossip->current_epoch + EPOCH_LEAP);
 }
 
-static uint64_t told_settled(uint64_t epoch, uint32_t span) {
+static uint64_t settled_from_span(uint64_t epoch, uint32_t span) {
     uint64_t unsettled = span > 0 ? span - 1 : 0;
     return unsettled <= epoch ? epoch - unsettled : 0;
 }
 
 void epoch_learn(struct bus *bus, struct node *node, uint64_t epoch, uint32_t span) {
     if (epoch > node->config_epoch) set_unsettled(bus, node, epoch);
-    raise_settled(bus, node, told_settled(epoch, span));
+    raise_settled(bus, node, settled_from_span(epoch, span));
 }
 
 void epoch_tick(struct bus *bus) {
     struct slot_state *state = bus->slot_state;
-    bool is_serving = i_am_primary(bus) && bus->gossip->state.is_ok;
+    bool is_serving = i_am_primary(bus) && bus->gossip->health.is_ok;
     settle_confirmed(bus);
     if (is_serving && state->settling_epoch > bus->myself->settled_epoch) {
         if (bus->now_ms - state->settling_ms <= bus->config.node_timeout_ms * SETTLE_TIMEOUTS)
@@ -113,8 +112,7 @@ bool epoch_succeeds(const struct node *later, const struct node *earlier) {
 
 static const struct node *find_later(const struct bus *bus, const struct node *node,
                                      uint64_t settled_epoch) {
-    for (uint32_t i = 0; i < bus->table->count; i++) {
-        const struct node *other = bus->table->nodes[i];
+    FOR_EACH_NODE (other, bus) {
         if (other != node && node_is_voting(bus, other) && node_same_shard(other, node) &&
             other->settled_epoch > settled_epoch)
             return epoch_all_settle(bus) ? other : NULL;
@@ -131,6 +129,6 @@ bool epoch_is_outdated(const struct bus *bus, const struct node *node, uint64_t 
                        uint32_t span) {
     if (epoch != node->config_epoch) return epoch < node->config_epoch;
     /* A replaced primary settles its epoch while it serves slots that its successor lacks. */
-    uint64_t settled = told_settled(epoch, span);
+    uint64_t settled = settled_from_span(epoch, span);
     return settled < node->settled_epoch && find_later(bus, node, settled) != NULL;
 }

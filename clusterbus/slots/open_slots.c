@@ -57,8 +57,8 @@ static void set_peers(struct bus *bus, uint16_t slot, uint16_t target, uint16_t 
 
 void open_slots_take(struct bus *bus, const struct node *sender,
                      const struct wire_message *message) {
-    bool is_told = (message->header.message_flags[2] & WIRE_LISTS_OPEN_SLOTS) != 0;
-    if (!is_told || i_am_primary(bus) || sender != bus->myself->primary) return;
+    bool is_listed = (message->header.message_flags[2] & WIRE_LISTS_OPEN_SLOTS) != 0;
+    if (!is_listed || i_am_primary(bus) || sender != bus->myself->primary) return;
     struct bytes cursor = message->extensions;
     struct wire_extension extension = {.type = 0};
     while (extension.type != WIRE_EXTENSION_OPEN_SLOTS && wire_extension_next(&cursor, &extension))
@@ -68,9 +68,8 @@ void open_slots_take(struct bus *bus, const struct node *sender,
     struct open_table *table = mem_alloc(sizeof(*table));
     memset(table->slots, 0, sizeof(table->slots));
     if (has_any) read_runs(bus, extension.data, table);
-    for (uint32_t slot = slot_map_next_open(bus->slots, 0); slot < BUS_SLOT_COUNT;
-         slot = slot_map_next_open(bus->slots, slot + 1))
-        add_slot(table, (uint16_t)slot); /* Closes those that the sender does not mention. */
+    FOR_EACH_OPEN_SLOT (slot, bus->slots)
+        add_slot(table, slot); /* Closes those that the sender does not mention. */
     for (uint32_t i = 0; i < SLOT_WORDS; i++)
         for (uint64_t word = slot_bits_word(table->slots, i); word != 0; word &= word - 1) {
             uint16_t slot = (uint16_t)(i * 64 + (uint32_t)__builtin_ctzll(word));

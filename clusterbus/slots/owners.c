@@ -21,7 +21,7 @@ void slot_assign(struct bus *bus, uint16_t slot, struct node *owner) {
     if (owner == bus->myself) {
         slot_set_stray(bus, slot, false);
         /* A DELSLOTS from before the slot came must not take it away. */
-        slot_bits_remove(bus->log.released, slot);
+        slot_bits_remove(bus->released_slots, slot);
         slot_set_remove(&bus->slot_state->lost, slot);
     }
     if (before == member) return;
@@ -30,7 +30,7 @@ void slot_assign(struct bus *bus, uint16_t slot, struct node *owner) {
         my_primary_link(bus) == BUS_PRIMARY_LINKED)
         slot_bits_add(bus->slot_state->linked, slot);
     slot_route_changed(bus, slot);
-    bus->wants_state = true;
+    bus->wants_health_check = true;
     if (before != MEMBER_NONE)
         slot_bits_add(effects_slots(bus->out, BUS_EFFECT_DROP_CHANNELS), slot);
     if (owner != NULL && node_slot_count(bus, owner) == 1 && any_primary_has_replica(bus))
@@ -44,7 +44,7 @@ bool slot_assign_word(struct bus *bus, uint16_t first, struct node *owner) {
         return false;
     slot_map_assign_word(bus->slots, first, owner->member);
     if (owner == bus->myself) {
-        memset(bus->log.released + first / 8, 0, 8);
+        memset(bus->released_slots + first / 8, 0, 8);
         bus->slot_state->lost.words[first / 64] = 0;
     }
     if (owner == bus->myself->primary && my_primary_link(bus) == BUS_PRIMARY_LINKED)
@@ -53,7 +53,7 @@ bool slot_assign_word(struct bus *bus, uint16_t first, struct node *owner) {
     if (before != MEMBER_NONE)
         memset(effects_slots(bus->out, BUS_EFFECT_DROP_CHANNELS) + first / 8, 0xff, 8);
     bus->version++;
-    bus->wants_state = true;
+    bus->wants_health_check = true;
     return true;
 }
 
@@ -90,11 +90,10 @@ void slot_set_importing(struct bus *bus, uint16_t slot, struct node *source) {
 void slots_close_all(struct bus *bus) {
     for (uint16_t slot = 0; slot < BUS_SLOT_COUNT && bus->slot_state->stray_count > 0; slot++)
         slot_set_stray(bus, slot, false);
-    for (uint32_t slot = slot_map_next_open(bus->slots, 0); slot < BUS_SLOT_COUNT;
-         slot = slot_map_next_open(bus->slots, slot + 1)) {
-        if (slot_map_migrating(bus->slots, (uint16_t)slot) != MEMBER_NONE)
-            slot_set_migrating(bus, (uint16_t)slot, NULL);
-        if (slot_map_importing(bus->slots, (uint16_t)slot) != MEMBER_NONE)
-            slot_set_importing(bus, (uint16_t)slot, NULL);
+    FOR_EACH_OPEN_SLOT (slot, bus->slots) {
+        if (slot_map_migrating(bus->slots, slot) != MEMBER_NONE)
+            slot_set_migrating(bus, slot, NULL);
+        if (slot_map_importing(bus->slots, slot) != MEMBER_NONE)
+            slot_set_importing(bus, slot, NULL);
     }
 }

@@ -9,9 +9,9 @@
 #include "clusterbus/slots/slots.h"
 
 void strays_announce(struct bus *bus) {
-    bool is_news = bus->now_ms >= bus->gossip->has_strays_until_ms;
+    bool is_first = bus->now_ms >= bus->gossip->has_strays_until_ms;
     bus->gossip->has_strays_until_ms = bus->now_ms + bus->config.node_timeout_ms;
-    if (is_news) message_broadcast_pong(bus, false);
+    if (is_first) message_broadcast_pong(bus, false);
 }
 
 void slot_set_stray(struct bus *bus, uint16_t slot, bool is_stray) {
@@ -71,7 +71,7 @@ bool strays_have_others(const struct bus *bus) {
         if (!slot_bits_has(bus->slot_state->strays, slot) ||
             slot_set_has(&bus->slot_state->lost, slot))
             continue;
-        const struct node *owner = node_of_member(bus, slot_map_owner(bus->slots, slot));
+        const struct node *owner = slot_owner(bus, slot);
         if (owner == NULL || !node_same_shard(owner, bus->myself)) return true;
     }
     return false;
