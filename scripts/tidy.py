@@ -126,6 +126,7 @@ PLACES = {
                               'a handler gets its keys from context_key, checked and locked'),
     'server/cluster/node.h': (('server/cluster', 'server/migration', 'server/standby', 'server/admin/cluster'),
                               'others use server/cluster/cluster.h'),
+    'server/cluster/state.h': (('server/cluster/node.h',), 'others include server/cluster/node.h'),
     'liburing.h': (('server/net',), 'the ring of a worker'),
     'zstd.h': (('server/structs', 'server/compression', 'server/link_codec', 'tools/cluster/archive'),
                'others read through server/structs/compressed.h'),
@@ -522,8 +523,8 @@ def check_references():
 
 
 def parked_functions(header):
-    """(line number, name) of the functions whose comment, above them or behind them, says "Everything is parked." without
-    an alternative."""
+    """(line number, name) of the functions whose comment, above them or behind them, says "The world is stopped." or
+    "Everything is parked." without an alternative."""
     lines = header.splitlines()
     comment, found = '', []
     for number, line in enumerate(lines, 1):
@@ -532,7 +533,7 @@ def parked_functions(header):
             continue
         declared = re.match(r'(?!static|typedef|extern)\w[\w \*]*?\**(\w+)\(', line)
         behind = re.search(r'/\*.*', line)
-        if declared and re.search('Everything (is )?parked(?!, or)', ' '.join((comment + (behind[0] if behind else '')).split())):
+        if declared and re.search('(Everything (is )?parked|The world is stopped)(?!, or)', ' '.join((comment + (behind[0] if behind else '')).split())):
             found.append((number, declared[1]))
         if declared or not line:
             comment = ''

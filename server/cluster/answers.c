@@ -1,7 +1,8 @@
-/* Commands that wait for the metadata log: from BUS_PENDING to BUS_EFFECT_ANSWER.
+/* Commands that wait for the metadata log, from BUS_PENDING to BUS_EFFECT_ANSWER.
  *
- * An answer is passed on at the end of cluster_apply, so the client's next command sees the routes
- * and the role that it has caused. A client that leaves changes nothing: its answer is dropped.
+ * An answer is delivered at the end of cluster_apply, so the client's next command sees the new
+ * routes and the new role. If the client disconnects, the command still takes effect, and its
+ * answer is dropped.
  */
 #include "server/cluster/answers.h"
 
@@ -13,12 +14,13 @@
 #include "server/waiting/session_host.h"
 
 static struct awaited_answer *add(struct cluster *cluster, answer_fn *fn, uint64_t owner) {
-    struct awaited_answer **link = &cluster->awaited_answers;
+    ASSERT_CLUSTER_LOCKED(cluster);
+    struct awaited_answer **link = &cluster->commands.answers;
     while (*link != NULL)
         link = &(*link)->next;
     *link = mem_alloc(sizeof(**link));
     **link = (struct awaited_answer){
-        .ticket = cluster->effects.result_args.ticket, .fn = fn, .owner = owner};
+        .ticket = cluster->step.effects.result_args.ticket, .fn = fn, .owner = owner};
     return *link;
 }
 
@@ -30,16 +32,16 @@ void answers_wait(struct cluster *cluster, struct bus_answer *out) {
     ASSERT_PARKED();
     struct awaited_answer *awaited = add(cluster, NULL, 0);
     // The answer needs the bus's thread, which must wait neither for this worker nor for its EXEC.
-    atomic_store(&cluster->stalls.is_excused, true);
-    cluster->is_in_transaction = false;
-    pthread_cond_signal(&cluster->transaction_over);
+    atomic_store(&cluster->io.stalls.is_excused, true);
+    cluster->commands.is_in_transaction = false;
+    pthread_cond_signal(&cluster->commands.transaction_over);
     cluster_unlock(cluster);
     cluster_after_steps(cluster, false);
     cluster_lock(cluster);
-    while (!awaited->has_come)
-        pthread_cond_wait(&cluster->answer_came, &cluster->lock);
-    atomic_store(&cluster->stalls.is_excused, false);
-    struct awaited_answer **link = &cluster->awaited_answers;
+    while (!awaited->is_complete)
+        pthread_cond_wait(&cluster->commands.answer_ready, &cluster->lock);
+    atomic_store(&cluster->io.stalls.is_excused, false);
+    struct awaited_answer **link = &cluster->commands.answers;
     while (*link != awaited)
         link = &(*link)->next;
     *link = awaited->next;
@@ -48,11 +50,12 @@ void answers_wait(struct cluster *cluster, struct bus_answer *out) {
 }
 
 struct awaited_answer *answers_take(struct cluster *cluster) {
+    ASSERT_CLUSTER_LOCKED(cluster);
     struct awaited_answer *taken = NULL;
     struct awaited_answer **end = &taken;
-    for (struct awaited_answer **link = &cluster->awaited_answers; *link != NULL;) {
+    for (struct awaited_answer **link = &cluster->commands.answers; *link != NULL;) {
         struct awaited_answer *awaited = *link;
-        if (!awaited->has_come || awaited->fn == NULL) {
+        if (!awaited->is_complete || awaited->fn == NULL) {
             link = &awaited->next;
             continue;
         }
@@ -74,6 +77,7 @@ static struct awaited_answer *free_first(struct awaited_answer *awaited) {
 
 void answers_give(struct cluster *cluster, struct awaited_answer *taken) {
     for (; taken != NULL; taken = free_first(taken)) {
+        ASSERT(taken->is_complete);
         if (taken->arriving != NULL)
             cluster->migration->hold_arriving(cluster->moves, taken->arriving, false);
         taken->fn(cluster, taken->owner, &taken->answer);
@@ -81,8 +85,8 @@ void answers_give(struct cluster *cluster, struct awaited_answer *taken) {
 }
 
 void answers_deinit(struct cluster *cluster) {
-    while (cluster->awaited_answers != NULL)
-        cluster->awaited_answers = free_first(cluster->awaited_answers);
+    while (cluster->commands.answers != NULL)
+        cluster->commands.answers = free_first(cluster->commands.answers);
 }
 
 /* -- clients -- */
@@ -133,7 +137,7 @@ bool answers_await_log(struct cluster *cluster, struct command_context *context)
     return is_pending;
 }
 
-/* The slots of other nodes that the command would make this node's. The lock is held. */
+/* Finds the slots that the command would take from other nodes. The lock is held. */
 static void find_arriving(const struct bus *bus, const struct bus_command *command,
                           struct slot_set *out) {
     const struct slot_range one = {command->slot, command->slot};
@@ -162,7 +166,7 @@ void answers_hold_arriving(struct command_context *context, const struct bus_com
     struct cluster *cluster = context_modules(context)->cluster;
     struct slot_set slots = {0};
     cluster_lock(cluster);
-    struct awaited_answer *awaited = cluster->awaited_answers;
+    struct awaited_answer *awaited = cluster->commands.answers;
     while (awaited != NULL && (awaited->fn != post_reply || awaited->owner != context->session->id))
         awaited = awaited->next;
     if (awaited != NULL) find_arriving(cluster->bus, command, &slots);

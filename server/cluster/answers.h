@@ -10,7 +10,7 @@ struct command_context;
 /* The hook of dispatch_await_log. */
 bool answers_await_log(struct cluster *cluster, struct command_context *context);
 
-/* After cluster_run_command: if the command waits for the metadata log, the clients of the slots
- * that it takes wait for its answer, too. The old owner may apply the entry first, and the two nodes
- * would redirect them to each other. Everything is parked. */
+/* Call this after cluster_run_command. If the command waits for the metadata log, the clients of
+ * the slots that it takes wait too. Otherwise the old owner could apply the entry first, and the
+ * two nodes would redirect clients to each other. The world is stopped. */
 void answers_hold_arriving(struct command_context *context, const struct bus_command *command);

@@ -27,17 +27,14 @@ enum { PORT_MAX = 65535 };
 static void on_tick(void *arg) {
     struct cluster *cluster = arg;
     stalls_wait(cluster);
-    cluster_lock_for_bus(cluster);
-    cluster_step(cluster, &(struct bus_input){.type = BUS_INPUT_TICK});
-    cluster_unlock(cluster);
-    cluster_after_steps(cluster, true);
+    cluster_step_on_bus(cluster, &(struct bus_input){.type = BUS_INPUT_TICK});
     links_check_limits(cluster);
     departed_tidy(cluster);
 }
 
-/* Which primary's data this node has is written to disk at once: a replica that crashes soon must
- * know it after its restart. And a replica whose primary has died stands for election only when the
- * connection has ended. */
+/* Runs a tick as soon as the replication link changes. A replica must record at once whose data it
+ * has, in case it crashes. And a replica of a failed primary starts an election only after its link
+ * has closed. */
 static void on_link_changed(void *arg) {
     struct cluster *cluster = arg;
     loop_post(cluster->loop, on_tick, cluster);
@@ -46,11 +43,8 @@ static void on_link_changed(void *arg) {
 /* -- the metadata log's file -- */
 
 static void step_log_written(struct cluster *cluster, bool has_failed) {
-    cluster_lock_for_bus(cluster);
-    cluster_step(cluster,
-                 &(struct bus_input){.type = BUS_INPUT_LOG_WRITTEN, .has_failed = has_failed});
-    cluster_unlock(cluster);
-    cluster_after_steps(cluster, true);
+    cluster_step_on_bus(
+        cluster, &(struct bus_input){.type = BUS_INPUT_LOG_WRITTEN, .has_failed = has_failed});
 }
 
 static void log_written_posted(void *cluster) {
@@ -66,10 +60,11 @@ static void on_log_written(void *context, bool has_failed) {
     loop_post(cluster->loop, has_failed ? log_failed_posted : log_written_posted, cluster);
 }
 
-/* nodes.conf says whether the node is bound, so the log's file must not be ahead of it. */
-static void before_log_write(void *context, uint64_t promise) {
+/* nodes.conf records whether the node is a member of the metadata log, so the log's file must not
+ * get ahead of it. */
+static void before_log_write(void *context, uint64_t conf_version) {
     const struct cluster *cluster = context;
-    nodes_file_wait(cluster->nodes_file, promise);
+    nodes_file_wait(cluster->nodes_file, conf_version);
 }
 
 static void open_log_file(struct cluster *cluster, struct buffer *out) {
@@ -89,7 +84,7 @@ static void copy_name(char *out, size_t cap, const char *text) {
     snprintf(out, cap, "%s", text == NULL ? "" : text);
 }
 
-/* The clients' port from which the bus's port is counted. */
+/* The client port from which the bus's port is derived. */
 static uint64_t base_port(const struct network_options *network) {
     return network->tls.encrypts_cluster ? network->tls.port : network->port;
 }
@@ -145,7 +140,7 @@ static void fill_config(const struct cluster *cluster, struct bus_config *out) {
 
 void cluster_apply_options(struct cluster *cluster) {
     ASSERT_PARKED();
-    slot_costs_enable(cluster->made_of.modules->dispatcher, cluster->options->slot_figures != 0);
+    slot_costs_enable(cluster->made_of.modules->dispatcher, cluster->options->slot_stats != 0);
     struct bus_config config;
     fill_config(cluster, &config);
     cluster_lock(cluster);
@@ -156,7 +151,7 @@ void cluster_apply_options(struct cluster *cluster) {
     cluster_after_steps(cluster, false);
 }
 
-/* -- life -- */
+/* -- start and stop -- */
 
 static void flush_links(void *cluster) {
     links_flush(cluster);
@@ -174,7 +169,8 @@ static const struct cluster_drivers drivers = {
 
 static uint64_t host_slot_keys(void *context, uint16_t slot) {
     const struct cluster *cluster = context;
-    // These keys will be a copy in a moment, or are one. A slot passes the two states in this order.
+    // Keys that are being handed over, or are hidden already, don't count. A slot passes through
+    // these two states in this order.
     if ((cluster->moves != NULL && cluster->migration->is_handing_over(cluster->moves, slot)) ||
         databases_is_hidden(cluster->made_of.databases, slot))
         return 0;
@@ -208,7 +204,7 @@ static bool check_ports(const struct cluster_create_options *options, char *erro
 static bool make_bus(struct cluster *cluster, struct bytes text, char *error, size_t cap) {
     struct buffer log_bytes = {0};
     open_log_file(cluster, &log_bytes);
-    if (text.len == 0) buffer_clear(&log_bytes); // They are an earlier node's.
+    if (text.len == 0) buffer_clear(&log_bytes); // The log belongs to an earlier node.
     struct bus_options options = {
         .host = {cluster, host_slot_keys, host_keys},
         .nodes_conf = text,
@@ -217,17 +213,17 @@ static bool make_bus(struct cluster *cluster, struct bytes text, char *error, si
     fill_config(cluster, &options.config);
     cluster_lock(cluster);
     links_note_secrets(cluster);
-    enum status status =
-        bus_create(&options, cluster_now(), &cluster->rng, &cluster->effects, &cluster->bus);
+    enum status status = bus_create(&options, cluster_now(), &cluster->step.rng,
+                                    &cluster->step.effects, &cluster->bus);
     if (status == STATUS_OK) cluster_take_effects(cluster);
     cluster_unlock(cluster);
     buffer_deinit(&log_bytes);
     if (status == STATUS_OK) return true;
     // The effects contain the line with the reason.
     const char *reason = status_text(status);
-    for (size_t i = 0; i < cluster->effects.count; i++) {
-        if (cluster->effects.list[i].type != BUS_EFFECT_LOG) continue;
-        reason = cluster->effects.list[i].text;
+    for (size_t i = 0; i < cluster->step.effects.count; i++) {
+        if (cluster->step.effects.list[i].type != BUS_EFFECT_LOG) continue;
+        reason = cluster->step.effects.list[i].text;
     }
     snprintf(error, cap, "%s (file %s)", reason, cluster->options->config_file);
     cluster->bus = NULL;
@@ -244,17 +240,17 @@ struct cluster *cluster_create(const struct cluster_create_options *options, cha
     cluster->drivers = &drivers;
     cluster->options = options->options;
     mutex_init(&cluster->lock, LOCK_CLUSTER);
-    mutex_init(&cluster->view_lock, LOCK_CLUSTER_VIEW);
-    pthread_cond_init(&cluster->transaction_over, NULL);
-    pthread_cond_init(&cluster->answer_came, NULL);
-    rng_seed_from_os(&cluster->rng);
-    bus_effects_init(&cluster->effects);
+    mutex_init(&cluster->view.lock, LOCK_CLUSTER_VIEW);
+    pthread_cond_init(&cluster->commands.transaction_over, NULL);
+    pthread_cond_init(&cluster->commands.answer_ready, NULL);
+    rng_seed_from_os(&cluster->step.rng);
+    bus_effects_init(&cluster->step.effects);
     cluster->loop = loop_create("bus", NULL);
     cluster->confirmation = cluster_confirmation_create(cluster);
-    cluster->nodes_file =
-        nodes_file_open(options->options->config_file, promises_kept, cluster, &text, error, cap);
+    cluster->nodes_file = nodes_file_open(options->options->config_file, persist_on_durable,
+                                          cluster, &text, error, cap);
     bool is_fine = cluster->nodes_file != NULL && make_bus(cluster, buffer_view(&text), error, cap);
-    cluster->is_new_node = text.len == 0;
+    cluster->startup.is_new_node = text.len == 0;
     buffer_deinit(&text);
     if (is_fine) cluster->sharing = cluster_create_sharing(cluster, error, cap);
     if (cluster->sharing == NULL) {
@@ -264,15 +260,16 @@ struct cluster *cluster_create(const struct cluster_create_options *options, cha
     char path[1024];
     snprintf(path, sizeof(path), "%.990s.moved", options->options->config_file);
     cluster->moved_keys = moved_keys_create(path, &cluster->unsharded);
-    if (cluster->is_new_node) moved_keys_forget(cluster->moved_keys); // Another node's.
+    // They belong to an earlier node.
+    if (cluster->startup.is_new_node) moved_keys_forget(cluster->moved_keys);
     struct bus_node_view me;
     bus_node_view_at(cluster->bus, 0, &me);
     cluster_lock(cluster);
     applied_view_update(cluster);
     cluster_unlock(cluster);
-    promises_wait(cluster); // A new node's name, for one.
+    persist_wait(cluster); // A new node's id must be durable before it is used.
     log_notice("Node configuration loaded, I'm %.40s", me.id.text);
-    slot_costs_enable(options->modules->dispatcher, options->options->slot_figures != 0);
+    slot_costs_enable(options->modules->dispatcher, options->options->slot_stats != 0);
     return cluster;
 }
 
@@ -281,52 +278,61 @@ bool cluster_is_replica(const struct cluster *cluster) {
 }
 
 void cluster_note_loaded(struct cluster *cluster, enum cluster_data loaded) {
-    cluster->loaded = loaded;
+    cluster->startup.loaded = loaded;
     if (loaded != CLUSTER_DATA_NONE) return;
     cluster_lock(cluster);
-    bool is_news = bus_note_no_data(cluster->bus);
-    if (is_news) promises_note(cluster, false);
+    bool has_changed = bus_note_no_data(cluster->bus);
+    if (has_changed) persist_state(cluster, false);
     cluster_unlock(cluster);
-    int error = is_news ? nodes_file_save(cluster->nodes_file) : 0;
+    int error = has_changed ? nodes_file_save(cluster->nodes_file) : 0;
     if (error != 0)
         log_warning("Could not note in %s that there was no data to load: %s",
                     cluster->options->config_file, strerror(error));
 }
 
 void cluster_note_last_stop(struct cluster *cluster, bool was_clean) {
-    bool is_backup = cluster_is_voting(cluster) && cluster->loaded != CLUSTER_DATA_NONE &&
+    bool is_backup = cluster_is_voting(cluster) && cluster->startup.loaded != CLUSTER_DATA_NONE &&
                      nodes_file_is_copy(cluster->nodes_file);
-    cluster->has_stopped_cleanly = was_clean || (is_backup && !cluster_confirms_writes(cluster));
-    cluster->may_hold_backup |= is_backup;
+    cluster->startup.has_stopped_cleanly =
+        was_clean || (is_backup && !cluster_confirms_writes(cluster));
+    cluster->routing.may_hold_backup |= is_backup;
 }
 
 void cluster_note_backup(struct cluster *cluster) {
-    cluster->may_hold_backup = true;
+    cluster->routing.may_hold_backup = true;
 }
 
 void cluster_note_log_position(struct cluster *cluster, uint64_t term_id, uint64_t offset) {
-    cluster->logged = (struct bus_position){term_id, offset};
+    cluster->startup.position = (struct bus_position){term_id, offset};
 }
 
 void cluster_note_log_history(struct cluster *cluster, const char *id, uint64_t offset) {
-    cluster->log_history =
+    cluster->startup.log_history =
         (struct bus_history){.id = crc64(0, bytes_of_text(id)), .offset = offset};
 }
 
 void cluster_note_restored(struct cluster *cluster, uint64_t term_id, uint64_t offset) {
     ASSERT_PARKED();
     struct replication *replication = cluster->made_of.modules->replication;
-    cluster->loaded = CLUSTER_DATA_RESTORED;
+    cluster->startup.loaded = CLUSTER_DATA_RESTORED;
     cluster_lock(cluster);
-    cluster->logged = bus_restored_position(cluster->bus, (struct bus_position){term_id, offset});
+    cluster->startup.position =
+        bus_restored_position(cluster->bus, (struct bus_position){term_id, offset});
     cluster_unlock(cluster);
-    replication_begin_history_at(replication, cluster->logged.offset);
-    replication_set_position(replication, cluster->logged.term_id, cluster->logged.offset);
-    moved_keys_forget(cluster->moved_keys); // They have left the data that was replaced.
+    replication_begin_history_at(replication, cluster->startup.position.offset);
+    replication_set_position(replication, cluster->startup.position.term_id,
+                             cluster->startup.position.offset);
+    moved_keys_forget(cluster->moved_keys); // These notes refer to the replaced data.
 }
 
 bool cluster_awaits_successor(const struct cluster *cluster) {
-    return atomic_load(&cluster->awaits_successor);
+    return atomic_load(&cluster->shared.awaits_successor);
+}
+
+/* Each phase follows the previous one. */
+static void enter_phase(struct cluster *cluster, enum cluster_phase phase) {
+    enum cluster_phase previous = atomic_exchange(&cluster->shared.phase, phase);
+    ASSERT(previous + 1 == phase);
 }
 
 bool cluster_start(struct cluster *cluster, char *error, size_t cap) {
@@ -340,27 +346,28 @@ bool cluster_start(struct cluster *cluster, char *error, size_t cap) {
     departed_delete(cluster);
     cluster->migration->start(cluster->moves);
     sharing_start(cluster->sharing);
-    cluster_confirmation_start(cluster->confirmation, cluster->logged);
+    cluster_confirmation_start(cluster->confirmation, cluster->startup.position);
     cluster_lock(cluster);
-    cluster_step(cluster, &(struct bus_input){.type = BUS_INPUT_DATASET_LOADED,
-                                              .loaded = from[cluster->loaded],
-                                              .has_stopped_cleanly = cluster->has_stopped_cleanly,
-                                              .is_volatile = replication_is_volatile(
-                                                  cluster->made_of.modules->replication),
-                                              .log_history = cluster->log_history,
-                                              .position = cluster->logged});
-    memset(&cluster->changed_slots, 0xff, sizeof(cluster->changed_slots));
-    cluster->has_changed_slots = true;
+    cluster_step(cluster,
+                 &(struct bus_input){
+                     .type = BUS_INPUT_DATASET_LOADED,
+                     .loaded = from[cluster->startup.loaded],
+                     .has_stopped_cleanly = cluster->startup.has_stopped_cleanly,
+                     .is_volatile = replication_is_volatile(cluster->made_of.modules->replication),
+                     .log_history = cluster->startup.log_history,
+                     .position = cluster->startup.position});
+    memset(&cluster->pending.changed_slots, 0xff, sizeof(cluster->pending.changed_slots));
+    cluster->pending.has_changed_slots = true;
     cluster_unlock(cluster);
     dispatcher_set_admission(cluster->made_of.modules->dispatcher, ADMISSION_CLUSTER, true);
     replication_on_link_changed(cluster->made_of.modules->replication, on_link_changed, cluster);
-    cluster->timer = loop_timer_create(cluster->loop, on_tick, cluster);
-    cluster->early_timer = loop_timer_create(cluster->loop, on_tick, cluster);
-    loop_timer_start(cluster->timer, BUS_TICK_MS, BUS_TICK_MS);
+    cluster->io.timer = loop_timer_create(cluster->loop, on_tick, cluster);
+    cluster->io.early_timer = loop_timer_create(cluster->loop, on_tick, cluster);
+    loop_timer_start(cluster->io.timer, BUS_TICK_MS, BUS_TICK_MS);
     cluster_apply_as_node(cluster);
     cluster_after_steps(cluster, false);
     loop_start(cluster->loop);
-    cluster->is_started = true;
+    enter_phase(cluster, CLUSTER_RUNNING);
     return true;
 }
 
@@ -371,39 +378,39 @@ static void flush_and_stop(void *arg) {
 }
 
 void cluster_stop(struct cluster *cluster) {
-    if (!cluster->is_started) return;
-    atomic_store(&cluster->stalls.is_ending, true);
-    if (cluster->stopping_ms != 0 && !cluster_confirms_writes(cluster)) {
+    if (!cluster_is_started(cluster)) return;
+    enter_phase(cluster, CLUSTER_STOPPING);
+    if (cluster->step.stopping_ms != 0 && !cluster_confirms_writes(cluster)) {
         cluster_lock(cluster);
         cluster_step(cluster, &(struct bus_input){.type = BUS_INPUT_STOPPED});
         cluster_unlock(cluster);
-        promises_wait(cluster);
+        persist_wait(cluster);
     }
     loop_post(cluster->loop, flush_and_stop, cluster);
     loop_join(cluster->loop);
     cluster_confirmation_stop(cluster->confirmation);
-    links_deinit(cluster); // The other nodes see at once that this one has ended.
-    cluster->is_started = false;
+    links_deinit(cluster); // The other nodes notice the stop at once.
+    enter_phase(cluster, CLUSTER_STOPPED);
     cluster_lock(cluster);
-    cluster_tell_facts(cluster);
-    promises_note(cluster, false);
+    cluster_update_facts(cluster);
+    persist_state(cluster, false);
     cluster_unlock(cluster);
     int error = nodes_file_save(cluster->nodes_file);
     if (error != 0)
         log_warning("Can't save the cluster configuration file at shutdown: %s", strerror(error));
-    departed_tidy(cluster); // The last dump is there by now.
+    departed_tidy(cluster); // The final dump has been written.
 }
 
 static void free_queues(struct cluster *cluster) {
-    while (cluster->outgoing_first != NULL) {
-        struct outgoing *outgoing = cluster->outgoing_first;
-        cluster->outgoing_first = outgoing->next;
+    while (cluster->outbox.first != NULL) {
+        struct outgoing *outgoing = cluster->outbox.first;
+        cluster->outbox.first = outgoing->next;
         bus_packet_unref(outgoing->packet);
         mem_free(outgoing);
     }
-    while (cluster->pending_first != NULL) {
-        struct pending_effect *pending = cluster->pending_first;
-        cluster->pending_first = pending->next;
+    while (cluster->pending.first != NULL) {
+        struct pending_effect *pending = cluster->pending.first;
+        cluster->pending.first = pending->next;
         mem_free(pending->slots);
         mem_free(pending);
     }
@@ -414,29 +421,29 @@ void cluster_destroy(struct cluster *cluster) {
     async_file_close(cluster->log_file);   // Its thread uses nodes.conf.
     nodes_file_close(cluster->nodes_file); // Its thread uses the rest.
     sharing_destroy(cluster->sharing);
-    promises_deinit(cluster);
+    persist_deinit(cluster);
     answers_deinit(cluster);
     meetings_deinit(cluster);
     failover_request_drop(cluster);
     if (cluster->loop != NULL) {
-        loop_timer_destroy(cluster->timer);
-        loop_timer_destroy(cluster->early_timer);
+        loop_timer_destroy(cluster->io.timer);
+        loop_timer_destroy(cluster->io.early_timer);
         names_deinit(cluster);
         links_deinit(cluster);
         loop_destroy(cluster->loop);
     }
     routes_deinit(cluster);
-    rollout_guard_deinit(&cluster->rollout_guard);
-    applied_view_deinit(&cluster->applied);
+    rollout_guard_deinit(&cluster->step.rollout_guard);
+    applied_view_deinit(&cluster->view.applied);
     free_queues(cluster);
-    bus_effects_deinit(&cluster->effects);
+    bus_effects_deinit(&cluster->step.effects);
     bus_destroy(cluster->bus);
     cluster_confirmation_destroy(cluster->confirmation);
     moved_keys_destroy(cluster->moved_keys);
-    pthread_cond_destroy(&cluster->transaction_over);
-    pthread_cond_destroy(&cluster->answer_came);
+    pthread_cond_destroy(&cluster->commands.transaction_over);
+    pthread_cond_destroy(&cluster->commands.answer_ready);
     pthread_mutex_destroy(&cluster->lock);
-    pthread_mutex_destroy(&cluster->view_lock);
+    pthread_mutex_destroy(&cluster->view.lock);
     mem_free(cluster);
 }
 
@@ -445,11 +452,11 @@ void cluster_destroy(struct cluster *cluster) {
 uint32_t cluster_connection_count(struct cluster *cluster) {
     if (cluster == NULL) return 0;
     cluster_lock(cluster);
-    uint32_t count = cluster->link_count;
+    uint32_t count = cluster->links.count;
     cluster_unlock(cluster);
     return count;
 }
 
 uint64_t cluster_link_bytes(struct cluster *cluster) {
-    return atomic_load(&cluster->link_bytes);
+    return atomic_load(&cluster->metrics.link_bytes);
 }

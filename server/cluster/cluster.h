@@ -1,17 +1,21 @@
-/* A cluster node: connects the bus to the server, and implements redirections. The CLUSTER commands
- * are in server/admin/cluster.
+/* The adapter between the cluster bus and the server, and the redirection of clients. The CLUSTER
+ * commands are in server/admin/cluster.
  *
- * `clusterbus/` decides, this folder carries out. The bus has its own thread, with the sockets to
- * other nodes. It never waits for workers, so heartbeats are sent on time. The bus's state is
- * protected by one lock, which is held for one step and never during disk work: packets and answers
- * that rely on a state wait until it is durable (promises.c). What a step wants to change in the
- * server (who serves a slot, the role, data) is queued and applied in an exclusive section, by the
- * node's loop or by the CLUSTER command that caused it.
+ * `clusterbus/` is a state machine without IO. This directory gives it its inputs, one *step* at a
+ * time, and carries out its effects. The bus has its own thread, which owns the links to other
+ * nodes. That thread never waits for a slot or for stop-the-world, so heartbeats are sent on time.
  *
- * Workers never read the bus's state: each slot has a pointer to its *route*, which says who serves
- * it and how clients reach that node. Routes change only while everything is parked.
+ * Each step runs under *the cluster's lock*, and does not wait for the disk. Packets and replies
+ * that depend on a change of nodes.conf are delayed until that change is durable (persist.c).
+ * Changes of slot ownership, of the role and of the data are queued. The node's thread, or the
+ * CLUSTER command that caused them, applies them while the world is stopped (apply.c).
  *
- * CLUSTER NODES and its like show only what has been applied (applied_view.h).
+ * Commands on keys never read the bus's state: each slot points to its *route* (route.h). CLUSTER
+ * NODES and similar commands show only what has been applied (applied_view.h). state.h says what
+ * protects each part of the state.
+ *
+ * A *command thread* is a worker or the node's thread, during an iteration of its event loop. No
+ * other thread can stop the world meanwhile.
  *
  * Source: docs/internals/spec/cluster-bus.md.
  */
@@ -68,7 +72,7 @@ struct cluster_options {
     int metadata_log;  /* enum cluster_metadata_log */
     bool shares_state;
     bool allows_data_loss;
-    int slot_figures;            /* cluster-slot-stats-enabled; 0: none are measured. */
+    int slot_stats;              /* cluster-slot-stats-enabled; 0: off. */
     bool needs_tls;              /* cluster-bus-port-protected-mode */
     uint64_t archived_moves_max; /* cluster-slot-migration-max-archived-tasks */
     int preferred_endpoint;      /* enum cluster_endpoint */
@@ -93,9 +97,9 @@ struct cluster_options {
     char *announce_client_ipv4;
     char *announce_client_ipv6;
 };
-extern const struct option cluster_option_rows[];
+extern const struct option cluster_option_definitions[];
 extern const uint32_t cluster_option_count;
-/* This node's addresses or its availability zone have changed. Everything is parked. */
+/* Passes changed options to the bus. The world is stopped. */
 void cluster_apply_options(struct cluster *cluster);
 
 struct cluster_create_options {
@@ -103,18 +107,18 @@ struct cluster_create_options {
     const struct network_options *network;
     struct command_modules *modules;
     struct databases *databases;
-    struct loop *node_loop; /* Where effects are applied, in its turn. */
+    struct loop *node_loop; /* The event loop that applies the effects. */
     struct dispatch_worker *node_worker;
     uint64_t ping_replica_period_ms;
 };
 
-/* Reads or creates nodes.conf and locks it. NULL: `error` has the reason; the process is expected
- * to end with status 1. */
+/* Reads or creates nodes.conf, and locks it. Returns NULL with the reason in `error`; the process
+ * should then exit with status 1. */
 struct cluster *cluster_create(const struct cluster_create_options *options, char *error,
                                size_t cap);
 
-/* Where the data was loaded from: an append-only file has all writes, a snapshot perhaps fewer than
- * the replicas. See enum bus_loaded. */
+/* Where the data was loaded from. An append-only file has all writes, whereas a snapshot may have
+ * fewer than the replicas. See enum bus_loaded. */
 enum cluster_data {
     CLUSTER_DATA_LOG,
     CLUSTER_DATA_SNAPSHOT,
@@ -122,55 +126,53 @@ enum cluster_data {
     CLUSTER_DATA_RESTORED,
 };
 void cluster_note_loaded(struct cluster *cluster, enum cluster_data loaded);
-/* After loading. A primary's files count as a backup if nodes.conf is a copy. */
+/* Call this after loading. A primary's files count as a backup if nodes.conf is a copy. */
 void cluster_note_last_stop(struct cluster *cluster, bool was_clean);
-/* An operator has replaced the files: their data goes to lost+found/ if this node follows another
- * one before it has served. */
+/* Records that an operator has replaced the files. Their data is saved to lost+found/ if this node
+ * becomes a replica before it has served. */
 void cluster_note_backup(struct cluster *cluster);
-/* Where the loaded file ends in its shard's history, if it tells (struct bus_position). */
+/* Records where the loaded file ends in its shard's history (struct bus_position). */
 void cluster_note_log_position(struct cluster *cluster, uint64_t term_id, uint64_t offset);
-/* Where the loaded append-only file ends in the history with that replication id; 0: unknown. */
+/* Records where the loaded append-only file ends in the history with this replication id. */
 void cluster_note_log_history(struct cluster *cluster, const char *id, uint64_t offset);
-/* In place of these: an operator has replaced the files since this node stopped at that position.
- * The data gets a later one, and a history of its own. Everything is parked. */
+/* Replaces the previous two if an operator has restored files since this node stopped at this
+ * position. The data gets a later position and a new history. The world is stopped. */
 void cluster_note_restored(struct cluster *cluster, uint64_t term_id, uint64_t offset);
-/* This node handed its slots over at its stop, so long ago, and has restored files. */
+/* Plans to take back the slots that this node handed over at its last stop, since it has restored
+ * files. */
 void cluster_plan_failback(struct cluster *cluster, uint64_t stopped_ago_ms);
 /* True on a primary whose replicas may have newer data than it has loaded. Any thread. */
 bool cluster_awaits_successor(const struct cluster *cluster);
 bool cluster_confirms_writes(struct cluster *cluster);
-/* See struct lifecycle_hooks. No client may write any more. */
+/* Hands the slots to a replica (struct lifecycle_hooks). Writes must be paused. */
 bool cluster_hand_over(struct cluster *cluster, bool is_by_signal);
 
-/* Starts the bus and listens on its port. Call after the load and cluster_note_loaded, before
- * the workers run. False: `error` names the address. */
+/* Starts the bus and listens on its port. Call this after cluster_note_loaded and before the
+ * workers run. Returns false with the address in `error`. */
 bool cluster_start(struct cluster *cluster, char *error, size_t cap);
-/* Tells the shard that this node is about to write its last files, or that it goes on after all. A
- * replica waits up to a second to be out of the in-sync set. Everything is parked. */
+/* Announces to the shard that this node is about to write its final files, or that the stop is
+ * cancelled. A replica waits up to a second to leave the in-sync set. The world is stopped. */
 void cluster_set_stopping(struct cluster *cluster, bool is_stopping);
-/* Ends the bus's thread and saves nodes.conf. To be called when no worker runs any more. */
+/* Stops the bus's thread and saves nodes.conf. All workers must have ended. */
 void cluster_stop(struct cluster *cluster);
 void cluster_destroy(struct cluster *cluster); /* NULL is fine. */
 
-/* Whether nodes.conf says that this node is a replica. Before cluster_start. */
+/* Whether nodes.conf says that this node is a replica. Only before cluster_start. */
 bool cluster_is_replica(const struct cluster *cluster);
 
-/* Whether this node is a primary with slots: without it there may be no majority, or slots without
- * an owner. Any thread. */
+/* Whether this node is a primary with slots, and so counts towards the majority. Any thread. */
 bool cluster_is_voting(struct cluster *cluster);
 
 /* The bits of enum unready_reason that must not count during a rollout (rollout_guard.h). Any thread. */
 uint32_t cluster_rollout_exemptions(const struct cluster *cluster);
 
-/* Whether this node answers commands for keys, if only with redirections. Any thread; locks
- * nothing. */
+/* Whether this node serves or redirects commands on keys. Any thread; takes no lock. */
 bool cluster_is_serving(const struct cluster *cluster);
 
-/* Whether this node's shard owns the slot. Outside of a cluster nobody does. In a turn. */
+/* Whether this node's shard owns the slot. False outside a cluster. On a command thread. */
 bool cluster_has_slot(struct databases *databases, uint16_t slot);
 
-/* Sends a message that was published here to the other nodes: to all, or to those of this shard.
- * Any thread. */
+/* Sends a published message to all other nodes, or to those of this shard. Any thread. */
 void cluster_publish(struct cluster *cluster, struct bytes channel, struct bytes message,
                      bool is_shard);
 
@@ -180,6 +182,6 @@ bool cluster_is_arriving(const struct cluster *cluster, const struct command_con
 bool cluster_redirect(struct cluster *cluster, struct command_context *context, uint64_t flags,
                       const struct key *keys, uint32_t key_count);
 
-/* Number of the bus's connections; NULL: 0. */
+/* The number of the bus's links; 0 for NULL. */
 uint32_t cluster_connection_count(struct cluster *cluster);
-uint64_t cluster_link_bytes(struct cluster *cluster); /* Memory of the bus's connections. */
+uint64_t cluster_link_bytes(struct cluster *cluster); /* The memory of the bus's links. */

@@ -145,13 +145,13 @@ static const struct option_choice slot_figure_choices[] = {
     {"net", SLOT_NET}, {"mem", SLOT_MEMORY},       {NULL, 0},
 };
 
-static bool check_slot_figures(int64_t figures, struct buffer *error) {
-    if ((figures & SLOT_MEMORY) == 0) return true;
+static bool check_slot_stats(int64_t choices, struct buffer *error) {
+    if ((choices & SLOT_MEMORY) == 0) return true;
     buffer_append_text(error, "Memory is not measured by slot: leave out mem");
     return false;
 }
 
-const struct option cluster_option_rows[] = {
+const struct option cluster_option_definitions[] = {
     {
         .name = "cluster-enabled",
         .field = OPTION_BOOL(struct cluster_options, is_enabled),
@@ -331,9 +331,9 @@ const struct option cluster_option_rows[] = {
     },
     {
         .name = "cluster-slot-stats-enabled",
-        .field = OPTION_ENUM(struct cluster_options, slot_figures),
+        .field = OPTION_ENUM(struct cluster_options, slot_stats),
         .choices = slot_figure_choices,
-        .check_choices = check_slot_figures,
+        .check_choices = check_slot_stats,
         .multi_word = true,
         .live = true,
         .doc = "Measure the processor time and the traffic of each slot, for CLUSTER SLOT-STATS. "
@@ -536,4 +536,4 @@ const struct option cluster_option_rows[] = {
         .doc = "IPv6 address to announce to clients instead of the node's own.",
     },
 };
-const uint32_t cluster_option_count = ARRAY_COUNT(cluster_option_rows);
+const uint32_t cluster_option_count = ARRAY_COUNT(cluster_option_definitions);

@@ -21,13 +21,13 @@ struct cluster_confirmation {
     _Atomic bool are_facts_posted;
     _Atomic uint32_t refusals_due; /* BUS_EFFECT_REFUSE_HELD that are not applied yet. */
 
-    /* Of the last facts. */
+    /* From the last facts. */
     struct bus_replica_link *replicas;
     uint32_t replica_count;
     uint32_t replica_cap;
     bool confirms_some;
 
-    /* As they were published. */
+    /* What was last published. */
     struct awaited_link *links;
     uint32_t link_count;
     uint64_t limit_offset;
@@ -38,7 +38,7 @@ struct cluster_confirmation {
 
 /* -- inputs -- */
 
-static void give_facts(void *arg) {
+static void step_with_facts(void *arg) {
     struct cluster_confirmation *confirmation = arg;
     struct cluster *cluster = confirmation->cluster;
     cluster_lock_for_bus(cluster);
@@ -51,11 +51,11 @@ static void give_facts(void *arg) {
 static void post_facts(void *arg) {
     struct cluster_confirmation *confirmation = arg;
     if (!atomic_exchange(&confirmation->are_facts_posted, true))
-        loop_post(confirmation->cluster->loop, give_facts, confirmation);
+        loop_post(confirmation->cluster->loop, step_with_facts, confirmation);
 }
 
-/* When a read is to ask for the next lease. An endless one has a time, too: UINT64_MAX stands for a
- * posted request. */
+/* When a read should ask for the next lease. An endless lease gets a finite time too, because
+ * UINT64_MAX means that a request has been posted. */
 static uint64_t renewal_time_ms(uint64_t lease_end_ms) {
     return lease_end_ms > BUS_LEASE_RENEW_MS ? lease_end_ms - BUS_LEASE_RENEW_MS : 0;
 }
@@ -162,7 +162,7 @@ static void publish_lease(struct cluster_confirmation *confirmation, uint64_t en
     struct ack_gate *gate = confirmation->gate;
     if (end_ms == atomic_load(&gate->lease_end_ms)) return;
     atomic_store(&gate->lease_end_ms, end_ms);
-    // A posted request sets the time by itself.
+    // A posted request sets the time when it runs.
     uint64_t due_ms = atomic_load(&gate->renew_at_ms);
     if (due_ms != UINT64_MAX)
         atomic_compare_exchange_strong(&gate->renew_at_ms, &due_ms, renewal_time_ms(end_ms));
@@ -176,8 +176,8 @@ static bool is_cut_off(const struct bus *bus) {
     return 2 * log.reachable_weight <= log.total_weight;
 }
 
-/* While the bus does not know of confirming clients the gate is closed. So the first reply that wants
- * a confirmation waits until the bus has seen to its conditions. */
+/* No reply is confirmed while the bus knows of no client that wants confirmation. So the first such
+ * reply waits until the bus has established its conditions. */
 static void publish_gate(struct cluster_confirmation *confirmation,
                          const struct bus_confirmation *view) {
     static const struct bus_confirmation closed = {.limit_offset = 0, .lease_end_mono_ms = 0};
@@ -191,14 +191,15 @@ static void publish_gate(struct cluster_confirmation *confirmation,
     publish_lease(confirmation, view->limit_offset == 0 ? 0 : view->lease_end_mono_ms);
 }
 
-static void publish_wish_for_acks(struct cluster_confirmation *confirmation, bool wants_acks) {
+static void publish_wants_acks(struct cluster_confirmation *confirmation, bool wants_acks) {
     if (wants_acks == confirmation->wants_acks) return;
     confirmation->wants_acks = wants_acks;
     replication_report_acks(confirmation->replication, wants_acks);
-    if (wants_acks) post_facts(confirmation); // One may have come since the facts were read.
+    // An acknowledgement may have arrived since the facts were read.
+    if (wants_acks) post_facts(confirmation);
 }
 
-/* True if it has changed. */
+/* Returns whether the position has changed. */
 static bool update_position(struct bus_position *position, struct bus_position fresh) {
     bool has_changed = position->term_id != fresh.term_id || position->offset != fresh.offset;
     *position = fresh;
@@ -216,23 +217,24 @@ static void publish_position(struct cluster_confirmation *confirmation,
     _Static_assert(BUS_OFFSET_OF_SERVER == JOURNAL_OWN_OFFSET, "the offset is passed on as it is");
     if (update_position(&confirmation->position, position))
         replication_set_position(confirmation->replication, position.term_id, position.offset);
-    // With a term a note follows each write to the file, so only confirming shards pay for it.
+    // With a term, each write to the file is followed by an annotation. Only confirming shards pay
+    // for that.
     note_in_log(confirmation,
                 is_confirming ? position : (struct bus_position){0, BUS_OFFSET_OF_SERVER});
 }
 
 void cluster_confirmation_publish(struct cluster_confirmation *confirmation) {
     const struct bus *bus = confirmation->cluster->bus;
-    const struct bus_effects *effects = &confirmation->cluster->effects;
+    const struct bus_effects *effects = &confirmation->cluster->step.effects;
     const struct bus_confirmation view = bus_confirmation_view(bus);
     bool is_primary = bus_epochs_view(bus).is_primary;
     for (size_t i = 0; i < effects->count; i++) {
         if (effects->list[i].type == BUS_EFFECT_REFUSE_HELD)
             atomic_fetch_add(&confirmation->refusals_due, 1);
     }
-    // Replies from before a demotion keep the conditions of their time.
+    // Replies from before a demotion keep the conditions under which they were made.
     if (is_primary) publish_gate(confirmation, &view);
-    publish_wish_for_acks(confirmation, is_primary && view.wants_acks);
+    publish_wants_acks(confirmation, is_primary && view.wants_acks);
     publish_position(confirmation, bus_position_view(bus),
                      confirmation->confirms_some || view.is_confirming);
     replication_set_incarnation(confirmation->replication, bus_incarnation(bus));
@@ -252,7 +254,7 @@ void cluster_confirmation_refuse_held(struct cluster_confirmation *confirmation)
     post_facts(confirmation);
 }
 
-/* -- life -- */
+/* -- start and stop -- */
 
 struct cluster_confirmation *cluster_confirmation_create(struct cluster *cluster) {
     struct cluster_confirmation *confirmation = mem_alloc_zero(sizeof(*confirmation));

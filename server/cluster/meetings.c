@@ -1,6 +1,6 @@
-/* CLUSTER MEET answers when the other node has: with the reason if the two can't be mates. Whoever
- * gets no answer within a second is told OK, as in other servers: the bus goes on trying.
- */
+/* CLUSTER MEET replies when the other node has answered, with an error if that node can't join this
+ * cluster. After a second without an answer it replies OK, as other servers do, and the bus keeps
+ * trying. */
 #include <arpa/inet.h>
 #include <stdio.h>
 #include <string.h>
@@ -12,7 +12,7 @@
 
 enum { ANSWER_MS = 1000, ADDRESS_CAP = 72 };
 
-/* A client that waits. */
+/* A client that waits for a handshake. */
 struct meeting {
     struct meeting *next;
     struct session_host *host;
@@ -24,11 +24,11 @@ struct meeting {
     enum bus_result result;
 };
 
-/* Takes those out of the list that are over, because of the time or this session. The lock is
- * held. */
+/* Removes the entries that have timed out, and that of this session. The lock is held. */
 static void drop(struct cluster *cluster, uint64_t session_id) {
+    ASSERT_CLUSTER_LOCKED(cluster);
     uint64_t now_ms = clock_monotonic_ms();
-    for (struct meeting **link = &cluster->meetings; *link != NULL;) {
+    for (struct meeting **link = &cluster->commands.meetings; *link != NULL;) {
         struct meeting *meeting = *link;
         if (meeting->session_id != session_id && meeting->until_ms >= now_ms) {
             link = &meeting->next;
@@ -39,7 +39,7 @@ static void drop(struct cluster *cluster, uint64_t session_id) {
     }
 }
 
-static void on_silence(struct session *session, void *arg) {
+static void on_timeout(struct session *session, void *arg) {
     struct cluster *cluster = arg;
     cluster_lock(cluster);
     drop(cluster, session->id);
@@ -68,7 +68,7 @@ static void answer(struct session *session, void *arg) {
 
 void meetings_end(struct cluster *cluster, const struct pending_effect *effect) {
     cluster_lock(cluster);
-    for (struct meeting **link = &cluster->meetings; *link != NULL;) {
+    for (struct meeting **link = &cluster->commands.meetings; *link != NULL;) {
         struct meeting *meeting = *link;
         if (meeting->port != effect->port || strcmp(meeting->ip, effect->ip) != 0) {
             link = &meeting->next;
@@ -81,7 +81,7 @@ void meetings_end(struct cluster *cluster, const struct pending_effect *effect) 
     cluster_unlock(cluster);
 }
 
-/* As the bus writes it. */
+/* Copies an address in the canonical form that the bus uses. */
 static void copy_ip(struct bytes typed, char *out) {
     uint8_t parsed[sizeof(struct in6_addr)];
     bytes_to_text(typed, out, BUS_IP_CAP);
@@ -91,7 +91,7 @@ static void copy_ip(struct bytes typed, char *out) {
 bool meetings_await(struct command_context *context, const struct bus_command *command) {
     struct cluster *cluster = context_modules(context)->cluster;
     struct session *session = context->session;
-    if (!promises_can_sleep(context)) return false;
+    if (!cluster_can_block_client(context)) return false;
     drop(cluster, session->id);
     struct meeting *meeting = mem_alloc_zero(sizeof(*meeting));
     meeting->host = context_modules(context)->host;
@@ -103,16 +103,16 @@ bool meetings_await(struct command_context *context, const struct bus_command *c
     snprintf(meeting->address, sizeof(meeting->address), "%s:%lld", meeting->ip,
              (long long)command->port);
     session->block = SESSION_BLOCKED_SAVE;
-    session_host_block(meeting->host, session, ANSWER_MS, on_silence, cluster);
-    meeting->next = cluster->meetings;
-    cluster->meetings = meeting;
+    session_host_block(meeting->host, session, ANSWER_MS, on_timeout, cluster);
+    meeting->next = cluster->commands.meetings;
+    cluster->commands.meetings = meeting;
     return true;
 }
 
 void meetings_deinit(struct cluster *cluster) {
-    while (cluster->meetings != NULL) {
-        struct meeting *meeting = cluster->meetings;
-        cluster->meetings = meeting->next;
+    while (cluster->commands.meetings != NULL) {
+        struct meeting *meeting = cluster->commands.meetings;
+        cluster->commands.meetings = meeting->next;
         mem_free(meeting);
     }
 }

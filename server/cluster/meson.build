@@ -6,7 +6,7 @@ cluster_lib = static_library(
   'io/failover_request.c', 'io/link_auth.c', 'io/links.c', 'io/names.c', 'io/node_client.c', 'io/stalls.c',
 
   'files/conf_edits.c', 'files/departed.c', 'files/latest_states.c', 'files/moved_keys.c', 'files/nodes_file.c',
-  'files/promises.c',
+  'files/persist.c',
 
   'routing/applied_view.c', 'routing/apply.c', 'routing/standby_role.c', 'routing/cluster_cursor.c', 'routing/external.c', 'routing/owners.c',
   'routing/redirect.c', 'routing/standby_redirect.c',

@@ -8,8 +8,9 @@ static void send_messages(void *cluster) {
     cluster_after_steps(cluster, false);
 }
 
-/* The bus's thread is woken once for all messages of an event-loop iteration, and can't preempt the worker
- * before the replies have left. A script or a transaction may take long, so its messages leave at once. */
+/* Wakes the bus's thread once for all messages of an event-loop iteration, so that it can't preempt
+ * the worker before the replies are sent. A script or a transaction may take long, so its messages
+ * are sent at once. */
 static bool defer_messages(struct cluster *cluster) {
     const struct command_modules *modules = cluster->made_of.modules;
     const struct command_context *publisher = running_command();

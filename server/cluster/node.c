@@ -18,13 +18,13 @@ struct bus_now cluster_now(void) {
 }
 
 bool cluster_is_applied(const struct cluster *cluster) {
-    return cluster->pending_first == NULL && !cluster->has_changed_slots &&
-           !cluster->has_changed_nodes;
+    return cluster->pending.first == NULL && !cluster->pending.has_changed_slots &&
+           !cluster->pending.has_changed_nodes;
 }
 
 bool cluster_is_serving(const struct cluster *cluster) {
     return cluster_is_ok_at(cluster, clock_monotonic_ms()) &&
-           !atomic_load(&cluster->awaits_successor);
+           !atomic_load(&cluster->shared.awaits_successor);
 }
 
 bool cluster_has_slot(struct databases *databases, uint16_t slot) {
@@ -42,41 +42,43 @@ bool cluster_is_voting(struct cluster *cluster) {
 }
 
 void cluster_set_awaits_successor(struct cluster *cluster, bool awaits) {
-    atomic_store(&cluster->awaits_successor, awaits);
+    atomic_store(&cluster->shared.awaits_successor, awaits);
     replication_refuse_replicas(cluster->made_of.modules->replication, awaits);
 }
 
 void cluster_renew_certainty(struct cluster *cluster) {
-    atomic_store(&cluster->replica_reasons, cluster->as_replica.reasons);
+    ASSERT_CLUSTER_LOCKED(cluster);
+    DEBUG_ASSERT(cluster->pending.first == NULL);
+    atomic_store(&cluster->shared.replica_reasons, cluster->step.replica_readiness.reasons);
     cluster_set_awaits_successor(cluster, bus_awaits_successor(cluster->bus));
-    atomic_store(&cluster->certain_until_ms, bus_certain_until_mono_ms(cluster->bus));
-    if (!atomic_load(&cluster->is_taking_over) || bus_is_taking_over(cluster->bus)) return;
-    atomic_store(&cluster->is_taking_over, false);
+    atomic_store(&cluster->shared.certain_until_ms, bus_certain_until_mono_ms(cluster->bus));
+    if (!atomic_load(&cluster->shared.is_taking_over) || bus_is_taking_over(cluster->bus)) return;
+    atomic_store(&cluster->shared.is_taking_over, false);
     session_host_retry_paused(cluster->made_of.modules->host);
 }
 
 bool cluster_may_send(const struct cluster *cluster, const struct outgoing *effect) {
-    return nodes_file_has(cluster->nodes_file, effect->promise);
+    return nodes_file_has(cluster->nodes_file, effect->conf_version);
 }
 
 /* On the bus's thread. */
 static void plan_early_tick(struct cluster *cluster, uint64_t due_ms) {
     if (due_ms == 0) return;
     uint64_t now_ms = clock_monotonic_ms();
-    loop_timer_start(cluster->early_timer, due_ms > now_ms ? due_ms - now_ms : 1, 0);
+    loop_timer_start(cluster->io.early_timer, due_ms > now_ms ? due_ms - now_ms : 1, 0);
 }
 
 void cluster_after_steps(struct cluster *cluster, bool is_bus_thread) {
     cluster_lock(cluster);
     uint64_t due_ms = bus_due_mono_ms(cluster->bus);
     bool has_more = !cluster_is_applied(cluster) || sharing_is_due(cluster->sharing);
-    if (!has_more && !cluster->is_apply_posted) cluster_renew_certainty(cluster);
-    bool must_apply = has_more && !cluster->is_apply_posted;
-    bool must_flush = !is_bus_thread && cluster->outgoing_first != NULL &&
-                      cluster_may_send(cluster, cluster->outgoing_first) &&
-                      !cluster->is_flush_posted;
-    if (must_apply) cluster->is_apply_posted = true;
-    if (must_flush) cluster->is_flush_posted = true;
+    if (!has_more && !cluster->pending.is_apply_posted) cluster_renew_certainty(cluster);
+    bool must_apply = has_more && !cluster->pending.is_apply_posted;
+    bool must_flush = !is_bus_thread && cluster->outbox.first != NULL &&
+                      cluster_may_send(cluster, cluster->outbox.first) &&
+                      !cluster->outbox.is_flush_posted;
+    if (must_apply) cluster->pending.is_apply_posted = true;
+    if (must_flush) cluster->outbox.is_flush_posted = true;
     cluster_unlock(cluster);
     if (must_apply) loop_post(cluster->made_of.node_loop, cluster->drivers->apply, cluster);
     if (must_flush) loop_post(cluster->loop, cluster->drivers->flush, cluster);

@@ -1,7 +1,7 @@
-/* The cluster's reasons why this node is not ready.
+/* The reasons for not being ready that come from the cluster.
  *
- * A rolling restart stops the primary as soon as its replica is ready. So a replica is ready only when
- * it can take over.
+ * A rolling restart stops a primary as soon as its replica is ready. So a replica is ready only
+ * when it can take over.
  */
 #include "server/dispatch/readiness.h"
 
@@ -43,9 +43,9 @@ static void measure_lag(struct replica_lag *lag, uint64_t announced,
 
 struct readiness cluster_judge_replica(struct cluster *cluster, const struct bus_facts *facts) {
     struct readiness readiness = {0};
-    measure_lag(&cluster->lag, bus_primary_offset(cluster->bus), facts);
+    measure_lag(&cluster->step.lag, bus_primary_offset(cluster->bus), facts);
     if (bus_epochs_view(cluster->bus).is_primary) return readiness;
-    if (cluster->lag.is_behind) readiness_add(&readiness, UNREADY_BEHIND);
+    if (cluster->step.lag.is_behind) readiness_add(&readiness, UNREADY_BEHIND);
     if (!is_electable(cluster->bus, facts)) readiness_add(&readiness, UNREADY_NOT_ELECTABLE);
     return readiness;
 }
@@ -57,11 +57,11 @@ void cluster_add_readiness(const struct command_modules *modules, struct readine
         readiness_add(readiness, UNREADY_NO_SHARED_STATE);
     else if (!cluster_is_serving(cluster))
         readiness_add(readiness, UNREADY_CLUSTER_DOWN);
-    else if (atomic_load(&cluster->is_needed_spare))
+    else if (atomic_load(&cluster->shared.is_needed_spare))
         readiness_add(readiness, UNREADY_NO_SHARD);
-    readiness->reasons |= atomic_load(&cluster->replica_reasons);
+    readiness->reasons |= atomic_load(&cluster->shared.replica_reasons);
 }
 
 uint32_t cluster_rollout_exemptions(const struct cluster *cluster) {
-    return atomic_load(&cluster->rollout_guard.exempt_reasons);
+    return atomic_load(&cluster->step.rollout_guard.exempt_reasons);
 }

@@ -114,7 +114,7 @@ void rollout_guard_update(struct rollout_guard *guard, const struct bus *bus,
     drop_outdated_closures(guard, bus);
     if (is_serving || !is_cut_off(guard, bus)) exempt |= UNREADY_CLUSTER_DOWN;
     if (may_be_last_copy(guard, bus, &me, facts)) exempt |= REPLICA_REASONS;
-    // Such a primary must not be deleted together with its replica. In its own turn it hands over.
+    // Such a primary must not be deleted together with its replica. When it is deleted later, it hands over.
     if (me.replica_count > 0) exempt |= UNREADY_DISK_FAILED;
     atomic_store(&guard->exempt_reasons, exempt);
 }

@@ -30,62 +30,63 @@ bool cluster_parse_slot(struct command_context *context, uint32_t argument, uint
     return false;
 }
 
-/* On the node's loop, which runs this when nobody has everything parked any more. */
+/* Runs on the node's thread, and therefore after the EXEC's stop-the-world section. */
 static void end_transaction(void *arg) {
     struct cluster *cluster = arg;
     cluster_lock(cluster);
-    cluster->is_in_transaction = false;
-    pthread_cond_signal(&cluster->transaction_over);
+    cluster->commands.is_in_transaction = false;
+    pthread_cond_signal(&cluster->commands.transaction_over);
     cluster_unlock(cluster);
 }
 
-/* `--cluster fix` takes a slot and then a new epoch in one EXEC. A claim of the slot's old owner in
- * between would win, and the slot's keys would be lost. A bound node hears no such claims. The lock
- * is held. */
+/* `--cluster fix` takes a slot and then a new config epoch in one EXEC. A claim from the old owner
+ * between the two would win, and the slot's keys would be lost. A member of a metadata log ignores
+ * such claims. The lock is held. */
 static void begin_transaction(struct cluster *cluster) {
-    if (cluster->is_in_transaction || bus_has_log(cluster->bus)) return;
-    cluster->is_in_transaction = true;
+    if (cluster->commands.is_in_transaction || bus_has_log(cluster->bus)) return;
+    cluster->commands.is_in_transaction = true;
     loop_post(cluster->made_of.node_loop, end_transaction, cluster);
 }
 
-/* If a slot of the primary's stream can't be set here, the data does not differ: the bus will send
+/* A SETSLOT from the primary's stream may fail here without harm to the data, since the bus brings
  * the slot's state. */
-static void excuse(struct command_context *context, const char *error) {
+static void ignore_failed_setslot(struct command_context *context, const char *error) {
     if (error[0] != '\0') // BUS_PENDING has no text.
         log_warning("The primary's CLUSTER SETSLOT can't be carried out here: %s", error);
     reply_ok(context->reply);
 }
 
-/* Returns the state that must be durable before the command of the last step is answered; 0: none.
+/* Returns the version of nodes.conf that must be durable before the last step's command gets its
+ * reply, or 0. The lock is held.
  *
- * A reshard sends several SETSLOT for each slot, so these do not wait for their own state:
+ * A reshard sends several SETSLOT for each slot, so the following don't wait for their own change:
  *
- *   - SETSLOT NODE about another node: the owner announces the slot itself.
- *   - MIGRATING and IMPORTING: MIGRATE waits for the mark where deletions are durable (migrate.c).
- *   - SETSLOT NODE that completes an import: it waits for the IMPORTING mark. A node that loses the
- *     claim in a power cut still has the mark, and takes the slot again because the source has
- *     given it up.
- *
- * The lock is held. */
-static uint64_t promise_of(struct cluster *cluster, const struct bus_command *command,
-                           bool had_mark) {
-    uint64_t promise = cluster->step_promise;
+ *   - SETSLOT NODE that names another node, since the owner announces the slot itself.
+ *   - MIGRATING and IMPORTING. Where deletions are durable, MIGRATE waits instead (migrate.c).
+ *   - SETSLOT NODE that completes an import. It waits only for the IMPORTING state. A node that
+ *      loses its claim in a power cut still has that state, and takes the slot again because the
+ *      source has given it up.
+ */
+static uint64_t required_version(struct cluster *cluster, const struct bus_command *command,
+                                 bool had_mark) {
+    uint64_t version = cluster->persist.step_version;
     struct bus_slot_view slot;
     switch (command->type) {
     case BUS_COMMAND_SETSLOT_MIGRATING:
     case BUS_COMMAND_SETSLOT_IMPORTING:
-        if (promise != 0) atomic_store(&cluster->mark_promise, promise);
+        if (version != 0) atomic_store(&cluster->shared.open_slot_version, version);
         return 0;
     case BUS_COMMAND_SETSLOT_NODE:
         bus_slot_view(cluster->bus, command->slot, &slot);
         if (!slot.is_mine) return 0;
-        return had_mark ? atomic_load(&cluster->mark_promise) : promise;
+        return had_mark ? atomic_load(&cluster->shared.open_slot_version) : version;
     default:
-        return promise;
+        return version;
     }
 }
 
-/* SETSLOT NODE between two other nodes, which announce the slot themselves. The lock is held. */
+/* Whether this is a SETSLOT NODE between two other nodes, which announce the slot themselves. The
+ * lock is held. */
 static bool concerns_only_others(const struct cluster *cluster, const struct bus_command *command,
                                  const struct bus_slot_view *before) {
     struct bus_slot_view after;
@@ -94,16 +95,16 @@ static bool concerns_only_others(const struct cluster *cluster, const struct bus
            !before->is_migrating && !before->is_importing;
 }
 
-/* The last step has returned BUS_PENDING. False: the client is blocked; else `out` is the answer.
- * The lock is held. */
+/* Handles BUS_PENDING. Returns false if the client is blocked; otherwise `out` is the answer. The
+ * lock is held. */
 static bool await_answer(struct command_context *context, const struct bus_command *command,
                          struct bus_answer *out) {
     struct cluster *cluster = context_modules(context)->cluster;
-    if (promises_can_sleep(context)) {
+    if (cluster_can_block_client(context)) {
         answers_block_client(cluster, context->session);
         return false;
     }
-    if (command->from_primary_link) return true; // Nobody reads the reply.
+    if (command->from_primary_link) return true; // The primary reads no reply.
     buffer_deinit(&out->text);
     answers_wait(cluster, out);
     return true;
@@ -119,15 +120,15 @@ bool cluster_run_command(struct command_context *context, const struct bus_comma
     struct bus_slot_view slot;
     bus_slot_view(cluster->bus, command->slot, &slot);
     enum bus_result result = cluster_step(cluster, &input);
-    uint64_t promise = promise_of(cluster, command, slot.has_import_mark);
-    // A reply that does not wait for the disk still tells of a state that survives the process.
-    if ((promise == 0 || promise != cluster->step_promise) &&
+    uint64_t version = required_version(cluster, command, slot.has_import_mark);
+    // Even if the reply does not wait for an fsync, the change must survive a crash of the process.
+    if ((version == 0 || version != cluster->persist.step_version) &&
         !concerns_only_others(cluster, command, &slot)) {
-        uint64_t unkept = promises_write(cluster);
-        if (unkept != 0) promise = unkept;
+        uint64_t unsaved = persist_write_deferred(cluster);
+        if (unsaved != 0) version = unsaved;
     }
     struct bus_answer answer;
-    answer_init(&answer, result, &cluster->effects.result_args);
+    answer_init(&answer, result, &cluster->step.effects.result_args);
     bool is_meeting = command->type == BUS_COMMAND_MEET && result == BUS_OK;
     bool is_answered_later =
         is_meeting ? meetings_await(context, command)
@@ -136,7 +137,7 @@ bool cluster_run_command(struct command_context *context, const struct bus_comma
     if (is_meeting) loop_post(cluster->loop, cluster->drivers->tick, cluster); // Connects at once.
     cluster_apply(cluster, context->worker);
     cluster_after_steps(cluster, false);
-    const char *words = answer_text(&answer);
+    const char *text = answer_text(&answer);
     bool is_done = answer_is_success(&answer);
     int save_error =
         command->type == BUS_COMMAND_SAVECONFIG ? nodes_file_save(cluster->nodes_file) : 0;
@@ -145,11 +146,12 @@ bool cluster_run_command(struct command_context *context, const struct bus_comma
         reply_error_format(context->reply, "ERR error saving the cluster node config: %s",
                            strerror(save_error));
     } else if (is_done) {
-        if (!command->only_checks && !is_answered_later) promises_answer(context, promise, words);
+        if (!command->only_checks && !is_answered_later)
+            persist_reply_when_durable(context, version, text);
     } else if (command->from_primary_link) {
-        excuse(context, words);
+        ignore_failed_setslot(context, text);
     } else if (!is_answered_later) {
-        reply_error(context->reply, words);
+        reply_error(context->reply, text);
     }
     buffer_deinit(&answer.text);
     return is_done;

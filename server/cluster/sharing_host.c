@@ -3,7 +3,7 @@
 #include "server/cluster/node.h"
 #include "server/dispatch/dispatch.h"
 
-/* -- what the shared state asks of the node -- */
+/* -- calls from server/sharing -- */
 
 static struct sharing_settings settings(const struct cluster *cluster) {
     const struct cluster_options *options = cluster->options;
@@ -24,14 +24,14 @@ static void after_steps(struct cluster *cluster) {
     cluster_after_steps(cluster, false);
 }
 
-/* -- what the node passes on to it -- */
+/* -- hooks of dispatch -- */
 
 static const char *refuse_client(const struct cluster *cluster) {
     return sharing_refuse_client(cluster->sharing);
 }
 
-static bool is_shared(const struct cluster *cluster, const struct command *row) {
-    return sharing_is_shared(cluster->sharing, row);
+static bool is_shared(const struct cluster *cluster, const struct command *command) {
+    return sharing_is_shared(cluster->sharing, command);
 }
 
 static bool take_command(struct cluster *cluster, struct command_context *context) {
@@ -48,7 +48,7 @@ struct sharing *cluster_create_sharing(struct cluster *cluster, char *error, siz
         .shares_state = &modules->settings.cluster->shares_state,
         .settings = settings,
         .may_write = may_write,
-        .can_block = promises_can_sleep,
+        .can_block = cluster_can_block_client,
         .step = cluster_step,
         .follow_option = links_note_secrets,
         .after_steps = after_steps,

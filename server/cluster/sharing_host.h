@@ -3,7 +3,7 @@
 
 #include "server/sharing/sharing.h"
 
-/* As sharing_create. Also sets the hooks of dispatch. */
+/* Calls sharing_create, and sets the hooks of dispatch. */
 struct sharing *cluster_create_sharing(struct cluster *cluster, char *error, size_t cap);
 uint64_t cluster_tend_sharing(struct command_modules *modules); /* A task. */
 

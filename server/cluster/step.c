@@ -1,4 +1,4 @@
-/* One step of the bus: gives it the facts, and queues its effects. */
+/* One step of the bus: updates its facts about the server, runs it, and queues its effects. */
 #include <stdio.h>
 #include <string.h>
 
@@ -14,7 +14,8 @@
 
 enum { TRANSACTION_MAX_S = 1, OUTGOING_MAX = 10000 };
 
-/* Writes a line of the bus, with each other node's address behind its id unless the line has it already. */
+/* Logs a line of the bus. Adds each other node's address after its id, unless the line has that
+ * address. */
 static void log_with_addresses(const struct cluster *cluster, const struct bus_effect *effect) {
     struct buffer line = {0};
     for (const char *rest = effect->text; *rest != '\0';) {
@@ -42,19 +43,19 @@ static void queue_outgoing(struct cluster *cluster, const struct bus_effect *eff
     struct outgoing *outgoing = mem_alloc_zero(sizeof(*outgoing));
     outgoing->type = effect->type;
     outgoing->link = effect->link;
-    outgoing->promise = cluster->last_promise;
+    outgoing->conf_version = cluster->persist.last_version;
     if (effect->type == BUS_EFFECT_SEND) outgoing->packet = bus_packet_ref(effect->packet);
     if (effect->type == BUS_EFFECT_CONNECT) {
         snprintf(outgoing->ip, sizeof(outgoing->ip), "%s", effect->ip);
         outgoing->port = effect->port;
     }
-    if (cluster->outgoing_last == NULL) {
-        cluster->outgoing_first = outgoing;
+    if (cluster->outbox.last == NULL) {
+        cluster->outbox.first = outgoing;
     } else {
-        cluster->outgoing_last->next = outgoing;
+        cluster->outbox.last->next = outgoing;
     }
-    cluster->outgoing_last = outgoing;
-    cluster->outgoing_count++;
+    cluster->outbox.last = outgoing;
+    cluster->outbox.count++;
 }
 
 void answer_init(struct bus_answer *answer, enum bus_result result,
@@ -65,12 +66,12 @@ void answer_init(struct bus_answer *answer, enum bus_result result,
 }
 
 static void answers_note(struct cluster *cluster, const struct bus_effect *effect) {
-    struct awaited_answer *awaited = cluster->awaited_answers;
+    struct awaited_answer *awaited = cluster->commands.answers;
     for (; awaited != NULL; awaited = awaited->next) {
         if (awaited->ticket != effect->ticket) continue;
         answer_init(&awaited->answer, effect->answer, &effect->answer_args);
-        awaited->has_come = true;
-        if (awaited->fn == NULL) pthread_cond_signal(&cluster->answer_came);
+        awaited->is_complete = true;
+        if (awaited->fn == NULL) pthread_cond_signal(&cluster->commands.answer_ready);
     }
 }
 
@@ -83,24 +84,25 @@ static void queue_pending(struct cluster *cluster, const struct bus_effect *effe
         pending->port = effect->primary_port;
         pending->full_resync = effect->full_resync;
         pending->follow_number = effect->follow_number;
-        cluster->pending_promise = cluster->last_promise;
+        cluster->pending.conf_version = cluster->persist.last_version;
         break;
     case BUS_EFFECT_BECOME_PRIMARY:
         pending->is_chosen = effect->is_chosen;
-        cluster->pending_promise = cluster->last_promise;
+        cluster->pending.conf_version = cluster->persist.last_version;
         break;
     case BUS_EFFECT_FLUSH_DATASET:
-        // From before this step, in which a reset has forgotten the primary.
-        pending->has_other_copy = cluster->copy.has_other_copy;
-        cluster->pending_promise = cluster->last_promise;
+        // This is the state before the step, since a reset forgets the primary.
+        pending->has_other_copy = cluster->step.copy.has_other_copy;
+        cluster->pending.conf_version = cluster->persist.last_version;
         break;
     case BUS_EFFECT_DELETE_KEYS:
-        cluster->pending_promise = cluster->last_promise;
+        cluster->pending.conf_version = cluster->persist.last_version;
         pending->slots = mem_alloc(BUS_SLOT_BYTES);
-        memcpy(pending->slots, cluster->effects.deleted_keys, BUS_SLOT_BYTES);
+        memcpy(pending->slots, cluster->step.effects.deleted_keys, BUS_SLOT_BYTES);
         break;
     case BUS_EFFECT_ANSWER:
-        if (cluster->step_promise != 0) cluster->pending_promise = cluster->step_promise;
+        if (cluster->persist.step_version != 0)
+            cluster->pending.conf_version = cluster->persist.step_version;
         answers_note(cluster, effect);
         break;
     case BUS_EFFECT_PAUSE_WRITES:
@@ -108,7 +110,7 @@ static void queue_pending(struct cluster *cluster, const struct bus_effect *effe
         break;
     case BUS_EFFECT_DROP_CHANNELS:
         pending->slots = mem_alloc(BUS_SLOT_BYTES);
-        memcpy(pending->slots, cluster->effects.dropped_channels, BUS_SLOT_BYTES);
+        memcpy(pending->slots, cluster->step.effects.dropped_channels, BUS_SLOT_BYTES);
         break;
     case BUS_EFFECT_MET:
         snprintf(pending->ip, sizeof(pending->ip), "%s", effect->ip);
@@ -118,26 +120,26 @@ static void queue_pending(struct cluster *cluster, const struct bus_effect *effe
     default:
         break;
     }
-    if (cluster->pending_last == NULL) {
-        cluster->pending_first = pending;
+    if (cluster->pending.last == NULL) {
+        cluster->pending.first = pending;
     } else {
-        cluster->pending_last->next = pending;
+        cluster->pending.last->next = pending;
     }
-    cluster->pending_last = pending;
+    cluster->pending.last = pending;
 }
 
 static void note_changed_slots(struct cluster *cluster) {
     struct slot_set changed;
-    memcpy(&changed, cluster->effects.routes, sizeof(changed));
-    slot_set_add_all(&cluster->changed_slots, &changed);
-    cluster->has_changed_slots = true;
+    memcpy(&changed, cluster->step.effects.routes, sizeof(changed));
+    slot_set_add_all(&cluster->pending.changed_slots, &changed);
+    cluster->pending.has_changed_slots = true;
 }
 
 static void take_effect(struct cluster *cluster, const struct bus_effect *effect) {
     switch (effect->type) {
     case BUS_EFFECT_PERSIST:
-        atomic_store(&cluster->view_expiry_ms, 0);
-        promises_note_step(cluster, effect->must_fsync);
+        atomic_store(&cluster->view.expiry_ms, 0);
+        persist_step(cluster, effect->must_fsync);
         break;
     case BUS_EFFECT_SEND:
     case BUS_EFFECT_CONNECT:
@@ -146,7 +148,7 @@ static void take_effect(struct cluster *cluster, const struct bus_effect *effect
         break;
     case BUS_EFFECT_WRITE_LOG:
         async_file_write(cluster->log_file, effect->log_bytes, effect->replaces_log,
-                         cluster->last_promise);
+                         cluster->persist.last_version);
         break;
     case BUS_EFFECT_ASK_ACKS:
         break;
@@ -160,7 +162,7 @@ static void take_effect(struct cluster *cluster, const struct bus_effect *effect
         note_changed_slots(cluster);
         break;
     case BUS_EFFECT_NODE_CHANGED:
-        cluster->has_changed_nodes = true;
+        cluster->pending.has_changed_nodes = true;
         break;
     case BUS_EFFECT_LOG:
         log_with_addresses(cluster, effect);
@@ -176,15 +178,18 @@ static void take_effect(struct cluster *cluster, const struct bus_effect *effect
 }
 
 void cluster_take_effects(struct cluster *cluster) {
-    for (size_t i = 0; i < cluster->effects.count; i++)
-        take_effect(cluster, &cluster->effects.list[i]);
+    ASSERT_CLUSTER_LOCKED(cluster);
+    for (size_t i = 0; i < cluster->step.effects.count; i++)
+        take_effect(cluster, &cluster->step.effects.list[i]);
 }
 
-struct bus_facts cluster_tell_facts(struct cluster *cluster) {
+struct bus_facts cluster_update_facts(struct cluster *cluster) {
+    ASSERT_CLUSTER_LOCKED(cluster);
+    struct replication *replication = cluster->made_of.modules->replication;
     struct replication_facts from;
-    // First, so that the link is of this change of primary or of a later one.
-    uint64_t follow_number = atomic_load(&cluster->follow_number);
-    replication_facts_read(cluster->made_of.modules->replication, &from);
+    // Read this first, so that the link's facts belong to this change of primary or to a later one.
+    uint64_t follow_number = atomic_load(&cluster->shared.follow_number);
+    replication_facts_read(replication, &from);
     struct bus_facts facts = {
         .repl_offset = from.offset,
         .history = {from.history.id, from.history.offset, from.parent.id, from.parent.offset},
@@ -199,8 +204,8 @@ struct bus_facts cluster_tell_facts(struct cluster *cluster) {
         .stream_received_mono_ms = from.primary_heard_mono_ms,
         .data_are_incomplete = from.data_are_incomplete,
         .awaits_proof_mono_ms = from.awaits_proof_mono_ms,
-        .stopping_mono_ms = cluster->stopping_ms,
-        .lacks_indexes = cluster->lacks_indexes,
+        .stopping_mono_ms = cluster->step.stopping_ms,
+        .lacks_indexes = cluster->step.lacks_indexes,
         .shares_state = sharing_needs_log(cluster->sharing),
     };
     cluster->drivers->fill_facts(cluster->confirmation, &facts);
@@ -208,8 +213,8 @@ struct bus_facts cluster_tell_facts(struct cluster *cluster) {
     return facts;
 }
 
-/* Such a node serves no key and can have no replica. Tools give it the cluster's functions before
- * they let it join. */
+/* A node without peers and slots serves no key and has no replica. Tools load the cluster's
+ * functions into it before it joins. */
 static bool is_unjoined(const struct bus *bus) {
     struct bus_node_view me;
     if (bus_node_count(bus) > 1) return false;
@@ -218,52 +223,58 @@ static bool is_unjoined(const struct bus *bus) {
 }
 
 enum bus_result cluster_step(struct cluster *cluster, const struct bus_input *input) {
+    struct replication *replication = cluster->made_of.modules->replication;
     if (input->type == BUS_INPUT_TICK)
-        cluster->lacks_indexes =
+        cluster->step.lacks_indexes =
             readiness_has(modules_readiness(cluster->made_of.modules), UNREADY_FOR_QUERIES);
-    replication_begin_decision(cluster->made_of.modules->replication);
-    const struct bus_facts facts = cluster_tell_facts(cluster);
-    cluster->step_promise = 0;
-    cluster->effects.wants_debug = log_is_enabled(LOG_LEVEL_VERBOSE);
+    replication_begin_decision(replication);
+    const struct bus_facts facts = cluster_update_facts(cluster);
+    cluster->persist.step_version = 0;
+    cluster->step.effects.wants_debug = log_is_enabled(LOG_LEVEL_VERBOSE);
     enum bus_result result =
-        bus_step(cluster->bus, input, cluster_now(), &cluster->rng, &cluster->effects);
-    replication_end_decision(cluster->made_of.modules->replication,
-                             bus_epochs_view(cluster->bus).is_primary);
+        bus_step(cluster->bus, input, cluster_now(), &cluster->step.rng, &cluster->step.effects);
+    replication_end_decision(replication, bus_epochs_view(cluster->bus).is_primary);
     cluster->drivers->publish(cluster->confirmation);
-    if (bus_is_taking_over(cluster->bus)) atomic_store(&cluster->is_taking_over, true);
+    if (bus_is_taking_over(cluster->bus)) atomic_store(&cluster->shared.is_taking_over, true);
     if (input->type != BUS_INPUT_PUBLISH)
-        cluster->as_replica = cluster_judge_replica(cluster, &facts);
+        cluster->step.replica_readiness = cluster_judge_replica(cluster, &facts);
     if (input->type == BUS_INPUT_TICK)
-        rollout_guard_update(&cluster->rollout_guard, cluster->bus, &facts,
+        rollout_guard_update(&cluster->step.rollout_guard, cluster->bus, &facts,
                              cluster_is_serving(cluster));
     cluster_take_effects(cluster);
-    cluster->copy = bus_copy_view(cluster->bus);
-    replication_note_copy(cluster->made_of.modules->replication, cluster->copy.has_left_shard,
-                          cluster->copy.has_other_copy);
-    replication_note_contained(cluster->made_of.modules->replication, cluster->copy.is_contained);
-    replication_require_node_ids(cluster->made_of.modules->replication,
-                                 !bus_has_foreign_replica(cluster->bus));
+    cluster->step.copy = bus_copy_view(cluster->bus);
+    replication_note_copy(replication, cluster->step.copy.has_left_shard,
+                          cluster->step.copy.has_other_copy);
+    replication_note_contained(replication, cluster->step.copy.is_contained);
+    replication_require_node_ids(replication, !bus_has_foreign_replica(cluster->bus));
     sharing_note_step(cluster->sharing);
-    replication_prove_primary(cluster->made_of.modules->replication,
-                              bus_primary_proven_mono_ms(cluster->bus),
+    replication_prove_primary(replication, bus_primary_proven_mono_ms(cluster->bus),
                               bus_primary_is_gone(cluster->bus));
-    // A refusal begins at once. It ends when the new role is applied.
+    // The refusal of commands begins at once, and ends only when the new role has been applied.
     if (bus_awaits_successor(cluster->bus)) cluster_set_awaits_successor(cluster, true);
-    replication_waive_acks(cluster->made_of.modules->replication, is_unjoined(cluster->bus));
+    replication_waive_acks(replication, is_unjoined(cluster->bus));
     return result;
 }
 
 void cluster_lock_for_bus(struct cluster *cluster) {
     cluster_lock(cluster);
-    if (UNLIKELY(cluster->outgoing_count > OUTGOING_MAX)) { // The disk hangs, or nearly so.
+    if (UNLIKELY(cluster->outbox.count > OUTGOING_MAX)) { // The disk is very slow, or hangs.
         cluster_unlock(cluster);
-        promises_wait(cluster);
+        persist_wait(cluster);
         cluster_lock(cluster);
     }
-    if (LIKELY(!cluster->is_in_transaction)) return;
-    // A limit, because heartbeats must be sent meanwhile.
+    if (LIKELY(!cluster->commands.is_in_transaction)) return;
+    // The wait is bounded, because heartbeats must still be sent.
     uint64_t end_us = clock_monotonic_us() + (uint64_t)TRANSACTION_MAX_S * 1000000;
-    while (cluster->is_in_transaction &&
-           thread_wait_until(&cluster->transaction_over, &cluster->lock, end_us))
+    while (cluster->commands.is_in_transaction &&
+           thread_wait_until(&cluster->commands.transaction_over, &cluster->lock, end_us))
         continue;
+}
+
+void cluster_step_on_bus(struct cluster *cluster, const struct bus_input *input) {
+    DEBUG_ASSERT(loop_is_current(cluster->loop));
+    cluster_lock_for_bus(cluster);
+    cluster_step(cluster, input);
+    cluster_unlock(cluster);
+    cluster_after_steps(cluster, true);
 }

@@ -1,5 +1,5 @@
-/* A planned stop. A node leaves the in-sync set and gives its vote away before its final save.
- * If it comes back with restored files, it may take back the slots that it handed over. */
+/* A planned stop. Before its final save, a node leaves the in-sync set and resigns as a voter. If
+ * it returns with restored files, it may take back the slots that it handed over. */
 
 #include <time.h>
 
@@ -11,7 +11,8 @@
 enum {
     WAIT_MS = 1000, /* The log may have no majority, as when all nodes stop. */
     POLL_MS = 2,
-    /* The save stalls the workers. The bus has to go on until the set and the voters have changed. */
+    /* The save stalls the workers, but the bus must run until the in-sync set and the voters have
+     * changed. */
     EXCUSED_MS = 5000,
 };
 
@@ -19,7 +20,7 @@ static bool is_needed(struct cluster *cluster) {
     cluster_lock(cluster);
     uint64_t now_ms = clock_monotonic_ms();
     bool needs_primary = bus_is_awaited(cluster->bus) || bus_is_stop_unnoted(cluster->bus);
-    bool is = (now_ms < cluster->stopping_ms + WAIT_MS && needs_primary) ||
+    bool is = (now_ms < cluster->step.stopping_ms + WAIT_MS && needs_primary) ||
               bus_is_resigning(cluster->bus, now_ms);
     cluster_unlock(cluster);
     return is;
@@ -27,13 +28,13 @@ static bool is_needed(struct cluster *cluster) {
 
 void cluster_set_stopping(struct cluster *cluster, bool is_stopping) {
     ASSERT_PARKED();
-    if (!cluster->is_started) return;
+    if (!cluster_is_started(cluster)) return;
     cluster_lock(cluster);
-    cluster->stopping_ms = is_stopping ? clock_monotonic_ms() : 0;
+    cluster->step.stopping_ms = is_stopping ? clock_monotonic_ms() : 0;
     cluster_step(cluster, &(struct bus_input){.type = BUS_INPUT_FACTS});
     bool is_excused = is_stopping && bus_has_log(cluster->bus);
-    atomic_store(&cluster->stalls.excused_until_ms,
-                 is_excused ? cluster->stopping_ms + EXCUSED_MS : 0);
+    atomic_store(&cluster->io.stalls.excused_until_ms,
+                 is_excused ? cluster->step.stopping_ms + EXCUSED_MS : 0);
     bool is_awaited = is_stopping && bus_is_awaited(cluster->bus);
     cluster_unlock(cluster);
     cluster_after_steps(cluster, false);
@@ -64,7 +65,7 @@ void cluster_plan_failback(struct cluster *cluster, uint64_t stopped_ago_ms) {
 
 bool cluster_confirms_writes(struct cluster *cluster) {
     cluster_lock(cluster);
-    bool does = cluster_tell_facts(cluster).confirms_some ||
+    bool does = cluster_update_facts(cluster).confirms_some ||
                 bus_confirmation_view(cluster->bus).is_confirming;
     cluster_unlock(cluster);
     return does;

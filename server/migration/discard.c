@@ -12,8 +12,8 @@ enum {
 
 static bool has_keys_to_delete(const struct slot_moves *moves, unsigned slot) {
     struct slot_facts facts = moves_slot_facts(moves, slot);
-    return facts.has_keys && slot_may_delete(facts) && moves->cluster->is_primary &&
-           !atomic_load(&moves->cluster->awaits_successor);
+    return facts.has_keys && slot_may_delete(facts) && moves->cluster->routing.is_primary &&
+           !atomic_load(&moves->cluster->shared.awaits_successor);
 }
 
 /* The slot is locked. */
@@ -48,7 +48,7 @@ bool discard_some(struct slot_moves *moves) {
 void discard_later(struct slot_moves *moves, const struct slot_set *slots) {
     ASSERT_PARKED();
     struct slot_set given_up = {0};
-    if (!moves->cluster->is_primary) return;
+    if (!moves->cluster->routing.is_primary) return;
     SLOT_SET_FOR_EACH (slot, slots)
         if (slot_give_up(&moves->core, slot) == SLOT_LABEL_DISCARDABLE)
             slot_set_add(&given_up, slot);

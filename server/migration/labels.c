@@ -69,7 +69,7 @@ static void append_entry(struct slot_moves *moves, struct bytes line) {
 void labels_write(struct slot_moves *moves, enum slot_label label, const struct slot_set *slots) {
     struct buffer line = {0};
     if (slot_set_is_empty(slots)) return;
-    INVARIANT(2, moves->cluster->is_primary);
+    INVARIANT(2, moves->cluster->routing.is_primary);
     labels_store(moves, label, slots);
     for (unsigned from = 0; slot_label_next_line(label, slots, &from, &line);)
         append_entry(moves, buffer_view(&line));

@@ -142,7 +142,7 @@ static void tick(struct slot_moves *moves) {
 static void follow(struct slot_moves *moves) {
     labels_hide(moves); // Before a move ends, or the bus would count its keys for a moment.
     tick(moves);
-    if (moves->cluster->is_primary) return;
+    if (moves->cluster->routing.is_primary) return;
     moves->opened_strays = (struct slot_set){0};
     requests_cancel(moves, NULL, "The target has become a replica");
 }
@@ -158,9 +158,9 @@ static bool is_handing_over(const struct slot_moves *moves, unsigned slot) {
 static void on_data_replaced(void *arg) {
     static const char reason[] = "The data were replaced";
     struct slot_moves *moves = arg;
-    if (!moves->cluster->is_started) return;
+    if (!cluster_is_started(moves->cluster)) return;
     // The notes were about the dump from before this synchronisation.
-    if (!moves->cluster->is_primary) moved_keys_forget(moves->cluster->moved_keys);
+    if (!moves->cluster->routing.is_primary) moved_keys_forget(moves->cluster->moved_keys);
     imports_stop(moves, NULL, MOVE_INPUT_FAIL, reason);
     labels_hide(moves);
 }
@@ -174,7 +174,7 @@ static void work(void *arg) {
 }
 
 static uint64_t tend(struct command_modules *modules) {
-    if (modules->cluster == NULL || !modules->cluster->is_started) return 0;
+    if (modules->cluster == NULL || !cluster_is_started(modules->cluster)) return 0;
     struct slot_moves *moves = modules->cluster->moves;
     bool has_more = discard_some(moves);
     if (has_more && clock_monotonic_ms() - moves->settled_ms < TICK_MS) return 1;

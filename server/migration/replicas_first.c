@@ -38,7 +38,7 @@ static struct told_command *copy_command(const struct command_context *context) 
 
 /* Runs the command now that replicas know it, also when its client has left (NULL). The slot or
  * this node's role may have changed since the check; then the client gets the error. False: the
- * client stays blocked until a promise is durable (promises_answer). */
+ * client stays blocked until a promise is durable (persist_reply_when_durable). */
 static bool run_told(struct session *client, const struct told_command *command) {
     struct buffer out = {0};
     struct session session;
@@ -62,8 +62,8 @@ static bool run_told(struct session *client, const struct told_command *command)
 static void on_told(struct session *client, void *arg, bool is_told) {
     struct told_command *command = arg;
     bool is_answered = true;
-    if (is_told ||
-        (client != NULL && (command->timeout.runs_anyway || !command->cluster->is_primary))) {
+    if (is_told || (client != NULL &&
+                    (command->timeout.runs_anyway || !command->cluster->routing.is_primary))) {
         is_answered = run_told(client, command);
     } else if (client != NULL && command->timeout.reply != NULL) {
         reply_raw(&client->reply, bytes_of_text(command->timeout.reply));

@@ -104,8 +104,8 @@ void moves_lock(struct slot_moves *moves) {
         .bus = cluster->bus,
         .is_applied = cluster_is_applied(cluster),
         // A new primary first applies the rest of its stream.
-        .is_primary =
-            cluster->is_primary && (dispatcher_admission(dispatcher) & ADMISSION_REPLICA) == 0,
+        .is_primary = cluster->routing.is_primary &&
+                      (dispatcher_admission(dispatcher) & ADMISSION_REPLICA) == 0,
         .is_serving = cluster_is_serving(cluster),
         .writes_are_paused = dispatcher_writes_paused(dispatcher),
     };
@@ -154,7 +154,7 @@ void moves_tell_bus(struct slot_moves *moves, const struct move *move,
                                     .command = moves_bus_command(move, effect, &ranges)};
     cluster_lock(cluster);
     enum bus_result result = cluster_step(cluster, &input);
-    answer_init(&answer, result, &cluster->effects.result_args);
+    answer_init(&answer, result, &cluster->step.effects.result_args);
     if (result == BUS_PENDING && fn != NULL) answers_await(cluster, fn, owner);
     cluster_unlock(cluster);
     cluster_after_steps(cluster, false);

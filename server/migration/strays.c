@@ -18,7 +18,7 @@ static struct bus_slot_view view_of(struct cluster *cluster, uint16_t slot) {
 bool strays_are_in(const struct slot_moves *moves, uint16_t slot) {
     struct slot_facts facts = moves_slot_facts(moves, slot);
     if (!facts.has_keys || facts.label != SLOT_LABEL_NONE || facts.owner != SLOT_OWNER_OTHER ||
-        atomic_load(&moves->cluster->awaits_successor))
+        atomic_load(&moves->cluster->shared.awaits_successor))
         return false;
     struct bus_slot_view view = view_of(moves->cluster, slot);
     return (view.is_importing && !view.has_import_mark) ||
@@ -88,7 +88,8 @@ void strays_before_set_slot(struct slot_moves *moves, struct dispatch_worker *wo
     bool is_imported = view_of(moves->cluster, command->slot).has_import_mark;
     // The bus forgets strays at SETSLOT STABLE.
     slot_set_add(&moves->opened_strays, command->slot);
-    struct bytes my_id = bytes_of(moves->cluster->applied.nodes[0].view.id.text, NODE_ID_LENGTH);
+    struct bytes my_id =
+        bytes_of(moves->cluster->view.applied.nodes[0].view.id.text, NODE_ID_LENGTH);
     if (is_imported && command->type == BUS_COMMAND_SETSLOT_NODE &&
         bytes_equal(command->node, my_id))
         begin_import(moves, worker, command->slot);

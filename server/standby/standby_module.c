@@ -83,7 +83,7 @@ static void status(struct command_context *context) {
     struct buffer text = {0};
     uint64_t acknowledged = INT64_MAX;
     if (!cluster_is_enabled(context)) return;
-    for (uint16_t slot = 0; modules->cluster->is_primary && slot < SLOT_COUNT; slot++) {
+    for (uint16_t slot = 0; modules->cluster->routing.is_primary && slot < SLOT_COUNT; slot++) {
         if (cluster_has_slot(context->databases, slot)) slot_set_add(&owned, slot);
         if (cluster_has_all_keys(modules->cluster, slot)) slot_set_add(&stable, slot);
     }

@@ -122,7 +122,7 @@ static void read_cluster(void *state, struct metric_samples *out) {
              machine != NULL && machine[0] != '\0' ? machine : applied->nodes[0].view.ip);
     sample->replica_priority = cluster->options->replica_priority;
     sample->my_slots = applied->nodes[0].view.slot_count;
-    sample->last_backup_s = atomic_load(&cluster->last_backup_s);
+    sample->last_backup_s = atomic_load(&cluster->metrics.last_backup_s);
     copy_shard_slots(applied, shard_slots);
     applied_view_unlock(cluster);
     cluster_lock(cluster);
@@ -140,9 +140,9 @@ static void read_cluster(void *state, struct metric_samples *out) {
         (struct traffic){sent[WIRE_PUBLISH] + sent[WIRE_PUBLISH_SHARD],
                          received[WIRE_PUBLISH] + received[WIRE_PUBLISH_SHARD]};
     sample->module_bytes = (struct traffic){sent[WIRE_MODULE], received[WIRE_MODULE]};
-    sample->limit_exceeded = atomic_load(&cluster->limit_exceeded_count);
-    sample->dropped_messages = atomic_load(&cluster->dropped_message_count);
-    sample->takeovers = atomic_load(&cluster->takeover_count);
+    sample->limit_exceeded = atomic_load(&cluster->metrics.limit_exceeded_count);
+    sample->dropped_messages = atomic_load(&cluster->metrics.dropped_message_count);
+    sample->takeovers = atomic_load(&cluster->metrics.takeover_count);
     sample->active_moves = slot_moves_active_count(cluster->moves);
     sample->stray_keys = count_stray_keys(cluster->made_of.databases, shard_slots);
     const struct command_modules *modules = cluster->made_of.modules;

@@ -90,7 +90,7 @@ static void destroy(struct command_modules *modules) {
 
 static bool concerns_bus(const struct config_change *change) {
     for (uint32_t i = 0; i < cluster_option_count; i++)
-        if (config_change_has(change, cluster_option_rows[i].name)) return true;
+        if (config_change_has(change, cluster_option_definitions[i].name)) return true;
     return config_change_has(change, "port") || config_change_has(change, "tls-port") ||
            config_change_has(change, "tls-cluster") ||
            config_change_has(change, "availability-zone");
@@ -101,7 +101,7 @@ static void follow(struct command_modules *modules, const struct config_change *
     struct cluster *cluster = modules->cluster;
     if (cluster == NULL) return;
     cluster_apply_options(cluster);
-    if (!cluster->is_started || change == NULL) return;
+    if (!cluster_is_started(cluster) || change == NULL) return;
     if (concerns_bus(change)) cluster_apply_as_node(cluster);
     if (config_change_has(change, "cluster-secret") ||
         config_change_has(change, "cluster-previous-secret") ||
@@ -112,7 +112,7 @@ static void follow(struct command_modules *modules, const struct config_change *
 /* Tells replication how many replicas may ask for a snapshot. One that has failed will not. */
 static uint64_t count_replicas(struct command_modules *modules) {
     struct cluster *cluster = modules->cluster;
-    if (cluster == NULL || !cluster->is_started) return 0;
+    if (cluster == NULL || !cluster_is_started(cluster)) return 0;
     cluster_lock(cluster);
     uint32_t count = bus_live_replica_count(cluster->bus);
     cluster_unlock(cluster);
@@ -141,10 +141,10 @@ static bool is_needed_spare(const struct bus *bus, uint64_t replicas_per_shard) 
  * restart would go on to the shard's last copy. */
 static uint64_t watch_spare(struct command_modules *modules) {
     struct cluster *cluster = modules->cluster;
-    if (cluster == NULL || !cluster->is_started) return 0;
+    if (cluster == NULL || !cluster_is_started(cluster)) return 0;
     const struct cluster_options *options = cluster->options;
     cluster_lock(cluster);
-    atomic_store(&cluster->is_needed_spare,
+    atomic_store(&cluster->shared.is_needed_spare,
                  options->bootstrap_expect > 0 &&
                      is_needed_spare(cluster->bus, options->bootstrap_replicas));
     cluster_unlock(cluster);
@@ -163,14 +163,14 @@ static void reset_statistics(const struct command_modules *modules) {
     cluster_lock(cluster);
     bus_reset_traffic(cluster->bus);
     cluster_unlock(cluster);
-    atomic_store(&cluster->limit_exceeded_count, 0);
-    atomic_store(&cluster->dropped_message_count, 0);
+    atomic_store(&cluster->metrics.limit_exceeded_count, 0);
+    atomic_store(&cluster->metrics.dropped_message_count, 0);
 }
 
 static const struct module_options options[] = {
     {
         .title = "Cluster",
-        .rows = cluster_option_rows,
+        .rows = cluster_option_definitions,
         .count = &cluster_option_count,
         .settings = MODULE_SETTINGS(cluster),
     },

@@ -27,9 +27,9 @@ void cluster_command_count_failure_reports(struct command_context *context) {
 
 static size_t reply_link(struct command_context *context, uint64_t link, const char *direction,
                          const struct node_id *node) {
-    struct link_figures figures;
+    struct link_stats stats;
     struct reply_writer *reply = context->reply;
-    if (link == BUS_LINK_NONE || !links_figures(context_modules(context)->cluster, link, &figures))
+    if (link == BUS_LINK_NONE || !links_read_stats(context_modules(context)->cluster, link, &stats))
         return 0;
     reply_map(reply, 6);
     reply_bulk_text(reply, "direction");
@@ -37,13 +37,13 @@ static size_t reply_link(struct command_context *context, uint64_t link, const c
     reply_bulk_text(reply, "node");
     reply_bulk(reply, bytes_of(node->text, NODE_ID_LENGTH));
     reply_bulk_text(reply, "create-time");
-    reply_integer(reply, (int64_t)figures.created_wall_ms);
+    reply_integer(reply, (int64_t)stats.created_wall_ms);
     reply_bulk_text(reply, "events");
-    reply_bulk_text(reply, figures.queued_bytes > 0 ? "rw" : "r");
+    reply_bulk_text(reply, stats.queued_bytes > 0 ? "rw" : "r");
     reply_bulk_text(reply, "send-buffer-allocated");
-    reply_integer(reply, (int64_t)figures.allocated_bytes);
+    reply_integer(reply, (int64_t)stats.allocated_bytes);
     reply_bulk_text(reply, "send-buffer-used");
-    reply_integer(reply, (int64_t)figures.queued_bytes);
+    reply_integer(reply, (int64_t)stats.queued_bytes);
     return 1;
 }
 
@@ -74,7 +74,7 @@ void cluster_command_keyslot(struct command_context *context) {
  * refused while a replica may have newer data. False after an error was answered. */
 static bool may_tell_keys(struct command_context *context) {
     if (!cluster_is_enabled(context)) return false;
-    if (!atomic_load(&context_modules(context)->cluster->awaits_successor)) return true;
+    if (!atomic_load(&context_modules(context)->cluster->shared.awaits_successor)) return true;
     cluster_answer(context, BUS_AWAITS_SUCCESSOR, &(struct bus_result_args){0});
     return false;
 }

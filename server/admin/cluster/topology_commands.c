@@ -58,7 +58,8 @@ static void reply_shared(struct command_context *context, enum topology_reply ki
     struct cluster *cluster = context_modules(context)->cluster;
     struct applied_view *applied = applied_view_lock(cluster);
     // Clients of a removed node ask after a MOVED.
-    if (kind == TOPOLOGY_REPLY_SLOTS && cluster->former.node_count > 0) applied = &cluster->former;
+    if (kind == TOPOLOGY_REPLY_SLOTS && cluster->routing.former.node_count > 0)
+        applied = &cluster->routing.former;
     int form = is_external(context) * 8 + (context->reply->resp == 3) * 4 +
                context->session->is_encrypted * 2 + is_over_ipv6(context->session);
     struct shared_reply *shared = applied->replies[kind][form];
@@ -80,8 +81,8 @@ static void reply_shared(struct command_context *context, enum topology_reply ki
 void cluster_command_myid(struct command_context *context) {
     if (!cluster_is_enabled(context)) return;
     struct cluster *cluster = context_modules(context)->cluster;
-    pthread_mutex_lock(&cluster->view_lock); // The id changes only in cluster_apply.
-    reply_bulk(context->reply, id_bytes(&cluster->applied.nodes[0].view.id));
+    pthread_mutex_lock(&cluster->view.lock); // The id changes only in cluster_apply.
+    reply_bulk(context->reply, id_bytes(&cluster->view.applied.nodes[0].view.id));
     applied_view_unlock(cluster);
 }
 

@@ -145,7 +145,7 @@ void cluster_command_reset(struct command_context *context) {
 
 void cluster_command_notebackup(struct command_context *context) {
     if (!cluster_is_enabled(context)) return;
-    atomic_store(&context_modules(context)->cluster->last_backup_s, context->now_ms / 1000);
+    atomic_store(&context_modules(context)->cluster->metrics.last_backup_s, context->now_ms / 1000);
     reply_ok(context->reply);
 }
 

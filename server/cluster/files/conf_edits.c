@@ -5,7 +5,7 @@
 #include "server/base/crc.h"
 #include "server/base/number.h"
 
-/* A line in three parts; lines without an address have all in the first. */
+/* A line, split around its address. Without an address, `id` is the whole line. */
 struct parts {
     struct bytes id; /* Including the space after it. */
     struct bytes address;
@@ -41,7 +41,7 @@ uint64_t conf_checksum(struct bytes conf) {
     return (others & CONF_CHECKSUM_BUT_ADDRESSES) | addresses >> 32;
 }
 
-/* Looks from `next` on, since both texts have their nodes in nearly the same order. */
+/* Searches from `next`, since both texts list their nodes in nearly the same order. */
 static struct bytes address_in(struct bytes conf, struct bytes *next, const struct parts *of) {
     for (int round = 0; round < 2; round++) {
         while (next->len > 0) {
@@ -98,7 +98,7 @@ bool conf_keep_epochs(struct bytes state, struct buffer *conf) {
     for (size_t i = 0; i < ARRAY_COUNT(names); i++) {
         uint64_t epoch = variable_in(state, names[i]);
         if (epoch <= variable_in(buffer_view(conf), names[i])) continue;
-        // Of two lines with a variable the last one counts.
+        // If a variable appears twice, the last value counts.
         buffer_append_format(conf, "\nvars %s %llu\n", names[i], (unsigned long long)epoch);
         is_raised = true;
     }

@@ -1,4 +1,4 @@
-/* Keys that have moved to other nodes stay away when this one starts from an older dump. */
+/* Keeps migrated keys from reappearing when this node starts from an older dump. */
 #include "server/base/log.h"
 #include "server/base/slot_label.h"
 #include "server/cluster/node.h"
@@ -70,7 +70,7 @@ void departed_delete(struct cluster *cluster) {
         return;
     }
     save_moved_slots(cluster, dump_number);
-    // Else the next dump would be one without a number, and keys written until then be deleted.
+    // Otherwise the next dump would have no number, and keys written until then would be deleted.
     snapshot_set_moves(
         snapshotter, moved_keys_each(cluster->moved_keys, dump_number, delete_departed, &deletion));
     if (deletion.count > 0)

@@ -12,12 +12,12 @@
 #include "server/base/mem.h"
 #include "server/cluster/files/conf_edits.h"
 
-enum { PLACE_COUNT = 4, PLACE_NONE = -1, PAGE_BYTES = 4096, MORE_BYTES = 8192 };
+enum { CELL_COUNT = 4, CELL_NONE = -1, PAGE_BYTES = 4096, MORE_BYTES = 8192 };
 
 /* A cluster of 16383 nodes with each slot open takes some 6 MB. */
-#define PLACE_MAX_BYTES (256u << 20)
+#define CELL_MAX_BYTES (256u << 20)
 
-struct place_header {
+struct cell_header {
     char magic[8];
     uint64_t number;
     uint64_t text_bytes;
@@ -26,24 +26,24 @@ struct place_header {
     uint64_t unused;
     uint64_t crc;
 };
-_Static_assert(sizeof(struct place_header) == 64, "as the file has it");
+_Static_assert(sizeof(struct cell_header) == 64, "as the file has it");
 
-static const char place_magic[8] = {'D', 'U', 'N', 'L', 'I', 'N', 'S', 'T'};
+static const char cell_magic[8] = {'D', 'U', 'N', 'L', 'I', 'N', 'S', 'T'};
 
 struct latest_states {
     int file;
-    size_t place_bytes;
-    int last_place;    /* Written last. */
-    int durable_place; /* The last one that was synced. */
-    int syncing_place; /* The one that is being synced. */
-    struct buffer out; /* A place in the making. */
+    size_t cell_bytes;
+    int last_cell;     /* Written last. */
+    int durable_cell;  /* The last one that was synced. */
+    int syncing_cell;  /* The one that is being synced. */
+    struct buffer out; /* The cell that is being encoded. */
 };
 
-static struct latest_states *create_for(int file, size_t place_bytes) {
+static struct latest_states *create_for(int file, size_t cell_bytes) {
     struct latest_states *states = mem_alloc_zero(sizeof(*states));
     states->file = file;
-    states->place_bytes = place_bytes;
-    states->last_place = states->durable_place = states->syncing_place = PLACE_NONE;
+    states->cell_bytes = cell_bytes;
+    states->last_cell = states->durable_cell = states->syncing_cell = CELL_NONE;
     return states;
 }
 
@@ -53,20 +53,20 @@ struct latest_states *latest_states_open(const char *path) {
     if (file < 0 && errno != ENOENT) file = open(path, O_RDONLY | O_NONBLOCK | O_CLOEXEC);
     if (file < 0) return NULL;
     if (fstat(file, &status) != 0 || !S_ISREG(status.st_mode) ||
-        status.st_size % (PLACE_COUNT * PAGE_BYTES) != 0 || status.st_size == 0 ||
-        (uint64_t)status.st_size / PLACE_COUNT > PLACE_MAX_BYTES) {
+        status.st_size % (CELL_COUNT * PAGE_BYTES) != 0 || status.st_size == 0 ||
+        (uint64_t)status.st_size / CELL_COUNT > CELL_MAX_BYTES) {
         close(file);
         errno = EINVAL;
         return NULL;
     }
-    return create_for(file, (size_t)status.st_size / PLACE_COUNT);
+    return create_for(file, (size_t)status.st_size / CELL_COUNT);
 }
 
-/* Writing zeros allocates the room: later a sync finds only bytes that have changed. */
+/* Writing zeros allocates the blocks, so that a later sync writes no metadata. */
 static bool write_zeros(int file, size_t len) {
     uint8_t *zeros = mem_alloc_zero(len);
     bool is_written = true;
-    for (int i = 0; is_written && i < PLACE_COUNT; i++)
+    for (int i = 0; is_written && i < CELL_COUNT; i++)
         is_written = disk_write(file, bytes_of(zeros, len), NULL);
     mem_free(zeros);
     return is_written;
@@ -74,14 +74,14 @@ static bool write_zeros(int file, size_t len) {
 
 struct latest_states *latest_states_create(const char *path, size_t text_bytes) {
     char temporary[1024];
-    size_t wanted = sizeof(struct place_header) + text_bytes * 2 + MORE_BYTES;
-    size_t place_bytes = (wanted + PAGE_BYTES - 1) / PAGE_BYTES * PAGE_BYTES;
+    size_t wanted = sizeof(struct cell_header) + text_bytes * 2 + MORE_BYTES;
+    size_t cell_bytes = (wanted + PAGE_BYTES - 1) / PAGE_BYTES * PAGE_BYTES;
     snprintf(temporary, sizeof(temporary), "%.990s.tmp", path);
     int file = disk_open(AT_FDCWD, temporary, O_RDWR | O_CREAT | O_TRUNC);
     if (file < 0) return NULL;
-    if (write_zeros(file, place_bytes) && disk_sync(file) &&
+    if (write_zeros(file, cell_bytes) && disk_sync(file) &&
         disk_rename(AT_FDCWD, temporary, AT_FDCWD, path) && disk_sync_folder_of(path))
-        return create_for(file, place_bytes);
+        return create_for(file, cell_bytes);
     disk_clean_up(AT_FDCWD, temporary);
     int error = errno;
     close(file);
@@ -98,8 +98,8 @@ void latest_states_close(struct latest_states *states) {
 
 /* -- reading -- */
 
-static uint64_t checksum_of(const struct place_header *header) {
-    return crc64(0, bytes_of(header, offsetof(struct place_header, crc)));
+static uint64_t checksum_of(const struct cell_header *header) {
+    return crc64(0, bytes_of(header, offsetof(struct cell_header, crc)));
 }
 
 static bool read_at(int file, size_t offset, void *out, size_t len) {
@@ -113,16 +113,16 @@ static bool read_at(int file, size_t offset, void *out, size_t len) {
     return true;
 }
 
-static bool read_header(const struct latest_states *states, int place, struct place_header *out) {
-    return read_at(states->file, (size_t)place * states->place_bytes, out, sizeof(*out)) &&
-           memcmp(out->magic, place_magic, sizeof(place_magic)) == 0 &&
+static bool read_header(const struct latest_states *states, int cell, struct cell_header *out) {
+    return read_at(states->file, (size_t)cell * states->cell_bytes, out, sizeof(*out)) &&
+           memcmp(out->magic, cell_magic, sizeof(cell_magic)) == 0 &&
            out->crc == checksum_of(out) &&
-           out->text_bytes <= states->place_bytes - sizeof(struct place_header);
+           out->text_bytes <= states->cell_bytes - sizeof(struct cell_header);
 }
 
-static bool read_text(const struct latest_states *states, int place,
-                      const struct place_header *header, struct buffer *out) {
-    size_t offset = (size_t)place * states->place_bytes + sizeof(*header);
+static bool read_text(const struct latest_states *states, int cell,
+                      const struct cell_header *header, struct buffer *out) {
+    size_t offset = (size_t)cell * states->cell_bytes + sizeof(*header);
     buffer_clear(out);
     if (!read_at(states->file, offset, buffer_reserve(out, header->text_bytes), header->text_bytes))
         return false;
@@ -131,16 +131,16 @@ static bool read_text(const struct latest_states *states, int place,
 }
 
 /* Reads the newest intact state. Its number is 0 if there is none. */
-static struct place_header read_newest(struct latest_states *states, struct buffer *out_text) {
+static struct cell_header read_newest(struct latest_states *states, struct buffer *out_text) {
     struct buffer text = {0};
-    struct place_header newest = {0};
-    for (int place = 0; place < PLACE_COUNT; place++) {
-        struct place_header header;
-        if (!read_header(states, place, &header) || header.number <= newest.number ||
-            !read_text(states, place, &header, &text))
+    struct cell_header newest = {0};
+    for (int cell = 0; cell < CELL_COUNT; cell++) {
+        struct cell_header header;
+        if (!read_header(states, cell, &header) || header.number <= newest.number ||
+            !read_text(states, cell, &header, &text))
             continue;
         newest = header;
-        states->last_place = place;
+        states->last_cell = cell;
         buffer_clear(out_text);
         buffer_append_bytes(out_text, buffer_view(&text));
     }
@@ -150,14 +150,14 @@ static struct place_header read_newest(struct latest_states *states, struct buff
 
 static uint64_t highest_number(const struct latest_states *states) {
     uint64_t highest = 0;
-    for (int place = 0; place < PLACE_COUNT; place++) {
-        struct place_header header;
-        if (read_header(states, place, &header) && header.number > highest) highest = header.number;
+    for (int cell = 0; cell < CELL_COUNT; cell++) {
+        struct cell_header header;
+        if (read_header(states, cell, &header) && header.number > highest) highest = header.number;
     }
     return highest;
 }
 
-static enum latest_relation relation_of(const struct place_header *header, struct bytes text,
+static enum latest_relation relation_of(const struct cell_header *header, struct bytes text,
                                         uint64_t base) {
     static const struct {
         uint64_t mask;
@@ -181,7 +181,7 @@ static enum latest_relation relation_of(const struct place_header *header, struc
 enum latest_relation latest_states_find(struct latest_states *states, uint64_t base,
                                         uint64_t *out_number, struct buffer *out_text) {
     struct buffer text = {0};
-    struct place_header newest = read_newest(states, &text);
+    struct cell_header newest = read_newest(states, &text);
     enum latest_relation relation = relation_of(&newest, buffer_view(&text), base);
     *out_number = highest_number(states);
     if (relation != LATEST_NONE) buffer_append_bytes(out_text, buffer_view(&text));
@@ -192,40 +192,40 @@ enum latest_relation latest_states_find(struct latest_states *states, uint64_t b
 /* -- writing -- */
 
 bool latest_states_fits(const struct latest_states *states, size_t text_bytes) {
-    return text_bytes <= states->place_bytes - sizeof(struct place_header);
+    return text_bytes <= states->cell_bytes - sizeof(struct cell_header);
 }
 
-static int free_place(const struct latest_states *states) {
-    int place = 0;
-    while (place == states->last_place || place == states->durable_place ||
-           place == states->syncing_place)
-        place++;
-    return place;
+static int free_cell(const struct latest_states *states) {
+    int cell = 0;
+    while (cell == states->last_cell || cell == states->durable_cell ||
+           cell == states->syncing_cell)
+        cell++;
+    return cell;
 }
 
 bool latest_states_put(struct latest_states *states, const struct latest_state *state) {
-    struct place_header header = {
+    struct cell_header header = {
         .number = state->number,
         .text_bytes = state->text.len,
         .text_crc = crc64(0, state->text),
         .bases = {state->bases[0], state->bases[1]},
     };
     if (!latest_states_fits(states, state->text.len)) return false;
-    memcpy(header.magic, place_magic, sizeof(header.magic));
+    memcpy(header.magic, cell_magic, sizeof(header.magic));
     header.crc = checksum_of(&header);
     buffer_clear(&states->out);
     buffer_append(&states->out, &header, sizeof(header));
     buffer_append_bytes(&states->out, state->text);
-    int place = free_place(states);
-    if (lseek(states->file, (off_t)((size_t)place * states->place_bytes), SEEK_SET) < 0 ||
+    int cell = free_cell(states);
+    if (lseek(states->file, (off_t)((size_t)cell * states->cell_bytes), SEEK_SET) < 0 ||
         !disk_write(states->file, buffer_view(&states->out), NULL))
         return false;
-    states->last_place = place;
+    states->last_cell = cell;
     return true;
 }
 
 void latest_states_begin_sync(struct latest_states *states) {
-    states->syncing_place = states->last_place;
+    states->syncing_cell = states->last_cell;
 }
 
 bool latest_states_sync(const struct latest_states *states) {
@@ -233,8 +233,8 @@ bool latest_states_sync(const struct latest_states *states) {
 }
 
 void latest_states_end_sync(struct latest_states *states, bool is_synced) {
-    if (is_synced) states->durable_place = states->syncing_place;
-    states->syncing_place = PLACE_NONE;
+    if (is_synced) states->durable_cell = states->syncing_cell;
+    states->syncing_cell = CELL_NONE;
 }
 
 bool latest_states_is_named(const struct latest_states *states, const char *path) {

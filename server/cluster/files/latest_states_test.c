@@ -1,4 +1,4 @@
-/* Which state counts after an end at any moment. */
+/* Which state is used after a crash at any moment. */
 #include <fcntl.h>
 #include <stdio.h>
 #include <stdlib.h>

@@ -20,7 +20,7 @@
 
 enum {
     HEAD_BYTES = 24,
-    FILE_MAX_BYTES = 256 << 20,  /* More names are not noted: a dump is overdue. */
+    FILE_MAX_BYTES = 256 << 20,  /* Beyond this nothing is noted; a dump is overdue. */
     REWRITE_MIN_BYTES = 1 << 20, /* Smaller files are dropped as a whole or not at all. */
     VISIT_MAX = 512,             /* Keys of one call of `visit`. */
 };
@@ -33,7 +33,7 @@ struct moved_keys {
     int file; /* -1: not open. */
     uint64_t size;
     uint64_t last_number;      /* Number of the file's last record, or of the dump. */
-    uint64_t rewritten_number; /* The dump for which the file was last looked through. */
+    uint64_t rewritten_number; /* The dump for which the file was last compacted. */
     bool is_full;
     _Atomic uint8_t slots[SLOT_COUNT / 8];
 };
@@ -150,7 +150,7 @@ static bool append_bytes(struct moved_keys *moved, struct bytes text) {
         moved->size += text.len;
         return true;
     }
-    int error = errno; // What follows a torn record could not be read.
+    int error = errno; // Records after a torn one would be unreadable.
     if (!disk_truncate(moved->file, moved->size)) moved->is_full = true;
     errno = error;
     return false;
@@ -176,7 +176,7 @@ static void drop_saved(struct moved_keys *moved, uint64_t dump_number) {
     buffer_deinit(&text);
 }
 
-static bool make_room(struct moved_keys *moved, uint64_t dump_number) {
+static bool make_space(struct moved_keys *moved, uint64_t dump_number) {
     if (moved->size > 0 && dump_number >= moved->last_number)
         drop_all(moved);
     else if (moved->size > REWRITE_MIN_BYTES && dump_number > moved->rewritten_number)
@@ -190,22 +190,23 @@ static bool make_room(struct moved_keys *moved, uint64_t dump_number) {
     return false;
 }
 
-/* -- what others do with it -- */
+/* -- public functions -- */
 
 uint64_t moved_keys_note(struct moved_keys *moved, uint64_t dump_number,
                          const struct moved_key *keys, uint32_t count, bool has_come_back) {
     struct buffer text = {0};
     pthread_mutex_lock(&moved->lock);
-    bool has_room = make_room(moved, dump_number);
+    bool has_space = make_space(moved, dump_number);
     uint64_t number = clock_wall_ms();
-    if (moved->last_number < dump_number) moved->last_number = dump_number; // Another clock's.
+    // The dump's number came from another clock.
+    if (moved->last_number < dump_number) moved->last_number = dump_number;
     if (number <= moved->last_number) number = moved->last_number + 1;
     moved->last_number = number;
-    for (uint32_t i = 0; i < count && has_room; i++) {
+    for (uint32_t i = 0; i < count && has_space; i++) {
         append_record(&text, number, &keys[i], has_come_back);
         add_slot(moved, keys[i].db, keys[i].name);
     }
-    if (has_room && !append_bytes(moved, buffer_view(&text)))
+    if (has_space && !append_bytes(moved, buffer_view(&text)))
         log_warning("Can't record in %s which keys have moved away: %s", moved->path,
                     strerror(errno));
     pthread_mutex_unlock(&moved->lock);
@@ -221,12 +222,12 @@ void moved_keys_tidy(struct moved_keys *moved, uint64_t dump_number) {
 
 void moved_keys_forget(struct moved_keys *moved) {
     pthread_mutex_lock(&moved->lock);
-    (void)open_file(moved, 0); // It may be there since another start.
+    (void)open_file(moved, 0); // An earlier process may have left the file.
     drop_all(moved);
     pthread_mutex_unlock(&moved->lock);
 }
 
-/* By key, and of one key the last note last. */
+/* Orders notes by key, and the notes of one key by age. */
 static int compare_notes(const void *left, const void *right) {
     const struct note *a = left;
     const struct note *b = right;

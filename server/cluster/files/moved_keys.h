@@ -51,19 +51,19 @@ uint64_t moved_keys_note(struct moved_keys *moved, uint64_t dump_number,
 /* Whether a key with this hash slot may have been noted. O(1), without a lock. */
 bool moved_keys_has_slot(const struct moved_keys *moved, uint16_t slot);
 
-/* Drops all notes if the dump contains everything: they would be wrong if somebody restored an
- * older dump. Never waits for the lock. */
+/* Drops all notes if the dump covers them, since they would be wrong for a restored older dump.
+ * Never waits for the lock. */
 void moved_keys_tidy(struct moved_keys *moved, uint64_t dump_number);
 
-/* Drops all notes: the data are another node's from now on. */
+/* Drops all notes, because the data is about to be replaced. */
 void moved_keys_forget(struct moved_keys *moved);
 
-/* Calls `visit` for each key that a dump of this number should no longer have, sorted by database.
- * The names live for the call. Returns the last number: the next dump is true up to there. At the
- * start, before the first note. */
+/* Calls `visit` for each key that must be deleted from a dump of this number, sorted by database.
+ * The names are valid during the call. Returns the last number, which the next dump covers. Call
+ * this at the start, before the first note. */
 typedef void moved_keys_visit(void *arg, const struct moved_key *keys, uint32_t count);
 uint64_t moved_keys_each(struct moved_keys *moved, uint64_t dump_number, moved_keys_visit *visit,
                          void *arg);
-/* After that: the labels that such a dump lacks, oldest first. */
+/* After moved_keys_each: visits the labels that such a dump lacks, oldest first. */
 void moved_keys_each_label(struct moved_keys *moved, uint64_t dump_number,
                            void (*visit)(void *arg, struct bytes line), void *arg);

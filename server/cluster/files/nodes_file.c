@@ -25,12 +25,15 @@ enum {
     PATH_BYTES = 1024,
     LOCK_TRIES = 5,
     FILE_MAX_BYTES = 256 << 20,
-    FETCH_DELAY_MS = 3,   /* A change is applied first, since the fetch takes the same lock. */
-    SYNC_PACE_MS = 10,    /* Between two syncs that only packets wait for. */
-    REST_MIN_MS = 100,    /* Between two replacements, */
-    REST_FACTOR = 10,     /* or so many times as long as the last write took. */
-    AGAIN_AFTER_MS = 1000 /* When the disk did not take one. */
+    FETCH_DELAY_MS = 3,      /* Lets a change be applied first, which needs the same lock. */
+    SYNC_PACE_MS = 10,       /* Between two syncs that only packets wait for. */
+    SAVE_PAUSE_MIN_MS = 100, /* The least time between two replacements of nodes.conf. */
+    SAVE_PAUSE_FACTOR = 10,  /* The pause is also at least this multiple of the last write. */
+    RETRY_MS = 1000          /* After a failed replacement. */
 };
+
+/* Whether state `number + 1` has been announced without its text (nodes_file_announce). */
+enum announcement { NOT_ANNOUNCED, ANNOUNCED, ANNOUNCED_DURABLE };
 
 struct nodes_file {
     char path[PATH_BYTES];
@@ -40,34 +43,35 @@ struct nodes_file {
     pthread_t thread;
     bool is_copy;
 
-    /* Changed with the lock held. */
+    /* Protected by the lock. */
     pthread_mutex_t lock;
-    pthread_cond_t work; /* For the thread. */
+    pthread_cond_t work; /* Wakes the file's thread. */
     pthread_cond_t done; /* Wakes the threads that wait for a state. */
     bool is_ending;
-    void (*fetch)(void *context); /* Not NULL: state `number + 1` is announced. */
-    bool is_announcement_promised;
+    enum announcement announcement;
+    void (*fetch)(void *context); /* Provides the text of an announced state. */
     uint64_t next_fetch_ms;
     struct buffer text;       /* The newest state. */
     uint64_t number;          /* Its number. */
-    uint64_t kept_number;     /* The newest in `latest`. */
-    uint64_t wanted_number;   /* The newest state that somebody waits for, */
-    uint64_t urgent_number;   /* a client or a thread for this one; */
-    uint64_t promised_number; /* and the newest one without which the node can't continue. */
+    uint64_t kept_number;     /* The newest state in `latest`. */
+    uint64_t wanted_number;   /* The newest state that anything waits for. */
+    uint64_t urgent_number;   /* The newest that a client or a thread waits for. */
+    uint64_t required_number; /* The newest without which the node must exit. */
     _Atomic uint64_t durable_number;
-    uint64_t saved_number;   /* What nodes.conf has, durably. */
-    uint64_t to_save_number; /* nodes_file_save waits for it; */
-    uint64_t failed_number;  /* or for this and `error`. */
+    uint64_t saved_number;   /* The state that is durable in nodes.conf. */
+    uint64_t to_save_number; /* The state that nodes_file_save waits for. */
+    uint64_t failed_number;  /* The last state that could not be saved; see `error`. */
     int error;
-    uint64_t next_save_ms;             /* Monotonic: nodes.conf rests until then. */
-    uint64_t next_sync_ms;             /* The same for states that are not urgent. */
-    uint64_t bases[LATEST_BASE_COUNT]; /* Checksums of what nodes.conf has, or may have soon. */
-    struct latest_states *latest;      /* NULL: none. Replaced by the thread alone. */
-    bool latest_has_failed;            /* It took no state that had room. */
+    uint64_t next_save_ms;             /* Monotonic: no replacement before this time. */
+    uint64_t next_sync_ms;             /* Monotonic: only urgent syncs before this time. */
+    uint64_t bases[LATEST_BASE_COUNT]; /* Checksums of the current and the next nodes.conf. */
+    struct latest_states *latest;      /* NULL: none. Only the file's thread replaces it. */
+    bool latest_has_failed;            /* A write to `latest` has failed. */
 
-    /* The thread's. */
-    int conf;                /* Holds the lock that keeps other processes out. */
-    uint64_t renamed_number; /* Has got its name, which may not be durable yet. */
+    /* Owned by the file's thread. */
+    int conf; /* Holds the lock that keeps other processes out. */
+    /* The state that was last renamed to nodes.conf, perhaps not durably. */
+    uint64_t renamed_number;
 };
 
 /* Whether the newest state survives the process. The lock is held. */
@@ -75,7 +79,8 @@ static bool is_kept(const struct nodes_file *file) {
     return file->latest != NULL && file->kept_number == file->number;
 }
 
-/* Writes the newest state to `latest`. False: it has no room. The lock is held. */
+/* Writes the newest state to `latest`. False: it does not fit, or the write failed. The lock is
+ * held. */
 static bool keep(struct nodes_file *file) {
     const struct latest_state state = {.number = file->number,
                                        .bases = {file->bases[0], file->bases[1]},
@@ -91,7 +96,7 @@ static bool keep(struct nodes_file *file) {
 
 /* -- opening -- */
 
-/* True when the name still means this file: its owner replaces it as a whole. */
+/* Whether the path still names this file. A running node replaces the file as a whole. */
 static bool is_current(const char *path, int file) {
     struct stat by_name;
     struct stat by_file;
@@ -136,7 +141,7 @@ static int open_locked(const char *path, struct buffer *out_text, char *error, s
             close(file);
             return -1;
         }
-        if (!is_current(path, file)) { // Replaced between our opening and its owner's end.
+        if (!is_current(path, file)) { // The previous owner replaced it before it exited.
             close(file);
             continue;
         }
@@ -154,7 +159,7 @@ static int open_locked(const char *path, struct buffer *out_text, char *error, s
     return -1;
 }
 
-/* -- writing; the thread's -- */
+/* -- writing, on the file's thread -- */
 
 static void call_durable(struct nodes_file *file) {
     pthread_mutex_unlock(&file->lock);
@@ -165,6 +170,7 @@ static void call_durable(struct nodes_file *file) {
 /* The lock is held. */
 static void note_durable(struct nodes_file *file, uint64_t number) {
     uint64_t before = atomic_load(&file->durable_number);
+    ASSERT(number <= file->number);
     if (number <= before) return;
     atomic_store(&file->durable_number, number);
     pthread_cond_broadcast(&file->done);
@@ -192,7 +198,7 @@ static void sync_latest(struct nodes_file *file) {
     file->kept_number = 0;
 }
 
-/* The new file gets its name with the lock on it, so the name is never without a lock. */
+/* Locks the new file before the rename, so that nodes.conf is never unlocked. */
 static int replace_conf(struct nodes_file *file, struct bytes text) {
     char temporary[PATH_BYTES + 32];
     snprintf(temporary, sizeof(temporary), "%s.tmp", file->path);
@@ -214,9 +220,10 @@ static int replace_conf(struct nodes_file *file, struct bytes text) {
 /* The saved state still names the previous nodes.conf as its base, so an edit back to that text
  * would look like a lost rename. It is written again with the present base. The lock is held. */
 static void keep_saved_again(struct nodes_file *file) {
-    if (!is_kept(file) || file->number != file->saved_number || file->fetch != NULL) return;
+    if (!is_kept(file) || file->number != file->saved_number || file->announcement != NOT_ANNOUNCED)
+        return;
     file->saved_number = file->renamed_number = ++file->number;
-    atomic_store(&file->durable_number, file->number); // Nobody waits for this number.
+    atomic_store(&file->durable_number, file->number); // Nothing waits for this number.
     keep(file);
 }
 
@@ -233,7 +240,7 @@ static int settle_name(struct nodes_file *file) {
     return 0;
 }
 
-/* If the folder's fsync failed in the last attempt, a second one may succeed without writing
+/* If the directory's fsync failed in the last attempt, a second one may succeed without writing
  * anything. So the rename is repeated first, with the same text. */
 static int repeat_unsettled_rename(struct nodes_file *file) {
     if (file->renamed_number == file->saved_number) return 0;
@@ -276,11 +283,11 @@ static void keep_latest(struct nodes_file *file) {
     latest_states_close(old);
 }
 
-/* The lock is held. What need not be durable may wait for room on the disk: packets and clients do
- * not wait for that. */
+/* Handles a failed save. A state that need not be durable is retried later, and packets and clients
+ * don't wait for it. The lock is held. */
 static void note_failure(struct nodes_file *file, uint64_t number, int error) {
-    bool is_promised = file->promised_number > atomic_load(&file->durable_number);
-    if (is_promised && !is_kept(file)) {
+    bool is_required = file->required_number > atomic_load(&file->durable_number);
+    if (is_required && !is_kept(file)) {
         log_warning("Exiting: can't write %s: %s. A vote or an epoch that is not on disk could be "
                     "broken after a restart.",
                     file->path, strerror(error));
@@ -292,7 +299,7 @@ static void note_failure(struct nodes_file *file, uint64_t number, int error) {
                     file->path, strerror(error));
     file->error = error;
     file->failed_number = number;
-    file->next_save_ms = clock_monotonic_ms() + AGAIN_AFTER_MS;
+    file->next_save_ms = clock_monotonic_ms() + RETRY_MS;
     if (!is_kept(file)) note_durable(file, file->wanted_number);
 }
 
@@ -330,9 +337,9 @@ static void save_newest(struct nodes_file *file) {
         note_failure(file, number, error);
     } else {
         uint64_t now_ms = clock_monotonic_ms();
-        uint64_t rest_ms = (now_ms - begin_ms) * REST_FACTOR;
+        uint64_t pause_ms = (now_ms - begin_ms) * SAVE_PAUSE_FACTOR;
         file->error = 0;
-        file->next_save_ms = now_ms + (rest_ms < REST_MIN_MS ? REST_MIN_MS : rest_ms);
+        file->next_save_ms = now_ms + (pause_ms < SAVE_PAUSE_MIN_MS ? SAVE_PAUSE_MIN_MS : pause_ms);
     }
     if (file->to_save_number <= number) file->to_save_number = 0;
     pthread_cond_broadcast(&file->done);
@@ -351,9 +358,10 @@ static uint64_t save_due_ms(const struct nodes_file *file) {
 }
 
 static uint64_t fetch_due_ms(const struct nodes_file *file) {
-    if (file->fetch == NULL) return UINT64_MAX;
+    if (file->announcement == NOT_ANNOUNCED) return UINT64_MAX;
     if (file->urgent_number > file->number || file->to_save_number > file->number) return 0;
-    uint64_t write_ms = file->is_announcement_promised ? file->next_sync_ms : file->next_save_ms;
+    uint64_t write_ms =
+        file->announcement == ANNOUNCED_DURABLE ? file->next_sync_ms : file->next_save_ms;
     return write_ms > file->next_fetch_ms ? write_ms : file->next_fetch_ms;
 }
 
@@ -393,10 +401,10 @@ static void *run(void *arg) {
     return NULL;
 }
 
-/* -- the life of a file -- */
+/* -- opening and closing -- */
 
-/* Adds to the text of nodes.conf what `latest` knows beyond it. True: there was something. Without
- * nodes.conf the node is new, and the other file belongs to an earlier one. */
+/* Merges a newer state from `latest` into the text of nodes.conf, and returns whether there was
+ * one. Without nodes.conf the node is new, and `latest` belongs to an earlier node. */
 static bool add_latest(struct nodes_file *file, struct buffer *text) {
     struct buffer state = {0};
     uint64_t highest = 0;
@@ -435,15 +443,16 @@ static bool add_latest(struct nodes_file *file, struct buffer *text) {
     return has_more;
 }
 
-/* Earlier versions kept room on the disk in a file beside nodes.conf; it may be needed now. */
+/* Earlier releases reserved disk space in a file beside nodes.conf. That space may be needed now.
+ */
 static void drop_reserve(const char *path) {
     char name[PATH_BYTES];
     snprintf(name, sizeof(name), "%.990s.reserve", path);
     disk_clean_up(AT_FDCWD, name);
 }
 
-/* Reads the newest state. One that nodes.conf does not have is made durable before anything relies
- * on it: the last process may have died before it was. */
+/* Reads the newest state. If nodes.conf lacks it, it is made durable before anything relies on it,
+ * since the last process may have crashed before the fsync. */
 static bool read_newest(struct nodes_file *file, struct buffer *text, char *error, size_t cap) {
     file->bases[0] = file->bases[1] = conf_checksum(buffer_view(text));
     drop_reserve(file->path);
@@ -523,13 +532,14 @@ uint64_t nodes_file_put(struct nodes_file *file, struct bytes text, bool must_be
     buffer_clear(&file->text);
     buffer_append_bytes(&file->text, text);
     bool must_wait = !keep(file) || must_be_durable;
-    if (must_wait || file->is_announcement_promised) file->wanted_number = number;
-    if (must_be_durable || file->is_announcement_promised) file->promised_number = number;
-    file->fetch = NULL;
-    file->is_announcement_promised = false;
+    bool is_required = must_be_durable || file->announcement == ANNOUNCED_DURABLE;
+    if (must_wait || is_required) file->wanted_number = number;
+    if (is_required) file->required_number = number;
+    file->announcement = NOT_ANNOUNCED;
     bool must_wake = is_idle || sync_due_ms(file) < due_ms;
     pthread_mutex_unlock(&file->lock);
-    if (must_wake) pthread_cond_signal(&file->work); // Unlocked, or the thread would wait again.
+    // After the unlock, or the thread would block again.
+    if (must_wake) pthread_cond_signal(&file->work);
     return must_wait ? number : 0;
 }
 
@@ -538,9 +548,11 @@ uint64_t nodes_file_announce(struct nodes_file *file, void (*fetch)(void *contex
     pthread_mutex_lock(&file->lock);
     uint64_t due_ms = fetch_due_ms(file);
     uint64_t number = file->number + 1;
-    if (file->fetch == NULL) file->next_fetch_ms = clock_monotonic_ms() + FETCH_DELAY_MS;
+    if (file->announcement == NOT_ANNOUNCED)
+        file->next_fetch_ms = clock_monotonic_ms() + FETCH_DELAY_MS;
     file->fetch = fetch;
-    file->is_announcement_promised |= must_be_durable;
+    if (file->announcement != ANNOUNCED_DURABLE)
+        file->announcement = must_be_durable ? ANNOUNCED_DURABLE : ANNOUNCED;
     bool must_wake = fetch_due_ms(file) < due_ms;
     pthread_mutex_unlock(&file->lock);
     if (must_wake) pthread_cond_signal(&file->work);
@@ -573,7 +585,7 @@ void nodes_file_wait(struct nodes_file *file, uint64_t number) {
 
 int nodes_file_save(struct nodes_file *file) {
     pthread_mutex_lock(&file->lock);
-    uint64_t number = file->number + (file->fetch != NULL);
+    uint64_t number = file->number + (file->announcement != NOT_ANNOUNCED);
     file->to_save_number = number;
     file->failed_number = 0;
     pthread_cond_signal(&file->work);

@@ -1,17 +1,18 @@
-/* nodes.conf on disk: locked by one process, always complete, written by a thread of its own.
+/* nodes.conf on disk. One process locks it, it is always complete, and a thread of its own writes
+ * it.
  *
  * nodes_file_put writes a new state to `nodes.conf.latest` (latest_states.h), so the state survives
- * the process as soon as the call returns. The thread syncs that file when a state has to be
- * durable; states that arrive during a sync share the next one (group commit). The thread also
+ * a crash of the process as soon as the call returns. The thread syncs that file when a state must
+ * be durable; states that arrive during a sync share the next one (group commit). The thread also
  * replaces nodes.conf itself, at most ten times a second and for at most a tenth of the time. The
  * next start reads both files.
  *
- * The space of `nodes.conf.latest` is allocated, so votes and epochs can be written even if the
- * disk is full. If a state that has to be durable can be written to neither file, the process
- * exits: after a restart it could break the promise.
+ * `nodes.conf.latest` is preallocated, so votes and epochs can be written even if the disk is full.
+ * If a state that must be durable can be written to neither file, the process exits, because after
+ * a restart it could vote twice in one epoch.
  *
- * States are numbered, and a later state replaces all earlier ones. Functions may be called from
- * any thread.
+ * States are numbered, and a later state replaces all earlier ones. Any thread may call the
+ * functions.
  */
 #pragma once
 
@@ -25,19 +26,21 @@
 
 struct nodes_file;
 
-/* Opens and locks the file and reads the newest state; the text of a new node is empty. The thread
- * calls `durable(context)` when states that had to be durable are. NULL: `error` says why. */
+/* Opens and locks the file and reads the newest state, which is empty for a new node. The thread
+ * calls `durable(context)` when an awaited state has become durable. Returns NULL with the reason
+ * in `error`. */
 struct nodes_file *nodes_file_open(const char *path, void (*durable)(void *context), void *context,
                                    struct buffer *out_text, char *error, size_t cap);
 /* Stops the thread. States that are not in nodes.conf yet stay in `nodes.conf.latest`. NULL is
  * fine. */
 void nodes_file_close(struct nodes_file *file);
 
-/* Writes a new state, without a wait for the disk.
+/* Writes a new state, and does not wait for an fsync.
  *
- * Returns the state's number when the caller has to wait until it is durable: with
- * `must_be_durable`, and when `nodes.conf.latest` could not take the state. Otherwise 0. Without
- * `must_be_durable` the wait also ends when the disk takes neither file. */
+ * Returns the state's number if the caller must wait until it is durable, and otherwise 0. The
+ * caller must wait with `must_be_durable`, and if `nodes.conf.latest` could not store the state. In
+ * the second case the wait also ends if neither file can be written.
+ */
 uint64_t nodes_file_put(struct nodes_file *file, struct bytes text, bool must_be_durable);
 
 /* Announces a new state without its text. When the thread is ready to write, it calls
@@ -46,14 +49,15 @@ uint64_t nodes_file_put(struct nodes_file *file, struct bytes text, bool must_be
 uint64_t nodes_file_announce(struct nodes_file *file, void (*fetch)(void *context),
                              bool must_be_durable);
 
-/* Whether this state is durable. One load. */
+/* Whether this state is durable. Takes no lock. */
 bool nodes_file_has(const struct nodes_file *file, uint64_t number);
 /* Syncs this state without a delay, because a client or a thread waits for it. */
 void nodes_file_hurry(struct nodes_file *file, uint64_t number);
 /* Waits until this state is durable. */
 void nodes_file_wait(struct nodes_file *file, uint64_t number);
 
-/* Replaces nodes.conf itself with the newest state and waits until that is durable. 0 or errno. */
+/* Replaces nodes.conf itself with the newest state, and waits until it is durable. Returns 0 or an
+ * errno. */
 MUST_USE int nodes_file_save(struct nodes_file *file);
 
 /* Whether the start found nodes.conf without nodes.conf.latest, which every process leaves behind. */

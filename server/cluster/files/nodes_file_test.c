@@ -19,12 +19,12 @@
 
 enum { WAIT_MS = 20000 };
 
-static char folder[] = "/tmp/dunlin-nodes-XXXXXX";
+static char directory[] = "/tmp/dunlin-nodes-XXXXXX";
 static _Atomic int call_count;
 
 static void enter_folder(void) {
-    cr_assert(mkdtemp(folder) != NULL);
-    cr_assert(chdir(folder) == 0);
+    cr_assert(mkdtemp(directory) != NULL);
+    cr_assert(chdir(directory) == 0);
 }
 
 static void drop_folder(void) {
@@ -32,7 +32,7 @@ static void drop_folder(void) {
     for (const struct dirent *entry = readdir(all); entry != NULL; entry = readdir(all))
         unlink(entry->d_name);
     closedir(all);
-    cr_expect(rmdir(folder) == 0);
+    cr_expect(rmdir(directory) == 0);
 }
 
 TestSuite(nodes_file, .init = enter_folder, .fini = drop_folder);
@@ -110,7 +110,7 @@ static void put_and_die(const char *last) {
         nodes_file_wait(file, nodes_file_put(file, BYTES_LITERAL("first"), true));
         cr_assert_eq(nodes_file_save(file), 0);
         while (nodes_file_put(file, BYTES_LITERAL("between"), false) != 0)
-            nap(); // Until there is room allocated.
+            nap(); // Until the space is allocated.
         order("slow sync 1 nodes.conf.*");
         cr_assert_eq(nodes_file_put(file, bytes_of_text(last), false), 0);
         kill(getpid(), SIGKILL);
@@ -177,7 +177,7 @@ static void vote_and_die(const char *first, const char *last) {
         nodes_file_wait(file, nodes_file_put(file, bytes_of_text(first), true));
         cr_assert_eq(nodes_file_save(file), 0);
         while (nodes_file_put(file, bytes_of_text(first), false) != 0)
-            nap(); // Until there is room allocated.
+            nap(); // Until the space is allocated.
         cr_assert_eq(nodes_file_save(file), 0);
         order("EIO rename 1 nodes.conf");
         nodes_file_wait(file, nodes_file_put(file, bytes_of_text(last), true));
@@ -347,7 +347,7 @@ Test(nodes_file, promises_that_come_meanwhile_share_a_sync) {
     atomic_store(&call_count, 0);
     uint64_t number = 0;
     for (int i = 0; i < 50; i++) {
-        uint64_t next = nodes_file_put(file, BYTES_LITERAL("promise"), true);
+        uint64_t next = nodes_file_put(file, BYTES_LITERAL("vote"), true);
         cr_assert_gt(next, number);
         number = next;
     }
@@ -358,7 +358,7 @@ Test(nodes_file, promises_that_come_meanwhile_share_a_sync) {
     nodes_file_close(file);
     cr_assert_geq(atomic_load(&call_count), 1);
     buffer_deinit(&text);
-    expect("promise");
+    expect("vote");
 }
 
 Test(nodes_file, a_full_disk_takes_promises) {
@@ -369,13 +369,13 @@ Test(nodes_file, a_full_disk_takes_promises) {
         nap();
     order("ENOSPC write 1 nodes.conf.tmp");
     for (int i = 0; i < 10; i++)
-        nodes_file_wait(file, nodes_file_put(file, BYTES_LITERAL("promise"), true));
+        nodes_file_wait(file, nodes_file_put(file, BYTES_LITERAL("vote"), true));
     cr_assert_neq(nodes_file_save(file), 0);
-    cr_assert_not(conf_has("promise"));
+    cr_assert_not(conf_has("vote"));
     nodes_file_close(file);
     order("off");
     buffer_deinit(&text);
-    expect("promise");
+    expect("vote");
 }
 
 /* The node continues to work while there is no space for a longer text. */

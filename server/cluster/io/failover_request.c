@@ -1,7 +1,8 @@
 /* A replica's request for a manual failover (MFSTART).
  *
- * The bus gets it on the node's loop with everything parked, so the offset in its answer is exact. Writes
- * pause earlier, until no reply depends on the replicas: a demotion would turn such a reply into an error.
+ * The node's thread passes it to the bus while the world is stopped, so the offset in the answer is
+ * exact. Before that, writes are paused until no reply waits for the replicas, because a demotion
+ * would turn such a reply into an error.
  */
 #include <string.h>
 
@@ -12,7 +13,7 @@
 #include "server/replication/replication.h"
 
 enum {
-    POSTED_MAX = 16, /* The senders of further ones ask again. */
+    POSTED_MAX = 16, /* Further requests are dropped, and their senders retry. */
     POLL_MS = 2,
     PAUSE_MS = 200, /* Each poll renews it. */
 };
@@ -20,7 +21,7 @@ enum {
 struct failover_request {
     struct cluster *cluster;
     struct loop_timer *timer;
-    uint64_t came_ms;
+    uint64_t received_ms;
     uint64_t link;
     size_t len;
     uint8_t data[];
@@ -33,9 +34,9 @@ static bool may_wait(const struct failover_request *request) {
     cluster_lock(cluster);
     bool is_my_replica = bus_link_node(cluster->bus, request->link, &id) &&
                          bus_node_find(cluster->bus, bytes_of(id.text, NODE_ID_LENGTH), &sender) &&
-                         node_id_equal(&sender.primary_id, &cluster->applied.nodes[0].view.id);
+                         node_id_equal(&sender.primary_id, &cluster->view.applied.nodes[0].view.id);
     cluster_unlock(cluster);
-    uint64_t waited_ms = clock_monotonic_ms() - request->came_ms;
+    uint64_t waited_ms = clock_monotonic_ms() - request->received_ms;
     return is_my_replica &&
            (waited_ms < REPLICATION_DRAIN_MAX_MS || standby_is_installing(cluster)) &&
            waited_ms < cluster->options->manual_failover_timeout_ms / 2;
@@ -78,13 +79,14 @@ static void advance(void *arg) {
     cluster_after_steps(cluster, false);
 }
 
-/* A later request takes the place of a waiting one, and its time. */
+/* A later request replaces a waiting one, and inherits its time of arrival. */
 static void begin(void *arg) {
     struct failover_request *request = arg;
     struct cluster *cluster = request->cluster;
-    atomic_fetch_sub(&cluster->rest_packet_count, 1);
-    request->came_ms = cluster->failover_request != NULL ? cluster->failover_request->came_ms
-                                                         : clock_monotonic_ms();
+    atomic_fetch_sub(&cluster->shared.posted_failover_requests, 1);
+    request->received_ms = cluster->failover_request != NULL
+                               ? cluster->failover_request->received_ms
+                               : clock_monotonic_ms();
     failover_request_drop(cluster);
     cluster->failover_request = request;
     request->timer = loop_timer_create(cluster->made_of.node_loop, advance, request);
@@ -92,8 +94,8 @@ static void begin(void *arg) {
 }
 
 void failover_request_post(struct cluster *cluster, uint64_t link, struct bytes packet) {
-    if (atomic_load(&cluster->rest_packet_count) == POSTED_MAX) return;
-    atomic_fetch_add(&cluster->rest_packet_count, 1);
+    if (atomic_load(&cluster->shared.posted_failover_requests) == POSTED_MAX) return;
+    atomic_fetch_add(&cluster->shared.posted_failover_requests, 1);
     struct failover_request *request = ledger_alloc(LEDGER_CLIENTS, sizeof(*request) + packet.len);
     *request = (struct failover_request){.cluster = cluster, .link = link, .len = packet.len};
     memcpy(request->data, packet.data, packet.len);

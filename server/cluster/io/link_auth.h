@@ -6,8 +6,8 @@
  *   then         packet, lane (1), tag (16)
  *
  * Proofs and keys are HMAC-SHA-256 of a label and both nonces. So they hold for one connection and
- * one direction, and can be neither replayed nor reflected. The acceptor proves last: a stranger who
- * connects gets nothing against which to try guesses.
+ * one direction, and can be neither replayed nor reflected. The acceptor proves last, so an
+ * unauthenticated peer gets nothing against which to test guesses.
  *
  * A tag is AES-256-GMAC of the packet, its lane and its number in that lane. There are two lanes
  * because other packets overtake published messages. Packets are not encrypted.

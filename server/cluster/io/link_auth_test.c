@@ -26,7 +26,7 @@ static void end_deinit(struct end *end) {
 }
 
 /* One byte after the other. */
-static void hear(struct end *end, struct bytes bytes) {
+static void receive(struct end *end, struct bytes bytes) {
     for (size_t len = end->taken; len <= bytes.len && end->status == STATUS_AGAIN; len++) {
         struct bytes in = bytes_from(bytes_of(bytes.data, len), end->taken);
         end->status = link_auth_shake(end->auth, &in, &end->sent);
@@ -36,8 +36,8 @@ static void hear(struct end *end, struct bytes bytes) {
 
 static bool shake(struct end *dialler, struct end *acceptor) {
     for (int i = 0; i < 2; i++) {
-        hear(dialler, buffer_view(&acceptor->sent));
-        hear(acceptor, buffer_view(&dialler->sent));
+        receive(dialler, buffer_view(&acceptor->sent));
+        receive(acceptor, buffer_view(&dialler->sent));
     }
     return dialler->status == STATUS_OK && acceptor->status == STATUS_OK;
 }
@@ -81,12 +81,12 @@ Test(link_auth, a_handshake_holds_for_one_connection_and_one_direction) {
     cr_assert(shake(&dialler, &acceptor));
     struct end later[] = {end_of(OLD, "", false, 3), end_of(OLD, "", true, 3),
                           end_of(OLD, "", true, 1)};
-    hear(&later[0], buffer_view(&dialler.sent));
-    hear(&later[1], buffer_view(&acceptor.sent));
+    receive(&later[0], buffer_view(&dialler.sent));
+    receive(&later[1], buffer_view(&acceptor.sent));
     for (int i = 0; i < 2; i++) { // Its own bytes come back.
         struct buffer echo = {0};
         buffer_append_bytes(&echo, buffer_view(&later[2].sent));
-        hear(&later[2], buffer_view(&echo));
+        receive(&later[2], buffer_view(&echo));
         buffer_deinit(&echo);
     }
     for (size_t i = 0; i < ARRAY_COUNT(later); i++) {

@@ -19,11 +19,11 @@
 #include "server/waiting/session_host.h"
 
 enum {
-    /* Limits for published messages that wait for one peer. Above MESSAGES_BEGIN publishing clients
-     * have to wait until all peers are below MESSAGES_END. A peer that takes no bytes for STUCK_MS
-     * is not waited for, and messages for it above MESSAGES_STUCK_MAX are dropped. A transaction or
-     * a script can't wait between its commands, so MESSAGES_MAX is as much as a transaction may
-     * hold. */
+    /* Limits for the published messages that are queued for one peer. Above MESSAGES_BEGIN,
+     * publishers wait until all peers are below MESSAGES_END. They don't wait for a peer that has
+     * read nothing for STUCK_MS; its messages above MESSAGES_STUCK_MAX are dropped. A transaction
+     * or a script can't wait between its commands, so MESSAGES_MAX is the size of the largest
+     * transaction. */
     MESSAGES_BEGIN = 16 << 20,
     MESSAGES_END = 4 << 20,
     MESSAGES_STUCK_MAX = 64 << 20,
@@ -34,14 +34,14 @@ enum {
     SUM_EVERY = 10, /* Number of ticks. */
     /* Bytes that the kernel may buffer before a heartbeat, beside one message. */
     UNSENT_MAX = 128 << 10,
-    /* Heartbeats and answers that a peer does not read. Few of them wait for a healthy peer. */
+    /* For heartbeats and replies that a peer has not read. A healthy peer has few. */
     ANSWERS_MAX = 16 << 20,
     /* For unfinished packets of all senders that are not members. */
-    STRANGERS_BYTES_MAX = 64 << 20,
+    NON_MEMBER_BYTES_MAX = 64 << 20,
     UNASKED_FRAME_BYTES = 1 << 20, /* A shorter packet fits into the margin of a memory limit. */
 };
 
-/* A connection by the number that the bus knows it by. */
+/* A connection, with the id by which the bus knows it. */
 struct bus_link {
     struct bus_link *next;
     uint64_t id;
@@ -51,12 +51,12 @@ struct bus_link {
     bool is_encrypted;
     bool is_version_checked;
     _Atomic size_t posted_bytes; /* Messages on their way to the bus's thread. */
-    uint64_t progress_ms;        /* When the bus was last told that bytes are moving. */
-    size_t stranger_bytes;       /* Its part of the cluster's sum. */
+    uint64_t progress_ms;        /* When progress was last reported to the bus. */
+    size_t non_member_bytes;     /* This link's part of the sum in struct cluster_io. */
 };
 
 static struct bus_link **bucket_of(struct cluster *cluster, uint64_t id) {
-    return &cluster->links[(id ^ id >> 62) % LINK_BUCKETS];
+    return &cluster->links.buckets[(id ^ id >> 62) % LINK_BUCKETS];
 }
 
 static struct bus_link *find(struct cluster *cluster, uint64_t id) {
@@ -74,37 +74,30 @@ static struct bus_link *add(struct cluster *cluster, uint64_t id) {
     struct bus_link **bucket = bucket_of(cluster, id);
     link->next = *bucket;
     *bucket = link;
-    cluster->link_count++;
+    cluster->links.count++;
     cluster_unlock(cluster);
     return link;
 }
 
 static void forget(struct bus_link *link) {
     struct cluster *cluster = link->cluster;
-    cluster->stranger_bytes -= link->stranger_bytes;
+    cluster->io.non_member_bytes -= link->non_member_bytes;
     cluster_lock(cluster);
-    struct bus_link **place = bucket_of(cluster, link->id);
-    while (*place != link)
-        place = &(*place)->next;
-    *place = link->next;
-    cluster->link_count--;
+    struct bus_link **position = bucket_of(cluster, link->id);
+    while (*position != link)
+        position = &(*position)->next;
+    *position = link->next;
+    cluster->links.count--;
     cluster_unlock(cluster);
     link_auth_destroy(link->auth);
     ledger_free(LEDGER_CLIENTS, link);
 }
 
-/* Removed from the table first, because other threads read what is in the table. */
+/* Removes the link from the table before it is closed, because other threads read the table. */
 static void close_link(struct bus_link *bus_link) {
     struct link *link = bus_link->link;
     forget(bus_link);
     link_close(link);
-}
-
-static void step(struct cluster *cluster, const struct bus_input *input) {
-    cluster_lock_for_bus(cluster);
-    cluster_step(cluster, input);
-    cluster_unlock(cluster);
-    cluster_after_steps(cluster, true);
 }
 
 /* Dunlin sets flags in the third byte, which other servers leave zero, and from 0.4 on it also sets
@@ -127,60 +120,63 @@ static void step_packet(struct cluster *cluster, uint64_t link, struct bytes byt
         failover_request_post(cluster, link, bytes);
         return;
     }
-    step(cluster, &(struct bus_input){.type = BUS_INPUT_PACKET, .link = link, .packet = bytes});
+    cluster_step_on_bus(
+        cluster, &(struct bus_input){.type = BUS_INPUT_PACKET, .link = link, .packet = bytes});
 }
 
 static void close_broken(struct cluster *cluster, uint64_t id) {
     struct bus_link *bus_link = find(cluster, id);
     if (bus_link == NULL) return;
     close_link(bus_link);
-    step(cluster, &(struct bus_input){.type = BUS_INPUT_LINK_CLOSED, .link = id});
+    cluster_step_on_bus(cluster, &(struct bus_input){.type = BUS_INPUT_LINK_CLOSED, .link = id});
 }
 
-static void tell_connected(struct bus_link *bus_link) {
-    step(bus_link->cluster, &(struct bus_input){.type = BUS_INPUT_LINK_CONNECTED,
-                                                .link = bus_link->id,
-                                                .local_ip = link_local_ip(bus_link->link)});
+static void report_connected(struct bus_link *bus_link) {
+    cluster_step_on_bus(bus_link->cluster,
+                        &(struct bus_input){.type = BUS_INPUT_LINK_CONNECTED,
+                                            .link = bus_link->id,
+                                            .local_ip = link_local_ip(bus_link->link)});
 }
 
 /* -- cluster-secret -- */
 
 void links_note_secrets(struct cluster *cluster) {
+    ASSERT_CLUSTER_LOCKED(cluster);
     const struct link_secrets secrets =
         link_secrets_of(cluster->options->secret, cluster->options->previous_secret);
-    if (memcmp(&secrets, &cluster->next_secrets, sizeof(secrets)) == 0 &&
-        cluster->next_needs_proof == cluster->options->shares_state)
+    if (memcmp(&secrets, &cluster->links.next_auth.secrets, sizeof(secrets)) == 0 &&
+        cluster->links.next_auth.is_required == cluster->options->shares_state)
         return;
-    cluster->next_needs_proof = cluster->options->shares_state;
-    cluster->next_secrets = secrets;
-    atomic_store(&cluster->has_next_secrets, true);
+    cluster->links.next_auth.is_required = cluster->options->shares_state;
+    cluster->links.next_auth.secrets = secrets;
+    atomic_store(&cluster->links.has_next_auth, true);
 }
 
 static bool has_valid_secret(const struct bus_link *link) {
-    const struct link_secrets *secrets = &link->cluster->secrets;
+    const struct link_secrets *secrets = &link->cluster->io.auth.secrets;
     if (link->auth != NULL) return link_auth_is_valid(link->auth, secrets);
     // CONFIG SET tls-cluster leaves older links as they are.
-    return secrets->count == 0 && (link->is_encrypted || !link->cluster->needs_proof);
+    return secrets->count == 0 && (link->is_encrypted || !link->cluster->io.auth.is_required);
 }
 
-/* Closes the links that new secrets have outdated. The bus dials again. */
+/* Closes the links that are invalid under new secrets. The bus reconnects. */
 static void renew_secrets(struct cluster *cluster) {
-    if (LIKELY(!atomic_load(&cluster->has_next_secrets))) return;
+    if (LIKELY(!atomic_load(&cluster->links.has_next_auth))) return;
     cluster_lock(cluster);
-    cluster->secrets = cluster->next_secrets;
-    cluster->needs_proof = cluster->next_needs_proof;
-    atomic_store(&cluster->has_next_secrets, false);
+    cluster->io.auth = cluster->links.next_auth;
+    atomic_store(&cluster->links.has_next_auth, false);
     cluster_unlock(cluster);
     for (unsigned i = 0; i < LINK_BUCKETS; i++) {
-        for (struct bus_link *link = cluster->links[i]; link != NULL;) {
+        for (struct bus_link *link = cluster->links.buckets[i]; link != NULL;) {
             bool is_valid = has_valid_secret(link);
             if (!is_valid) close_broken(cluster, link->id);
-            link = is_valid ? link->next : cluster->links[i]; // The step may change the table.
+            link =
+                is_valid ? link->next : cluster->links.buckets[i]; // The step may change the table.
         }
     }
 }
 
-/* Takes the bytes. They are urgent, or packets could overtake them. */
+/* Sends and frees the bytes. They are marked urgent, or packets could overtake them. */
 static void send_handshake(struct bus_link *link, struct buffer *bytes) {
     if (bytes->len > 0)
         link_send_lent(link->link,
@@ -189,11 +185,11 @@ static void send_handshake(struct bus_link *link, struct buffer *bytes) {
 }
 
 static void begin_auth(struct bus_link *link, bool is_dialler) {
-    if (link->cluster->secrets.count == 0) return;
+    if (link->cluster->io.auth.secrets.count == 0) return;
     uint8_t nonce[LINK_NONCE_BYTES];
     struct buffer out = {0};
     rng_fill_from_os(nonce, sizeof(nonce));
-    link->auth = link_auth_create(&link->cluster->secrets, is_dialler, nonce, &out);
+    link->auth = link_auth_create(&link->cluster->io.auth.secrets, is_dialler, nonce, &out);
     send_handshake(link, &out);
 }
 
@@ -204,22 +200,23 @@ static bool is_in_handshake(const struct bus_link *link) {
 static void refuse_peer(struct bus_link *link, const char *why) {
     struct cluster *cluster = link->cluster;
     uint64_t now_ms = clock_monotonic_ms();
-    if (cluster->refusal_logged_ms == 0 || now_ms - cluster->refusal_logged_ms >= REFUSAL_LOG_MS) {
-        cluster->refusal_logged_ms = now_ms;
+    if (cluster->io.refusal_logged_ms == 0 ||
+        now_ms - cluster->io.refusal_logged_ms >= REFUSAL_LOG_MS) {
+        cluster->io.refusal_logged_ms = now_ms;
         log_warning("Bus: the peer at %s %s, so its link is closed", link_peer_ip(link->link), why);
     }
     close_broken(cluster, link->id);
 }
 
 /* Returns how many bytes it has used. The link may be closed afterwards. */
-static size_t shake_hands(struct bus_link *link, struct bytes bytes) {
+static size_t continue_handshake(struct bus_link *link, struct bytes bytes) {
     struct bytes rest = bytes;
     struct buffer out = {0};
     enum status status = link_auth_shake(link->auth, &rest, &out);
     send_handshake(link, &out);
     if (status == STATUS_BAD_FORMAT) refuse_peer(link, "has no cluster-secret");
     if (status == STATUS_BAD_CHECKSUM) refuse_peer(link, "has another cluster-secret");
-    if (status == STATUS_OK && link->id >= BUS_LINK_OUTBOUND) tell_connected(link);
+    if (status == STATUS_OK && link->id >= BUS_LINK_OUTBOUND) report_connected(link);
     return bytes.len - rest.len;
 }
 
@@ -228,7 +225,7 @@ static size_t shake_hands(struct bus_link *link, struct bytes bytes) {
 static void on_connected(void *arg, struct link *link) {
     struct bus_link *bus_link = arg;
     (void)link;
-    if (bus_link->auth == NULL) tell_connected(bus_link);
+    if (bus_link->auth == NULL) report_connected(bus_link);
 }
 
 static void on_closed(void *arg, struct link *link, int reason) {
@@ -240,24 +237,25 @@ static void on_closed(void *arg, struct link *link, int reason) {
     log_debug("Bus link closed: %s", reason == 0 ? "end of stream" : strerror(reason));
     forget(bus_link);
     cluster_lock(cluster);
-    rollout_guard_note_closed_link(&cluster->rollout_guard, cluster->bus, id, reason);
+    rollout_guard_note_closed_link(&cluster->step.rollout_guard, cluster->bus, id, reason);
     cluster_unlock(cluster);
-    step(cluster,
-         &(struct bus_input){.type = BUS_INPUT_LINK_CLOSED, .link = id, .is_refused = is_refused});
+    cluster_step_on_bus(
+        cluster,
+        &(struct bus_input){.type = BUS_INPUT_LINK_CLOSED, .link = id, .is_refused = is_refused});
 }
 
-/* A long packet is on its way. */
-static void tell_progress(struct bus_link *link, bool is_received) {
+/* Reports to the bus that a long packet is being transferred. */
+static void report_progress(struct bus_link *link, bool is_received) {
     uint64_t now_ms = clock_monotonic_ms();
     if (now_ms - link->progress_ms < PROGRESS_MS) return;
     link->progress_ms = now_ms;
-    step(link->cluster, &(struct bus_input){.type = BUS_INPUT_LINK_PROGRESS,
-                                            .link = link->id,
-                                            .is_received = is_received});
+    cluster_step_on_bus(link->cluster, &(struct bus_input){.type = BUS_INPUT_LINK_PROGRESS,
+                                                           .link = link->id,
+                                                           .is_received = is_received});
 }
 
-/* `held` bytes of a packet of `len` bytes have arrived. False: the sender is not a member, and
- * needs more memory than there is for such senders. */
+/* `held` bytes of a packet of `len` bytes have arrived. Returns false if the sender is not a
+ * member, and exceeds the memory limit for such senders. */
 static bool may_hold(struct bus_link *link, size_t held, size_t len) {
     struct cluster *cluster = link->cluster;
     bool is_members = true;
@@ -267,10 +265,10 @@ static bool may_hold(struct bus_link *link, size_t held, size_t len) {
         cluster_unlock(cluster);
     }
     size_t counted = is_members ? 0 : held;
-    cluster->stranger_bytes += counted - link->stranger_bytes;
-    link->stranger_bytes = counted;
+    cluster->io.non_member_bytes += counted - link->non_member_bytes;
+    link->non_member_bytes = counted;
     return is_members ||
-           (len <= BUS_STRANGER_FRAME_MAX && cluster->stranger_bytes <= STRANGERS_BYTES_MAX);
+           (len <= BUS_STRANGER_FRAME_MAX && cluster->io.non_member_bytes <= NON_MEMBER_BYTES_MAX);
 }
 
 static size_t on_received(void *arg, struct link *link, struct bytes bytes) {
@@ -281,7 +279,8 @@ static size_t on_received(void *arg, struct link *link, struct bytes bytes) {
     size_t len = 0;
     (void)link;
     renew_secrets(cluster);
-    if (find(cluster, id) != NULL && is_in_handshake(bus_link)) used = shake_hands(bus_link, bytes);
+    if (find(cluster, id) != NULL && is_in_handshake(bus_link))
+        used = continue_handshake(bus_link, bytes);
     if (find(cluster, id) == NULL) return bytes.len;
     if (is_in_handshake(bus_link)) return used;
     size_t trailer_len = bus_link->auth != NULL ? LINK_TRAILER_BYTES : 0;
@@ -317,11 +316,11 @@ static size_t on_received(void *arg, struct link *link, struct bytes bytes) {
         close_broken(cluster, id);
         return bytes.len;
     }
-    if (used < bytes.len) tell_progress(bus_link, true);
+    if (used < bytes.len) report_progress(bus_link, true);
     return find(cluster, id) == NULL ? bytes.len : used;
 }
 
-/* -- how much waits -- */
+/* -- backpressure -- */
 
 static size_t backlog(const struct bus_link *link) {
     return link->posted_bytes + (link->link != NULL ? link_queued_bytes(link->link) : 0);
@@ -332,14 +331,16 @@ static bool is_stuck(const struct bus_link *link) {
     return since_ms != 0 && clock_monotonic_ms() - since_ms > STUCK_MS;
 }
 
-/* An operator's limit closes links; so that it need not, half of it is much. */
-static size_t much(const struct cluster *cluster, size_t bytes) {
+/* Caps a threshold at half of cluster-link-sendbuf-limit, so that publishers wait before that limit
+ * closes a link. */
+static size_t backlog_limit(const struct cluster *cluster, size_t bytes) {
     uint64_t limit = cluster->options->link_sendbuf_limit;
     return pressure_cap(SHARE_BUS_BUSY, limit != 0 && limit / 2 < bytes ? limit / 2 : bytes);
 }
 
-/* How much may wait before the calling thread's message is dropped. A transaction or a script passes
- * MESSAGES_STUCK_MAX even with a healthy peer, which must not lose messages for pausing a second. */
+/* The backlog above which the calling thread's message is dropped. A transaction or a script can
+ * exceed MESSAGES_STUCK_MAX even with a healthy peer, which must not lose messages because it
+ * paused for a second. */
 static size_t backlog_max(const struct bus_link *link) {
     if (!is_stuck(link)) return pressure_cap(LEDGER_CLIENTS, MESSAGES_MAX);
     const struct command_context *publisher = running_command();
@@ -348,40 +349,44 @@ static size_t backlog_max(const struct bus_link *link) {
 }
 
 bool links_admit_message(struct cluster *cluster, uint64_t id, size_t len) {
+    ASSERT_CLUSTER_LOCKED(cluster);
     struct bus_link *link = find(cluster, id);
     if (link == NULL) return false;
     size_t waiting = backlog(link);
     if (waiting > backlog_max(link)) {
-        if (atomic_fetch_add(&cluster->dropped_message_count, 1) == 0)
+        if (atomic_fetch_add(&cluster->metrics.dropped_message_count, 1) == 0)
             log_warning("A node of the cluster takes no published messages, and loses some");
         return false;
     }
     link->posted_bytes += len;
-    if (waiting + len > much(cluster, MESSAGES_BEGIN) && !is_stuck(link) && !cluster->is_full) {
-        cluster->is_full = true;
+    if (waiting + len > backlog_limit(cluster, MESSAGES_BEGIN) && !is_stuck(link) &&
+        !cluster->shared.is_bus_full) {
+        cluster->shared.is_bus_full = true;
         dispatcher_set_admission(cluster->made_of.modules->dispatcher, ADMISSION_BUS_FULL, true);
     }
     return true;
 }
 
-static bool holds_publishers_back(const struct bus_link *link) {
-    return link != NULL && backlog(link) > much(link->cluster, MESSAGES_END) && !is_stuck(link);
+static bool blocks_publishers(const struct bus_link *link) {
+    return link != NULL && backlog(link) > backlog_limit(link->cluster, MESSAGES_END) &&
+           !is_stuck(link);
 }
 
-/* Lets publishing clients continue if every peer that still takes bytes has caught up. */
-static void let_publish(struct cluster *cluster) {
-    if (!cluster->is_full || holds_publishers_back(find(cluster, cluster->full_link))) return;
+/* Resumes publishers if every peer that still reads has caught up. */
+static void resume_publishers(struct cluster *cluster) {
+    if (!cluster->shared.is_bus_full || blocks_publishers(find(cluster, cluster->io.full_link)))
+        return;
     bool is_full = false;
     cluster_lock(cluster);
     for (unsigned i = 0; i < LINK_BUCKETS && !is_full; i++) {
-        for (const struct bus_link *link = cluster->links[i]; link != NULL && !is_full;
+        for (const struct bus_link *link = cluster->links.buckets[i]; link != NULL && !is_full;
              link = link->next) {
-            is_full = holds_publishers_back(link);
-            cluster->full_link = link->id;
+            is_full = blocks_publishers(link);
+            cluster->io.full_link = link->id;
         }
     }
     if (!is_full) {
-        cluster->is_full = false;
+        cluster->shared.is_bus_full = false;
         dispatcher_set_admission(cluster->made_of.modules->dispatcher, ADMISSION_BUS_FULL, false);
     }
     cluster_unlock(cluster);
@@ -390,8 +395,8 @@ static void let_publish(struct cluster *cluster) {
 
 static void on_sent(void *arg, struct link *link) {
     struct bus_link *bus_link = arg;
-    let_publish(bus_link->cluster);
-    if (link_queued_bytes(link) > 0) tell_progress(bus_link, false);
+    resume_publishers(bus_link->cluster);
+    if (link_queued_bytes(link) > 0) report_progress(bus_link, false);
 }
 
 static const struct link_events link_events = {
@@ -413,7 +418,7 @@ static void on_accepted(void *arg, int fd) {
     struct cluster *cluster = arg;
     struct link_options options = link_options_of(cluster);
     renew_secrets(cluster);
-    struct bus_link *bus_link = add(cluster, ++cluster->last_inbound);
+    struct bus_link *bus_link = add(cluster, ++cluster->io.last_inbound);
     uint64_t id = bus_link->id;
     bus_link->link = link_adopt_take(cluster->loop, fd, &options, &link_events, bus_link);
     bus_link->is_encrypted = options.certificates != NULL;
@@ -422,15 +427,16 @@ static void on_accepted(void *arg, int fd) {
     char local[64];
     snprintf(peer, sizeof(peer), "%s", link_peer_ip(bus_link->link));
     snprintf(local, sizeof(local), "%s", link_local_ip(bus_link->link));
-    step(cluster,
-         &(struct bus_input){
-             .type = BUS_INPUT_LINK_ACCEPTED, .link = id, .peer_ip = peer, .local_ip = local});
+    cluster_step_on_bus(cluster, &(struct bus_input){.type = BUS_INPUT_LINK_ACCEPTED,
+                                                     .link = id,
+                                                     .peer_ip = peer,
+                                                     .local_ip = local});
 }
 
 /* -- effects -- */
 
-/* Called while a step's effects are carried out: the effects of the connection's end are queued
- * after them. */
+/* Reports a closed link while effects are being carried out. The new effects are queued after
+ * those. */
 static void end_link(struct cluster *cluster, uint64_t id) {
     cluster_lock(cluster);
     cluster_step(cluster, &(struct bus_input){.type = BUS_INPUT_LINK_CLOSED, .link = id});
@@ -476,7 +482,7 @@ static void carry_out(struct cluster *cluster, const struct outgoing *effect) {
         return;
     }
     bus_link = find(cluster, effect->link);
-    if (bus_link == NULL) return; // It broke in the meantime; the bus has heard of that.
+    if (bus_link == NULL) return; // The link has closed, and the bus knows that.
     if (effect->type == BUS_EFFECT_SEND) {
         struct bus_packet *packet = effect->packet;
         if (!is_in_handshake(bus_link)) send_packet(bus_link, packet);
@@ -490,26 +496,28 @@ static void carry_out(struct cluster *cluster, const struct outgoing *effect) {
     }
 }
 
-/* Takes the effects whose promises are durable. The first one that has to wait holds up all after
- * it, because the order of packets matters. */
+/* Detaches the effects whose version of nodes.conf is durable. The first that must wait delays all
+ * later ones, because packets must stay in order. */
 static struct outgoing *take_outgoing(struct cluster *cluster) {
     struct outgoing *last = NULL;
     cluster_lock(cluster);
-    struct outgoing *first = cluster->outgoing_first;
+    struct outgoing *first = cluster->outbox.first;
     struct outgoing *next = first;
     for (; next != NULL && cluster_may_send(cluster, next); next = next->next) {
         last = next;
-        cluster->outgoing_count--;
+        cluster->outbox.count--;
     }
-    cluster->outgoing_first = next;
-    if (next == NULL) cluster->outgoing_last = NULL;
+    cluster->outbox.first = next;
+    ASSERT((next == NULL) == (cluster->outbox.count == 0));
+    if (next == NULL) cluster->outbox.last = NULL;
     if (last != NULL) last->next = NULL;
-    cluster->is_flush_posted = false;
+    cluster->outbox.is_flush_posted = false;
     cluster_unlock(cluster);
     return last == NULL ? NULL : first;
 }
 
 void links_flush(struct cluster *cluster) {
+    DEBUG_ASSERT(loop_is_current(cluster->loop));
     struct outgoing *effect = NULL;
     while ((effect = take_outgoing(cluster)) != NULL) {
         while (effect != NULL) {
@@ -522,37 +530,38 @@ void links_flush(struct cluster *cluster) {
     }
 }
 
-/* -- limits and figures -- */
+/* -- limits and metrics -- */
 
 void links_check_limits(struct cluster *cluster) {
     uint64_t limit = cluster->options->link_sendbuf_limit;
     uint64_t sum = 0;
     renew_secrets(cluster);
-    let_publish(cluster);
+    resume_publishers(cluster);
     // Without a limit only the sum is wanted, for INFO.
-    if (limit == 0 && ++cluster->limit_ticks % SUM_EVERY != 0) return;
+    if (limit == 0 && ++cluster->io.limit_ticks % SUM_EVERY != 0) return;
     for (unsigned i = 0; i < LINK_BUCKETS; i++) {
         struct bus_link *next = NULL;
-        for (struct bus_link *link = cluster->links[i]; link != NULL; link = next) {
+        for (struct bus_link *link = cluster->links.buckets[i]; link != NULL; link = next) {
             next = link->next;
             sum += link_memory_bytes(link->link) + link->posted_bytes;
             if (limit == 0 || backlog(link) <= limit) continue;
             log_warning("Freeing a cluster link: its send buffer of %zu bytes is over "
                         "cluster-link-sendbuf-limit",
                         backlog(link));
-            atomic_fetch_add(&cluster->limit_exceeded_count, 1);
+            atomic_fetch_add(&cluster->metrics.limit_exceeded_count, 1);
             close_broken(cluster, link->id);
             // The step may have changed the table; the other connections are checked next time.
             return;
         }
     }
-    atomic_store(&cluster->link_bytes, sum);
+    atomic_store(&cluster->metrics.link_bytes, sum);
 }
 
-bool links_figures(struct cluster *cluster, uint64_t id, struct link_figures *out) {
+bool links_read_stats(struct cluster *cluster, uint64_t id, struct link_stats *out) {
+    ASSERT_CLUSTER_LOCKED(cluster);
     const struct bus_link *link = find(cluster, id);
     if (link == NULL || link->link == NULL) return false;
-    *out = (struct link_figures){
+    *out = (struct link_stats){
         .created_wall_ms = link_created_ms(link->link),
         .queued_bytes = backlog(link),
         .allocated_bytes = link_memory_bytes(link->link) + link->posted_bytes,
@@ -562,21 +571,21 @@ bool links_figures(struct cluster *cluster, uint64_t id, struct link_figures *ou
 
 /* -- listening -- */
 
-static bool listen_on(struct cluster *cluster, const char *word, uint16_t port, char *error,
+static bool listen_on(struct cluster *cluster, const char *address, uint16_t port, char *error,
                       size_t cap) {
-    bool is_optional = word[0] == '-';
-    if (is_optional) word++;
+    bool is_optional = address[0] == '-';
+    if (is_optional) address++;
     const struct network_options *network = cluster->made_of.network;
     const struct listen_options options = {.backlog = (int)network->backlog,
                                            .mark = (uint32_t)network->socket_mark};
     struct listener *listener =
-        listener_create(cluster->loop, word, port, &options, on_accepted, cluster);
+        listener_create(cluster->loop, address, port, &options, on_accepted, cluster);
     if (listener != NULL) {
-        cluster->listeners[cluster->listener_count++] = listener;
+        cluster->io.listeners[cluster->io.listener_count++] = listener;
         return true;
     }
-    if (listener_is_dispensable(word, errno, is_optional)) return true;
-    snprintf(error, cap, "Failed listening on port %u (cluster), %s: %s, aborting.", port, word,
+    if (listener_is_dispensable(address, errno, is_optional)) return true;
+    snprintf(error, cap, "Failed listening on port %u (cluster), %s: %s, aborting.", port, address,
              strerror(errno));
     return false;
 }
@@ -590,9 +599,9 @@ bool links_listen(struct cluster *cluster, char *error, size_t cap) {
     if (!is_fine || words.count == 0)
         snprintf(error, cap, "No bind address is configured, but it is required for the cluster.");
     for (size_t i = 0; is_fine && i < words.count; i++) {
-        char word[256];
-        is_fine =
-            listen_on(cluster, bytes_to_text(words.items[i], word, sizeof(word)), port, error, cap);
+        char address[256];
+        is_fine = listen_on(cluster, bytes_to_text(words.items[i], address, sizeof(address)), port,
+                            error, cap);
     }
     is_fine = is_fine && words.count > 0;
     words_deinit(&words);
@@ -600,11 +609,11 @@ bool links_listen(struct cluster *cluster, char *error, size_t cap) {
 }
 
 void links_deinit(struct cluster *cluster) {
-    for (uint32_t i = 0; i < cluster->listener_count; i++)
-        listener_destroy(cluster->listeners[i]);
-    cluster->listener_count = 0;
+    for (uint32_t i = 0; i < cluster->io.listener_count; i++)
+        listener_destroy(cluster->io.listeners[i]);
+    cluster->io.listener_count = 0;
     for (unsigned i = 0; i < LINK_BUCKETS; i++) {
-        while (cluster->links[i] != NULL)
-            close_link(cluster->links[i]);
+        while (cluster->links.buckets[i] != NULL)
+            close_link(cluster->links.buckets[i]);
     }
 }

@@ -1,23 +1,22 @@
-/* Looks names up for the bus: of seeds, and of members that have moved (BUS_EFFECT_LOOK_UP). On the
- * bus's thread, which never waits for a name server (adr/0015).
- */
+/* Resolves the host names of seeds, and of members whose address has changed (BUS_EFFECT_LOOK_UP).
+ * This runs on the bus's thread, which never waits for a name server (adr/0015). */
 #include "server/base/log.h"
 #include "server/base/mem.h"
 #include "server/cluster/node.h"
 #include "server/net/io/resolver.h"
 
-struct name_question {
-    struct name_question *next;
+struct name_lookup {
+    struct name_lookup *next;
     struct cluster *cluster;
     struct lookup *lookup;
     uint16_t port;
 };
 
-static void take_out(struct name_question *question) {
-    struct name_question **link = &question->cluster->questions;
-    while (*link != question)
+static void unlink_lookup(struct name_lookup *pending) {
+    struct name_lookup **link = &pending->cluster->io.lookups;
+    while (*link != pending)
         link = &(*link)->next;
-    *link = question->next;
+    *link = pending->next;
 }
 
 static bool has_both_families(const struct resolved *found) {
@@ -27,41 +26,41 @@ static bool has_both_families(const struct resolved *found) {
 }
 
 static void on_found(void *arg, const struct resolved *found) {
-    struct name_question *question = arg;
-    struct cluster *cluster = question->cluster;
+    struct name_lookup *pending = arg;
+    struct cluster *cluster = pending->cluster;
     char ip[BUS_IP_CAP];
-    take_out(question);
+    unlink_lookup(pending);
     cluster_lock_for_bus(cluster);
     for (uint32_t i = 0; i < found->count; i++) {
         const struct resolved one = {.count = 1, .addresses = {found->addresses[i]}};
         if (!resolved_format(&one, ip, sizeof(ip))) continue;
         cluster_step(cluster, &(struct bus_input){.type = BUS_INPUT_ADDRESS,
                                                   .peer_ip = ip,
-                                                  .port = question->port,
+                                                  .port = pending->port,
                                                   .is_dual_stack = has_both_families(found)});
     }
     cluster_unlock(cluster);
-    mem_free(question);
+    mem_free(pending);
     cluster_after_steps(cluster, true);
 }
 
 void names_look_up(struct cluster *cluster, const struct bus_effect *effect) {
-    struct name_question *question = mem_alloc_zero(sizeof(*question));
-    *question = (struct name_question){
-        .next = cluster->questions, .cluster = cluster, .port = effect->port};
-    cluster->questions = question;
-    question->lookup = lookup_start(cluster->loop, effect->ip, on_found, question);
-    if (question->lookup != NULL) return;
+    struct name_lookup *pending = mem_alloc_zero(sizeof(*pending));
+    *pending =
+        (struct name_lookup){.next = cluster->io.lookups, .cluster = cluster, .port = effect->port};
+    cluster->io.lookups = pending;
+    pending->lookup = lookup_start(cluster->loop, effect->ip, on_found, pending);
+    if (pending->lookup != NULL) return;
     log_verbose("Bus: too many names are being looked up, %s has to wait", effect->ip);
-    take_out(question);
-    mem_free(question);
+    unlink_lookup(pending);
+    mem_free(pending);
 }
 
 void names_deinit(struct cluster *cluster) {
-    while (cluster->questions != NULL) {
-        struct name_question *question = cluster->questions;
-        cluster->questions = question->next;
-        lookup_cancel(question->lookup);
-        mem_free(question);
+    while (cluster->io.lookups != NULL) {
+        struct name_lookup *pending = cluster->io.lookups;
+        cluster->io.lookups = pending->next;
+        lookup_cancel(pending->lookup);
+        mem_free(pending);
     }
 }

@@ -1,9 +1,10 @@
-/* Connections on which this node is a client of another member: slot moves, forwarding and the fan-out
- * (adr/0222).
+/* Connections on which this node is a client of another member: slot moves, forwarding and the
+ * fan-out (adr/0222).
  *
- * They log in as a replica does (masteruser, masterauth). They carry data and that password, so they are
- * encrypted if either tls-replication or tls-cluster is on. A request leaves only when the other side has
- * been asked for its id, since another node may have the address by now. In a turn.
+ * They log in as a replica does (masteruser, masterauth). They carry data and that password, so
+ * they are encrypted if either tls-replication or tls-cluster is on. Requests are sent only after
+ * the peer has confirmed its id, since another node may have taken over the address. On a command
+ * thread.
  */
 #pragma once
 
@@ -23,8 +24,8 @@ struct node_client_options {
     struct loop *loop;
     const struct resp_client_events *events;
     resp_client_answer *on_login; /* Gets the replies to the login. May be NULL. */
-    /* Gets the reply to the question for the id, which may be the only one of a node that is full or in
-     * protected mode. May be NULL. */
+    /* Gets the reply to the request for the id. A node that is full or in protected mode may send
+     * no other. May be NULL. */
     resp_client_answer *on_greeting;
     void *arg; /* For all callbacks. */
     struct bytes
@@ -42,10 +43,10 @@ struct resp_client *node_client_connect(struct cluster *cluster, const struct no
 /* Whether the bus knows another address for the node than the one that was dialled. */
 bool node_client_has_moved(struct cluster *cluster, const struct cluster_peer *dialled);
 
-/* The cause, for people, of that errno or of the `reason` of a closed connection. The text is static. */
+/* A static text that explains this errno, or the `reason` of a closed connection. */
 const char *node_client_cause(int reason);
 
-/* "IP:PORT" of a node, for errors and log lines. Takes the bus's lock. */
+/* "IP:PORT" of a node, for errors and log lines. Takes the cluster's lock. */
 struct node_address {
     char text[BUS_IP_CAP + sizeof(":65535")];
 };

@@ -1,9 +1,9 @@
 /* Stops the bus's thread while the server is stalled (adr/0067).
  *
- * Heartbeats tell the other nodes that this one serves clients. So the bus's thread posts a *probe*
- * to each worker, and with appendfsync always it also watches the durable offset. While one of them
- * makes no progress, the thread waits, too. To the other nodes, and to the bus itself afterwards,
- * that looks like a suspended process.
+ * The other nodes take heartbeats as proof that this node serves clients. So the bus's thread posts
+ * a *probe* to each worker, and with appendfsync always it also watches the durable offset. While
+ * one of them makes no progress, the thread waits too. To the other nodes, and to the bus itself
+ * afterwards, that looks like a suspended process.
  */
 #include <time.h>
 
@@ -31,7 +31,7 @@ static void answer_probe(void *arg) {
 
 static void probe_if_due(struct cluster *cluster, uint64_t now_ms) {
     struct command_modules *modules = cluster->made_of.modules;
-    struct stall_watch *watch = &cluster->stalls;
+    struct stall_watch *watch = &cluster->io.stalls;
     struct replication_facts facts;
     replication_facts_read(modules->replication, &facts);
     uint64_t idle_ms = cluster->options->node_timeout_ms / IDLE_PROBES_PER_TIMEOUT;
@@ -39,30 +39,33 @@ static void probe_if_due(struct cluster *cluster, uint64_t now_ms) {
     if (facts.offset == watch->repl_offset && now_ms - watch->progress_ms < idle_ms) return;
     watch->repl_offset = facts.offset;
     watch->progress_ms = now_ms;
-    watch->gate = network_gate(modules->network);
-    watch->awaits_disk = watch->gate < journal_log_position(modules->journal);
+    watch->durable_position = network_gate(modules->network);
+    watch->awaits_disk = watch->durable_position < journal_log_position(modules->journal);
     atomic_store(&watch->unanswered, modules->host->worker_count);
     for (uint32_t i = 0; i < modules->host->worker_count; i++)
         session_host_post_worker(modules->host, i, answer_probe, watch);
 }
 
 static bool is_probe_answered(const struct cluster *cluster) {
-    const struct stall_watch *watch = &cluster->stalls;
+    const struct stall_watch *watch = &cluster->io.stalls;
     return atomic_load(&watch->unanswered) == 0 &&
-           (!watch->awaits_disk || network_gate(cluster->made_of.modules->network) != watch->gate);
+           (!watch->awaits_disk ||
+            network_gate(cluster->made_of.modules->network) != watch->durable_position);
 }
 
 static bool is_stalled(struct cluster *cluster) {
-    struct stall_watch *watch = &cluster->stalls;
+    struct stall_watch *watch = &cluster->io.stalls;
     uint64_t now_ms = clock_monotonic_ms();
     if (is_probe_answered(cluster)) {
         probe_if_due(cluster, now_ms);
         return false;
     }
-    if (dispatch_progresses_while_parked(cluster->made_of.node_worker, &watch->parked_progress) ||
+    if (dispatch_progresses_while_parked(cluster->made_of.node_worker,
+                                         &watch->stopped_world_progress) ||
         atomic_load(&watch->is_excused) || now_ms < atomic_load(&watch->excused_until_ms))
         watch->progress_ms = now_ms;
-    return now_ms - watch->progress_ms > STALL_MS && !atomic_load(&watch->is_ending);
+    return now_ms - watch->progress_ms > STALL_MS &&
+           atomic_load(&cluster->shared.phase) != CLUSTER_STOPPING;
 }
 
 /* The other workers could acknowledge writes that a stalled one never sends to the replicas. */
@@ -73,9 +76,9 @@ static void hold_writes(struct cluster *cluster, bool is_held) {
 }
 
 void stalls_wait(struct cluster *cluster) {
-    const struct stall_watch *watch = &cluster->stalls;
+    const struct stall_watch *watch = &cluster->io.stalls;
     if (!is_stalled(cluster)) return;
-    bool can_be_replaced = atomic_load(&cluster->certain_until_ms) != UINT64_MAX;
+    bool can_be_replaced = atomic_load(&cluster->shared.certain_until_ms) != UINT64_MAX;
     bool is_logged = false;
     if (can_be_replaced) hold_writes(cluster, true);
     do {

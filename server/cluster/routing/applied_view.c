@@ -49,7 +49,7 @@ static bool keep_texts(struct applied_node *node) {
     return !is_same;
 }
 
-static bool has_same_place(const struct bus_node_view *a, const struct bus_node_view *b) {
+static bool has_same_topology(const struct bus_node_view *a, const struct bus_node_view *b) {
     return node_id_equal(&a->id, &b->id) && node_id_equal(&a->shard_id, &b->shard_id) &&
            node_id_equal(&a->primary_id, &b->primary_id) && a->flags == b->flags &&
            a->slots_version == b->slots_version && a->tcp_port == b->tcp_port &&
@@ -70,7 +70,7 @@ static bool is_same_member(const struct bus_member_view *a, const struct bus_mem
            a->is_confirming == b->is_confirming && a->problem == b->problem;
 }
 
-/* This and the next copy what has changed, and return the replies that show it. */
+/* This function and the next copy what has changed, and return the set of outdated replies. */
 static unsigned copy_member(const struct bus *bus, struct applied_node *node) {
     struct bus_member_view member = {0};
     bool is_in_log = bus_member_view(bus, &node->view.id, &member);
@@ -95,7 +95,7 @@ static unsigned copy_node(const struct bus *bus, size_t index, struct applied_no
                           : memcpy(mem_alloc(BUS_SLOT_BYTES), view->slots, BUS_SLOT_BYTES);
     }
     view->slots = node->slots;
-    if (keep_texts(node) || !has_same_place(view, &old.view)) {
+    if (keep_texts(node) || !has_same_topology(view, &old.view)) {
         node->route_node = NULL;
         return IN_ALL;
     }
@@ -119,9 +119,10 @@ static void resize(struct applied_view *view, size_t count) {
     view->node_count = count;
 }
 
-/* All but the open slots, which change only with the routes. */
+/* Copies everything but the open slots, which change only with the routes. */
 static void refresh(struct cluster *cluster) {
-    struct applied_view *view = &cluster->applied;
+    ASSERT_CLUSTER_LOCKED(cluster);
+    struct applied_view *view = &cluster->view.applied;
     size_t count = bus_node_count(cluster->bus);
     if (count != view->node_count) resize(view, count);
     unsigned outdated = 0;
@@ -135,15 +136,15 @@ static void refresh(struct cluster *cluster) {
     if (!sharing_is_applied(cluster->sharing)) view->log.applied_index = old.applied_index;
     if (!node_id_equal(&view->log.leader, &old.leader)) outdated |= IN_SHARDS;
     drop_replies(view, outdated);
-    atomic_store(&cluster->view_expiry_ms,
+    atomic_store(&cluster->view.expiry_ms,
                  count > ALWAYS_CURRENT_NODES_MAX ? clock_monotonic_ms() + BUS_TICK_MS : 0);
 }
 
 void applied_view_update(struct cluster *cluster) {
     refresh(cluster);
-    drop_replies(&cluster->applied, IN_NODES);
-    buffer_clear(&cluster->applied.open_slots);
-    nodes_line_write_open_slots(cluster->bus, &cluster->applied.open_slots);
+    drop_replies(&cluster->view.applied, IN_NODES);
+    buffer_clear(&cluster->view.applied.open_slots);
+    nodes_line_write_open_slots(cluster->bus, &cluster->view.applied.open_slots);
 }
 
 struct applied_view applied_view_copy_others(struct cluster *cluster) {
@@ -163,17 +164,17 @@ void applied_view_deinit(struct applied_view *view) {
 }
 
 struct applied_view *applied_view_lock(struct cluster *cluster) {
-    pthread_mutex_lock(&cluster->view_lock);
-    if (clock_monotonic_ms() < atomic_load(&cluster->view_expiry_ms)) return &cluster->applied;
+    pthread_mutex_lock(&cluster->view.lock);
+    if (clock_monotonic_ms() < atomic_load(&cluster->view.expiry_ms)) return &cluster->view.applied;
     cluster_lock(cluster);
     // Nothing is applied or served while the data is loaded at the start.
-    if (cluster_is_applied(cluster) || !cluster->is_started) refresh(cluster);
+    if (cluster_is_applied(cluster) || !cluster_is_started(cluster)) refresh(cluster);
     cluster_unlock(cluster);
-    return &cluster->applied;
+    return &cluster->view.applied;
 }
 
 void applied_view_unlock(struct cluster *cluster) {
-    pthread_mutex_unlock(&cluster->view_lock);
+    pthread_mutex_unlock(&cluster->view.lock);
 }
 
 const struct bus_node_view *applied_view_find(const struct applied_view *view, struct bytes id) {

@@ -1,8 +1,8 @@
 /* The cluster as commands and metrics show it: a copy of the bus's views (adr/0127).
  *
- * The bus decides a change before the server applies it, and a slow disk or a long script widens the
- * gap. The copy is taken only when there is no gap. So it agrees with the role and the routes, it
- * never goes back, and reading it waits for nothing.
+ * The bus decides a change before the server applies it, and a slow disk or a long script widens
+ * that gap. The copy is taken only when every change has been applied. So it agrees with the role
+ * and the routes, and never moves backwards.
  *
  * It has a lock of its own, so the bus does not wait while a reply is built from it.
  */
@@ -20,7 +20,7 @@ struct applied_node {
     struct bus_member_view member; /* With is_in_log. */
     char *texts;
     uint8_t *slots;
-    struct route_node *route_node; /* NULL: the routes have yet to copy `view`. */
+    struct route_node *route_node; /* NULL: `view` has not been copied to the routes. */
 };
 
 enum topology_reply {
@@ -55,8 +55,9 @@ void applied_view_update(struct cluster *cluster);
 struct applied_view applied_view_copy_others(struct cluster *cluster);
 void applied_view_deinit(struct applied_view *view);
 
-/* Takes the view's lock. Offsets, ping times and the like are current in a small cluster, and up to a
- * tick old in a large one, unless a change waits to be applied. In a turn, without the bus's lock. */
+/* Takes the view's lock. Offsets and ping times are current in a small cluster, and up to a tick
+ * old in a large one, unless a change waits to be applied. On a command thread, without the
+ * cluster's lock. */
 struct applied_view *applied_view_lock(struct cluster *cluster);
 void applied_view_unlock(struct cluster *cluster);
 

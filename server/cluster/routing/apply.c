@@ -1,6 +1,5 @@
-/* Applies the bus's decisions to the server: roles, routes, data, pauses. Everything is parked
- * meanwhile, so a client sees either the whole change or nothing.
- */
+/* Applies the bus's decisions to the server: roles, routes, data and pauses. The world is stopped
+ * meanwhile, so a client sees either the whole change or none of it. */
 #include <string.h>
 
 #include "server/base/clock.h"
@@ -34,10 +33,10 @@ static struct route_node *find_or_add_node(struct cluster *cluster, const struct
     node = mem_alloc_zero(sizeof(*node));
     node->id = *id;
     node->route.owner = node;
-    node->next_in_bucket = cluster->node_buckets[route_bucket_of(id)];
-    cluster->node_buckets[route_bucket_of(id)] = node;
-    node->next = cluster->nodes;
-    cluster->nodes = node;
+    node->next_in_bucket = cluster->routing.node_buckets[route_bucket_of(id)];
+    cluster->routing.node_buckets[route_bucket_of(id)] = node;
+    node->next = cluster->routing.nodes;
+    cluster->routing.nodes = node;
     return node;
 }
 
@@ -62,7 +61,7 @@ static struct route_node *copy_addresses(struct cluster *cluster,
 }
 
 static void take_nodes_of(struct cluster *cluster, struct applied_view *view) {
-    const struct applied_node *me = cluster->applied.nodes;
+    const struct applied_node *me = cluster->view.applied.nodes;
     for (size_t i = 0; i < view->node_count; i++) {
         struct applied_node *from = &view->nodes[i];
         if (from->route_node == NULL) from->route_node = copy_addresses(cluster, &from->view);
@@ -76,10 +75,10 @@ static void take_nodes_of(struct cluster *cluster, struct applied_view *view) {
 
 /* The view's lock is held. */
 static void refresh_nodes(struct cluster *cluster) {
-    for (struct route_node *node = cluster->nodes; node != NULL; node = node->next)
+    for (struct route_node *node = cluster->routing.nodes; node != NULL; node = node->next)
         node->is_known = false;
-    take_nodes_of(cluster, &cluster->applied);
-    take_nodes_of(cluster, &cluster->former);
+    take_nodes_of(cluster, &cluster->view.applied);
+    take_nodes_of(cluster, &cluster->routing.former);
 }
 
 static void count_refs(const struct route *route, int change) {
@@ -92,8 +91,8 @@ static void count_refs(const struct route *route, int change) {
 
 /* The lock is held. */
 static const struct route *make_route(struct cluster *cluster, uint16_t slot) {
-    for (size_t i = 0; i < cluster->former.node_count; i++) {
-        const struct bus_node_view *node = &cluster->former.nodes[i].view;
+    for (size_t i = 0; i < cluster->routing.former.node_count; i++) {
+        const struct bus_node_view *node = &cluster->routing.former.nodes[i].view;
         if (node->slots != NULL && slot_bits_has(node->slots, slot))
             return &find_or_add_node(cluster, &node->id)->route;
     }
@@ -114,13 +113,13 @@ static const struct route_node *owner_of(const struct route *route) {
 }
 
 static void set_route(struct cluster *cluster, uint16_t slot, const struct route *route) {
-    struct slot *place = databases_slot(cluster->made_of.databases, slot);
-    const struct route *old = place->route;
+    struct slot *state = databases_slot(cluster->made_of.databases, slot);
+    const struct route *old = state->route;
     if (old == route) return;
     count_refs(route, 1);
-    place->route = route;
+    state->route = route;
     if (owner_of(old) != owner_of(route)) {
-        cluster->owners_version++;
+        cluster->routing.owners_version++;
         slot_costs_forget(cluster->made_of.modules->dispatcher, slot);
         key_usage_forget_slot(cluster->made_of.modules->dispatcher, slot);
     }
@@ -129,7 +128,7 @@ static void set_route(struct cluster *cluster, uint16_t slot, const struct route
 }
 
 static void drop_unknown_nodes(struct cluster *cluster) {
-    struct route_node **link = &cluster->nodes;
+    struct route_node **link = &cluster->routing.nodes;
     while (*link != NULL) {
         struct route_node *node = *link;
         if (node->is_known || node->refs > 0) {
@@ -137,19 +136,19 @@ static void drop_unknown_nodes(struct cluster *cluster) {
             continue;
         }
         *link = node->next;
-        struct route_node **place = &cluster->node_buckets[route_bucket_of(&node->id)];
-        while (*place != node)
-            place = &(*place)->next_in_bucket;
-        *place = node->next_in_bucket;
+        struct route_node **entry = &cluster->routing.node_buckets[route_bucket_of(&node->id)];
+        while (*entry != node)
+            entry = &(*entry)->next_in_bucket;
+        *entry = node->next_in_bucket;
         mem_free(node);
     }
 }
 
 static void replace_former(struct cluster *cluster, struct applied_view former) {
-    applied_view_deinit(&cluster->former);
-    cluster->former = former;
-    memset(&cluster->changed_slots, 0xff, sizeof(cluster->changed_slots));
-    cluster->has_changed_slots = cluster->has_changed_nodes = true;
+    applied_view_deinit(&cluster->routing.former);
+    cluster->routing.former = former;
+    memset(&cluster->pending.changed_slots, 0xff, sizeof(cluster->pending.changed_slots));
+    cluster->pending.has_changed_slots = cluster->pending.has_changed_nodes = true;
 }
 
 void routes_take_former(struct cluster *cluster, struct applied_view former) {
@@ -159,12 +158,12 @@ void routes_take_former(struct cluster *cluster, struct applied_view former) {
     cluster_unlock(cluster);
 }
 
-static void tell_fanout(const struct cluster *cluster, uint16_t slot, const struct route *route) {
+static void notify_fanout(const struct cluster *cluster, uint16_t slot, const struct route *route) {
     struct databases *databases = cluster->made_of.databases;
     const struct route *old = databases_slot(databases, slot)->route;
     if (old == route) return;
     const struct route_change change = {
-        .me = route_find_node(cluster, &cluster->applied.nodes[0].view.id),
+        .me = route_find_node(cluster, &cluster->view.applied.nodes[0].view.id),
         .old_owner = owner_of(old),
         .new_owner = owner_of(route),
         .old_target = old == NULL ? NULL : old->migrating_to,
@@ -177,31 +176,33 @@ static void tell_fanout(const struct cluster *cluster, uint16_t slot, const stru
 
 /* The lock is held. */
 static void update_routes(struct cluster *cluster) {
-    bool is_in_use = cluster->applied.node_count > 1 || cluster->applied.status.slots_assigned > 0;
-    if (is_in_use && cluster->former.node_count > 0)
+    ASSERT_CLUSTER_LOCKED(cluster);
+    bool is_in_use =
+        cluster->view.applied.node_count > 1 || cluster->view.applied.status.slots_assigned > 0;
+    if (is_in_use && cluster->routing.former.node_count > 0)
         replace_former(cluster, (struct applied_view){0});
-    if (!cluster->has_changed_slots && !cluster->has_changed_nodes) return;
-    if (cluster->has_changed_nodes) refresh_nodes(cluster);
+    if (!cluster->pending.has_changed_slots && !cluster->pending.has_changed_nodes) return;
+    if (cluster->pending.has_changed_nodes) refresh_nodes(cluster);
     fanout_note_routes(cluster->made_of.modules->fanout);
-    SLOT_SET_FOR_EACH (slot, &cluster->changed_slots) {
+    SLOT_SET_FOR_EACH (slot, &cluster->pending.changed_slots) {
         const struct route *route = make_route(cluster, (uint16_t)slot);
-        tell_fanout(cluster, (uint16_t)slot, route);
+        notify_fanout(cluster, (uint16_t)slot, route);
         transfers_note_route(cluster, (uint16_t)slot, route);
         set_route(cluster, (uint16_t)slot, route);
     }
-    cluster->changed_slots = (struct slot_set){0};
-    if (cluster->has_changed_nodes) drop_unknown_nodes(cluster);
-    cluster->has_changed_slots = cluster->has_changed_nodes = false;
+    cluster->pending.changed_slots = (struct slot_set){0};
+    if (cluster->pending.has_changed_nodes) drop_unknown_nodes(cluster);
+    cluster->pending.has_changed_slots = cluster->pending.has_changed_nodes = false;
 }
 
 void routes_deinit(struct cluster *cluster) {
-    ledger_free(LEDGER_CLIENTS, cluster->transfers.ring);
-    applied_view_deinit(&cluster->former);
+    ledger_free(LEDGER_CLIENTS, cluster->routing.transfers.ring);
+    applied_view_deinit(&cluster->routing.former);
     for (unsigned slot = 0; slot < BUS_SLOT_COUNT; slot++)
         set_route(cluster, (uint16_t)slot, NULL);
-    while (cluster->nodes != NULL) {
-        struct route_node *node = cluster->nodes;
-        cluster->nodes = node->next;
+    while (cluster->routing.nodes != NULL) {
+        struct route_node *node = cluster->routing.nodes;
+        cluster->routing.nodes = node->next;
         mem_free(node);
     }
 }
@@ -215,29 +216,31 @@ static void delete_keys(struct cluster *cluster, struct dispatch_worker *worker,
         log_notice("Deleted %llu keys of slots that another node owns", (unsigned long long)count);
 }
 
-/* A node that has stood still, or misses the majority, often learns a moment later who has taken
- * over. So its blocked clients wait this long for MOVED before they get CLUSTERDOWN. */
+/* A node that was suspended, or can't reach the majority, often learns a moment later which node
+ * has taken over. So its blocked clients wait this long for MOVED before they get CLUSTERDOWN. */
 enum { DOWN_GRACE_MS = 2000 };
 
 /* The lock is held. */
 static void update_state(struct cluster *cluster) {
-    const struct bus_status *status = &cluster->applied.status;
+    const struct bus_status *status = &cluster->view.applied.status;
     bool is_ok = status->is_ok;
-    if (is_ok == cluster->is_ok) return;
+    if (is_ok == (cluster->routing.health == CLUSTER_OK)) return;
     bool is_covered = status->slots_assigned == BUS_SLOT_COUNT && status->slots_failed == 0;
-    cluster->is_ok = is_ok;
-    if (is_ok && status->is_primary) cluster->may_hold_backup = false;
-    cluster->grace_end_ms = !is_ok && is_covered ? clock_monotonic_ms() + DOWN_GRACE_MS : 0;
+    cluster->routing.health = is_ok        ? CLUSTER_OK
+                              : is_covered ? CLUSTER_DOWN_IN_GRACE
+                                           : CLUSTER_DOWN;
+    cluster->routing.grace_end_ms = clock_monotonic_ms() + DOWN_GRACE_MS;
+    if (is_ok && status->is_primary) cluster->routing.may_hold_backup = false;
 }
 
 uint64_t cluster_end_grace(struct command_modules *modules) {
     struct cluster *cluster = modules->cluster;
-    if (cluster == NULL || cluster->grace_end_ms == 0 ||
-        clock_monotonic_ms() < cluster->grace_end_ms)
+    if (cluster == NULL || cluster->routing.health != CLUSTER_DOWN_IN_GRACE ||
+        clock_monotonic_ms() < cluster->routing.grace_end_ms)
         return 0;
     struct dispatch_worker *worker = cluster->made_of.node_worker;
     dispatch_exclusive_begin(worker);
-    cluster->grace_end_ms = 0;
+    if (cluster->routing.health == CLUSTER_DOWN_IN_GRACE) cluster->routing.health = CLUSTER_DOWN;
     blocking_refuse(worker, cluster_redirect_blocked, cluster);
     dispatch_exclusive_end(worker);
     return 0;
@@ -262,19 +265,19 @@ static void apply_one(struct cluster *cluster, struct dispatch_worker *worker,
     struct command_modules *modules = cluster->made_of.modules;
     switch (effect->type) {
     case BUS_EFFECT_BECOME_REPLICA:
-        moved_keys_forget(cluster->moved_keys); // The primary's stream brings the current contents.
+        moved_keys_forget(cluster->moved_keys); // The primary's data replaces this node's.
         replication_follow(modules->replication, effect->ip, effect->port, effect->full_resync);
-        if (cluster->may_hold_backup) replication_save_unserved(modules->replication);
-        cluster->may_hold_backup = false;
+        if (cluster->routing.may_hold_backup) replication_save_unserved(modules->replication);
+        cluster->routing.may_hold_backup = false;
         session_host_retry_paused(modules->host); // Paused writers are redirected now.
-        atomic_store(&cluster->follow_number, effect->follow_number);
+        atomic_store(&cluster->shared.follow_number, effect->follow_number);
         // The tick returns the read lease.
         loop_post(cluster->loop, cluster->drivers->tick, cluster);
         break;
     case BUS_EFFECT_BECOME_PRIMARY:
         replication_promote(modules->replication);
         if (effect->is_chosen) replication_renew_dump(modules->replication);
-        atomic_fetch_add(&cluster->takeover_count, 1);
+        atomic_fetch_add(&cluster->metrics.takeover_count, 1);
         break;
     case BUS_EFFECT_REFUSE_HELD:
         cluster_confirmation_refuse_held(cluster->confirmation);
@@ -309,22 +312,23 @@ static void apply_one(struct cluster *cluster, struct dispatch_worker *worker,
     }
 }
 
-/* Takes the lock when the changes of role and of data that are queued are durable. Routes and the
- * cluster's state do not wait. */
+/* Takes the lock once the queued changes of role and of data are durable. Changes of routes and of
+ * cluster_state need not be. */
 static void lock_when_durable(struct cluster *cluster) {
     cluster_lock(cluster);
-    while (!nodes_file_has(cluster->nodes_file, cluster->pending_promise)) {
-        uint64_t promise = cluster->pending_promise;
+    while (!nodes_file_has(cluster->nodes_file, cluster->pending.conf_version)) {
+        uint64_t version = cluster->pending.conf_version;
         cluster_unlock(cluster);
-        nodes_file_wait(cluster->nodes_file, promise);
+        nodes_file_wait(cluster->nodes_file, version);
         cluster_lock(cluster);
     }
 }
 
-/* Closed slots share the route of their owner, so one comparison finds out if a slot is served here. */
-static void tell_home(struct cluster *cluster, const struct node_id *my_id) {
+/* Slots that are not open share their owner's route, so dispatch needs one comparison to see that a
+ * slot is served here. */
+static void update_home_route(struct cluster *cluster, const struct node_id *my_id) {
     const struct route_node *me = route_find_node(cluster, my_id);
-    cluster->standby.home = me != NULL && cluster->is_ok ? &me->route : NULL;
+    cluster->standby.home = me != NULL && cluster->routing.health == CLUSTER_OK ? &me->route : NULL;
     standby_role_update_guard(cluster);
 }
 
@@ -332,7 +336,7 @@ void cluster_apply(struct cluster *cluster, struct dispatch_worker *worker) {
     ASSERT_PARKED();
     const struct command_modules *modules = cluster->made_of.modules;
     bool was_removed = cluster_is_removed(cluster);
-    pthread_mutex_lock(&cluster->view_lock);
+    pthread_mutex_lock(&cluster->view.lock);
     // The lock is taken once, so that the view, the routes and the role belong to the same step.
     lock_when_durable(cluster);
     if (!cluster_is_applied(cluster)) {
@@ -340,14 +344,14 @@ void cluster_apply(struct cluster *cluster, struct dispatch_worker *worker) {
         update_routes(cluster);
         update_state(cluster);
     }
-    const struct node_id my_id = cluster->applied.nodes[0].view.id;
+    const struct node_id my_id = cluster->view.applied.nodes[0].view.id;
     applied_view_unlock(cluster);
-    struct pending_effect *effect = cluster->pending_first;
-    cluster->pending_first = cluster->pending_last = NULL;
-    cluster->pending_promise = 0;
+    struct pending_effect *effect = cluster->pending.first;
+    cluster->pending.first = cluster->pending.last = NULL;
+    cluster->pending.conf_version = 0;
     struct awaited_answer *answers = answers_take(cluster);
-    cluster->is_apply_posted = false;
-    cluster->is_primary = bus_epochs_view(cluster->bus).is_primary;
+    cluster->pending.is_apply_posted = false;
+    cluster->routing.is_primary = bus_epochs_view(cluster->bus).is_primary;
     uint64_t standby_epoch = bus_epochs_view(cluster->bus).standby;
     cluster_renew_certainty(cluster); // All changes take effect before any other thread continues.
     cluster_unlock(cluster);
@@ -363,7 +367,7 @@ void cluster_apply(struct cluster *cluster, struct dispatch_worker *worker) {
         mem_free(effect);
         effect = next;
     }
-    tell_home(cluster, &my_id);
+    update_home_route(cluster, &my_id);
     transfers_complete(cluster);
     cluster->migration->follow(cluster->moves);
     standby_role_follow(cluster, worker, standby_epoch);
@@ -386,7 +390,7 @@ void cluster_apply_as_node(struct cluster *cluster) {
 void cluster_apply_posted(void *arg) {
     struct cluster *cluster = arg;
     struct turn *turn = dispatch_worker_turn(cluster->made_of.node_worker);
-    turn_end(turn); // Else a thread that wants everything parked would wait for the disk.
+    turn_end(turn); // Otherwise a thread that stops the world would wait for the disk.
     lock_when_durable(cluster);
     cluster_unlock(cluster);
     turn_begin(turn);

@@ -19,7 +19,7 @@
 
 enum {
     CURSOR_BY_NOBODY = 0,   /* The beginning of a slot. */
-    CURSOR_BY_IMPORTER = 1, /* The same, and the old owner's keys were seen. */
+    CURSOR_BY_IMPORTER = 1, /* The same, after the old owner's keys were scanned. */
 };
 
 struct cluster_cursor {
@@ -28,8 +28,8 @@ struct cluster_cursor {
     uint64_t place; /* As in struct scan_position, reduced to what a cursor can hold. */
 };
 
-/* Reads a cursor that is not "0". False: it is none. Another server's maker counts as an importer's
- * that is not known here. */
+/* Parses a cursor other than "0". Returns false if it is invalid. Another server's maker is treated
+ * as that of an unknown importing node. */
 bool cluster_cursor_parse(struct bytes text, struct cluster_cursor *out);
 
 void cluster_cursor_write(const struct cluster_cursor *cursor, struct buffer *out);

@@ -1,4 +1,4 @@
-/* The addresses that clients of cluster-external-port are told (adr/0169). */
+/* The addresses that are shown to clients of cluster-external-port (adr/0169). */
 #pragma once
 
 #include "clusterbus/bus.h"

@@ -12,11 +12,11 @@ struct command_modules;
 
 struct notifications {
     struct slot_set paused;  /* The slots of the last SMIGRATING, until its SMIGRATED. */
-    uint64_t transfer_count; /* So many of the node's transfers have been told. */
+    uint64_t transfer_count; /* How many of the node's transfers have been announced. */
     uint64_t sequence;       /* Of the last notification; 0: there was none. */
 };
 
-/* A pause may have begun or ended, or slots may have left. Everything is parked. */
+/* Notifies clients if a pause has begun or ended, or slots have left. The world is stopped. */
 void notifications_follow(struct cluster *cluster);
 /* A task, for a pause that ends without a change of routes. */
 uint64_t notifications_tend(struct command_modules *modules);

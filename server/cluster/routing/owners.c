@@ -27,11 +27,12 @@ const struct node_id *cluster_slot_target(const struct cluster *cluster, uint16_
 bool cluster_refuses_reads(const struct cluster *cluster) {
     if (cluster_is_ok_at(cluster, clock_monotonic_ms()) || cluster_is_removed(cluster))
         return false;
-    return !cluster->options->allows_reads_when_down || atomic_load(&cluster->awaits_successor);
+    return !cluster->options->allows_reads_when_down ||
+           atomic_load(&cluster->shared.awaits_successor);
 }
 
 static bool serves_reads(const struct cluster *cluster) {
-    return cluster->is_primary && !atomic_load(&cluster->is_taking_over) &&
+    return cluster->routing.is_primary && !atomic_load(&cluster->shared.is_taking_over) &&
            !cluster_refuses_reads(cluster);
 }
 
@@ -63,16 +64,16 @@ void cluster_remove_unreadable(const struct cluster *cluster, struct slot_set *s
 }
 
 uint64_t cluster_owners_version(const struct cluster *cluster) {
-    return cluster->owners_version;
+    return cluster->routing.owners_version;
 }
 
 uint64_t cluster_moves_version(const struct cluster *cluster) {
-    return 1 + cluster->owners_version + atomic_load(&cluster->key_moves);
+    return 1 + cluster->routing.owners_version + atomic_load(&cluster->shared.key_moves);
 }
 
 void cluster_delay_key_moves(struct cluster *cluster) {
     enum { DELAY_MS = 100 };
-    atomic_store(&cluster->moves_delayed_until_ms, clock_monotonic_ms() + DELAY_MS);
+    atomic_store(&cluster->shared.moves_delayed_until_ms, clock_monotonic_ms() + DELAY_MS);
 }
 
 bool cluster_has_all_keys(const struct cluster *cluster, uint32_t slot) {
@@ -81,7 +82,7 @@ bool cluster_has_all_keys(const struct cluster *cluster, uint32_t slot) {
             databases_slot(cluster->made_of.databases, (uint16_t)slot)->route;
         return route != NULL && !route->is_open && route->owner->is_me;
     }
-    for (const struct route_node *node = cluster->nodes; node != NULL; node = node->next) {
+    for (const struct route_node *node = cluster->routing.nodes; node != NULL; node = node->next) {
         if (!node->is_me && node->refs > 0) return false;
     }
     return true;
@@ -98,17 +99,17 @@ bool cluster_has_member(const struct cluster *cluster, const struct node_id *id)
 }
 
 bool cluster_is_removed(const struct cluster *cluster) {
-    return cluster->former.node_count > 0;
+    return cluster->routing.former.node_count > 0;
 }
 
 bool cluster_is_alone(const struct cluster *cluster) {
     ASSERT_PARKED();
-    return cluster->is_started && cluster->applied.node_count == 1;
+    return cluster_is_started(cluster) && cluster->view.applied.node_count == 1;
 }
 
 bool cluster_has_loaded_older_data(const struct cluster *cluster) {
-    return cluster->loaded == CLUSTER_DATA_RESTORED || cluster->may_hold_backup ||
-           cluster->loaded == CLUSTER_DATA_SNAPSHOT;
+    return cluster->startup.loaded == CLUSTER_DATA_RESTORED || cluster->routing.may_hold_backup ||
+           cluster->startup.loaded == CLUSTER_DATA_SNAPSHOT;
 }
 
 uint64_t cluster_users_version(const struct cluster *cluster) {
@@ -137,10 +138,11 @@ bool cluster_find_peer(struct cluster *cluster, const struct node_id *id,
                        struct cluster_peer *out) {
     struct bus_node_view node;
     cluster_lock(cluster);
-    bool is_known = cluster->is_started &&
+    bool is_known = cluster_is_started(cluster) &&
                     bus_node_find(cluster->bus, bytes_of(id->text, NODE_ID_LENGTH), &node);
     const struct bus_node_view *found =
-        is_known ? &node : applied_view_find(&cluster->former, bytes_of(id->text, NODE_ID_LENGTH));
+        is_known ? &node
+                 : applied_view_find(&cluster->routing.former, bytes_of(id->text, NODE_ID_LENGTH));
     if (found != NULL) describe(cluster, found, out);
     cluster_unlock(cluster);
     return found != NULL;
@@ -149,13 +151,13 @@ bool cluster_find_peer(struct cluster *cluster, const struct node_id *id,
 bool cluster_peer_at(struct cluster *cluster, size_t index, struct cluster_peer *out) {
     struct bus_node_view node;
     cluster_lock(cluster);
-    bool is_known = cluster->is_started && index < bus_node_count(cluster->bus);
+    bool is_known = cluster_is_started(cluster) && index < bus_node_count(cluster->bus);
     if (is_known) {
         bus_node_view_at(cluster->bus, index, &node);
         describe(cluster, &node, out);
-    } else if (index > 0 && index <= cluster->former.node_count) {
+    } else if (index > 0 && index <= cluster->routing.former.node_count) {
         is_known = true;
-        describe(cluster, &cluster->former.nodes[index - 1].view, out);
+        describe(cluster, &cluster->routing.former.nodes[index - 1].view, out);
     }
     cluster_unlock(cluster);
     return is_known;

@@ -1,4 +1,5 @@
-/* Who owns the slots, and how to reach them: what forwarding and the fan-out need. In a turn. */
+/* The owners of the slots and their addresses, for forwarding and the fan-out. On a command thread.
+ */
 #pragma once
 
 #include "clusterbus/bus.h"
@@ -7,15 +8,15 @@
 
 struct session;
 
-/* NULL: the slot has no owner. Slots of one owner get the same pointer, which is valid until the
- * calling thread is parked. */
+/* Returns NULL if the slot has no owner. Slots of one owner get the same pointer, which is valid
+ * until the world is next stopped. */
 const struct node_id *cluster_slot_owner(const struct cluster *cluster, uint16_t slot);
 bool cluster_owns_slot(const struct cluster *cluster, uint16_t slot);
 /* The node to which MIGRATE takes the keys of a slot of this node; NULL: none. */
 const struct node_id *cluster_slot_target(const struct cluster *cluster, uint16_t slot);
 /* Whether this node answers reads with CLUSTERDOWN, whatever their slot. */
 bool cluster_refuses_reads(const struct cluster *cluster);
-/* Takes out the slots in which a read at this node would wait or be refused, although it has the keys. */
+/* Removes the slots in which a read would wait or be refused, although this node has the keys. */
 void cluster_remove_unreadable(const struct cluster *cluster, struct slot_set *slots);
 /* Whether no other node can have keys of the slot; with SLOT_COUNT, of any slot. */
 bool cluster_has_all_keys(const struct cluster *cluster, uint32_t slot);
@@ -37,14 +38,14 @@ void cluster_delay_key_moves(struct cluster *cluster);
 bool cluster_has_member(const struct cluster *cluster, const struct node_id *id);
 /* Whether this node has left its cluster by CLUSTER RESET ... REDIRECT. */
 bool cluster_is_removed(const struct cluster *cluster);
-/* Such a node redirects the session's command, which has no keys, to the owner of the slot. False: it has not,
- * since it is a member, the slot had no owner, or the client is at the forwarding port. */
+/* On such a node, redirects a command without keys to the owner of the slot. Returns false if this
+ * node is a member, the slot had no owner, or the client uses the forwarding port. */
 bool cluster_redirect_if_removed(const struct cluster *cluster, struct session *session,
                                  uint16_t slot);
-/* Whether this node has started, and knows no other member. Everything is parked. */
+/* Whether this node has started, and knows no other member. The world is stopped. */
 bool cluster_is_alone(const struct cluster *cluster);
-/* Whether the data that this node has started with may be older than what it had before: files that were
- * put back, or any dump. In the `start` phase. */
+/* Whether the loaded data may be older than what this node had before its restart. That is true of
+ * restored files and of any dump. Call this in the `start` phase. */
 bool cluster_has_loaded_older_data(const struct cluster *cluster);
 /* The version of the shared state that this node's users come from; 0: they are its own. */
 uint64_t cluster_users_version(const struct cluster *cluster);
@@ -61,7 +62,8 @@ struct cluster_peer {
     uint16_t tls_port;
 };
 
-/* These two take the bus's lock. False: there is no such node. This node has the index 0. */
+/* These two take the cluster's lock, and return false if there is no such node. This node has the
+ * index 0. */
 bool cluster_find_peer(struct cluster *cluster, const struct node_id *id, struct cluster_peer *out);
 bool cluster_peer_at(struct cluster *cluster, size_t index, struct cluster_peer *out);
 

@@ -1,7 +1,6 @@
-/* Decides whether this node serves a command, or to which node its client is sent: the decision
- * table of specification 8.3. The slots of the keys are locked, and a slot changes its owner only
- * while everything is parked, so the decision stays valid until the command has run.
- */
+/* Decides whether this node serves a command or redirects its client (specification 8.3). A slot
+ * changes its owner only while the world is stopped, so the decision stays valid until the command
+ * has run. */
 #include <stdio.h>
 #include <string.h>
 
@@ -112,11 +111,11 @@ static uint32_t count_missing(struct command_context *context, const struct key 
 /* Whether the command is refused because the cluster's state is fail. */
 static bool refuse_when_down(const struct cluster *cluster, struct command_context *context,
                              uint64_t flags, bool is_shard_channel) {
-    if (cluster->former.node_count > 0) return false; // Every key is redirected.
+    if (cluster->routing.former.node_count > 0) return false; // Every key is redirected.
     if (is_shard_channel) {
         if (cluster->options->allows_pubsubshard_when_down) return false;
     } else if (cluster->options->allows_reads_when_down &&
-               !atomic_load(&cluster->awaits_successor)) {
+               !atomic_load(&cluster->shared.awaits_successor)) {
         if ((flags & COMMAND_WRITE) == 0) return false;
         return route_refuse(context,
                             "CLUSTERDOWN The cluster is down and only accepts read commands");
@@ -140,13 +139,13 @@ static bool leaves_database(const struct command_context *context) {
     return leaves;
 }
 
-/* Its cursor is routed like a key and is none: no slot is locked for it. */
+/* The cursor of CLUSTERSCAN is routed like a key, but no slot is locked for it. */
 static bool is_clusterscan(const struct command_context *context) {
     return strcmp(context->command->name, "clusterscan") == 0;
 }
 
 /* Whether the scan has already visited the old owner of a moving slot. */
-static bool scan_goes_on_elsewhere(struct bytes text) {
+static bool scan_continues_at_target(struct bytes text) {
     struct cluster_cursor cursor;
     return cluster_cursor_parse(text, &cursor) && cursor.maker % 2 == 1;
 }
@@ -168,8 +167,9 @@ static bool refuse_if_gone(struct command_context *context, const struct key *ke
     return route_refuse(context, text);
 }
 
-/* Only a forwarded command may use several slots. All must be this node's. A slot that moves takes along
- * only the writes to its own keys, so a write that can't be split needs them at rest. */
+/* Only a forwarded command may use several slots, and this node must own all of them. A migration
+ * replays only the writes to its own slot's keys, so a write that can't be split is refused while
+ * one of its slots moves. */
 static bool refuse_slots(const struct cluster *cluster, struct command_context *context,
                          uint64_t flags, const struct key *keys, uint32_t key_count, bool is_down) {
     if (context->session->forwarding != FORWARDING_STREAM ||
@@ -197,9 +197,9 @@ static bool refuse_slots(const struct cluster *cluster, struct command_context *
     return is_down && refuse_when_down(cluster, context, flags, false);
 }
 
-static inline bool is_sent_away(struct cluster *cluster, struct command_context *context,
-                                uint64_t flags, const struct key *keys, uint32_t key_count,
-                                bool is_down) {
+static inline bool redirect_or_refuse(struct cluster *cluster, struct command_context *context,
+                                      uint64_t flags, const struct key *keys, uint32_t key_count,
+                                      bool is_down) {
     uint16_t number = keys[0].slot;
     const struct route *route = databases_slot(context->databases, number)->route;
     const struct session *session = context->session;
@@ -207,14 +207,14 @@ static inline bool is_sent_away(struct cluster *cluster, struct command_context 
         return route_refuse(context, "CLUSTERDOWN Hash slot not served");
     const struct route_node *owner = route->owner;
     bool is_shard_channel = (flags & COMMAND_PUBSUB) != 0;
-    bool may_be_open = route->is_open && (cluster->is_primary || session->is_readonly);
+    bool may_be_open = route->is_open && (cluster->routing.is_primary || session->is_readonly);
     bool is_migrating =
         may_be_open && route->migrating_to != NULL && (owner->is_me || owner->is_my_primary);
     bool is_importing = may_be_open && !is_migrating && route->importing_from != NULL;
     bool is_scan = UNLIKELY(is_migrating || is_importing) && is_clusterscan(context);
     bool is_multiple = false;
     uint32_t missing = 0;
-    // Before any is looked up: keys of too many slots to be queued have none of them locked.
+    // Check this before any lookup: a queued command with too many slots has none of them locked.
     for (uint32_t i = 1; i < key_count; i++) {
         if (keys[i].slot != number)
             return refuse_slots(cluster, context, flags, keys, key_count, is_down);
@@ -227,12 +227,13 @@ static inline bool is_sent_away(struct cluster *cluster, struct command_context 
         return true;
     if (UNLIKELY(is_migrating || is_importing)) {
         bool is_asking = session->is_asking || (flags & COMMAND_ASKING) != 0;
-        bool is_migrate = cluster->is_primary && strcmp(context->command->name, "migrate") == 0;
+        bool is_migrate =
+            cluster->routing.is_primary && strcmp(context->command->name, "migrate") == 0;
         if ((is_asking || is_migrate) && session->kind != SESSION_IMPORTER &&
             databases_is_hidden(context->databases, number))
             return route_refuse(context, MOVES_COPY_REMAINS);
         if (is_migrate) return false;
-        if (is_migrating && is_scan && scan_goes_on_elsewhere(context->argv[1]))
+        if (is_migrating && is_scan && scan_continues_at_target(context->argv[1]))
             return route_send_to(cluster, context, "ASK", number, route->migrating_to);
         if ((is_migrating || is_asking) && leaves_database(context))
             return route_refuse(context, "TRYAGAIN Multiple keys request during rehashing of slot");
@@ -280,8 +281,8 @@ static bool refuse_incomplete(const struct cluster *cluster, struct command_cont
     return false;
 }
 
-/* This node or another may show it as the primary already. A client that acts on that must get
- * neither MOVED nor CLUSTERDOWN. */
+/* This node may already be shown as the primary, here or by another node. A client that relies on
+ * that must get neither MOVED nor CLUSTERDOWN. */
 bool cluster_is_arriving(const struct cluster *cluster, const struct command_context *context,
                          uint64_t flags, uint16_t slot) {
     bool is_asking = context->session->is_asking || (flags & COMMAND_ASKING) != 0;
@@ -289,7 +290,7 @@ bool cluster_is_arriving(const struct cluster *cluster, const struct command_con
     if (UNLIKELY(cluster->standby.guards_slots) &&
         slot_set_has(&cluster->standby.installing, slot) && uses_keys(context))
         return true;
-    if (LIKELY(!atomic_load(&cluster->is_taking_over))) return false;
+    if (LIKELY(!atomic_load(&cluster->shared.is_taking_over))) return false;
     const struct route *route = databases_slot(context->databases, slot)->route;
     bool is_replica_read = context->session->is_readonly && (flags & COMMAND_WRITE) == 0;
     if (route == NULL || route->owner == NULL) return false;
@@ -299,18 +300,18 @@ bool cluster_is_arriving(const struct cluster *cluster, const struct command_con
 bool cluster_redirect(struct cluster *cluster, struct command_context *context, uint64_t flags,
                       const struct key *keys, uint32_t key_count) {
     if (UNLIKELY(key_count == 0))
-        return !cluster->is_primary && context->session->forwarding == FORWARDING_NONE &&
+        return !cluster->routing.is_primary && context->session->forwarding == FORWARDING_NONE &&
                redirect_without_keys(cluster, context->session, 0);
     if (UNLIKELY(cluster->standby.guards_slots) &&
         standby_redirect_command(cluster, context, flags, keys[0].slot))
         return true;
     bool is_down = !cluster_is_ok_at(cluster, dispatch_batch_now_ms(context->worker));
-    if (is_sent_away(cluster, context, flags, keys, key_count, is_down)) return true;
+    if (redirect_or_refuse(cluster, context, flags, keys, key_count, is_down)) return true;
     if (UNLIKELY(cluster->standby.guards_slots) &&
         refuse_incomplete(cluster, context, keys, key_count))
         return true;
     if (LIKELY((flags & COMMAND_ASKING) == 0)) return false;
-    atomic_fetch_add(&cluster->key_moves, 1);
+    atomic_fetch_add(&cluster->shared.key_moves, 1);
     // RESTORE-ASKING: a key that had left may be coming back.
     if (moved_keys_has_slot(cluster->moved_keys, keys[0].slot)) {
         const struct moved_key key = {context->session->db, keys[0].name};
@@ -322,7 +323,8 @@ bool cluster_redirect(struct cluster *cluster, struct command_context *context, 
 bool cluster_redirect_blocked(void *arg, struct command_context *context, uint64_t flags,
                               const struct key *keys, uint32_t key_count) {
     struct cluster *cluster = arg;
-    if (!cluster->is_primary) context->session->is_asking = false; // A replica must never pop.
-    return is_sent_away(cluster, context, flags, keys, key_count,
-                        !cluster->is_ok && cluster->grace_end_ms == 0);
+    if (!cluster->routing.is_primary)
+        context->session->is_asking = false; // A replica must never pop.
+    return redirect_or_refuse(cluster, context, flags, keys, key_count,
+                              cluster->routing.health == CLUSTER_DOWN);
 }

@@ -21,9 +21,9 @@ static const struct route *route_of(const struct command_context *context, unsig
     return databases_slot(context->databases, (uint16_t)slot)->route;
 }
 
-/* Names the order in which positions in this slot count: nodes with the same hash-seed share it. It
- * reveals no more of the seed than a position does. While keys leave the slot, a position holds for
- * its owner only, because the target may already have keys that lie before it. */
+/* Identifies the hash order of this slot, which nodes with the same hash-seed share. It reveals no
+ * more of the seed than a position does. While the slot is migrating, a position is valid only at
+ * its owner, because the target may already have keys before that position. */
 static uint64_t my_number(const struct command_context *context, unsigned slot) {
     const struct table_hasher *hasher = databases_hasher(context->databases);
     const struct route *route = route_of(context, slot);
@@ -74,7 +74,7 @@ static bool take_options(struct command_context *context, struct scan *scan) {
     return false;
 }
 
-/* Where matching keys can lie. False: nowhere. */
+/* Finds the range of slots that can have matching keys. Returns false if it is empty. */
 static bool find_bounds(const struct scan *scan, unsigned *out_first, unsigned *out_last) {
     unsigned slot;
     *out_first = scan->has_slot ? scan->slot : 0;
@@ -87,15 +87,15 @@ static bool find_bounds(const struct scan *scan, unsigned *out_first, unsigned *
 
 /* -- the walk -- */
 
-/* Behind the slots from `from` on that hold no key and have this route: no further than `to`. */
-static unsigned pass_over_empty(const struct command_context *context, const struct route *route,
-                                unsigned from, unsigned to) {
+/* Skips the slots from `from` up to `to`, which have no keys, as long as they have this route. */
+static unsigned skip_empty_slots(const struct command_context *context, const struct route *route,
+                                 unsigned from, unsigned to) {
     while (from < to && route_of(context, from) == route)
         from++;
     return from;
 }
 
-/* Walks from `position` on up to the slot `last`. */
+/* Scans from `position` up to the slot `last`. */
 static struct scan_position walk_slots(struct key_walk *walk, struct scan_position position,
                                        unsigned last) {
     const struct route *route = route_of(walk->context, position.slot);
@@ -105,14 +105,14 @@ static struct scan_position walk_slots(struct key_walk *walk, struct scan_positi
         position = key_walk_run(walk, position);
         if (!key_walk_is_over(walk, position)) return position;
         unsigned next = position.slot <= last ? position.slot : last + 1;
-        slot = pass_over_empty(walk->context, route, slot + 1, next);
+        slot = skip_empty_slots(walk->context, route, slot + 1, next);
         position = (struct scan_position){slot, 0};
         bool is_at_end = slot > last || slot < next || route_of(walk->context, slot) != route;
         if (is_at_end || walk->seen >= (uint64_t)walk->count) return position;
     }
 }
 
-/* What follows a step from `from` to `position`. */
+/* The cursor after a step from `from` to `position`. */
 static struct cluster_cursor cursor_after(const struct command_context *context,
                                           const struct cluster_cursor *from,
                                           struct scan_position position) {
@@ -210,7 +210,8 @@ void cluster_command_clusterscan(struct command_context *context) {
 }
 
 /* SCAN has no key, so the dispatcher has not routed it. */
-static bool is_sent_away(struct command_context *context, const struct cluster_cursor *cursor) {
+static bool redirect_or_refuse(struct command_context *context,
+                               const struct cluster_cursor *cursor) {
     const struct cluster *cluster = context_modules(context)->cluster;
     const struct route *route = route_of(context, cursor->slot);
     if (route == NULL || route->owner == NULL)
@@ -253,7 +254,7 @@ void cluster_scan_forwarded(struct command_context *context) {
     } else if (cursor.slot < first) {
         cursor = (struct cluster_cursor){(uint16_t)first, CURSOR_BY_NOBODY, 0};
         reply_scan(&scan, &cursor, reply_begin(context->reply));
-    } else if (!is_sent_away(context, &cursor)) {
+    } else if (!redirect_or_refuse(context, &cursor)) {
         run_scan(context, &scan, &cursor, last);
     }
 }

@@ -6,7 +6,7 @@
 #include "server/cluster/routing/external.h"
 #include "server/keyspace/positions.h"
 
-/* No client is sent away during a switchover, since that may still be called off. */
+/* No client is redirected during a switchover, since that may still be cancelled. */
 static bool find_address(const struct cluster *cluster, struct external_address *out) {
     uint64_t epoch = databases_standby_epoch(cluster->made_of.databases);
     return standby_epoch_of(epoch).role == STANDBY_FOLLOWS &&

@@ -1,11 +1,11 @@
-/* cluster-standby-redirect: a standby sends the clients that want to write to the cluster that takes
- * writes (adr/0199). Any thread, in a turn. */
+/* cluster-standby-redirect: a standby redirects writers to the cluster that accepts writes
+ * (adr/0199). On a command thread. */
 #pragma once
 
 #include "server/cluster/cluster.h"
 
-/* Whether a client's command with these flags is sent away. The commands of a follower and those
- * that move keys between the standby's nodes never are. */
+/* Whether a command with these flags is redirected. A follower's commands, and those that migrate
+ * keys within the standby, never are. */
 bool standby_redirects(const struct cluster *cluster, const struct session *session,
                        uint64_t flags);
 

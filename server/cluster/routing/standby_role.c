@@ -58,14 +58,15 @@ static void drop_positions(struct cluster *cluster) {
     buffer_deinit(&text);
 }
 
-/* The follower's log may be on the other side of a cut link, so each side's own log has the way out. */
+/* A partition may hide the follower's log from the operator, so each side logs how to resolve the
+ * switchover. */
 static void log_switchover(enum standby_role role) {
     const char *advice = standby_undecided_advice(role);
     if (advice != NULL) log_notice("A switchover has begun, and is undecided for now. %s", advice);
 }
 
-/* Invariant 6: a follower must not take such a slot for one that has moved here. An archive
- * gets the node's slots from the same pass. */
+/* Finds the slots that were assigned without their keys. A follower must not mistake them for
+ * migrated slots (invariant 6). The same scan gives an archiver this node's slots. */
 static void survey_slots(struct cluster *cluster) {
     struct databases *databases = cluster->made_of.databases;
     struct standby_state *state = &cluster->standby;
@@ -97,7 +98,7 @@ void standby_role_follow(struct cluster *cluster, struct dispatch_worker *worker
     databases_set_standby_epoch(databases, epoch);
     bool is_standby = databases_are_standby(databases);
     if (is_standby != was_standby) change_role(cluster, worker, is_standby);
-    if (is_standby && cluster->is_primary) drop_positions(cluster);
+    if (is_standby && cluster->routing.is_primary) drop_positions(cluster);
     survey_slots(cluster);
 }
 
@@ -107,7 +108,7 @@ void standby_role_update_guard(struct cluster *cluster) {
     state->guards_slots =
         databases_are_standby(cluster->made_of.databases) || !slot_set_is_empty(&state->installing);
     dispatcher_set_home(cluster->made_of.modules->dispatcher, state->home,
-                        state->guards_slots ? &never : &cluster->certain_until_ms);
+                        state->guards_slots ? &never : &cluster->shared.certain_until_ms);
 }
 
 bool standby_is_installing(const struct cluster *cluster) {

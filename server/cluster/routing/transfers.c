@@ -10,7 +10,7 @@
 #define OFFSET_PENDING UINT64_MAX
 
 struct transfers *cluster_transfers(struct cluster *cluster) {
-    return &cluster->transfers;
+    return &cluster->routing.transfers;
 }
 
 const struct node_id *transfers_open_target(const struct cluster *cluster, uint16_t slot) {
@@ -20,19 +20,19 @@ const struct node_id *transfers_open_target(const struct cluster *cluster, uint1
 
 uint64_t transfers_current_epoch(struct cluster *cluster) {
     cluster_lock(cluster);
-    uint64_t epoch = cluster->applied.status.current_epoch;
+    uint64_t epoch = cluster->view.applied.status.current_epoch;
     cluster_unlock(cluster);
     return epoch;
 }
 
 static bool is_served(const struct cluster *cluster, const struct route *route) {
     return route != NULL && route->owner != NULL &&
-           (route->owner->is_me || (route->importing_from != NULL && cluster->is_primary));
+           (route->owner->is_me || (route->importing_from != NULL && cluster->routing.is_primary));
 }
 
 static struct slot_transfer *find_or_open(struct cluster *cluster, enum transfer_kind kind,
                                           const struct route_node *node) {
-    struct transfers *transfers = &cluster->transfers;
+    struct transfers *transfers = &cluster->routing.transfers;
     const struct node_id peer = node != NULL ? node->id : (struct node_id){0};
     if (transfers->ring == NULL)
         transfers->ring = ledger_alloc(LEDGER_CLIENTS, TRANSFERS_MAX * sizeof(*transfers->ring));
@@ -41,15 +41,16 @@ static struct slot_transfer *find_or_open(struct cluster *cluster, enum transfer
         if (open->kind == kind && node_id_equal(&open->peer, &peer)) return open;
     }
     const struct bus_node_view *view =
-        applied_view_find(&cluster->applied, bytes_of(peer.text, NODE_ID_LENGTH));
+        applied_view_find(&cluster->view.applied, bytes_of(peer.text, NODE_ID_LENGTH));
     struct slot_transfer *added =
         &transfers->ring[(transfers->count + transfers->open_count++) % TRANSFERS_MAX];
     *added = (struct slot_transfer){
         .kind = kind,
         .peer = peer,
-        .epoch = kind == TRANSFER_ARRIVAL && view != NULL ? view->config_epoch
-                                                          : cluster->applied.status.current_epoch,
-        .offset = kind == TRANSFER_FAILOVER || !cluster->is_primary ? OFFSET_PENDING : 0,
+        .epoch = kind == TRANSFER_ARRIVAL && view != NULL
+                     ? view->config_epoch
+                     : cluster->view.applied.status.current_epoch,
+        .offset = kind == TRANSFER_FAILOVER || !cluster->routing.is_primary ? OFFSET_PENDING : 0,
     };
     return added;
 }
@@ -77,7 +78,7 @@ void transfers_note_route(struct cluster *cluster, uint16_t slot, const struct r
 }
 
 void transfers_complete(struct cluster *cluster) {
-    struct transfers *transfers = &cluster->transfers;
+    struct transfers *transfers = &cluster->routing.transfers;
     const struct command_modules *modules = cluster->made_of.modules;
     if (transfers->open_count == 0) return;
     struct recent_changes *changes = transaction_recent_changes(modules->dispatcher);
@@ -89,6 +90,6 @@ void transfers_complete(struct cluster *cluster) {
         if (transfer->offset != 0) transfers->promoted_offset = transfer->offset;
     }
     // A replica adds no changes, so its recording would never stop.
-    if (!cluster->is_primary) recent_changes_forget(changes);
+    if (!cluster->routing.is_primary) recent_changes_forget(changes);
     if (transfers->observer != NULL) transfers->observer(transfers->observer_arg);
 }

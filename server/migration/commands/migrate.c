@@ -119,7 +119,8 @@ struct migrate_job {
     bool *is_taken; /* By key: whether the other server has answered OK. */
     const struct data_type_options *types;
     struct key_hold *hold;
-    uint64_t mark_promise; /* The state of nodes.conf that contains the slot's MIGRATING mark. */
+    uint64_t
+        open_slot_version; /* The state of nodes.conf that contains the slot's MIGRATING mark. */
     struct buffer error;   /* The first error; empty: none. */
     struct ack_need needs; /* Of the deletion. The reply waits for it like that of any write. */
 };
@@ -422,8 +423,9 @@ static void finish(struct migrate_job *job) {
         session_host_retry_paused(modules->host);
     job->hold = NULL;
     uint64_t now_ms = clock_monotonic_ms();
-    uint64_t due_ms =
-        modules->cluster == NULL ? 0 : atomic_load(&modules->cluster->moves_delayed_until_ms);
+    uint64_t due_ms = modules->cluster == NULL
+                          ? 0
+                          : atomic_load(&modules->cluster->shared.moves_delayed_until_ms);
     if (now_ms < due_ms && job->delayed_ms < DELAYED_MS_MAX) {
         job->delayed_ms += due_ms - now_ms;
         loop_timer_start(job->timer, due_ms - now_ms, 0);
@@ -454,7 +456,7 @@ static void announce_deletion(const struct command_modules *modules, struct byte
     const struct bytes words[] = {BYTES_LITERAL("REPLCONF"), BYTES_LITERAL("GETACK"),
                                   BYTES_LITERAL("*"), BYTES_LITERAL("MOVED"), key};
     struct buffer entry = {0};
-    if (modules->cluster == NULL || !modules->cluster->is_primary ||
+    if (modules->cluster == NULL || !modules->cluster->routing.is_primary ||
         !journal_has_backlog(modules->journal))
         return;
     request_append(&entry, words, ARRAY_COUNT(words));
@@ -503,7 +505,8 @@ static bool must_await_mark(struct migrate_job *job) {
     const struct command_modules *modules = job->worker->migrator->modules;
     struct cluster *cluster = modules->cluster;
     return cluster != NULL && network_is_gated(modules->network) &&
-           promises_await(cluster, job->mark_promise, job->worker->index, conclude_posted, job);
+           persist_post_when_durable(cluster, job->open_slot_version, job->worker->index,
+                                     conclude_posted, job);
 }
 
 /* A query on all keys that saw some of them go would have to start again, so the deletion lets
@@ -750,7 +753,8 @@ static struct migrate_job *job_create(struct command_context *context,
     job->is_replace = words->is_replace;
     job->types = context->types;
     if (context_modules(context)->cluster != NULL)
-        job->mark_promise = atomic_load(&context_modules(context)->cluster->mark_promise);
+        job->open_slot_version =
+            atomic_load(&context_modules(context)->cluster->shared.open_slot_version);
     job->name_ends = mem_alloc((words->key_count + 1) * sizeof(*job->name_ends));
     job->keys = mem_alloc((words->key_count + 1) * sizeof(*job->keys));
     job->sent = mem_alloc((words->key_count + 1) * sizeof(*job->sent));
@@ -792,7 +796,7 @@ static void migrate(struct command_context *context) {
         job->hold = hold_create(dispatcher_holds(context_modules(context)->dispatcher), job->db,
                                 job->keys, job->count);
         struct cluster *cluster = context_modules(context)->cluster;
-        if (cluster != NULL) atomic_fetch_add(&cluster->key_moves, 1);
+        if (cluster != NULL) atomic_fetch_add(&cluster->shared.key_moves, 1);
         context->session->block = SESSION_BLOCKED_SAVE;
         loop_timer_start(job->timer, 0, 0); // Sends the values when nothing is locked any more.
     }

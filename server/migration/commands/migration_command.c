@@ -88,7 +88,7 @@ static void import(struct command_context *context, struct slot_moves *moves) {
         return;
     }
     if (!moves_read_ranges(context, &slots)) return;
-    if (!moves->cluster->is_primary) {
+    if (!moves->cluster->routing.is_primary) {
         refuse(context, "ERR slot migration not allowed on replica.");
         return;
     }

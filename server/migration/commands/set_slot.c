@@ -90,7 +90,7 @@ static bool would_take_back(struct slot_moves *moves, const struct bus_command *
 
 /* Tools take any error for the end. But an overdue hand-over may last until an operator comes. */
 static void await_handover(struct command_context *context, struct slot_moves *moves) {
-    bool can_wait = promises_can_sleep(context);
+    bool can_wait = cluster_can_block_client(context);
     for (const struct move *move = moves->core.moves; move != NULL; move = move->next)
         can_wait = can_wait && !move->has_warned;
     if (can_wait)
@@ -187,7 +187,7 @@ static void set_slot(struct command_context *context, struct bus_command *comman
     // The claim will wait for the IMPORTING mark, too: the disk writes it while the replicas are
     // being told.
     if (command->type == BUS_COMMAND_SETSLOT_NODE)
-        nodes_file_hurry(cluster->nodes_file, atomic_load(&cluster->mark_promise));
+        nodes_file_hurry(cluster->nodes_file, atomic_load(&cluster->shared.open_slot_version));
     // An import claims nothing yet, so a silent replica only delays it.
     bool is_import = command->type == BUS_COMMAND_SETSLOT_IMPORTING;
     cluster_run_when_told(
@@ -211,7 +211,7 @@ void cluster_command_setslot(struct command_context *context) {
     int64_t timeout_ms = DEFAULT_TIMEOUT_MS;
     if (!cluster_is_enabled(context)) return;
     struct cluster *cluster = context_modules(context)->cluster;
-    if (!cluster->is_primary && !command.from_primary_link) {
+    if (!cluster->routing.is_primary && !command.from_primary_link) {
         cluster_answer(context, BUS_SETSLOT_REPLICA, &(struct bus_result_args){0});
         return;
     }

@@ -159,7 +159,7 @@ static bool read_wanted(struct command_context *context, uint32_t *at, struct wa
 void cluster_command_migrateslots(struct command_context *context) {
     if (!cluster_is_enabled(context)) return;
     struct slot_moves *moves = context_modules(context)->cluster->moves;
-    if (!moves->cluster->is_primary) {
+    if (!moves->cluster->routing.is_primary) {
         refuse(context, "ERR Slot migration can only be used on primary nodes.");
         return;
     }
@@ -188,7 +188,7 @@ static void obey_request(struct command_context *context, struct slot_moves *mov
         !slot_set_read_words(context->argv, context->argc, 5, &wanted.slots) ||
         slot_set_is_empty(&wanted.slots)) {
         reply_syntax_error(context->reply);
-    } else if (!moves->cluster->is_primary) {
+    } else if (!moves->cluster->routing.is_primary) {
         refuse(context, "ERR Slot migration can only be used on primary nodes.");
     } else if (find_target(context, &wanted) && may_export(context, &wanted.slots)) {
         export_start(moves, &wanted.target, &wanted.slots, &context->argv[3], NULL);

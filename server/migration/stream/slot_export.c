@@ -537,7 +537,7 @@ static struct slot_export *export_create(struct slot_moves *moves, const struct 
     char own_name[NODE_ID_LENGTH];
     struct bus_node_view me;
     cluster_lock(moves->cluster);
-    rng_hex(&moves->cluster->rng, own_name, sizeof(own_name));
+    rng_hex(&moves->cluster->step.rng, own_name, sizeof(own_name));
     bus_node_view_at(moves->cluster->bus, 0, &me);
     cluster_unlock(moves->cluster);
     export->moves = moves;

@@ -92,9 +92,9 @@ static void hold_until_saved(struct slot_moves *moves, const struct slot_set *sl
     struct unsaved_claim *claim = mem_alloc(sizeof(*claim));
     *claim = (struct unsaved_claim){moves, *slots};
     cluster_lock(cluster);
-    uint64_t state = cluster->last_promise;
+    uint64_t state = cluster->persist.last_version;
     cluster_unlock(cluster);
-    if (promises_await(cluster, state, 0, on_claim_saved, claim))
+    if (persist_post_when_durable(cluster, state, 0, on_claim_saved, claim))
         cluster->migration->hold_arriving(moves, slots, true);
     else
         mem_free(claim);
@@ -245,7 +245,7 @@ void import_begin(struct command_context *context, struct slot_moves *moves) {
         reply_syntax_error(context->reply);
         return;
     }
-    if (!moves->cluster->is_primary) {
+    if (!moves->cluster->routing.is_primary) {
         reply_error(context->reply, "ERR Slot migration can only be used on primary nodes.");
         return;
     }

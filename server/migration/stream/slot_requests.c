@@ -42,7 +42,7 @@ const struct slot_move *request_start(struct slot_moves *moves, const struct nod
     char name[NODE_ID_LENGTH];
     struct bus_node_view me;
     cluster_lock(cluster);
-    rng_hex(&cluster->rng, name, sizeof(name));
+    rng_hex(&cluster->step.rng, name, sizeof(name));
     bus_node_view_at(cluster->bus, 0, &me);
     cluster_unlock(cluster);
     request->moves = moves;

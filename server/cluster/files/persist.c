@@ -1,0 +1,189 @@
+/* Saves the bus's state, and delays what depends on it until it is durable.
+ *
+ * A step does not wait for the disk. It records the version of nodes.conf that it needs, and its
+ * packets, replies to CLUSTER commands and deletions by MIGRATE wait for that version. So the
+ * cluster's lock is not held during an fsync, and one fsync serves all waiters.
+ */
+#include <string.h>
+
+#include "server/base/mem.h"
+#include "server/cluster/node.h"
+#include "server/waiting/session_host.h"
+
+enum { WRITE_AT_ONCE_NODES_MAX = 32 }; /* Formatting these takes microseconds. */
+
+/* A function that a worker runs once a version is durable. */
+struct persist_waiter {
+    struct persist_waiter *next;
+    uint64_t version;
+    uint32_t worker;
+    void (*fn)(void *arg);
+    void *arg;
+};
+
+static uint64_t put_state(struct cluster *cluster, bool must_be_durable) {
+    ASSERT_CLUSTER_LOCKED(cluster);
+    struct buffer text = {0};
+    nodes_conf_write(cluster->bus, &text);
+    uint64_t version = nodes_file_put(cluster->nodes_file, buffer_view(&text), must_be_durable);
+    buffer_deinit(&text);
+    cluster->persist.is_deferred = false;
+    return version;
+}
+
+static void note_version(struct cluster *cluster, uint64_t version, bool must_be_durable) {
+    ASSERT_CLUSTER_LOCKED(cluster);
+    cluster->persist.step_version = version;
+    ASSERT(version == 0 || version >= cluster->persist.last_version);
+    if (version != 0) cluster->persist.last_version = version;
+    // The metadata log's messages wait for this version, and clients wait for those messages.
+    if (must_be_durable && cluster_is_started(cluster) && bus_has_log(cluster->bus))
+        nodes_file_hurry(cluster->nodes_file, version);
+}
+
+void persist_state(struct cluster *cluster, bool must_be_durable) {
+    note_version(cluster, put_state(cluster, must_be_durable), must_be_durable);
+}
+
+static void fetch_state(void *cluster) {
+    cluster_lock(cluster);
+    persist_write_deferred(cluster);
+    cluster_unlock(cluster);
+}
+
+void persist_step(struct cluster *cluster, bool must_be_durable) {
+    cluster->persist.is_deferred = bus_node_count(cluster->bus) > WRITE_AT_ONCE_NODES_MAX;
+    uint64_t version = cluster->persist.is_deferred
+                           ? nodes_file_announce(cluster->nodes_file, fetch_state, must_be_durable)
+                           : put_state(cluster, must_be_durable);
+    note_version(cluster, version, must_be_durable);
+}
+
+uint64_t persist_write_deferred(struct cluster *cluster) {
+    return cluster->persist.is_deferred ? put_state(cluster, false) : 0;
+}
+
+void persist_wait(struct cluster *cluster) {
+    cluster_lock(cluster);
+    uint64_t version = cluster->persist.last_version;
+    cluster_unlock(cluster);
+    nodes_file_wait(cluster->nodes_file, version);
+}
+
+void persist_deinit(struct cluster *cluster) {
+    while (cluster->persist.waiters != NULL) {
+        struct persist_waiter *waiter = cluster->persist.waiters;
+        cluster->persist.waiters = waiter->next;
+        mem_free(waiter);
+    }
+}
+
+bool persist_post_when_durable(struct cluster *cluster, uint64_t version, uint32_t worker,
+                               void (*fn)(void *arg), void *arg) {
+    if (nodes_file_has(cluster->nodes_file, version)) return false;
+    struct persist_waiter *waiter = mem_alloc(sizeof(*waiter));
+    *waiter = (struct persist_waiter){.version = version, .worker = worker, .fn = fn, .arg = arg};
+    cluster_lock(cluster);
+    bool must_wait = !nodes_file_has(cluster->nodes_file, version);
+    if (must_wait) {
+        waiter->next = cluster->persist.waiters;
+        cluster->persist.waiters = waiter;
+    }
+    cluster_unlock(cluster);
+    if (must_wait) {
+        nodes_file_hurry(cluster->nodes_file, version);
+    } else {
+        mem_free(waiter);
+    }
+    return must_wait;
+}
+
+static struct persist_waiter *take_durable(struct cluster *cluster) {
+    struct persist_waiter *durable = NULL;
+    struct persist_waiter **link = &cluster->persist.waiters;
+    while (*link != NULL) {
+        struct persist_waiter *waiter = *link;
+        if (!nodes_file_has(cluster->nodes_file, waiter->version)) {
+            link = &waiter->next;
+            continue;
+        }
+        *link = waiter->next;
+        waiter->next = durable;
+        durable = waiter;
+    }
+    return durable;
+}
+
+void persist_on_durable(void *context) {
+    struct cluster *cluster = context;
+    cluster_lock(cluster);
+    struct persist_waiter *waiter = take_durable(cluster);
+    cluster_unlock(cluster);
+    while (waiter != NULL) {
+        struct persist_waiter *next = waiter->next;
+        session_host_post_worker(cluster->made_of.modules->host, waiter->worker, waiter->fn,
+                                 waiter->arg);
+        mem_free(waiter);
+        waiter = next;
+    }
+    cluster_after_steps(cluster, false); // Sends the packets that waited.
+}
+
+/* -- replies -- */
+
+struct deferred_reply {
+    struct session_host *host;
+    uint64_t session_id;
+    char text[]; /* A simple string. */
+};
+
+static void send_reply(struct session *session, void *arg) {
+    struct deferred_reply *reply = arg;
+    if (session != NULL && session->block == SESSION_BLOCKED_SAVE) {
+        reply_simple(&session->reply, reply->text);
+        session_host_unblock(reply->host, session);
+    }
+    mem_free(reply);
+}
+
+static void post_reply(void *arg) {
+    struct deferred_reply *reply = arg;
+    session_host_post(reply->host, reply->session_id, send_reply, reply);
+}
+
+/* A transaction is never blocked. The server's own commands are blocked only when they run on
+ * behalf of a client; their session then has the client's id. */
+bool cluster_can_block_client(const struct command_context *context) {
+    const struct session *session = context->session;
+    return !context->in_transaction &&
+           (session->kind == SESSION_NORMAL || session->kind == SESSION_IMPORTER ||
+            (session->kind == SESSION_INTERNAL && session->id != 0));
+}
+
+/* Returns false if the version is durable already, or if the client can't be blocked. */
+static bool defer_reply(struct command_context *context, uint64_t version, const char *text) {
+    struct cluster *cluster = context_modules(context)->cluster;
+    struct session *session = context->session;
+    if (!cluster_can_block_client(context) || nodes_file_has(cluster->nodes_file, version))
+        return false;
+    size_t len = strlen(text) + 1;
+    struct deferred_reply *reply = mem_alloc(sizeof(*reply) + len);
+    *reply = (struct deferred_reply){context_modules(context)->host, session->id};
+    memcpy(reply->text, text, len);
+    // The worker reads its mailbox after this command, so the session is blocked by then.
+    bool is_later = persist_post_when_durable(
+        cluster, version, session_host_worker_of(reply->host, session->id), post_reply, reply);
+    if (is_later) {
+        session->block = SESSION_BLOCKED_SAVE;
+    } else {
+        mem_free(reply);
+    }
+    return is_later;
+}
+
+void persist_reply_when_durable(struct command_context *context, uint64_t version,
+                                const char *text) {
+    if (defer_reply(context, version, text)) return;
+    nodes_file_wait(context_modules(context)->cluster->nodes_file, version);
+    reply_simple(context->reply, text);
+}
