@@ -6,12 +6,9 @@
  */
 #include "server/cluster/answers.h"
 
-#include <string.h>
-
 #include "server/base/mem.h"
 #include "server/base/slot_set.h"
 #include "server/cluster/node.h"
-#include "server/waiting/session_host.h"
 
 static struct awaited_answer *add(struct cluster *cluster, answer_fn *fn, uint64_t owner) {
     ASSERT_CLUSTER_LOCKED(cluster);
@@ -91,38 +88,14 @@ void answers_deinit(struct cluster *cluster) {
 
 /* -- clients -- */
 
-struct late_reply {
-    struct session_host *host;
-    bool is_success;
-    char text[];
-};
-
-/* On the session's worker. */
-static void send_reply(struct session *session, void *arg) {
-    struct late_reply *reply = arg;
-    if (session != NULL && session->block == SESSION_BLOCKED_SAVE) {
-        if (reply->is_success) {
-            reply_simple(&session->reply, reply->text);
-        } else {
-            reply_error(&session->reply, reply->text);
-        }
-        session_host_unblock(reply->host, session);
-    }
-    mem_free(reply);
-}
-
-static void post_reply(struct cluster *cluster, uint64_t session_id,
-                       const struct bus_answer *answer) {
-    struct late_reply *reply = mem_alloc(sizeof(*reply) + answer->text.len);
-    reply->host = cluster->made_of.modules->host;
-    reply->is_success = answer_is_success(answer);
-    memcpy(reply->text, answer->text.data, answer->text.len);
-    session_host_post(reply->host, session_id, send_reply, reply);
+void answers_reply(struct cluster *cluster, uint64_t session_id, const struct bus_answer *answer) {
+    deferred_reply_post(deferred_reply_create(cluster, session_id, !answer_is_success(answer),
+                                              answer_text(answer)));
 }
 
 void answers_block_client(struct cluster *cluster, struct session *session) {
     session->block = SESSION_BLOCKED_SAVE;
-    answers_await(cluster, post_reply, session->id);
+    answers_await(cluster, answers_reply, session->id);
 }
 
 bool answers_await_log(struct cluster *cluster, struct command_context *context) {
@@ -167,7 +140,8 @@ void answers_hold_arriving(struct command_context *context, const struct bus_com
     struct slot_set slots = {0};
     cluster_lock(cluster);
     struct awaited_answer *awaited = cluster->commands.answers;
-    while (awaited != NULL && (awaited->fn != post_reply || awaited->owner != context->session->id))
+    while (awaited != NULL &&
+           (awaited->fn != answers_reply || awaited->owner != context->session->id))
         awaited = awaited->next;
     if (awaited != NULL) find_arriving(cluster->bus, command, &slots);
     cluster_unlock(cluster);

@@ -80,9 +80,7 @@ static void open_log_file(struct cluster *cluster, struct buffer *out) {
 
 /* -- configuration -- */
 
-static void copy_name(char *out, size_t cap, const char *text) {
-    snprintf(out, cap, "%s", text == NULL ? "" : text);
-}
+#define COPY_NAME(out, text) snprintf(out, sizeof(out), "%s", (text) == NULL ? "" : (text))
 
 /* The client port from which the bus's port is derived. */
 static uint64_t base_port(const struct network_options *network) {
@@ -101,7 +99,7 @@ static void fill_config(const struct cluster *cluster, struct bus_config *out) {
     out->repl_ping_period_ms = cluster->made_of.ping_replica_period_ms;
     out->bootstrap_expect = (uint32_t)options->bootstrap_expect;
     out->bootstrap_replicas = (uint32_t)options->bootstrap_replicas;
-    copy_name(out->seeds, sizeof(out->seeds), options->seeds);
+    COPY_NAME(out->seeds, options->seeds);
     out->replica_validity_factor = (uint32_t)options->replica_validity_factor;
     out->replica_priority = (uint32_t)options->replica_priority;
     out->migration_barrier = (uint32_t)options->migration_barrier;
@@ -124,18 +122,14 @@ static void fill_config(const struct cluster *cluster, struct bus_config *out) {
     out->allow_data_loss = options->allows_data_loss;
     out->announce_client_port = (uint16_t)options->announce_client_port;
     out->announce_client_tls_port = (uint16_t)options->announce_client_tls_port;
-    copy_name(out->announce_ip, sizeof(out->announce_ip), options->announce_ip);
-    copy_name(out->announce_hostname, sizeof(out->announce_hostname), options->announce_hostname);
-    copy_name(out->announce_human_nodename, sizeof(out->announce_human_nodename),
-              options->announce_human_nodename);
-    copy_name(out->announce_machine, sizeof(out->announce_machine), options->announce_machine);
-    copy_name(out->announce_external, sizeof(out->announce_external), options->announce_external);
-    copy_name(out->availability_zone, sizeof(out->availability_zone),
-              cluster->made_of.network->availability_zone);
-    copy_name(out->announce_client_ipv4, sizeof(out->announce_client_ipv4),
-              options->announce_client_ipv4);
-    copy_name(out->announce_client_ipv6, sizeof(out->announce_client_ipv6),
-              options->announce_client_ipv6);
+    COPY_NAME(out->announce_ip, options->announce_ip);
+    COPY_NAME(out->announce_hostname, options->announce_hostname);
+    COPY_NAME(out->announce_human_nodename, options->announce_human_nodename);
+    COPY_NAME(out->announce_machine, options->announce_machine);
+    COPY_NAME(out->announce_external, options->announce_external);
+    COPY_NAME(out->availability_zone, cluster->made_of.network->availability_zone);
+    COPY_NAME(out->announce_client_ipv4, options->announce_client_ipv4);
+    COPY_NAME(out->announce_client_ipv6, options->announce_client_ipv6);
 }
 
 void cluster_apply_options(struct cluster *cluster) {

@@ -15,13 +15,11 @@ enum { ANSWER_MS = 1000, ADDRESS_CAP = 72 };
 /* A client that waits for a handshake. */
 struct meeting {
     struct meeting *next;
-    struct session_host *host;
     uint64_t session_id;
     uint64_t until_ms;
     char ip[BUS_IP_CAP];
     uint16_t port; /* Of the bus. */
     char address[ADDRESS_CAP];
-    enum bus_result result;
 };
 
 /* Removes the entries that have timed out, and that of this session. The lock is held. */
@@ -48,24 +46,6 @@ static void on_timeout(struct session *session, void *arg) {
     session_host_unblock(cluster->made_of.modules->host, session);
 }
 
-/* On the session's worker. */
-static void answer(struct session *session, void *arg) {
-    struct meeting *meeting = arg;
-    if (session != NULL && session->block == SESSION_BLOCKED_SAVE) {
-        struct buffer text = {0};
-        const struct bus_result_args args = {.argument = bytes_of_text(meeting->address)};
-        bus_result_write(meeting->result, &args, &text);
-        buffer_append_u8(&text, '\0');
-        if (meeting->result == BUS_OK)
-            reply_ok(&session->reply);
-        else
-            reply_error(&session->reply, (const char *)text.data);
-        buffer_deinit(&text);
-        session_host_unblock(meeting->host, session);
-    }
-    mem_free(meeting);
-}
-
 void meetings_end(struct cluster *cluster, const struct pending_effect *effect) {
     cluster_lock(cluster);
     for (struct meeting **link = &cluster->commands.meetings; *link != NULL;) {
@@ -75,8 +55,12 @@ void meetings_end(struct cluster *cluster, const struct pending_effect *effect) 
             continue;
         }
         *link = meeting->next;
-        meeting->result = effect->result;
-        session_host_post(meeting->host, meeting->session_id, answer, meeting);
+        struct bus_answer answer;
+        answer_init(&answer, effect->result,
+                    &(struct bus_result_args){.argument = bytes_of_text(meeting->address)});
+        answers_reply(cluster, meeting->session_id, &answer);
+        buffer_deinit(&answer.text);
+        mem_free(meeting);
     }
     cluster_unlock(cluster);
 }
@@ -94,7 +78,6 @@ bool meetings_await(struct command_context *context, const struct bus_command *c
     if (!cluster_can_block_client(context)) return false;
     drop(cluster, session->id);
     struct meeting *meeting = mem_alloc_zero(sizeof(*meeting));
-    meeting->host = context_modules(context)->host;
     meeting->session_id = session->id;
     meeting->until_ms = clock_monotonic_ms() + ANSWER_MS;
     int64_t port = command->has_bus_port ? command->bus_port : command->port + BUS_PORT_OFFSET;
@@ -103,7 +86,7 @@ bool meetings_await(struct command_context *context, const struct bus_command *c
     snprintf(meeting->address, sizeof(meeting->address), "%s:%lld", meeting->ip,
              (long long)command->port);
     session->block = SESSION_BLOCKED_SAVE;
-    session_host_block(meeting->host, session, ANSWER_MS, on_timeout, cluster);
+    session_host_block(context_modules(context)->host, session, ANSWER_MS, on_timeout, cluster);
     meeting->next = cluster->commands.meetings;
     cluster->commands.meetings = meeting;
     return true;

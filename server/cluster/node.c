@@ -1,6 +1,7 @@
 #include "server/cluster/node.h"
 
 #include "server/base/clock.h"
+#include "server/base/mem.h"
 #include "server/replication/replication.h"
 #include "server/sharing/sharing.h"
 #include "server/waiting/session_host.h"
@@ -57,10 +58,6 @@ void cluster_renew_certainty(struct cluster *cluster) {
     session_host_retry_paused(cluster->made_of.modules->host);
 }
 
-bool cluster_may_send(const struct cluster *cluster, const struct outgoing *effect) {
-    return nodes_file_has(cluster->nodes_file, effect->conf_version);
-}
-
 /* On the bus's thread. */
 static void plan_early_tick(struct cluster *cluster, uint64_t due_ms) {
     if (due_ms == 0) return;
@@ -75,7 +72,7 @@ void cluster_after_steps(struct cluster *cluster, bool is_bus_thread) {
     if (!has_more && !cluster->pending.is_apply_posted) cluster_renew_certainty(cluster);
     bool must_apply = has_more && !cluster->pending.is_apply_posted;
     bool must_flush = !is_bus_thread && cluster->outbox.first != NULL &&
-                      cluster_may_send(cluster, cluster->outbox.first) &&
+                      nodes_file_has(cluster->nodes_file, cluster->outbox.first->conf_version) &&
                       !cluster->outbox.is_flush_posted;
     if (must_apply) cluster->pending.is_apply_posted = true;
     if (must_flush) cluster->outbox.is_flush_posted = true;
@@ -85,4 +82,39 @@ void cluster_after_steps(struct cluster *cluster, bool is_bus_thread) {
     if (!is_bus_thread) return;
     plan_early_tick(cluster, due_ms);
     cluster->drivers->flush(cluster);
+}
+
+/* -- replies to blocked clients -- */
+
+struct deferred_reply {
+    struct session_host *host;
+    uint64_t session_id;
+    bool is_error;
+    char text[];
+};
+
+struct deferred_reply *deferred_reply_create(const struct cluster *cluster, uint64_t session_id,
+                                             bool is_error, const char *text) {
+    struct deferred_reply *reply = mem_alloc(sizeof(*reply) + strlen(text) + 1);
+    *reply = (struct deferred_reply){cluster->made_of.modules->host, session_id, is_error};
+    memcpy(reply->text, text, strlen(text) + 1);
+    return reply;
+}
+
+/* On the session's worker. */
+static void send_reply(struct session *session, void *arg) {
+    struct deferred_reply *reply = arg;
+    if (session != NULL && session->block == SESSION_BLOCKED_SAVE) {
+        if (reply->is_error)
+            reply_error(&session->reply, reply->text);
+        else
+            reply_simple(&session->reply, reply->text);
+        session_host_unblock(reply->host, session);
+    }
+    mem_free(reply);
+}
+
+void deferred_reply_post(void *arg) {
+    struct deferred_reply *reply = arg;
+    session_host_post(reply->host, reply->session_id, send_reply, reply);
 }

@@ -55,6 +55,10 @@ static inline bool cluster_is_ok_at(const struct cluster *cluster, uint64_t mono
            atomic_load(&cluster->routing.health) == CLUSTER_OK;
 }
 
+static inline const struct route *cluster_route(const struct cluster *cluster, uint16_t slot) {
+    return databases_slot(cluster->made_of.databases, slot)->route;
+}
+
 static inline size_t route_bucket_of(const struct node_id *id) {
     uint64_t first;
     uint64_t last;
@@ -86,7 +90,6 @@ enum bus_result cluster_step(struct cluster *cluster, const struct bus_input *in
 struct bus_facts cluster_update_facts(struct cluster *cluster);
 void cluster_take_effects(struct cluster *cluster);
 void cluster_set_awaits_successor(struct cluster *cluster, bool awaits);
-bool cluster_may_send(const struct cluster *cluster, const struct outgoing *outgoing);
 /* Publishes how long workers may rely on the last step (bus_certain_until_mono_ms), and resumes
  * commands that waited for a promotion. The lock is held, and all effects have been applied. */
 void cluster_renew_certainty(struct cluster *cluster);
@@ -104,6 +107,12 @@ void cluster_step_on_bus(struct cluster *cluster, const struct bus_input *input)
  * or if the client is blocked until the metadata log commits. With only_checks, success gets no
  * reply. The world is stopped. */
 bool cluster_run_command(struct command_context *context, const struct bus_command *command);
+
+/* A simple string or an error for a blocked client. deferred_reply_post sends it, unblocks the client
+ * and frees the reply. Any thread. */
+struct deferred_reply *deferred_reply_create(const struct cluster *cluster, uint64_t session_id,
+                                             bool is_error, const char *text);
+void deferred_reply_post(void *reply);
 
 /* Reads the monotonic clock and the wall clock. */
 struct bus_now cluster_now(void);
@@ -219,6 +228,9 @@ void answers_await(struct cluster *cluster, answer_fn *fn, uint64_t owner);
 void answers_block_client(struct cluster *cluster, struct session *session);
 /* Releases the lock while it waits. The world is stopped, and the caller applies the effects. */
 void answers_wait(struct cluster *cluster, struct bus_answer *out);
+
+/* An answer_fn that replies to the blocked client `session_id`. */
+void answers_reply(struct cluster *cluster, uint64_t session_id, const struct bus_answer *answer);
 
 /* Detaches the complete answers. answers_give delivers them after the queued effects. The lock is
  * held. */

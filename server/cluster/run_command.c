@@ -7,11 +7,10 @@
 
 void cluster_answer(struct command_context *context, enum bus_result result,
                     const struct bus_result_args *args) {
-    struct buffer text = {0};
-    bus_result_write(result, args, &text);
-    buffer_append_u8(&text, '\0');
-    reply_error(context->reply, (const char *)text.data);
-    buffer_deinit(&text);
+    struct bus_answer answer;
+    answer_init(&answer, result, args);
+    reply_error(context->reply, answer_text(&answer));
+    buffer_deinit(&answer.text);
 }
 
 bool cluster_is_enabled(struct command_context *context) {

@@ -150,7 +150,7 @@ static void take_effect(struct cluster *cluster, const struct bus_effect *effect
         async_file_write(cluster->log_file, effect->log_bytes, effect->replaces_log,
                          cluster->persist.last_version);
         break;
-    case BUS_EFFECT_ASK_ACKS:
+    case BUS_EFFECT_ASK_ACKS: // cluster_confirmation_publish has handled it.
         break;
     case BUS_EFFECT_LOOK_UP:
         cluster->drivers->look_up(cluster, effect);

@@ -4,8 +4,6 @@
  * packets, replies to CLUSTER commands and deletions by MIGRATE wait for that version. So the
  * cluster's lock is not held during an fsync, and one fsync serves all waiters.
  */
-#include <string.h>
-
 #include "server/base/mem.h"
 #include "server/cluster/node.h"
 #include "server/waiting/session_host.h"
@@ -131,26 +129,6 @@ void persist_on_durable(void *context) {
 
 /* -- replies -- */
 
-struct deferred_reply {
-    struct session_host *host;
-    uint64_t session_id;
-    char text[]; /* A simple string. */
-};
-
-static void send_reply(struct session *session, void *arg) {
-    struct deferred_reply *reply = arg;
-    if (session != NULL && session->block == SESSION_BLOCKED_SAVE) {
-        reply_simple(&session->reply, reply->text);
-        session_host_unblock(reply->host, session);
-    }
-    mem_free(reply);
-}
-
-static void post_reply(void *arg) {
-    struct deferred_reply *reply = arg;
-    session_host_post(reply->host, reply->session_id, send_reply, reply);
-}
-
 /* A transaction is never blocked. The server's own commands are blocked only when they run on
  * behalf of a client; their session then has the client's id. */
 bool cluster_can_block_client(const struct command_context *context) {
@@ -160,30 +138,20 @@ bool cluster_can_block_client(const struct command_context *context) {
             (session->kind == SESSION_INTERNAL && session->id != 0));
 }
 
-/* Returns false if the version is durable already, or if the client can't be blocked. */
-static bool defer_reply(struct command_context *context, uint64_t version, const char *text) {
-    struct cluster *cluster = context_modules(context)->cluster;
-    struct session *session = context->session;
-    if (!cluster_can_block_client(context) || nodes_file_has(cluster->nodes_file, version))
-        return false;
-    size_t len = strlen(text) + 1;
-    struct deferred_reply *reply = mem_alloc(sizeof(*reply) + len);
-    *reply = (struct deferred_reply){context_modules(context)->host, session->id};
-    memcpy(reply->text, text, len);
-    // The worker reads its mailbox after this command, so the session is blocked by then.
-    bool is_later = persist_post_when_durable(
-        cluster, version, session_host_worker_of(reply->host, session->id), post_reply, reply);
-    if (is_later) {
-        session->block = SESSION_BLOCKED_SAVE;
-    } else {
-        mem_free(reply);
-    }
-    return is_later;
-}
-
 void persist_reply_when_durable(struct command_context *context, uint64_t version,
                                 const char *text) {
-    if (defer_reply(context, version, text)) return;
-    nodes_file_wait(context_modules(context)->cluster->nodes_file, version);
+    struct cluster *cluster = context_modules(context)->cluster;
+    struct session *session = context->session;
+    if (cluster_can_block_client(context) && !nodes_file_has(cluster->nodes_file, version)) {
+        struct deferred_reply *reply = deferred_reply_create(cluster, session->id, false, text);
+        uint32_t worker = session_host_worker_of(context_modules(context)->host, session->id);
+        // The worker reads its mailbox after this command, so the session is blocked by then.
+        if (persist_post_when_durable(cluster, version, worker, deferred_reply_post, reply)) {
+            session->block = SESSION_BLOCKED_SAVE;
+            return;
+        }
+        mem_free(reply);
+    }
+    nodes_file_wait(cluster->nodes_file, version);
     reply_simple(context->reply, text);
 }

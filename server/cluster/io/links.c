@@ -503,7 +503,8 @@ static struct outgoing *take_outgoing(struct cluster *cluster) {
     cluster_lock(cluster);
     struct outgoing *first = cluster->outbox.first;
     struct outgoing *next = first;
-    for (; next != NULL && cluster_may_send(cluster, next); next = next->next) {
+    for (; next != NULL && nodes_file_has(cluster->nodes_file, next->conf_version);
+         next = next->next) {
         last = next;
         cluster->outbox.count--;
     }

@@ -40,23 +40,16 @@ static struct route_node *find_or_add_node(struct cluster *cluster, const struct
     return node;
 }
 
-static void copy_text(char *out, size_t cap, const char *text) {
-    size_t len = strlen(text);
-    if (len >= cap) len = cap - 1;
-    memcpy(out, text, len);
-    out[len] = '\0';
-}
-
 static struct route_node *copy_addresses(struct cluster *cluster,
                                          const struct bus_node_view *view) {
     struct route_node *node = find_or_add_node(cluster, &view->id);
     node->tcp_port = view->client_port;
     node->tls_port = view->client_tls_port;
-    copy_text(node->ip, sizeof(node->ip), view->ip);
-    copy_text(node->client_ipv4, sizeof(node->client_ipv4), view->client_ipv4);
-    copy_text(node->client_ipv6, sizeof(node->client_ipv6), view->client_ipv6);
-    copy_text(node->hostname, sizeof(node->hostname), view->hostname);
-    copy_text(node->external, sizeof(node->external), view->external);
+    bytes_to_text(bytes_of_text(view->ip), node->ip, sizeof(node->ip));
+    bytes_to_text(bytes_of_text(view->client_ipv4), node->client_ipv4, sizeof(node->client_ipv4));
+    bytes_to_text(bytes_of_text(view->client_ipv6), node->client_ipv6, sizeof(node->client_ipv6));
+    bytes_to_text(bytes_of_text(view->hostname), node->hostname, sizeof(node->hostname));
+    bytes_to_text(bytes_of_text(view->external), node->external, sizeof(node->external));
     return node;
 }
 
@@ -159,8 +152,7 @@ void routes_take_former(struct cluster *cluster, struct applied_view former) {
 }
 
 static void notify_fanout(const struct cluster *cluster, uint16_t slot, const struct route *route) {
-    struct databases *databases = cluster->made_of.databases;
-    const struct route *old = databases_slot(databases, slot)->route;
+    const struct route *old = cluster_route(cluster, slot);
     if (old == route) return;
     const struct route_change change = {
         .me = route_find_node(cluster, &cluster->view.applied.nodes[0].view.id),
@@ -168,7 +160,7 @@ static void notify_fanout(const struct cluster *cluster, uint16_t slot, const st
         .new_owner = owner_of(route),
         .old_target = old == NULL ? NULL : old->migrating_to,
         .new_target = route == NULL ? NULL : route->migrating_to,
-        .has_keys = databases_slot_keys(databases, slot) > 0,
+        .has_keys = databases_slot_keys(cluster->made_of.databases, slot) > 0,
     };
     if (route_change_is_departure(&change))
         fanout_note_departure(cluster->made_of.modules->fanout, slot);

@@ -9,17 +9,17 @@
 #include "server/sharing/sharing.h"
 
 const struct node_id *cluster_slot_owner(const struct cluster *cluster, uint16_t slot) {
-    const struct route *route = databases_slot(cluster->made_of.databases, slot)->route;
+    const struct route *route = cluster_route(cluster, slot);
     return route == NULL || route->owner == NULL ? NULL : &route->owner->id;
 }
 
 bool cluster_owns_slot(const struct cluster *cluster, uint16_t slot) {
-    const struct route *route = databases_slot(cluster->made_of.databases, slot)->route;
+    const struct route *route = cluster_route(cluster, slot);
     return route != NULL && route->owner != NULL && route->owner->is_me;
 }
 
 const struct node_id *cluster_slot_target(const struct cluster *cluster, uint16_t slot) {
-    const struct route *route = databases_slot(cluster->made_of.databases, slot)->route;
+    const struct route *route = cluster_route(cluster, slot);
     if (route == NULL || route->migrating_to == NULL) return NULL;
     return cluster_owns_slot(cluster, slot) ? &route->migrating_to->id : NULL;
 }
@@ -78,8 +78,7 @@ void cluster_delay_key_moves(struct cluster *cluster) {
 
 bool cluster_has_all_keys(const struct cluster *cluster, uint32_t slot) {
     if (slot < SLOT_COUNT) {
-        const struct route *route =
-            databases_slot(cluster->made_of.databases, (uint16_t)slot)->route;
+        const struct route *route = cluster_route(cluster, (uint16_t)slot);
         return route != NULL && !route->is_open && route->owner->is_me;
     }
     for (const struct route_node *node = cluster->routing.nodes; node != NULL; node = node->next) {
@@ -89,7 +88,7 @@ bool cluster_has_all_keys(const struct cluster *cluster, uint32_t slot) {
 }
 
 bool cluster_is_slot_open(const struct cluster *cluster, uint16_t slot) {
-    const struct route *route = databases_slot(cluster->made_of.databases, slot)->route;
+    const struct route *route = cluster_route(cluster, slot);
     return route != NULL && route->is_open;
 }
 

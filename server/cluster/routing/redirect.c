@@ -79,7 +79,7 @@ static bool needs_ask(const struct session *session) {
 
 static bool redirect_without_keys(const struct cluster *cluster, struct session *session,
                                   uint16_t slot) {
-    const struct route *route = databases_slot(cluster->made_of.databases, slot)->route;
+    const struct route *route = cluster_route(cluster, slot);
     if (route == NULL || route->owner == NULL || session->forwarding == FORWARDING_CLIENT)
         return false;
     struct command_context context = {.session = session, .reply = &session->reply};

@@ -14,7 +14,7 @@ struct transfers *cluster_transfers(struct cluster *cluster) {
 }
 
 const struct node_id *transfers_open_target(const struct cluster *cluster, uint16_t slot) {
-    const struct route *route = databases_slot(cluster->made_of.databases, slot)->route;
+    const struct route *route = cluster_route(cluster, slot);
     return route == NULL || route->migrating_to == NULL ? NULL : &route->migrating_to->id;
 }
 
@@ -67,7 +67,7 @@ static enum transfer_kind departure_kind(const struct cluster *cluster, uint16_t
 }
 
 void transfers_note_route(struct cluster *cluster, uint16_t slot, const struct route *next) {
-    const struct route *old = databases_slot(cluster->made_of.databases, slot)->route;
+    const struct route *old = cluster_route(cluster, slot);
     bool arrives = is_served(cluster, next);
     if (old == NULL || old->owner == NULL || is_served(cluster, old) == arrives) return;
     const struct route_node *owner = next == NULL ? NULL : next->owner;
