@@ -322,7 +322,7 @@ static void set_capability(struct command_context *context, uint32_t i) {
         enum replica_kind kind;
     } known[] = {
         {"eof", CAPA_EOF, REPLICA_KIND_OLD},
-        // For a backup. Other servers ignore it, since they would delay a streamed snapshot.
+        // For a backup that pauses writers. Other servers ignore it.
         {"eof-without-delay", CAPA_EOF, REPLICA_KIND_OLD},
         {"psync2", CAPA_PSYNC2, REPLICA_KIND_OLD},
         {"slot-moves", CAPA_SLOT_MOVES, REPLICA_KIND_OLD},

@@ -55,6 +55,14 @@ def test_a_backup_of_a_cluster_needs_no_disk(lab, tmp_path, pause):
     assert node.call('SET', 'a', 1) == b'OK' and dumps_of(node) == []
 
 
+@pytest.mark.parametrize('pause, delay_s', [([], 0), (['--cluster-pause', '20000'], 3600)], ids=['streamed', 'not-delayed'])
+def test_a_backup_of_redis_is_streamed_unless_writers_wait(lab, tmp_path, pause, delay_s):
+    node = lab.redis({'cluster-enabled': 'yes', 'repl-diskless-sync-delay': delay_s})
+    node.call('CLUSTER', 'ADDSLOTSRANGE', 0, 16383)
+    run(DUNLIN_CLI, '--cluster', 'backup', node.address, str(tmp_path), *pause)
+    assert dumps_of(node) == (['dump.rdb'] if pause else [])
+
+
 def fetch_with_size(node):
     """As a client that knows no end mark."""
     with node.connect() as connection, connection.socket.makefile('rb') as stream:

@@ -54,13 +54,11 @@ static bool shake_hands(struct rdb_transfer *transfer, const struct snapshot_req
         enum status status = ask_for_slots(transfer, request->slots);
         if (status != STATUS_UNSUPPORTED) return status == STATUS_OK;
         // Valkey sends its newest types only to a reader that names a version.
-        if (!offer(transfer, "version", "9.1.0") || !offer(transfer, "capa", "eof")) return false;
+        if (!offer(transfer, "version", "9.1.0")) return false;
     }
-    // A backup offers no plain "eof": other servers would delay the snapshot for seconds, while all
-    // shards' snapshots must begin together and writers may be paused.
-    if (request->purpose == SNAPSHOT_FOR_BACKUP && !offer(transfer, "capa", "eof-without-delay"))
-        return false;
-    return offer(transfer, "rdb-only", "1");
+    // Other servers delay a streamed snapshot. They ignore the second word, and save a file at once.
+    return offer(transfer, "capa", request->is_urgent ? "eof-without-delay" : "eof") &&
+           offer(transfer, "rdb-only", "1");
 }
 
 static bool note_progress(void *arg, const struct rdb_transfer *transfer) {

@@ -17,6 +17,7 @@ enum snapshot_purpose {
 /* Everything is borrowed. The callbacks may be NULL, and run on the thread that fetches. */
 struct snapshot_request {
     enum snapshot_purpose purpose;
+    bool is_urgent; /* Writers are paused until the snapshot begins. */
     const struct slot_set *slots;
     const char *path; /* The file gets this name when it is whole and durable. */
     int file;         /* Is written if there is no path. */
