@@ -239,7 +239,8 @@ which keys are evicted next. Ctrl-C ends them with what is known so far.
 	Wait until the nodes have formed a cluster, and give it exactly that shape. An older run ends first.
 
 *--cluster set-access* _host:port_ ... --cluster-config _file_ [--cluster-former-config _file_]
-	Give running nodes the passwords, users and cluster-secret of the file, and delete users that only the former has.
+	Give running nodes the passwords, users, masteruser and cluster-secret of the file, and delete users that only the
+	former has. Then check that the nodes can log in.
 
 *--cluster create* _host:port_ ... [--cluster-replicas _count_]
 	Make a cluster of empty nodes. Run again, it goes on where it was interrupted.
@@ -297,7 +298,8 @@ which keys are evicted next. Ctrl-C ends them with what is known so far.
 *--cluster restore* _host:port_ _folder_ [--cluster-restore-on-conflict _fail_|_skip_|_replace_] [--cluster-restore-partial] [--cluster-shared _require_|_skip_]
 	Put such a set into a cluster of any size. Run again after an interrupt, it restores what is missing.
 	If the backup lacks slots, name them and write nothing; *--cluster-restore-partial* restores the rest. Shared users
-	and options are added after the keys; those that differ are only overwritten with _replace_.
+	and options are added after the keys; those that differ are only overwritten with _replace_. The cluster that made the
+	backup keeps its users, except with _require_. If a primary restarts or fails over meanwhile, its keys are sent again.
 	*--cluster-restore-slots* _ranges_ restores only those slots. With _skip_, the keys that stay with another value are
 	listed in *--cluster-skipped-file* _path_. Like *import* and *follow*, it first checks the target's databases, types,
 	rights and memory, and asks if keys would be evicted.

@@ -3,6 +3,7 @@ import hashlib
 import json
 import pathlib
 import random
+import re
 import shutil
 import stat
 
@@ -221,6 +222,12 @@ def test_shared_users_and_options(lab: Lab) -> None:
     assert "The user 'admin' differs" in verb(*restore, '--plan')
     verb(*restore, '--cluster-shared', 'require', status=1)
     assert target[0].call('ACL', 'USERS') == [b'admin', b'default']
+    assert "The user 'default' is not restored" in verb(*restore, '--plan'), 'the nodes have no masterauth'
+    for node in target:
+        node.call('CONFIG', 'SET', 'masterauth', 'secret')
+    plan = verb(*restore, '--plan', '--cluster-replace')
+    assert dict(re.findall(r"The user '(\w+)' would be (\w+)", plan)) == {
+        'admin': 'replaced', 'app': 'added', 'default': 'replaced', 'saver': 'added'}
     assert '30 keys restored\n4 shared users restored\n3 shared options restored\n' in ''.join(
         line for line in verb(*restore, '--cluster-replace').splitlines(keepends=True) if not line.startswith('***'))
     with target[2].connect() as connection:
@@ -243,9 +250,58 @@ def test_a_restore_starts_the_shared_state_only_for_missing_users(lab: Lab) -> N
     path = folder(lab)
     first.call('ACL', 'SETUSER', 'app', 'on', '>word')
     verb('backup', first.address, path, '--cluster-local-users')
-    verb('restore', first.address, path, '--cluster-start-sharing')
+    restore = ('restore', first.address, path, '--cluster-start-sharing')
+    verb(*restore, '--cluster-shared', 'require')
     first.call('ACL', 'DELUSER', 'app')
-    verb('restore', first.address, path, '--cluster-start-sharing', '--plan')
+    assert 'This cluster made the backup' in verb(*restore)
+    verb(*restore, '--cluster-shared', 'require', '--plan')
     assert 'cluster_shared_state' not in first.cluster_info()
-    verb('restore', first.address, path, '--cluster-start-sharing')
+    verb(*restore, '--cluster-shared', 'require')
     wait_for(lambda: b'app' in second.call('ACL', 'USERS'), 'the user is shared', 60)
+
+
+def test_the_cluster_that_made_the_backup_keeps_its_users(lab: Lab) -> None:
+    """With `require` they come back, except one that would refuse the nodes."""
+    nodes = form(lab, 2, {**SHARED, 'user': 'copier on >first ~* &* +@all', 'masteruser': 'copier', 'masterauth': 'first'},
+                 replicas=1)
+    primary, path = nodes[0], pathlib.Path(folder(lab))
+    primary.call('ACL', 'SETUSER', 'leaver', 'on', '>mine')
+    primary.call('ACL', 'SETUSER', 'app', 'on', '>leaked')
+    verb('backup', primary.address, path)
+    primary.call('ACL', 'DELUSER', 'leaver')
+    primary.call('ACL', 'SETUSER', 'app', 'resetpass', '>fresh')
+    primary.call('ACL', 'SETUSER', 'copier', '>second')
+    for node in nodes:
+        node.call('CONFIG', 'SET', 'masterauth', 'second')
+    primary.call('ACL', 'SETUSER', 'copier', '<first')
+    users = primary.call('ACL', 'LIST')
+    restore = ('restore', primary.address, path, '--cluster-replace')
+    assert 'This cluster made the backup' in verb(*restore)
+
+    # As if all nodes had been replaced since.
+    for name in 'manifest.json', 'nodes.json':
+        text = (path / name).read_text()
+        for number, node in enumerate(nodes):
+            text = text.replace(f'"{node.id}"', '"%s"' % (str(number) * 40))
+        (path / name).write_text(text)
+    assert 'This cluster made the backup' in verb(*restore)
+    assert primary.call('ACL', 'LIST') == users
+
+    plan = verb(*restore, '--cluster-shared', 'require', '--plan')
+    assert re.findall(r"The user '(\w+)' would be (\w+)", plan) == [('app', 'replaced'), ('leaver', 'added')]
+    assert "The user 'copier' is not restored" in verb(*restore, '--cluster-shared', 'require')
+    for login in ('leaver', 'mine'), ('app', 'leaked'), ('copier', 'second'):
+        assert primary.call('AUTH', *login) == b'OK'
+
+
+def test_a_restore_does_not_take_rights_from_the_nodes(lab: Lab) -> None:
+    node, _ = form(lab, 2, {**SHARED, 'user': 'copier on >word +ping', 'masteruser': 'copier', 'masterauth': 'word'})
+    node.call('ACL', 'SETUSER', 'admin', 'on', '>word', '~*', '+@all', '-config')
+    path = folder(lab)
+    verb('backup', node.address, path)
+    node.call('ACL', 'SETUSER', 'copier', '+psync', '+replconf')
+    users = node.call('ACL', 'LIST')
+    restore = ('restore', node.address, path, '--cluster-replace', '--cluster-shared', 'require')
+    assert 'has other rights' in verb(*restore)
+    assert 'may log in with it' in verb(*restore, '--user', 'admin', '--pass', 'word')
+    assert node.call('ACL', 'LIST') == users

@@ -49,6 +49,17 @@ static bool add_primary(struct deployment *deployment, const struct cluster_node
     return true;
 }
 
+/* A cluster node that does not list the others must not pass for the whole: its SCAN covers one shard. */
+static bool expect_one_server(struct deployment *deployment, struct client *entry) {
+    struct site *site = deployment->site;
+    uint64_t is_cluster = 0;
+    if (site->kind != SITE_CLUSTER) return true;
+    buffer_clear(&site->error);
+    return query_field(entry, "INFO cluster", "cluster_enabled", &is_cluster, &site->error) ==
+               QUERY_OK &&
+           (is_cluster == 0 || fail(deployment, BYTES_LITERAL("it does not answer CLUSTER NODES")));
+}
+
 /* One server, and a forwarding port, count as one node with all slots. */
 static bool add_primaries(struct deployment *deployment, struct client **entry) {
     struct site *site = deployment->site;
@@ -57,10 +68,12 @@ static bool add_primaries(struct deployment *deployment, struct client **entry) 
     slot_set_fill(&whole.slots);
     bool has_view = site->kind == SITE_CLUSTER && executor_read_view(*entry, &view);
     deployment->primaries = mem_alloc((view.count + 1) * sizeof(struct primary));
-    if (!has_view) return add_primary(deployment, &whole, entry);
-    deployment->unsharded = executor_ask_unsharded(*entry);
+    if (!has_view)
+        return expect_one_server(deployment, *entry) && add_primary(deployment, &whole, entry);
     node_list_deinit(&site->view);
     site->view = view;
+    buffer_clear(&site->error);
+    if (query_unsharded(*entry, &deployment->unsharded, &site->error) != QUERY_OK) return false;
     for (size_t i = 0; i < view.count; i++)
         if (!view.items[i]->is_replica && !view.items[i]->is_in_handshake &&
             !add_primary(deployment, view.items[i], entry))

@@ -20,9 +20,9 @@ cluster_executor_lib = static_library(
   'rollout/config_lines.c', 'rollout/preflight.c', 'rollout/trial_start.c',
   # Puts keys and functions into a cluster.
   'keys/functions.c', 'keys/indexes.c', 'keys/key_files.c', 'keys/key_sender.c', 'keys/size_limits.c',
-  'keys/skipped_keys.c', 'keys/source_keys.c', 'keys/target_check.c',
+  'keys/skipped_keys.c', 'keys/source_keys.c', 'keys/target_check.c', 'keys/target_watch.c',
   # Writes and reads backups.
-  'backup/backup_folder.c', 'backup/backup_set.c', 'backup/shared_backup.c',
+  'backup/backup_folder.c', 'backup/backup_set.c', 'backup/node_login.c', 'backup/shared_backup.c',
   'backup/shared_restore.c',
   c_args: cold_args,
   dependencies: [base_dep, client_dep, cluster_plan_dep, crypto_dep, payload_dep, resp_dep])

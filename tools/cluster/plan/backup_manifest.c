@@ -1,6 +1,7 @@
 #include "tools/cluster/plan/backup_manifest.h"
 
 #include "server/base/mem.h"
+#include "server/base/number.h"
 #include "tools/client/format.h"
 #include "tools/client/json.h"
 
@@ -96,6 +97,10 @@ void backup_manifest_write(const struct backup_manifest *manifest, struct buffer
     json_bool(&json, "one_moment", manifest->is_one_moment);
     json_number(&json, "started_ms", manifest->started_ms);
     json_number(&json, "finished_ms", manifest->finished_ms);
+    if (manifest->cluster_id != 0) { // As text, since many readers of JSON round such a number.
+        char id[NUMBER_TEXT_MAX];
+        json_text(&json, "cluster_id", bytes_of(id, number_format_u64(manifest->cluster_id, id)));
+    }
     for (int kind = 0; kind < BACKUP_PART_COUNT; kind++)
         write_part(&manifest->parts[kind], backup_part_member((enum backup_part_kind)kind), &json);
     json_array(&json, "files");

@@ -78,6 +78,7 @@ struct backup_manifest {
     bool is_one_moment; /* Writes stood still while the nodes began: all files show one moment. */
     int64_t started_ms; /* Unix time. */
     int64_t finished_ms;
+    uint64_t cluster_id;       /* Of a cluster with shared state; 0: not known. */
     struct backup_file *files; /* Owned. */
     size_t count;
     size_t cap;

@@ -3,6 +3,7 @@
 
 #include <json-c/json.h>
 
+#include "server/base/number.h"
 #include "tools/cluster/plan/backup_manifest.h"
 
 #define DEPTH_MAX 8 /* Arrays and objects inside one another. */
@@ -129,6 +130,10 @@ static enum status read_manifest(json_object *root, struct backup_manifest *out,
     out->is_one_moment = read_bool(root, "one_moment");
     out->started_ms = read_number(root, "started_ms");
     out->finished_ms = read_number(root, "finished_ms");
+    char id[NUMBER_TEXT_MAX];
+    if (!read_text(root, "cluster_id", id, sizeof(id)) ||
+        !number_parse_u64(bytes_of_text(id), &out->cluster_id))
+        out->cluster_id = 0;
     for (int kind = 0; kind < BACKUP_PART_COUNT; kind++) {
         const char *name = backup_part_member((enum backup_part_kind)kind);
         if (!read_part(root, name, &out->parts[kind]))

@@ -54,10 +54,19 @@ static bool tell_error(struct backup *backup) {
 
 /* ---- what moves ---- */
 
+static size_t count_open_slots(const struct executor *executor) {
+    size_t count = 0;
+    for (size_t i = 0; i < executor->nodes.count; i++) {
+        const struct member *member = &executor->members[i];
+        if (member->client != NULL)
+            count += member->node->migrating.count + member->node->importing.count;
+    }
+    return count;
+}
+
 /* A number that changes when keys of open slots move: how many of them each node has. */
-static uint64_t open_slots_mark(struct executor *executor, size_t *out_count) {
-    uint64_t mark = 0;
-    *out_count = 0;
+static bool read_open_slots_mark(struct executor *executor, uint64_t *mark) {
+    *mark = 0;
     for (size_t i = 0; i < executor->nodes.count; i++) {
         const struct member *member = &executor->members[i];
         const struct open_slots *open[] = {&member->node->migrating, &member->node->importing};
@@ -65,17 +74,23 @@ static uint64_t open_slots_mark(struct executor *executor, size_t *out_count) {
             for (size_t slot = 0; slot < open[k]->count; slot++) {
                 struct reply *reply = executor_ask(member->client, "CLUSTER COUNTKEYSINSLOT %u",
                                                    open[k]->items[slot].slot);
-                int64_t keys = reply != NULL ? reply->integer : -1;
+                if (query_has_failed(reply)) {
+                    report_error(&executor->report,
+                                 "[ERR] Can't tell whether the keys of the open slot %u are "
+                                 "moving. Close it, or use --cluster-pause.\n",
+                                 open[k]->items[slot].slot);
+                    return executor_expect_ok(executor, member->node, member->client, reply);
+                }
+                int64_t keys = reply->integer;
                 reply_destroy(reply);
                 /* The order in which nodes are listed may change. */
-                mark += crc64(crc64(k + 1, bytes_of_text(member->node->id)),
-                              bytes_of(&keys, sizeof(keys))) ^
-                        open[k]->items[slot].slot;
-                (*out_count)++;
+                *mark += crc64(crc64(k + 1, bytes_of_text(member->node->id)),
+                               bytes_of(&keys, sizeof(keys))) ^
+                         open[k]->items[slot].slot;
             }
         }
     }
-    return mark;
+    return true;
 }
 
 static bool is_saved(const struct cluster_node *node) {
@@ -353,8 +368,9 @@ static bool collect(struct backup *backup) {
     struct executor *executor = backup->executor;
     bool is_paused = executor->context->options.pause_ms > 0;
     for (unsigned round = 0; round < ROUNDS_MAX; round++) {
-        size_t open_count;
-        uint64_t mark = open_slots_mark(executor, &open_count);
+        size_t open_count = count_open_slots(executor);
+        uint64_t marks[2] = {0}; /* In a pause the keys of open slots stand still, too. */
+        if (!is_paused && !read_open_slots_mark(executor, &marks[0])) return false;
         if (is_paused) drop_files(backup); /* Other files show another moment. */
         if (!fetch_files(backup) || !reload(backup)) return false;
         size_t count = backup->manifest.count;
@@ -365,10 +381,9 @@ static bool collect(struct backup *backup) {
             has_moved |=
                 is_saved(node) && backup_manifest_find(&backup->manifest, node->id) == NULL;
         }
-        /* Keys of open slots: in a pause they stand still, too. */
-        bool are_open_still = is_paused || open_slots_mark(executor, &open_count) == mark;
-        backup->manifest.is_exact = open_count == 0;
-        if (!has_moved && are_open_still) return true;
+        if (!is_paused && !read_open_slots_mark(executor, &marks[1])) return false;
+        backup->manifest.is_exact = (is_paused ? open_count : count_open_slots(executor)) == 0;
+        if (!has_moved && marks[0] == marks[1]) return true;
         if (!has_moved) drop_files(backup);
         report_warning(&executor->report, "*** Slots have moved meanwhile\n");
         executor_flush(executor);
@@ -455,8 +470,7 @@ static bool finish(struct backup *backup) {
     struct executor *executor = backup->executor;
     struct buffer nodes = {0};
     struct buffer path = {0};
-    size_t open_count;
-    open_slots_mark(executor, &open_count);
+    size_t open_count = count_open_slots(executor);
     size_t error_count = open_count > 0 ? open_count : backup->is_clean ? 0 : 1;
     report_plain(&executor->report, "Saving cluster configuration to: %s\n",
                  backup_path(backup->folder, BACKUP_NODES, &path));

@@ -18,11 +18,15 @@
 
 /* ---- call ---- */
 
-static bool is_called(const struct executor *executor, const struct cluster_node *node) {
+static bool is_addressed(const struct executor *executor, const struct cluster_node *node) {
     const struct cluster_options *options = &executor->context->options;
-    if (!node->is_reachable) return false;
+    if (node->is_in_handshake) return false;
     if (options->only_primaries && node->is_replica) return false;
     return !options->only_replicas || node->is_replica;
+}
+
+static bool is_called(const struct executor *executor, const struct cluster_node *node) {
+    return node->is_reachable && is_addressed(executor, node);
 }
 
 static void show_command(struct executor *executor, size_t argc, const struct bytes *argv) {
@@ -97,6 +101,7 @@ int executor_call(struct executor *executor, size_t count, const struct bytes *w
     bool has_error = false;
     for (size_t i = 0; i < executor->nodes.count; i++) {
         const struct member *member = &executor->members[i];
+        has_error |= !member->node->is_reachable && is_addressed(executor, member->node);
         if (!is_called(executor, member->node)) continue;
         struct reply *reply = NULL;
         if (client_read(member->client, &reply) != STATUS_OK) reply = NULL;
@@ -128,7 +133,9 @@ static int plan_timeout(struct executor *executor, int64_t timeout_ms) {
         reply_destroy(reply);
         if (is_known && present == timeout_ms) continue;
         char reason[80];
-        snprintf(reason, sizeof(reason), TIMEOUT_OPTION " %lld -> %lld", (long long)present,
+        char former[NUMBER_TEXT_MAX] = "unknown";
+        if (is_known) snprintf(former, sizeof(former), "%lld", (long long)present);
+        snprintf(reason, sizeof(reason), TIMEOUT_OPTION " %s -> %lld", former,
                  (long long)timeout_ms);
         buffer_append_format(&text, "  %s:%d  %s\n", member->node->host, member->node->port,
                              reason);
@@ -204,7 +211,14 @@ static int change_timeout(struct executor *executor, int64_t timeout_ms) {
     parallel_for(executor->nodes.count, set_timeout, &change);
     for (size_t i = 0; i < executor->nodes.count; i++) {
         const struct member *member = &executor->members[i];
-        if (!member->node->is_reachable) continue;
+        if (member->node->is_in_handshake) continue;
+        if (!member->node->is_reachable) {
+            report_error(&executor->report,
+                         "ERR setting node-timeout for %s:%d: it can't be reached\n",
+                         member->node->host, member->node->port);
+            counts[0]++;
+            continue;
+        }
         show_change(executor, member, change.replies[i], change.is_set[i]);
         counts[change.is_set[i]]++;
         reply_destroy(change.replies[i]);

@@ -4,7 +4,9 @@
 #include "tools/client/interrupt.h"
 #include "tools/cluster/executor/keys/indexes.h"
 #include "tools/cluster/executor/keys/key_files.h"
+#include "tools/cluster/executor/keys/target_watch.h"
 #include "tools/cluster/executor/nodes/connection.h"
+#include "tools/cluster/executor/nodes/databases.h"
 #include "tools/cluster/executor/nodes/entry.h"
 #include "tools/cluster/executor/nodes/load.h"
 #include "tools/cluster/source/source.h"
@@ -19,7 +21,9 @@ struct halt {
     struct slot_set slots;
     /* Of copy-back. */
     struct site *source;
-    struct executor loaded; /* The source, if it is a cluster. */
+    struct executor loaded;     /* The source. */
+    struct unsharded unsharded; /* Of the source. */
+    struct target_watch watch;
     enum sender_conflict on_conflict;
     struct key_sender *sender;
 };
@@ -149,15 +153,13 @@ static bool send_node(struct halt *halt, struct client *client) {
 
 static bool send_keys(struct halt *halt, bool only_looks) {
     struct site *standby = halt->standby;
-    struct cluster_node server = {.port = halt->source->primary.port};
     key_sender_destroy(halt->sender);
     halt->sender = key_sender_create(&(struct key_sender_options){.executor = &halt->loaded,
+                                                                  .watch = &halt->watch,
+                                                                  .unsharded = halt->unsharded,
                                                                   .on_conflict = halt->on_conflict,
                                                                   .only_looks = only_looks,
                                                                   .patience_ms = PATIENCE_MS});
-    memcpy(server.host, halt->source->primary.host, sizeof(server.host));
-    slot_set_fill(&server.slots);
-    if (halt->source->kind != SITE_CLUSTER) key_sender_add_node(halt->sender, &server);
     for (size_t i = 0; i < halt->loaded.nodes.count; i++)
         if (!halt->loaded.nodes.items[i]->is_replica)
             key_sender_add_node(halt->sender, halt->loaded.nodes.items[i]);
@@ -208,6 +210,7 @@ static bool send_functions(struct halt *halt) {
     struct site *standby = halt->standby;
     struct reply *list =
         ask(halt, site_route(standby, standby->nodes[0].slot), "FUNCTION LIST WITHCODE");
+    if (list != NULL && list->count > 0) target_watch_use_all(&halt->watch);
     bool is_sent = list != NULL || fail(halt, "Can't read the standby's functions: ", standby);
     for (size_t n = 0; is_sent && n < list->count; n++)
         for (size_t i = 0; is_sent && i + 1 < list->items[n].count; i += 2)
@@ -227,11 +230,20 @@ static struct address find_writable_source(const struct halt *halt) {
 }
 
 static bool send_indexes(struct halt *halt) {
-    struct client *standby = site_route(halt->standby, DEFINITIONS_SLOT);
     struct definitions indexes = {0};
-    if (!slot_set_has(&halt->slots, DEFINITIONS_SLOT) || standby == NULL ||
-        !executor_read_indexes(standby, &indexes) || indexes.count == 0)
-        return true;
+    if (!slot_set_has(&halt->slots, DEFINITIONS_SLOT)) return true;
+    struct client *standby = site_route(halt->standby, DEFINITIONS_SLOT);
+    if (standby == NULL || !executor_read_indexes(standby, &indexes)) {
+        // A standby that does not export its indexes can be copied back if it has none.
+        struct reply *list = standby != NULL ? executor_ask(standby, "FT._LIST") : NULL;
+        bool has_none = executor_is_error(list, "unknown command") ||
+                        (!query_has_failed(list) && list->count == 0);
+        reply_destroy(list);
+        return has_none ||
+               fail(halt, "Can't read the standby's search indexes with FT._DUMP. ", halt->standby);
+    }
+    if (indexes.count == 0) return true;
+    target_watch_use_all(&halt->watch);
     const struct address address = find_writable_source(halt);
     struct client *source = site_dial(halt->source, &address, &halt->source->error);
     bool is_sent =
@@ -248,11 +260,29 @@ static bool send_indexes(struct halt *halt) {
 static bool reach_source(struct halt *halt) {
     struct site *source = halt->source;
     if (!source_identify(source)) return fail(halt, "Can't use the source: ", source);
-    bool is_loaded =
-        executor_prepare(&halt->loaded) &&
-        (source->kind != SITE_CLUSTER || executor_load(&halt->loaded, &source->primary));
+    halt->watch.executor = &halt->loaded;
+    halt->watch.advice = "The link stays halted. Run the command again when the source is healthy.";
+    bool is_loaded = executor_prepare(&halt->loaded) &&
+                     (source->kind == SITE_CLUSTER
+                          ? executor_load(&halt->loaded, &source->primary)
+                          : executor_load_server(&halt->loaded, &source->primary, &source->error) ||
+                                fail(halt, "Can't use the source: ", source)) &&
+                     target_watch_begin(&halt->watch) &&
+                     executor_read_unsharded(&halt->loaded, &halt->unsharded);
     executor_flush(&halt->loaded);
     return is_loaded;
+}
+
+/* After a failover the former primary takes writes until the sentinels reconfigure it. */
+static bool expect_same_primary(struct halt *halt) {
+    struct site *source = halt->source;
+    const struct address former = source->primary;
+    if (source->kind != SITE_SENTINELS) return true;
+    if (!source_identify(source)) return fail(halt, "Can't use the source: ", source);
+    if (address_equal(&former, &source->primary)) return true;
+    report_error(&halt->executor->report, "[ERR] The source has failed over meanwhile.\n%s\n",
+                 halt->watch.advice);
+    return false;
 }
 
 /* Only the operator knows whether a key that differs is older at the source, or was written since. */
@@ -268,18 +298,25 @@ static bool look(struct halt *halt) {
     return false;
 }
 
-static bool copy_back(struct halt *halt) {
-    bool only_plans = halt->executor->context->options.only_plans;
-    if (!executor_conflict_policy(halt->executor, &halt->on_conflict) || !reach_source(halt) ||
-        ((only_plans || halt->on_conflict == SENDER_FAIL) && !look(halt)))
-        return false;
-    if (only_plans) return true;
+/* One round of target_watch_write. */
+static bool send_all(void *context) {
+    struct halt *halt = context;
     if (!send_functions(halt) || !send_indexes(halt) || !send_keys(halt, false)) return false;
     const struct key_sender_counts counts = key_sender_counts(halt->sender);
     report_plain(
         &halt->executor->report, "%llu keys copied back, %llu left as the source has them.\n",
         (unsigned long long)counts.arrived, (unsigned long long)counts.same + counts.skipped);
+    executor_flush(halt->executor);
     return true;
+}
+
+static bool copy_back(struct halt *halt) {
+    bool only_plans = halt->executor->context->options.only_plans;
+    if (!executor_conflict_policy(halt->executor, &halt->on_conflict) || !reach_source(halt) ||
+        ((only_plans || halt->on_conflict == SENDER_FAIL) && !look(halt)))
+        return false;
+    return only_plans ||
+           (target_watch_write(&halt->watch, send_all, halt) && expect_same_primary(halt));
 }
 
 static int end_halt(struct halt *halt) {
@@ -330,6 +367,8 @@ int executor_copy_back(struct executor *executor, size_t count, const struct byt
     executor_init(&halt.loaded, &halt.source->context);
     int status = run(&halt, count, words);
     key_sender_destroy(halt.sender);
+    target_watch_deinit(&halt.watch);
+    executor->report.reason_count += halt.loaded.report.reason_count;
     executor_deinit(&halt.loaded);
     site_destroy(halt.source);
     return status;

@@ -7,6 +7,7 @@
  */
 #include <errno.h>
 #include <stdio.h>
+#include <stdlib.h>
 #include <string.h>
 #include <unistd.h>
 
@@ -21,6 +22,7 @@
 #include "tools/cluster/executor/keys/key_sender.h"
 #include "tools/cluster/executor/keys/skipped_keys.h"
 #include "tools/cluster/executor/keys/source_keys.h"
+#include "tools/cluster/executor/keys/target_watch.h"
 #include "tools/cluster/executor/nodes/connect.h"
 #include "tools/cluster/executor/nodes/connection.h"
 #include "tools/cluster/executor/nodes/databases.h"
@@ -48,8 +50,9 @@
 struct import {
     struct executor *executor; /* Of the cluster that gets the keys. */
     struct cluster_context context;
-    struct executor source;     /* With the credentials of the source. */
-    struct address address;     /* Of the source. */
+    struct executor source; /* With the credentials of the source. */
+    struct address address; /* Of the source. */
+    enum sender_conflict on_conflict;
     bool is_lfu;                /* The source counts how often keys are used, not when. */
     uint32_t source_db;         /* Selected on all its primaries. */
     uint32_t target_db;         /* For the keys of the database that is being read. */
@@ -61,6 +64,7 @@ struct import {
     size_t together;            /* Keys in the next MIGRATE. */
     struct definitions indexes; /* Of the source. */
     struct target_check check;
+    struct target_watch watch;
     struct skipped_keys skipped;
     bool has_split_rule;
     uint64_t done;
@@ -104,8 +108,12 @@ static bool tell_conflict(struct import *import) {
     return false;
 }
 
-static bool has_evicted(const struct import *import) {
-    return executor_count_evictions(import->executor) != import->evictions;
+/* Whether the cluster has evicted keys since the import began. Reports a failure. */
+static MUST_USE bool find_evictions(const struct import *import, bool *has_evicted) {
+    uint64_t evictions;
+    if (!executor_read_evictions(import->executor, &evictions)) return false;
+    *has_evicted = evictions != import->evictions;
+    return true;
 }
 
 /* ---- copying ---- */
@@ -124,6 +132,8 @@ static void create_sender(struct import *import, enum sender_conflict on_conflic
     key_sender_destroy(import->sender);
     import->sender = key_sender_create(&(struct key_sender_options){
         .executor = executor,
+        .watch = &import->watch,
+        .unsharded = import->unsharded,
         .context = import,
         .on_conflict = on_conflict,
         .only_looks = sending != SENDING_KEYS,
@@ -161,19 +171,22 @@ static bool take_key(struct import *import, struct bytes name, struct reply *con
     const struct reply *expiry = replies[1];
     const struct reply *value = replies[2];
     if (value->kind == REPLY_ERROR) return tell_failure(import, (const char *)value->text.data);
+    if (expiry->kind == REPLY_ERROR) return tell_failure(import, (const char *)expiry->text.data);
     if (value->kind != REPLY_BULK) return true; /* It has gone meanwhile. */
     int64_t used = use->kind == REPLY_INTEGER ? use->integer : -1;
     struct sent_key key = {
         .db = import->target_db,
         .name = name,
         .payload = value->text,
-        .expires_at_ms = expiry->integer > 0 ? (int64_t)clock_wall_ms() + expiry->integer : 0,
+        .expires_at_ms = expiry->integer >= 0 ? (int64_t)clock_wall_ms() + expiry->integer : 0,
         .idle_seconds = import->is_lfu ? -1 : used,
         .freq = import->is_lfu ? (int)used : -1,
     };
     if (!import->has_split_rule && !unsharded_has(&import->unsharded, key.db))
         import->has_split_rule = executor_tell_split_rule(import->executor, &key);
-    if (import->is_writing && !target_check_watch(&import->check, name.len + key.payload.len))
+    // The check refers to the nodes as they were loaded in the first round.
+    if (import->is_writing && import->watch.round == 0 &&
+        !target_check_watch(&import->check, name.len + key.payload.len))
         return false;
     return key_sender_send(import->sender, &key);
 }
@@ -371,7 +384,12 @@ static bool move_keys(struct import *import, const struct member *from, const st
     }
     mem_free(is_taken);
     mem_free(batch);
-    if (!is_moved || keys->count == 0 || !has_evicted(import)) return is_moved;
+    // Keys that a primary loses can't be sent again, so the move stops as early as possible.
+    bool has_evicted;
+    if (keys->count == 0) return true;
+    if (!target_watch_poll(&import->watch) || !is_moved || !find_evictions(import, &has_evicted))
+        return false;
+    if (!has_evicted) return true;
     report_error(&import->executor->report,
                  "[ERR] The cluster evicts keys, so some that have left the source may be lost. "
                  "The others stay there. Raise maxmemory, or use --cluster-copy.\n");
@@ -426,6 +444,23 @@ static bool import_keys(struct import *import, const struct member *from) {
     return true;
 }
 
+/* NULL after an error, which was reported. */
+static struct reply *read_keyspace(struct import *import, const struct member *from) {
+    struct reply *keyspace = executor_ask(from->client, "INFO keyspace");
+    if (!query_has_failed(keyspace)) return keyspace;
+    tell_failure(import, query_failure_text(from->client, keyspace));
+    reply_destroy(keyspace);
+    return NULL;
+}
+
+static uint64_t count_keys(const struct reply *keyspace, uint32_t db) {
+    char name[NUMBER_TEXT_MAX];
+    struct bytes line;
+    snprintf(name, sizeof(name), "db%u", db);
+    if (!info_find(keyspace->text, name, &line) || !bytes_start_with(line, "keys=")) return 0;
+    return strtoull((const char *)line.data + strlen("keys="), NULL, 10);
+}
+
 /* Selects the database on all primaries of the source, and counts its keys. */
 static bool select_database(struct import *import, uint32_t db, uint64_t *out_size) {
     *out_size = 0;
@@ -433,9 +468,10 @@ static bool select_database(struct import *import, uint32_t db, uint64_t *out_si
         const struct member *from = &import->source.members[i];
         if (from->node->is_replica || from->client == NULL) continue;
         if (db != import->source_db && !executor_select(&import->source, from, db)) return false;
-        struct reply *reply = executor_ask(from->client, "DBSIZE");
-        if (reply != NULL && reply->integer > 0) *out_size += (uint64_t)reply->integer;
-        reply_destroy(reply);
+        struct reply *keyspace = read_keyspace(import, from);
+        if (keyspace == NULL) return false;
+        *out_size += count_keys(keyspace, db);
+        reply_destroy(keyspace);
     }
     import->source_db = db;
     return true;
@@ -464,25 +500,27 @@ static bool import_database(struct import *import, uint32_t db, bool is_silent) 
     return is_done;
 }
 
-/* The next database in which a node of the source has keys; database 0 always counts. */
-static uint32_t next_database(struct import *import, uint32_t from) {
-    uint32_t next = UINT32_MAX;
-    if (from == 0) return 0;
+/* Advances to the next database in which a node of the source has keys, or to UINT32_MAX. */
+static bool find_next_database(struct import *import, uint32_t *db) {
+    uint32_t from = *db + 1;
+    *db = UINT32_MAX;
     for (size_t i = 0; i < import->source.nodes.count; i++) {
         const struct member *member = &import->source.members[i];
         if (member->node->is_replica || member->client == NULL) continue;
-        struct reply *keyspace = executor_ask(member->client, "INFO keyspace");
-        uint32_t db = executor_next_database(keyspace, from);
+        struct reply *keyspace = read_keyspace(import, member);
+        if (keyspace == NULL) return false;
+        uint32_t next = executor_next_database(keyspace, from);
         reply_destroy(keyspace);
-        if (db < next) next = db;
+        if (next < *db) *db = next;
     }
-    return next;
+    return true;
 }
 
 static bool import_databases(struct import *import, bool is_silent) {
     if (!keep_source_connected(import)) return false;
-    for (uint32_t db = 0; db != UINT32_MAX; db = next_database(import, db + 1)) {
-        if (!import_database(import, db, is_silent)) return false;
+    for (uint32_t db = 0; db != UINT32_MAX;) {
+        if (!import_database(import, db, is_silent) || !find_next_database(import, &db))
+            return false;
     }
     return true;
 }
@@ -511,20 +549,42 @@ static bool compare(struct import *import, enum sending sending) {
         }
         return true;
     }
+    bool has_evicted;
     executor_keep_primaries_connected(import->executor);
+    if (!find_evictions(import, &has_evicted)) return false;
     report_error(&import->executor->report,
                  "[ERR] %llu keys are missing in the cluster and %llu differ%s%s: %s\n",
                  (unsigned long long)counts.missing, (unsigned long long)counts.conflicts,
                  counts.conflicts > 0 ? ", first " : "", key_sender_error(import->sender),
-                 has_evicted(import) ? "the cluster has evicted keys. Raise maxmemory."
-                                     : "were they changed meanwhile?");
+                 has_evicted ? "the cluster has evicted keys. Raise maxmemory."
+                             : "were they changed meanwhile?");
     return false;
 }
 
-static bool copy_all(struct import *import) {
-    enum sender_conflict on_conflict;
-    if (!executor_conflict_policy(import->executor, &on_conflict)) return false;
-    create_sender(import, on_conflict, SENDING_KEYS);
+/* Before the keys: a conflict then ends the run while the source still has all of them. */
+static bool import_definitions(struct import *import) {
+    struct executor *executor = import->executor;
+    uint64_t loaded = 0;
+    executor_wait_for_writes(executor);
+    if (!keep_source_connected(import)) return false;
+    for (size_t i = 0; i < import->source.nodes.count; i++) {
+        const struct member *from = &import->source.members[i];
+        if (from->node->is_replica || from->client == NULL) continue;
+        if (!executor_import_libraries(executor, from, import->on_conflict, &loaded)) return false;
+    }
+    if (loaded > 0) {
+        report_plain(&executor->report, "%llu libraries of functions loaded\n",
+                     (unsigned long long)loaded);
+    }
+    return executor_restore_indexes(executor, &import->indexes, import->on_conflict, false);
+}
+
+/* One round of target_watch_write. */
+static bool copy_round(void *context) {
+    struct import *import = context;
+    if (!import_definitions(import)) return false;
+    skipped_keys_begin_pass(&import->skipped);
+    create_sender(import, import->on_conflict, SENDING_KEYS);
     /* Keys that were sent must arrive, also when the run is about to end. */
     bool is_copied = import_databases(import, false);
     is_copied = key_sender_finish(import->sender) && is_copied;
@@ -535,15 +595,43 @@ static bool copy_all(struct import *import) {
                      (unsigned long long)counts.arrived,
                      (unsigned long long)counts.same + counts.skipped);
     }
-    if (on_conflict != SENDER_SKIP) return compare(import, SENDING_NOTHING_BUT_COMPARING);
-    executor_keep_primaries_connected(import->executor);
-    return !has_evicted(import) || compare(import, SENDING_NOTHING_BUT_COUNTING);
+    return true;
+}
+
+static bool copy_all(struct import *import) {
+    if (!target_watch_write(&import->watch, copy_round, import)) return false;
+    bool skips = import->on_conflict == SENDER_SKIP;
+    bool has_evicted;
+    if (!find_evictions(import, &has_evicted)) return false;
+    if (skips && !has_evicted) return true;
+    if (compare(import, skips ? SENDING_NOTHING_BUT_COUNTING : SENDING_NOTHING_BUT_COMPARING))
+        return target_watch_confirm(&import->watch);
+    if (!interrupt_is_requested()) target_watch_poll(&import->watch); // It may name the cause.
+    return false;
+}
+
+static bool move_all(struct import *import) {
+    struct executor *executor = import->executor;
+    if (!import_definitions(import) || !target_watch_poll(&import->watch)) return false;
+    import->watch.advice =
+        "Keys that were moved there have left the source, so they can't be sent again: look for "
+        "them in the cluster, and restore missing ones from a backup of the source. Run the "
+        "command "
+        "again for the keys that the source still has.";
+    import->locations = mem_alloc_zero(executor->nodes.count * sizeof(*import->locations));
+    for (size_t i = 0; i < executor->nodes.count; i++) {
+        const struct cluster_node *node = executor->nodes.items[i];
+        if (!slot_set_is_empty(&node->slots)) import->locations[i] = locate(import, node);
+    }
+    bool is_done = import_databases(import, false);
+    if (profile_is_own(executor->report.profile))
+        report_plain(&executor->report, "%llu keys moved\n", (unsigned long long)import->moved);
+    return is_done && target_watch_confirm(&import->watch);
 }
 
 /* With --plan: what would happen, and the exit status. */
 static int look(struct import *import) {
-    enum sender_conflict on_conflict;
-    if (!executor_conflict_policy(import->executor, &on_conflict)) return CLUSTER_FAILED;
+    enum sender_conflict on_conflict = import->on_conflict;
     create_sender(import, on_conflict, SENDING_NOTHING);
     if (!import_databases(import, true) || !key_sender_finish(import->sender)) {
         tell_sender_failure(import);
@@ -618,31 +706,12 @@ static bool is_usable_source(struct import *import) {
 }
 
 static void find_owners(struct import *import) {
-    import->unsharded = executor_unsharded(import->executor);
     const struct node_list *nodes = &import->executor->nodes;
     for (size_t i = 0; i < nodes->count; i++) {
         for (unsigned slot = 0; slot < CLUSTER_SLOTS; slot++) {
             if (slot_set_has(&nodes->items[i]->slots, slot)) import->owners[slot] = nodes->items[i];
         }
     }
-}
-
-/* Before the keys: a conflict then ends the run while the source still has all of them. */
-static bool import_functions(struct import *import) {
-    struct executor *executor = import->executor;
-    enum sender_conflict on_conflict;
-    uint64_t loaded = 0;
-    if (!executor_conflict_policy(executor, &on_conflict)) return false;
-    for (size_t i = 0; i < import->source.nodes.count; i++) {
-        const struct member *from = &import->source.members[i];
-        if (from->node->is_replica || from->client == NULL) continue;
-        if (!executor_import_libraries(executor, from, on_conflict, &loaded)) return false;
-    }
-    if (loaded > 0) {
-        report_plain(&executor->report, "%llu libraries of functions loaded\n",
-                     (unsigned long long)loaded);
-    }
-    return true;
 }
 
 static bool list_keys(void *arg, struct target_check *check) {
@@ -660,9 +729,10 @@ static bool list_keys(void *arg, struct target_check *check) {
     return true;
 }
 
-static bool check_target(struct import *import, enum sender_conflict on_conflict) {
+static bool check_target(struct import *import) {
+    enum sender_conflict on_conflict = import->on_conflict;
     bool is_from_cluster = import->source.nodes.items[0]->id[0] != '\0';
-    executor_gather_indexes(&import->source, &import->indexes);
+    if (!executor_gather_indexes(&import->source, &import->indexes)) return false;
     import->check = (struct target_check){
         .executor = import->executor,
         .list_keys = list_keys,
@@ -688,25 +758,15 @@ static int run(struct import *import, const struct address *cluster) {
     executor_flush(&import->source);
     if (!is_loaded || !is_usable_source(import)) return CLUSTER_FAILED;
     find_owners(import);
-    enum sender_conflict on_conflict;
-    if (!executor_conflict_policy(executor, &on_conflict) || !skipped_keys_open(&import->skipped) ||
-        !check_target(import, on_conflict))
+    target_watch_use_all(&import->watch);
+    if (!executor_conflict_policy(executor, &import->on_conflict) ||
+        !target_watch_begin(&import->watch) ||
+        !executor_read_unsharded(executor, &import->unsharded) ||
+        !skipped_keys_open(&import->skipped) || !check_target(import))
         return CLUSTER_FAILED;
     if (executor->context->options.only_plans) return look(import);
-    executor_wait_for_writes(executor);
-    import->evictions = executor_count_evictions(executor);
-    if (!keep_source_connected(import) || !import_functions(import) ||
-        !executor_restore_indexes(executor, &import->indexes, on_conflict, false))
-        return CLUSTER_FAILED;
-    if (executor->context->options.copies) return copy_all(import) ? CLUSTER_DONE : CLUSTER_FAILED;
-    import->locations = mem_alloc_zero(executor->nodes.count * sizeof(*import->locations));
-    for (size_t i = 0; i < executor->nodes.count; i++) {
-        const struct cluster_node *node = executor->nodes.items[i];
-        if (!slot_set_is_empty(&node->slots)) import->locations[i] = locate(import, node);
-    }
-    bool is_done = import_databases(import, false);
-    if (profile_is_own(executor->report.profile))
-        report_plain(&executor->report, "%llu keys moved\n", (unsigned long long)import->moved);
+    if (!executor_read_evictions(executor, &import->evictions)) return CLUSTER_FAILED;
+    bool is_done = executor->context->options.copies ? copy_all(import) : move_all(import);
     return is_done ? CLUSTER_DONE : CLUSTER_FAILED;
 }
 
@@ -727,7 +787,7 @@ static int import_live(struct executor *executor, const struct address *cluster,
                        const struct address *from) {
     struct import *import = mem_alloc_zero(sizeof(*import));
     int64_t together = executor->context->options.pipeline;
-    import->executor = import->skipped.executor = executor;
+    import->executor = import->skipped.executor = import->watch.executor = executor;
     import->address = *from;
     import->together = together > 0 ? (size_t)together : MOVED_FIRST;
     import->context = *executor->context;
@@ -739,6 +799,7 @@ static int import_live(struct executor *executor, const struct address *cluster,
     int status = executor_prepare(&import->source) ? run(import, cluster) : CLUSTER_FAILED;
     key_sender_destroy(import->sender);
     if (!skipped_keys_finish(&import->skipped)) status = CLUSTER_FAILED;
+    target_watch_deinit(&import->watch);
     target_check_deinit(&import->check);
     definitions_deinit(&import->indexes);
     executor->report.reason_count += import->source.report.reason_count;

@@ -111,6 +111,10 @@ static bool prepare(void *context) {
     return shared_restore_before_keys(context);
 }
 
+static bool finish(void *context, struct target_watch *watch) {
+    return shared_restore_after_keys(context, watch);
+}
+
 /* Functions belong to all slots, so they are left out. */
 static bool is_in_slots(const struct key_file *file, const struct rdb_keys_item *item) {
     return item->kind == RDB_KEYS_KEY && slot_set_has(file->arg, item->slot);
@@ -136,7 +140,7 @@ static bool send_files(struct restore *restore) {
                                            .arg = &restore->slots,
                                            .omits_indexes = is_part};
     }
-    const struct preparation preparation = {prepare, &restore->shared,
+    const struct preparation preparation = {prepare, finish, &restore->shared,
                                             shared_restore_options(&restore->shared),
                                             shared_restore_changes_size_limits(&restore->shared)};
     bool is_done = executor_restore_files(restore->executor, count, files, preparation);
@@ -177,7 +181,10 @@ static bool run(struct restore *restore, const struct address *addresses, size_t
     struct executor *executor = restore->executor;
     if (!executor_check_shared_option(executor) || !read_backup(restore)) return false;
     if (restore->seeds && !seed(restore, addresses, count)) return false;
-    if (restore->seeds && executor->context->options.only_plans) return true;
+    if (restore->seeds && executor->context->options.only_plans) {
+        shared_restore_plan_seed(executor, &restore->set);
+        return true;
+    }
     if (!executor_load(executor, &addresses[0])) return false;
     describe(restore);
     /* Nodes that disagree redirect; only a slot without a node would have no place for its keys. */
@@ -189,8 +196,7 @@ static bool run(struct restore *restore, const struct address *addresses, size_t
                 "*** Please fix your cluster problems before restoring into it\n");
         return false;
     }
-    return shared_restore_plan(&restore->shared, executor, &restore->set) && send_files(restore) &&
-           (executor->context->options.only_plans || shared_restore_after_keys(&restore->shared));
+    return shared_restore_plan(&restore->shared, executor, &restore->set) && send_files(restore);
 }
 
 /* One address, or in the mode seed one for each node. Returns how many; 0 after an error, which was

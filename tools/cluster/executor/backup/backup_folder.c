@@ -101,6 +101,13 @@ static void take_digest(void *context, struct bytes piece) {
     SHA256_Update(context, piece.data, piece.len);
 }
 
+void backup_digest(struct bytes bytes, char out[static SHA256_TEXT_LEN + 1]) {
+    SHA256_CTX state;
+    SHA256_Init(&state);
+    take_digest(&state, bytes);
+    finish_digest(&state, out);
+}
+
 bool backup_folder_measure(const char *folder, const char *name, uint64_t *out_bytes,
                            char out_sha256[static SHA256_TEXT_LEN + 1], struct buffer *error) {
     struct buffer path = {0};
@@ -139,13 +146,10 @@ void backup_folder_drop(const char *folder, const char *name) {
 bool backup_folder_write_part(const char *folder, enum backup_part_kind kind, struct bytes text,
                               struct backup_part *out, struct buffer *error) {
     struct buffer path = {0};
-    SHA256_CTX state;
     char name[BACKUP_NAME_MAX];
     snprintf(name, sizeof(name), "%s" BACKUP_NEW, backup_part_name(kind));
     const char *to = backup_path(folder, name, &path);
-    SHA256_Init(&state);
-    take_digest(&state, text);
-    finish_digest(&state, out->sha256);
+    backup_digest(text, out->sha256);
     /* It has this mode from its creation on, so no other user can have it open. */
     int file = open(to, O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, S_IRUSR | S_IWUSR);
     bool is_written = (write_synced(file, text) || fail(error, "Can't write", to)) &&

@@ -36,6 +36,9 @@ MUST_USE bool backup_folder_write(const char *folder, const char *name, struct b
 MUST_USE bool backup_folder_manifest(const char *folder, const char *name,
                                      struct backup_manifest *out, struct buffer *error);
 
+/* The SHA-256 of the bytes, in lower-case hex. */
+void backup_digest(struct bytes bytes, char out[static SHA256_TEXT_LEN + 1]);
+
 /* Computes size and checksum of a file, some 1 GB a second. */
 MUST_USE bool backup_folder_measure(const char *folder, const char *name, uint64_t *out_bytes,
                                     char out_sha256[static SHA256_TEXT_LEN + 1],

@@ -29,6 +29,7 @@ void backup_set_deinit(struct backup_set *set) {
     }
     for (size_t i = 0; i < BACKUP_PART_COUNT; i++)
         buffer_deinit(&set->parts[i]);
+    buffer_deinit(&set->nodes);
     mem_free(set->files);
     backup_manifest_deinit(&set->manifest);
     *set = (struct backup_set){0};
@@ -270,6 +271,15 @@ static void write_event(struct reader *reader) {
     executor_event_end(reader->executor);
 }
 
+static void keep_nodes_text(const struct reader *reader) {
+    char name[NEW_NAME_MAX];
+    struct buffer ignored = {0};
+    if (!backup_folder_read(reader->folder, present_name(reader, BACKUP_NODES, name),
+                            &reader->set->nodes, &ignored))
+        buffer_clear(&reader->set->nodes);
+    buffer_deinit(&ignored);
+}
+
 bool backup_set_read(struct executor *executor, const char *folder, struct backup_set *out) {
     struct reader reader = {.executor = executor, .folder = folder, .set = out};
     bool is_read = read_list(&reader);
@@ -285,6 +295,7 @@ bool backup_set_read(struct executor *executor, const char *folder, struct backu
         judge_files(&reader);
         for (int kind = 0; kind < BACKUP_PART_COUNT && !executor_skips_shared(executor); kind++)
             read_part(&reader, (enum backup_part_kind)kind);
+        keep_nodes_text(&reader);
         tell_slots(&reader);
         write_event(&reader);
     } else {

@@ -16,6 +16,7 @@ struct backup_set {
     struct backup_manifest manifest;        /* Made from nodes.json, if the folder has none. */
     struct backup_set_file *files;          /* Owned; one for each file of the manifest. */
     struct buffer parts[BACKUP_PART_COUNT]; /* The texts of the good parts. */
+    struct buffer nodes;                    /* The text of nodes.json; empty if it can't be read. */
     struct slot_set missing;                /* Slots whose file has a problem. */
     struct slot_set unassigned;             /* Slots that no node had. */
     size_t problem_count;                   /* Of files and parts. */

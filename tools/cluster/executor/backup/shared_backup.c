@@ -48,7 +48,9 @@ static enum shared_mode ask_mode(struct client *client, uint64_t *out_version) {
     *out_version = 0;
     if (executor_is_error(info, "NOPERM")) {
         mode = is_dunlin(client) ? SHARED_UNKNOWN : SHARED_OFF;
-    } else if (info != NULL && info_find(info->text, "cluster_shared_state", &state)) {
+    } else if (query_has_failed(info)) {
+        mode = SHARED_NO_ANSWER;
+    } else if (info_find(info->text, "cluster_shared_state", &state)) {
         mode = bytes_equal_text(state, "on")       ? SHARED_ON
                : bytes_equal_text(state, "frozen") ? SHARED_FROZEN
                                                    : SHARED_WAITING;
@@ -59,7 +61,7 @@ static enum shared_mode ask_mode(struct client *client, uint64_t *out_version) {
 }
 
 enum shared_mode executor_find_shared_state(struct executor *executor, struct member **out_member) {
-    enum shared_mode best = SHARED_OFF;
+    enum shared_mode best = SHARED_NO_ANSWER;
     uint64_t newest = 0;
     *out_member = NULL;
     for (size_t i = 0; i < executor->nodes.count; i++) {
@@ -73,6 +75,15 @@ enum shared_mode executor_find_shared_state(struct executor *executor, struct me
         *out_member = member;
     }
     return best;
+}
+
+bool executor_read_cluster_id(struct executor *executor, const struct member *member,
+                              uint64_t *out) {
+    struct buffer why = {0};
+    *out = 0;
+    enum query_status status = query_field(member->client, "CLUSTER INFO", "cluster_id", out, &why);
+    return executor_expect_answer(executor, member->node,
+                                  status == QUERY_ABSENT ? QUERY_OK : status, &why);
 }
 
 enum status executor_read_shared_part(const struct member *member, enum backup_part_kind kind,
@@ -145,6 +156,11 @@ bool executor_save_shared(struct executor *executor, const char *folder,
     enum shared_mode mode = executor_skips_shared(executor)
                                 ? SHARED_OFF
                                 : executor_find_shared_state(executor, &member);
+    if (mode == SHARED_NO_ANSWER) {
+        report_error(&executor->report, "[ERR] No node answers CLUSTER INFO, so it is not known "
+                                        "whether there are shared users and options.\n");
+        return false;
+    }
     bool is_done = true;
     for (int i = 0; i < BACKUP_PART_COUNT && is_done; i++) {
         enum backup_part_kind kind = (enum backup_part_kind)i;
@@ -158,7 +174,8 @@ bool executor_save_shared(struct executor *executor, const char *folder,
                                   BYTES_LITERAL("CLUSTER INFO is denied, so it is not known "
                                                 "whether the cluster has any"));
         } else if (mode == SHARED_ON || mode == SHARED_FROZEN) {
-            is_done = save_part(executor, member, folder, kind, part);
+            is_done = executor_read_cluster_id(executor, member, &manifest->cluster_id) &&
+                      save_part(executor, member, folder, kind, part);
         } else if (kind == BACKUP_PART_USERS && executor->context->options.saves_local_users) {
             is_done = save_part(executor, &executor->members[0], folder, kind, part);
         }

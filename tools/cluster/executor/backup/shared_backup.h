@@ -14,6 +14,7 @@ bool executor_skips_shared(const struct executor *executor);
 bool executor_requires_shared(const struct executor *executor);
 
 enum shared_mode {
+    SHARED_NO_ANSWER,
     SHARED_OFF,
     SHARED_UNKNOWN, /* The user may not ask. */
     SHARED_WAITING,
@@ -23,6 +24,10 @@ enum shared_mode {
 
 /* Asks all nodes. `*out_member` has the newest state, if there is one. */
 enum shared_mode executor_find_shared_state(struct executor *executor, struct member **out_member);
+
+/* Reads the cluster_id of the member; 0 if the nodes have not agreed on one. Reports a failure. */
+MUST_USE bool executor_read_cluster_id(struct executor *executor, const struct member *member,
+                                       uint64_t *out);
 
 /* Appends the part as the member has it: a line for each user or option. Returns STATUS_OK,
  * STATUS_UNSUPPORTED when the user may not read it, or STATUS_IO_ERROR; `error` gets the reason. */

@@ -7,8 +7,10 @@
 #include "server/base/words.h"
 #include "server/resp/request.h"
 #include "tools/client/interrupt.h"
+#include "tools/cluster/executor/backup/node_login.h"
 #include "tools/cluster/executor/backup/shared_backup.h"
 #include "tools/cluster/executor/keys/key_files.h"
+#include "tools/cluster/executor/keys/target_watch.h"
 #include "tools/cluster/executor/nodes/connect.h"
 #include "tools/cluster/executor/nodes/connection.h"
 
@@ -72,6 +74,87 @@ static bool is_initial_user(struct bytes line) {
     return true;
 }
 
+/* ---- the login of the nodes ---- */
+
+static bool is_password_rule(struct bytes rule) {
+    return bytes_start_with(rule, "#") || bytes_equal_text(rule, "nopass");
+}
+
+/* Appends the rules of a user that decide what it may do, each with a blank after it. */
+static void append_rights(struct bytes line, struct buffer *out) {
+    struct bytes rule;
+    for (size_t i = 0; take_until(&line, ' ', &rule); i++)
+        if (i >= 2 && !is_password_rule(rule) && !bytes_equal_text(rule, "on") &&
+            !bytes_equal_text(rule, "off") && !bytes_equal_text(rule, "sanitize-payload") &&
+            !bytes_equal_text(rule, "alldbs"))
+            buffer_append_format(out, "%.*s ", BYTES_PRINTED(rule));
+}
+
+/* Which rights the nodes need depends on the features in use, so only these two cases are safe. */
+static bool keeps_rights(struct bytes line, struct bytes present) {
+    struct buffer wanted = {0};
+    struct buffer former = {0};
+    append_rights(line, &wanted);
+    append_rights(present, &former);
+    bool keeps = bytes_equal(buffer_view(&wanted), buffer_view(&former)) ||
+                 bytes_equal_text(buffer_view(&wanted), "~* &* +@all ");
+    buffer_deinit(&wanted);
+    buffer_deinit(&former);
+    return keeps;
+}
+
+static bool is_enabled(struct bytes line) {
+    return memmem(line.data, line.len, " on ", strlen(" on ")) != NULL;
+}
+
+static bool accepts_login(struct bytes line, const struct node_login *login) {
+    struct buffer rules = {0};
+    struct bytes rule;
+    bool has_nopass = false;
+    for (size_t i = 0; take_until(&line, ' ', &rule); i++) {
+        if (i < 2) continue;
+        buffer_append(&rules, &rule, sizeof(rule));
+        has_nopass |= bytes_equal_text(rule, "nopass");
+    }
+    // AUTH without a user name is an error if `default` has no password.
+    bool accepts = !(has_nopass && login->user.len == 0 && login->password.len > 0) &&
+                   user_rules_accept((const struct bytes *)rules.data, rules.len / sizeof(rule),
+                                     buffer_view(&login->password));
+    buffer_deinit(&rules);
+    return accepts;
+}
+
+/* Whether each node could still log in if `line` replaced the user `present`. Otherwise `why` has the
+ * reason. */
+static bool keeps_node_logins(const struct executor *executor, struct bytes line,
+                              struct bytes present, struct buffer *why) {
+    for (size_t i = 0; i < executor->nodes.count && why->len == 0; i++) {
+        const struct member *member = &executor->members[i];
+        struct node_login login = {0};
+        struct buffer failure = {0};
+        if (member->client == NULL) continue;
+        if (!node_login_read(member->client, &login, &failure)) {
+            buffer_append_format(why, "%s:%d may log in with it (%.*s)", member->node->host,
+                                 member->node->port, BYTES_PRINTED(buffer_view(&failure)));
+        } else if (login.uses_certificate && !(is_enabled(line) && keeps_rights(line, present))) {
+            buffer_append_format(why,
+                                 "the certificate of %s:%d may name it, and it would lose rights",
+                                 member->node->host, member->node->port);
+        } else if (bytes_equal(node_login_user(&login), name_of(BACKUP_PART_USERS, line))) {
+            const char *problem =
+                !accepts_login(line, &login)   ? "the backup's user would refuse its masterauth"
+                : !keeps_rights(line, present) ? "the backup's user has other rights"
+                                               : NULL;
+            if (problem != NULL)
+                buffer_append_format(why, "%s:%d logs in to other nodes with it, and %s",
+                                     member->node->host, member->node->port, problem);
+        }
+        buffer_deinit(&failure);
+        node_login_deinit(&login);
+    }
+    return why->len == 0;
+}
+
 /* ---- planning ---- */
 
 /* False when the restore must end here. */
@@ -96,6 +179,7 @@ static const char *find_member(struct shared_restore *restore) {
         /* A node that is alone switches the state on at its first change. */
         if (mode == SHARED_ON || (mode == SHARED_WAITING && executor->nodes.count == 1))
             return NULL;
+        if (mode == SHARED_NO_ANSWER) return "no node answers CLUSTER INFO.";
         if (mode == SHARED_UNKNOWN) return "this user may not run CLUSTER INFO.";
         if (mode == SHARED_OFF && options->starts_sharing) {
             restore->member = &executor->members[0];
@@ -109,6 +193,26 @@ static const char *find_member(struct shared_restore *restore) {
             return "the cluster's shared state takes no changes now; see --cluster check.";
         usleep(WAITING_POLL_US);
     }
+}
+
+/* `present` is the cluster's line of that name, or empty. */
+static void add_line(struct shared_restore *restore, enum backup_part_kind kind, struct bytes line,
+                     struct bytes present) {
+    struct executor *executor = restore->executor;
+    const struct bytes name = name_of(kind, line);
+    struct buffer why = {0};
+    bool is_user = kind == BACKUP_PART_USERS;
+    if (is_user && present.len > 0 && !keeps_node_logins(executor, line, present, &why)) {
+        report_warning(&executor->report, "*** The user '%.*s' is not restored: %.*s.\n",
+                       BYTES_PRINTED(name), BYTES_PRINTED(buffer_view(&why)));
+    } else {
+        if (is_user && executor->context->options.only_plans)
+            report_warning(&executor->report, "*** The user '%.*s' would be %s.\n",
+                           BYTES_PRINTED(name), present.len > 0 ? "replaced" : "added");
+        buffer_append_bytes(&restore->lines[kind], line);
+        buffer_append_u8(&restore->lines[kind], '\n');
+    }
+    buffer_deinit(&why);
 }
 
 static bool choose_lines(struct shared_restore *restore, enum backup_part_kind kind,
@@ -134,8 +238,7 @@ static bool choose_lines(struct shared_restore *restore, enum backup_part_kind k
             continue;
         }
         if (other.len == 0 || on_conflict == SENDER_REPLACE || is_initial_user(other)) {
-            buffer_append_bytes(&restore->lines[kind], line);
-            buffer_append_u8(&restore->lines[kind], '\n');
+            add_line(restore, kind, line, other);
             continue;
         }
         (fails ? report_error : report_warning)(
@@ -191,6 +294,54 @@ static bool keeps_all_users(struct executor *executor, struct bytes saved) {
     return keeps;
 }
 
+/* The cluster_id outlasts the replacement of all nodes, but older backups lack it. */
+static bool find_own_backup(struct executor *executor, const struct backup_set *set, bool *is_own) {
+    *is_own = false;
+    for (size_t i = 0; i < executor->nodes.count; i++) {
+        const char *id = executor->nodes.items[i]->id;
+        *is_own |=
+            backup_manifest_find(&set->manifest, id) != NULL ||
+            (set->nodes.len > 0 && memmem(set->nodes.data, set->nodes.len, id, strlen(id)) != NULL);
+    }
+    struct member *member = NULL;
+    uint64_t cluster_id;
+    if (*is_own || set->manifest.cluster_id == 0 ||
+        executor_find_shared_state(executor, &member) < SHARED_WAITING)
+        return true;
+    if (!executor_read_cluster_id(executor, member, &cluster_id)) return false;
+    *is_own = cluster_id == set->manifest.cluster_id;
+    return true;
+}
+
+/* Says nothing if the cluster has each user as the backup does. */
+static void tell_users_stay(struct executor *executor, struct bytes saved) {
+    const enum backup_part_kind kind = BACKUP_PART_USERS;
+    struct buffer present = {0};
+    struct buffer ignored = {0};
+    struct bytes line;
+    bool are_same =
+        executor_read_shared_part(&executor->members[0], kind, &present, &ignored) == STATUS_OK;
+    while (are_same && take_until(&saved, '\n', &line))
+        are_same = bytes_equal(line, find_line(kind, buffer_view(&present), name_of(kind, line)));
+    if (!are_same)
+        report_warning(&executor->report,
+                       "*** This cluster made the backup, so its users stay as they are now. "
+                       "--cluster-shared require restores them.\n");
+    buffer_deinit(&present);
+    buffer_deinit(&ignored);
+}
+
+void shared_restore_plan_seed(struct executor *executor, const struct backup_set *set) {
+    struct bytes lines = buffer_view(&set->parts[BACKUP_PART_USERS]);
+    struct bytes line;
+    while (!executor_skips_shared(executor) && take_until(&lines, '\n', &line))
+        if (!is_initial_user(line))
+            report_warning(
+                &executor->report,
+                "*** The user '%.*s' would be restored if the new cluster can take it.\n",
+                BYTES_PRINTED(name_of(BACKUP_PART_USERS, line)));
+}
+
 bool shared_restore_plan(struct shared_restore *restore, struct executor *executor,
                          const struct backup_set *set) {
     const char *obstacle = NULL;
@@ -203,6 +354,14 @@ bool shared_restore_plan(struct shared_restore *restore, struct executor *execut
             executor_requires_shared(executor))
             is_fine &= leave_out(executor, kind, BYTES_LITERAL("the backup has no such file."));
         if (set->parts[kind].len == 0) continue;
+        bool is_own = false;
+        if (kind == BACKUP_PART_USERS && !executor_requires_shared(executor) &&
+            !find_own_backup(executor, set, &is_own))
+            return false;
+        if (is_own) {
+            tell_users_stay(executor, buffer_view(&set->parts[kind]));
+            continue;
+        }
         if (!has_asked) obstacle = find_member(restore);
         has_asked = true;
         if (obstacle != NULL && kind == BACKUP_PART_USERS &&
@@ -216,6 +375,16 @@ bool shared_restore_plan(struct shared_restore *restore, struct executor *execut
 }
 
 /* ---- writing ---- */
+
+static bool has_lines(const struct shared_restore *restore) {
+    return restore->lines[BACKUP_PART_USERS].len + restore->lines[BACKUP_PART_OPTIONS].len > 0;
+}
+
+/* Call it whenever the nodes may have been loaded again. Any node can report a failure. */
+static void choose_member(struct shared_restore *restore) {
+    if (executor_find_shared_state(restore->executor, &restore->member) < SHARED_WAITING)
+        restore->member = &restore->executor->members[0];
+}
 
 /* Sends a command whose `count` arguments are encoded in `arguments`. Returns STATUS_UNSUPPORTED,
  * after a warning, if this user may not change the part and need not. */
@@ -305,18 +474,23 @@ static enum status set_user(struct shared_restore *restore, struct bytes line) {
 
 static void tell_of_login(struct executor *executor, struct bytes name) {
     report_warning(&executor->report,
-                   "*** The user '%.*s' now has the passwords and rules of the backup. If replicas "
-                   "log in with it, set masterauth on each node.\n",
+                   "*** The user '%.*s' now has the passwords and rules of the backup.\n",
                    BYTES_PRINTED(name));
 }
 
-static bool set_users(struct shared_restore *restore) {
+/* The tool's own user comes last, since the tool may be unable to log in afterwards. So the full check of
+ * the target comes before it, and only the open connections are used after it. */
+static bool set_users(struct shared_restore *restore, struct target_watch *watch) {
     const struct cluster_context *context = restore->executor->context;
     const char *own =
         context->password != NULL && context->user != NULL ? context->user : "default";
     const struct bytes all = buffer_view(&restore->lines[BACKUP_PART_USERS]);
     enum status status = STATUS_OK;
     for (int round = 0; round < 2; round++) {
+        if (round == 1) {
+            if (status == STATUS_IO_ERROR || !target_watch_confirm(watch)) return false;
+            choose_member(restore);
+        }
         struct bytes lines = all;
         struct bytes line;
         while (status == STATUS_OK && take_until(&lines, '\n', &line)) {
@@ -328,7 +502,7 @@ static bool set_users(struct shared_restore *restore) {
                 tell_of_login(restore->executor, name);
         }
     }
-    return status != STATUS_IO_ERROR;
+    return status != STATUS_IO_ERROR && target_watch_poll(watch);
 }
 
 /* The switch is refused until the replicas have the restored libraries, too. */
@@ -336,8 +510,6 @@ static bool start_sharing(struct shared_restore *restore) {
     struct executor *executor = restore->executor;
     struct member *member = restore->member;
     struct reply *reply = NULL;
-    if (restore->lines[BACKUP_PART_USERS].len + restore->lines[BACKUP_PART_OPTIONS].len == 0)
-        return true;
     report_info(
         &executor->report,
         ">>> The keys are restored. Switching cluster-shared-state on for the users and options\n");
@@ -366,12 +538,16 @@ bool shared_restore_changes_size_limits(const struct shared_restore *restore) {
 }
 
 bool shared_restore_before_keys(struct shared_restore *restore) {
-    return restore->is_off || set_options(restore, true);
+    if (restore->is_off || !has_lines(restore)) return true;
+    choose_member(restore);
+    return set_options(restore, true);
 }
 
-bool shared_restore_after_keys(struct shared_restore *restore) {
+bool shared_restore_after_keys(struct shared_restore *restore, struct target_watch *watch) {
+    if (!has_lines(restore)) return true;
+    choose_member(restore);
     if (restore->is_off && !start_sharing(restore)) return false;
-    if (!set_options(restore, false) || !set_users(restore)) return false;
+    if (!set_options(restore, false) || !set_users(restore, watch)) return false;
     for (int kind = 0; kind < BACKUP_PART_COUNT; kind++) {
         size_t count = count_lines(buffer_view(&restore->lines[kind]));
         if (count == 0) continue;

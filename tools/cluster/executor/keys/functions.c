@@ -203,7 +203,7 @@ static struct reply *list_libraries(const struct executor *executor, const struc
 bool executor_import_libraries(struct executor *executor, const struct member *from,
                                enum sender_conflict on_conflict, uint64_t *loaded) {
     struct reply *list = list_libraries(executor, from);
-    bool is_done = true;
+    bool is_done = client_is_connected(from->client);
     for (size_t i = 0; list != NULL && i < list->count && is_done; i++)
         is_done = executor_load_library(executor, code_of(&list->items[i]), on_conflict, loaded);
     reply_destroy(list);

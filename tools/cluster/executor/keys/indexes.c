@@ -2,7 +2,6 @@
 
 #include "server/index/schema/definitions_commands.h"
 #include "server/index/schema/definitions_rdb.h"
-#include "tools/cluster/executor/keys/key_files.h"
 #include "tools/cluster/executor/nodes/connection.h"
 #include "tools/cluster/executor/nodes/readiness.h"
 
@@ -14,19 +13,25 @@ bool executor_read_indexes(struct client *client, struct definitions *table) {
     return is_read;
 }
 
-void executor_gather_indexes(const struct executor *source, struct definitions *table) {
+bool executor_gather_indexes(const struct executor *source, struct definitions *table) {
     for (size_t i = 0; i < source->nodes.count; i++) {
         const struct member *member = &source->members[i];
         if (member->node->is_replica || member->client == NULL) continue;
         if (executor_read_indexes(member->client, table)) continue;
         struct reply *list = executor_ask(member->client, "FT._LIST");
-        if (list != NULL && list->count > 0)
+        if (list == NULL) {
+            fprintf(source->context->err, "[ERR] Can't read the search indexes of %s:%d: %s\n",
+                    member->node->host, member->node->port, client_error(member->client));
+            return false;
+        }
+        if (list->count > 0 || executor_is_error(list, "NOPERM"))
             fprintf(source->context->err,
                     "*** The search indexes of %s:%d are not copied. Create them again, or import "
                     "its dump file\n",
                     member->node->host, member->node->port);
         reply_destroy(list);
     }
+    return true;
 }
 
 /* -- writing -- */
@@ -118,6 +123,17 @@ static struct client *find_primary(const struct executor *executor) {
     return executor->members[0].client;
 }
 
+/* Only the server's answer says that a database is absent. After another failure the write reports it. */
+static bool lacks_database(struct client *client, uint32_t db) {
+    if (db == 0) return false;
+    struct reply *reply = executor_ask(client, "SELECT %u", db);
+    bool lacks = executor_is_error(reply, "out of range") ||
+                 executor_is_error(reply, "cluster mode") || executor_is_error(reply, "NOPERM");
+    reply_destroy(reply);
+    reply_destroy(executor_ask(client, "SELECT 0"));
+    return lacks;
+}
+
 bool executor_restore_indexes(struct executor *executor, const struct definitions *found,
                               enum sender_conflict on_conflict, bool only_looks) {
     int64_t from_db = executor->context->options.from_db;
@@ -125,7 +141,7 @@ bool executor_restore_indexes(struct executor *executor, const struct definition
     DEFINITIONS_EACH (item, found) {
         if (!definition_is_live(item) || (from_db >= 0 && item->db != from_db)) continue;
         uint32_t db = from_db >= 0 ? 0 : item->db;
-        if (executor_has_database(executor, db))
+        if (!lacks_database(find_primary(executor), db))
             definitions_put(&wanted, (struct definition){.db = db, .schema = item->schema});
         else if (!only_looks)
             fprintf(executor->context->err,

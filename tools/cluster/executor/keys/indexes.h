@@ -10,8 +10,9 @@ struct executor;
 /* Merges a server's definitions into the table. False: it does not export them, as only Dunlin does. */
 bool executor_read_indexes(struct client *client, struct definitions *table);
 
-/* The same for all primaries of an import's source. Warns of indexes that can't be read. */
-void executor_gather_indexes(const struct executor *source, struct definitions *table);
+/* The same for all primaries of an import's source. Warns of indexes that a server does not export.
+ * False after a lost connection, which was reported. */
+MUST_USE bool executor_gather_indexes(const struct executor *source, struct definitions *table);
 
 /* Creates the indexes that the server lacks. `on_conflict` decides about one that it has with another
  * definition, or whose alias is taken. False after an error was reported. */

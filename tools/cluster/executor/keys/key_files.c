@@ -15,6 +15,7 @@
 #include "tools/cluster/executor/keys/key_sender.h"
 #include "tools/cluster/executor/keys/skipped_keys.h"
 #include "tools/cluster/executor/keys/target_check.h"
+#include "tools/cluster/executor/keys/target_watch.h"
 #include "tools/cluster/executor/nodes/connect.h"
 #include "tools/cluster/executor/nodes/connection.h"
 #include "tools/cluster/executor/nodes/databases.h"
@@ -57,6 +58,12 @@ struct reading {
     uint64_t total_bytes;
     uint64_t elsewhere; /* Keys that another file answers for. */
     uint64_t libraries;
+    struct definitions indexes;
+    struct preparation preparation;
+    struct key_sender_counts counts; /* Of the first pass that writes, or else of the comparison. */
+    bool has_all_keys; /* The comparison has found that nothing needs to be written. */
+    uint64_t resent;   /* Keys that later passes have written. */
+    struct target_watch watch;
     struct target_check check;
     double *compression; /* Of each file, for the estimate of memory. */
     struct skipped_keys skipped;
@@ -87,24 +94,16 @@ static bool tell(struct reading *reading) {
 
 static bool take_library(struct reading *reading, struct bytes code) {
     reading->has_libraries = true;
+    target_watch_use_all(&reading->watch);
     if (reading->pass == PASS_CHECK && !reading->check.loads_functions)
         reading->check.loads_functions = executor_lacks_library(reading->executor, code);
+    uint64_t reloaded = 0;
     return reading->pass != PASS_WRITE ||
            executor_load_library(reading->executor, code, reading->on_conflict,
-                                 &reading->libraries);
+                                 reading->watch.round == 0 ? &reading->libraries : &reloaded);
 }
 
 /* ---- keys ---- */
-
-bool executor_has_database(struct executor *executor, uint32_t db) {
-    struct client *client = executor->members[0].client;
-    if (db == 0) return true;
-    struct reply *reply = executor_ask(client, "SELECT %u", db);
-    bool has = reply != NULL && reply->kind != REPLY_ERROR;
-    reply_destroy(reply);
-    reply_destroy(executor_ask(client, "SELECT 0"));
-    return has;
-}
 
 bool executor_tell_split_rule(const struct executor *executor, const struct sent_key *key) {
     bool is_one_server = executor->nodes.items[0]->id[0] == '\0';
@@ -163,7 +162,9 @@ static bool take_key(struct reading *reading, const struct key_file *file,
         reading->left_out++;
         return true;
     }
-    if (reading->pass == PASS_WRITE && reading->check.watches_evictions &&
+    // The check refers to the nodes as they were loaded in the first round.
+    if (reading->pass == PASS_WRITE && reading->watch.round == 0 &&
+        reading->check.watches_evictions &&
         !target_check_watch(&reading->check, footprint_of_key(reading->check.footprint, item)))
         return false;
     buffer_clear(&reading->payload);
@@ -235,6 +236,8 @@ static struct key_sender *create_sender(struct reading *reading) {
     const struct executor *executor = reading->executor;
     struct key_sender *sender = key_sender_create(&(struct key_sender_options){
         .executor = executor,
+        .watch = &reading->watch,
+        .unsharded = reading->unsharded,
         .on_conflict = reading->on_conflict,
         .only_looks = reading->pass != PASS_WRITE,
         .ignores_values = reading->pass == PASS_COUNT,
@@ -263,7 +266,6 @@ static bool open_files(struct reading *reading) {
 
 static bool run_pass(struct reading *reading, enum pass pass, struct key_sender_counts *out) {
     reading->pass = pass;
-    reading->unsharded = executor_unsharded(reading->executor);
     reading->sender = create_sender(reading);
     reading->keys = mem_alloc_zero((reading->count + 1) * sizeof(*reading->keys));
     reading->elsewhere = reading->left_out = 0;
@@ -306,15 +308,14 @@ static bool list_keys(void *reading, struct target_check *check UNUSED) {
 
 /* An import goes on without the keys of a database that the cluster lacks, as it does from a
  * server. A restore must be complete. */
-static bool check_target(struct reading *reading, const struct definitions *indexes,
-                         struct bytes new_options) {
+static bool check_target(struct reading *reading) {
     struct target_check *check = &reading->check;
     *check = (struct target_check){
         .executor = reading->executor,
         .list_keys = list_keys,
         .arg = reading,
-        .indexes = indexes,
-        .new_options = new_options,
+        .indexes = &reading->indexes,
+        .new_options = reading->preparation.options,
         .replaces_keys = reading->on_conflict == SENDER_REPLACE,
         .leaves_databases_out = strcmp(reading->executor->op, "import") == 0,
     };
@@ -327,23 +328,46 @@ static bool check_target(struct reading *reading, const struct definitions *inde
     return target_check_run(check);
 }
 
+/* One round of target_watch_write. */
+static bool write_round(void *context) {
+    struct reading *reading = context;
+    struct executor *executor = reading->executor;
+    const struct preparation *preparation = &reading->preparation;
+    bool is_first = reading->watch.round == 0;
+    struct key_sender_counts again = {0};
+    if (preparation->run != NULL && !preparation->run(preparation->context)) return false;
+    // The indexes come first, so that no client finds a restored key without its index.
+    if (!executor_restore_indexes(executor, &reading->indexes, reading->on_conflict, false))
+        return false;
+    if (is_first && reading->has_all_keys) return true;
+    executor_wait_for_writes(executor);
+    skipped_keys_begin_pass(&reading->skipped);
+    bool is_written = run_pass(reading, PASS_WRITE, is_first ? &reading->counts : &again);
+    reading->resent += again.arrived;
+    return is_written;
+}
+
 /* A cluster that evicts confirms every key and drops others for it, so the keys are counted
  * afterwards. The counting takes memory on the nodes and may evict more: then it is repeated. */
-static bool write_and_count(struct reading *reading, struct key_sender_counts *out) {
+static bool write_and_count(struct reading *reading) {
     struct executor *executor = reading->executor;
-    executor_wait_for_writes(executor);
-    uint64_t counted_at = executor_count_evictions(executor);
-    if (!run_pass(reading, PASS_WRITE, out)) return false;
+    struct key_sender_counts *out = &reading->counts;
+    uint64_t counted_at;
+    if (!executor_read_evictions(executor, &counted_at)) return false;
+    if (reading->indexes.count > 0) target_watch_use_all(&reading->watch);
+    if (!target_watch_write(&reading->watch, write_round, reading)) return false;
     bool has_evicted = false;
     for (unsigned i = 0; i < COUNTS_MAX; i++) {
         struct key_sender_counts found;
-        uint64_t evictions = executor_count_evictions(executor);
+        uint64_t evictions;
+        if (!executor_read_evictions(executor, &evictions)) return false;
         if (evictions == counted_at) break;
         counted_at = evictions;
         has_evicted = true;
         if (!run_pass(reading, PASS_COUNT, &found)) return false;
         reading->evicted = found.missing;
     }
+    if (has_evicted && !target_watch_confirm(&reading->watch)) return false;
     if (reading->evicted > 0) {
         out->arrived -= reading->evicted < out->arrived ? reading->evicted : out->arrived;
         report_error(&executor->report,
@@ -356,17 +380,17 @@ static bool write_and_count(struct reading *reading, struct key_sender_counts *o
     return reading->evicted == 0;
 }
 
-/* An empty cluster has no conflicts. */
+/* An empty cluster has no conflicts. A primary that does not answer may have keys. */
 static bool is_cluster_empty(struct executor *executor) {
-    uint64_t keys = 0;
-    for (size_t i = 0; i < executor->nodes.count; i++) {
+    bool is_empty = true;
+    for (size_t i = 0; i < executor->nodes.count && is_empty; i++) {
         const struct member *member = &executor->members[i];
         if (member->node->is_replica || !member->node->is_reachable) continue;
         struct reply *reply = executor_ask(member->client, "INFO keyspace");
-        if (reply != NULL && reply->kind != REPLY_ERROR) keys += info_key_count(reply->text);
+        is_empty = !query_has_failed(reply) && info_key_count(reply->text) == 0;
         reply_destroy(reply);
     }
-    return keys == 0;
+    return is_empty;
 }
 
 static void tell_counts(struct reading *reading, const struct key_sender_counts *counts) {
@@ -382,6 +406,7 @@ static void tell_counts(struct reading *reading, const struct key_sender_counts 
         {"skipped", "were there and stayed as they are", counts->skipped},
         {"differing", "of them have another value", reading->skipped.count},
         {"expired", "have expired", counts->expired},
+        {"resent", "were sent again after a restart or a failover", reading->resent},
         {"evicted", "were evicted by the cluster", reading->evicted},
         {"elsewhere", "belonged to slots of other nodes", reading->elsewhere},
         {"left_out", "are in databases that the cluster lacks", reading->left_out},
@@ -432,31 +457,34 @@ static void tell_plan(const struct reading *reading, const struct key_sender_cou
 
 bool executor_restore_files(struct executor *executor, size_t count, const struct key_file *files,
                             struct preparation preparation) {
-    struct reading reading = {
-        .executor = executor, .files = files, .count = count, .skipped.executor = executor};
-    struct key_sender_counts counts = {0};
+    struct reading reading = {.executor = executor,
+                              .files = files,
+                              .count = count,
+                              .preparation = preparation,
+                              .skipped.executor = executor,
+                              .watch.executor = executor};
     bool only_plans = executor->context->options.only_plans;
     reading.checks_sizes = only_plans && !preparation.changes_limits;
     if (!executor_conflict_policy(executor, &reading.on_conflict)) return false;
     /* A conflict shall be found before the first key is written. */
     bool must_look =
         only_plans || (reading.on_conflict == SENDER_FAIL && !is_cluster_empty(executor));
-    struct definitions indexes = read_indexes(&reading);
-    bool is_done = skipped_keys_open(&reading.skipped) &&
-                   executor_restore_indexes(executor, &indexes, reading.on_conflict, true) &&
-                   check_target(&reading, &indexes, preparation.options) &&
-                   (!must_look || run_pass(&reading, PASS_COMPARE, &counts));
-    bool must_write = !must_look || counts.missing > 0 || reading.has_libraries;
-    if (is_done && !only_plans && preparation.run != NULL)
-        is_done = preparation.run(preparation.context);
-    // The indexes come first, so that no client finds a restored key without its index.
-    if (is_done && !only_plans)
-        is_done = executor_restore_indexes(executor, &indexes, reading.on_conflict, false);
-    definitions_deinit(&indexes);
-    if (is_done && !only_plans && must_write) is_done = write_and_count(&reading, &counts);
-    if (!only_plans) tell_counts(&reading, &counts);
+    reading.indexes = read_indexes(&reading);
+    bool is_done =
+        target_watch_begin(&reading.watch) &&
+        executor_read_unsharded(executor, &reading.unsharded) &&
+        skipped_keys_open(&reading.skipped) &&
+        executor_restore_indexes(executor, &reading.indexes, reading.on_conflict, true) &&
+        check_target(&reading) && (!must_look || run_pass(&reading, PASS_COMPARE, &reading.counts));
+    reading.has_all_keys = must_look && reading.counts.missing == 0 && !reading.has_libraries;
+    if (is_done && !only_plans) is_done = write_and_count(&reading);
+    if (!only_plans) tell_counts(&reading, &reading.counts);
     is_done &= skipped_keys_finish(&reading.skipped);
-    if (is_done && only_plans) tell_plan(&reading, &counts);
+    if (is_done && only_plans) tell_plan(&reading, &reading.counts);
+    if (is_done && !only_plans && preparation.finish != NULL)
+        is_done = preparation.finish(preparation.context, &reading.watch);
+    definitions_deinit(&reading.indexes);
+    target_watch_deinit(&reading.watch);
     target_check_deinit(&reading.check);
     mem_free(reading.compression);
     executor_flush(executor);

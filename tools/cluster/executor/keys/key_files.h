@@ -5,6 +5,7 @@
 #include "tools/cluster/executor/keys/key_sender.h"
 
 struct rdb_keys_item;
+struct target_watch;
 
 /* An RDB file whose keys are added to the cluster. */
 struct key_file {
@@ -16,9 +17,11 @@ struct key_file {
     bool omits_indexes;
 };
 
-/* A change of the target's options, after all checks and before the first key. */
+/* Changes of the target's options and users around the keys. All zero: there are none. */
 struct preparation {
-    bool (*run)(void *context); /* NULL: there is none. */
+    bool (*run)(void *context); /* After all checks and before the first key. It may be repeated. */
+    /* After the target is known to hold all keys. */
+    bool (*finish)(void *context, struct target_watch *watch);
     void *context;
     struct bytes options; /* Lines "NAME VALUE". */
     bool
@@ -28,7 +31,8 @@ struct preparation {
 /* Adds the keys and libraries of all files to the cluster, following --cluster-from-db,
  * --cluster-match and --cluster-restore-on-conflict, and reports how many there were. An
  * interrupted run can be repeated: keys that have arrived are recognised. With --plan it changes
- * nothing. It begins with the check of target_check.h. */
+ * nothing. It begins with the check of target_check.h, and ends with that of target_watch.h, which
+ * loads the executor's nodes again. */
 MUST_USE bool executor_restore_files(struct executor *executor, size_t count,
                                      const struct key_file *files, struct preparation preparation);
 
@@ -37,9 +41,6 @@ bool executor_wants_key(const struct executor *executor, const struct rdb_keys_i
 
 /* What --cluster-restore-on-conflict and --cluster-replace say. */
 MUST_USE bool executor_conflict_policy(const struct executor *executor, enum sender_conflict *out);
-
-/* Whether the clients of the loaded cluster may select the database. */
-bool executor_has_database(struct executor *executor, uint32_t db);
 
 /* After a conflict: names the options that settle it. */
 void executor_tell_conflict_options(struct executor *executor);

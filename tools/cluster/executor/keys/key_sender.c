@@ -5,6 +5,7 @@
 #include <time.h>
 
 #include "server/base/buffer.h"
+#include "server/base/check.h"
 #include "server/base/clock.h"
 #include "server/base/mem.h"
 #include "server/base/minmax.h"
@@ -14,9 +15,9 @@
 #include "tools/client/format.h"
 #include "tools/cluster/executor/keys/size_limits.h"
 #include "tools/cluster/executor/keys/skipped_keys.h"
+#include "tools/cluster/executor/keys/target_watch.h"
 #include "tools/cluster/executor/nodes/connect.h"
 #include "tools/cluster/executor/nodes/connection.h"
-#include "tools/cluster/executor/nodes/databases.h"
 #include "tools/cluster/plan/address.h"
 #include "tools/payload/payload.h"
 
@@ -86,7 +87,6 @@ struct target {
 
 struct key_sender {
     struct key_sender_options options;
-    struct unsharded unsharded;
     uint16_t owners[CLUSTER_SLOTS]; /* Index of the target. */
     struct target **targets;        /* Owned. */
     size_t target_count;
@@ -133,9 +133,9 @@ static void clear(struct queue *queue) {
 /* ---- the sender ---- */
 
 struct key_sender *key_sender_create(const struct key_sender_options *options) {
+    ASSERT(options->only_looks || options->watch != NULL);
     struct key_sender *sender = mem_alloc_zero(sizeof(*sender));
     sender->options = *options;
-    sender->unsharded = executor_unsharded(options->executor);
     for (unsigned slot = 0; slot < CLUSTER_SLOTS; slot++)
         sender->owners[slot] = NO_TARGET;
     return sender;
@@ -478,9 +478,10 @@ static bool prepare_connection(struct key_sender *sender, struct entry *entry) {
 
 /* Puts a key on its way. */
 static void dispatch(struct key_sender *sender, struct entry *entry) {
-    uint16_t index = entry->is_asking
-                         ? sender->targets[entry->target]->first
-                         : sender->owners[slot_of_key(&sender->unsharded, entry->db, entry->name)];
+    uint16_t index =
+        entry->is_asking
+            ? sender->targets[entry->target]->first
+            : sender->owners[slot_of_key(&sender->options.unsharded, entry->db, entry->name)];
     if (index == NO_TARGET) index = 0; /* Nobody is known to serve it: the first one says so. */
     index = find_connection(sender, index, entry->db);
     struct target *target = sender->targets[index];
@@ -529,7 +530,7 @@ static void redirect(struct key_sender *sender, struct entry *entry, const struc
         entry->is_asking = true;
         entry->target = target;
     } else {
-        sender->owners[slot_of_key(&sender->unsharded, entry->db, entry->name)] = target;
+        sender->owners[slot_of_key(&sender->options.unsharded, entry->db, entry->name)] = target;
     }
     try_again(sender, entry, (const char *)reply->text.data);
 }
@@ -747,6 +748,10 @@ static void repeat(struct key_sender *sender) {
 
 bool key_sender_send(struct key_sender *sender, const struct sent_key *key) {
     if (sender->has_failed) return false;
+    if (sender->options.watch != NULL &&
+        !target_watch_use_slot(sender->options.watch,
+                               slot_of_key(&sender->options.unsharded, key->db, key->name)))
+        return true;
     if (key->expires_at_ms != 0 && key->expires_at_ms <= (int64_t)clock_wall_ms()) {
         sender->counts.expired++;
         return true;

@@ -4,6 +4,7 @@
 #include <inttypes.h>
 #include <stdlib.h>
 
+#include "server/base/crc.h"
 #include "server/base/words.h"
 #include "tools/cluster/executor/output/event.h"
 
@@ -37,7 +38,22 @@ static void create_file(struct skipped_keys *keys) {
                        path_of(keys), strerror(errno));
 }
 
+static int compare_digests(const void *left, const void *right) {
+    return memcmp(left, right, sizeof(uint64_t));
+}
+
+void skipped_keys_begin_pass(struct skipped_keys *keys) {
+    keys->sorted_count = keys->digests.len / sizeof(uint64_t);
+    if (keys->sorted_count > 0)
+        qsort(keys->digests.data, keys->sorted_count, sizeof(uint64_t), compare_digests);
+}
+
 void skipped_keys_add(struct skipped_keys *keys, uint64_t db, struct bytes name) {
+    uint64_t digest = crc64(crc64(1, bytes_of(&db, sizeof(db))), name);
+    if (keys->sorted_count > 0 && bsearch(&digest, keys->digests.data, keys->sorted_count,
+                                          sizeof(digest), compare_digests) != NULL)
+        return;
+    buffer_append(&keys->digests, &digest, sizeof(digest));
     struct buffer line = {0};
     buffer_append_format(&line, "%" PRIu64 " ", db);
     words_append_quoted(&line, name);
@@ -71,6 +87,7 @@ bool skipped_keys_finish(struct skipped_keys *keys) {
     if (keys->error != 0)
         report_error(report, "[ERR] Can't write %s: %s\n", path_of(keys), strerror(keys->error));
     buffer_deinit(&keys->shown);
+    buffer_deinit(&keys->digests);
     buffer_deinit(&keys->path);
     return keys->error == 0;
 }
