@@ -132,3 +132,44 @@ def test_passwords_users_and_the_secret_follow_a_file(lab, options):
     assert 'outdated' in set_access(first, first, '-a', 't w o').stdout
     for node in nodes:
         assert [option(node, name) for name in ('masterauth', 'cluster-secret', 'cluster-previous-secret')] == ['t w o', NEW, '']
+
+
+@pytest.mark.parametrize('options', [CALM, pytest.param(SHARED, marks=pytest.mark.deep)], ids=['local', 'shared'])
+def test_the_login_of_the_nodes_follows_a_file(lab, options):
+    primary, replica = nodes = form(lab, 2, options, replicas=1)
+    former, wanted = pathlib.Path(lab.folder, 'former'), pathlib.Path(lab.folder, 'wanted')
+    former.write_text('')
+
+    def ask(node, *words):
+        with node.connect() as connection:
+            connection.call('AUTH', 'default', 'word')
+            return connection.call(*words)
+
+    def set_access(lines, status=0):
+        wanted.write_text(f'requirepass word\ncluster-secret {OLD}\n{lines}\n')
+        done = run(DUNLIN_CLI, '-t', 60, '--cluster', 'set-access', *(node.address for node in nodes),
+                   '--cluster-config', wanted, '--cluster-former-config', former, check=False)
+        assert done.returncode == status, done.stdout + done.stderr
+        if status == 0:
+            former.write_text(wanted.read_text())
+        return done.stdout
+
+    def expect_login(user):
+        assert [ask(node, 'CONFIG', 'GET', 'masteruser')[1] for node in nodes] == [user, user]
+        assert ask(primary, 'CLIENT', 'KILL', 'TYPE', 'replica') <= 1
+        ask(primary, 'INCR', 'step')
+        wait_for(lambda: ask(replica, 'INFO', 'replication').count(b'master_link_status:up')
+                 and ask(primary, 'CLIENT', 'LIST', 'TYPE', 'replica').count(b' user=%s ' % (user or b'default')),
+                 'the replica logs in again')
+
+    set_access('masterauth word')
+    set_access('user copier on >one ~* &* +@all\nmasteruser copier\nmasterauth one')
+    expect_login(b'copier')
+    set_access('user copier reset on >two ~* &* +@all\nprimaryuser copier\nprimaryauth two')
+    assert not accepts(primary, 'copier', 'one')
+    assert 'Nothing was changed' in set_access('user copier on >two +@all\nmasteruser copier\nmasterauth typo', status=1)
+    assert 'Nothing was changed' in set_access('masteruser copier\nmasterauth two', status=1)
+    assert 'Replicas could not connect' in set_access('user weak on >w +get\nmasteruser weak\nmasterauth w', status=1)
+    expect_login(b'copier')
+    set_access('masterauth word')
+    expect_login(b'')

@@ -547,9 +547,9 @@ const struct verb_help verb_helps[] = {
     {
         .name = "set-access",
         .summary = "Applies new passwords, users and secrets to running nodes",
-        .text = "Gives the running nodes the requirepass, masterauth, users and cluster-secret\n"
-                "of a file, in an order that keeps them connected. Name all nodes. Given again,\n"
-                "it completes the change.\n",
+        .text = "Gives the running nodes the requirepass, masteruser, masterauth, users and\n"
+                "cluster-secret of a file, in an order that keeps them connected, and checks the\n"
+                "result. Name all nodes. Given again, it completes the change.\n",
         .example = THREE_NODES " --cluster-config new.conf",
         .options = OPTIONS(OPTION("--cluster-config <file>", "the nodes' new configuration file"),
                            OPTION("--cluster-former-config <file>",

@@ -1,18 +1,27 @@
 /* set-access: gives running nodes the passwords, users and cluster-secret of a configuration file.
  *
  * All nodes accept a new credential before any node uses it, and the old one goes last. Each step can
- * be repeated, so several runs may work at once and a later one completes an interrupted one.
+ * be repeated, so several runs may work at once and a later one completes an interrupted one. At the
+ * end each node's options are read back, and the logins are tried on new connections.
  */
 #include <string.h>
 
 #include "server/base/mem.h"
 #include "tools/client/interrupt.h"
+#include "tools/cluster/executor/backup/node_login.h"
 #include "tools/cluster/executor/nodes/connect.h"
 #include "tools/cluster/executor/nodes/connection.h"
 #include "tools/cluster/executor/nodes/entry.h"
 #include "tools/cluster/executor/nodes/gather.h"
 #include "tools/cluster/executor/rollout/config_lines.h"
 #include "tools/cluster/verbs/verbs.h"
+
+/* What a node logs in to the others with. */
+struct logins {
+    struct node_login present;
+    struct buffer present_rule; /* The ACL rule that adds the present password. */
+    struct node_login next;
+};
 
 struct access {
     struct executor *executor;
@@ -21,6 +30,7 @@ struct access {
     struct buffer password_rule;
     struct address_list addresses;
     struct client **clients; /* One for each address; NULL: not logged in. */
+    struct logins *logins;   /* Likewise. */
     bool has_all;            /* None of them is NULL. */
 };
 
@@ -70,6 +80,32 @@ static bool tell(const struct access *access, size_t i, size_t argc, const struc
     return expect_ok(access, i, executor_ask_with(access->clients[i], argc, argv));
 }
 
+/* Reports `why` unless the claim holds, and frees it. */
+static bool expect(const struct access *access, size_t i, bool holds, struct buffer *why) {
+    const struct address *address = &access->addresses.items[i];
+    if (!holds)
+        report_error(&access->executor->report, "[ERR] %s:%d: %.*s\n", address->host, address->port,
+                     BYTES_PRINTED(bytes_trim(buffer_view(why))));
+    buffer_deinit(why);
+    return holds;
+}
+
+/* Uses a new connection, so that the tool's own keeps its user. */
+static bool try_login(const struct access *access, size_t i, struct bytes user,
+                      struct bytes password, struct buffer *why) {
+    struct cluster_context context = *access->executor->context;
+    const struct executor stranger = {.context = &context,
+                                      .address_map = access->executor->address_map};
+    context.password = NULL;
+    struct client *client = executor_try_connect(&stranger, &access->addresses.items[i], why);
+    bool is_accepted = client != NULL && executor_log_in(client, user, password);
+    if (client != NULL && !is_accepted)
+        buffer_append_format(why, "The user '%.*s' can't log in with the file's password.",
+                             BYTES_PRINTED(user));
+    client_destroy(client);
+    return is_accepted;
+}
+
 static struct reply *copy_option(const struct access *access, size_t i, const char *name) {
     const struct bytes argv[] = {BYTES_LITERAL("CONFIG"), BYTES_LITERAL("SET"), bytes_of_text(name),
                                  config_lines_view(&access->wanted, name)};
@@ -79,29 +115,35 @@ static struct reply *copy_option(const struct access *access, size_t i, const ch
 static bool has_password(const struct config_lines *lines, struct bytes password) {
     for (size_t i = 0; i < lines->count; i++) {
         const struct words *line = &lines->items[i];
-        if ((config_line_is(line, "requirepass") || config_line_is(line, "masterauth")) &&
+        if ((config_line_is(line, "requirepass") || config_line_is(line, "masterauth") ||
+             config_line_is(line, "primaryauth")) &&
             bytes_equal(line->items[1], password))
             return true;
     }
     return false;
 }
 
+static bool read_login(const struct access *access, size_t i) {
+    struct logins *logins = &access->logins[i];
+    struct buffer why = {0};
+    bool is_read = node_login_read(access->clients[i], &logins->present, &why);
+    buffer_append_u8(&logins->present_rule, '>');
+    buffer_append_bytes(&logins->present_rule, buffer_view(&logins->present.password));
+    return expect(access, i, is_read, &why);
+}
+
 /* While the old password is still valid, a run with an outdated file could undo a rotation. */
 static bool expect_no_newer(const struct access *access, size_t i) {
     const struct address *address = &access->addresses.items[i];
-    if (access->executor->context->options.former_path == NULL) return true;
-    struct reply *reply = executor_ask(access->clients[i], "CONFIG GET masterauth");
-    if (reply == NULL || reply->count != 2) return expect_ok(access, i, reply);
-    struct bytes used = reply->items[1].text;
-    bool is_known =
-        used.len == 0 || has_password(&access->wanted, used) || has_password(&access->former, used);
-    if (!is_known)
-        report_error(&access->executor->report,
-                     "[ERR] The masterauth of %s:%d is in neither file, so they seem outdated. "
-                     "Nothing was changed.\n",
-                     address->host, address->port);
-    reply_destroy(reply);
-    return is_known;
+    const struct bytes used = buffer_view(&access->logins[i].present.password);
+    if (access->executor->context->options.former_path == NULL || used.len == 0 ||
+        has_password(&access->wanted, used) || has_password(&access->former, used))
+        return true;
+    report_error(&access->executor->report,
+                 "[ERR] The masterauth of %s:%d is in neither file, so they seem outdated. "
+                 "Nothing was changed.\n",
+                 address->host, address->port);
+    return false;
 }
 
 /* ---- the bus ---- */
@@ -143,12 +185,22 @@ static bool drop_old_secret(const struct access *access, size_t i) {
 
 /* ---- users ---- */
 
-static bool has_user(const struct config_lines *lines, struct bytes name) {
-    for (size_t i = 0; i < lines->count; i++) {
+/* The user's last line; NULL: there is none. */
+static const struct words *find_user(const struct config_lines *lines, struct bytes name) {
+    for (size_t i = lines->count; i-- > 0;) {
         if (config_line_is(&lines->items[i], "user") && bytes_equal(lines->items[i].items[1], name))
-            return true;
+            return &lines->items[i];
     }
-    return false;
+    return NULL;
+}
+
+static bool has_user(const struct config_lines *lines, struct bytes name) {
+    return find_user(lines, name) != NULL;
+}
+
+static bool is_deleted(const struct access *access, struct bytes name) {
+    return !bytes_equal_text(name, "default") && has_user(&access->former, name) &&
+           !has_user(&access->wanted, name);
 }
 
 /* In one command, so that no client sees the user between the first rule and the others. */
@@ -166,10 +218,6 @@ static bool set_user(const struct access *access, size_t i, struct bytes name,
 static bool add_password(const struct access *access, size_t i) {
     return set_user(access, i, BYTES_LITERAL("default"), buffer_view(&access->password_rule), NULL,
                     0);
-}
-
-static bool use_password(const struct access *access, size_t i) {
-    return expect_ok(access, i, copy_option(access, i, "masterauth"));
 }
 
 static bool drop_old_password(const struct access *access, size_t i) {
@@ -192,11 +240,161 @@ static bool set_users(const struct access *access, size_t i) {
         const struct words *line = &access->former.items[k];
         const struct bytes argv[] = {BYTES_LITERAL("ACL"), BYTES_LITERAL("DELUSER"),
                                      line->items[1]};
-        if (config_line_is(line, "user") && !bytes_equal_text(line->items[1], "default") &&
-            !has_user(&access->wanted, line->items[1]))
+        if (config_line_is(line, "user") && is_deleted(access, line->items[1]))
             is_done &= tell(access, i, ARRAY_COUNT(argv), argv);
     }
     return is_done;
+}
+
+/* ---- the login of the nodes ---- */
+
+/* The value in the last line with either name of the option; NULL: there is no such line. */
+static const struct bytes *find_option(const struct config_lines *lines, const char *name,
+                                       const char *alias) {
+    for (size_t i = lines->count; i-- > 0;) {
+        if (config_line_is(&lines->items[i], name) || config_line_is(&lines->items[i], alias))
+            return &lines->items[i].items[1];
+    }
+    return NULL;
+}
+
+/* Whether the node will accept its login once it has the users of the file. */
+static bool will_accept(const struct access *access, size_t i) {
+    const struct bytes user = node_login_user(&access->logins[i].next);
+    const struct bytes password = buffer_view(&access->logins[i].next.password);
+    const struct words *line = find_user(&access->wanted, user);
+    if (line != NULL) return user_rules_accept(line->items + 2, line->count - 2, password);
+    if (bytes_equal_text(user, "default"))
+        return bytes_equal(password, config_lines_view(&access->wanted, "requirepass"));
+    struct buffer ignored = {0};
+    bool accepts = !is_deleted(access, user) && try_login(access, i, user, password, &ignored);
+    buffer_deinit(&ignored);
+    return accepts;
+}
+
+/* If neither file has masteruser, the node may have it from an included file. It stays then, as long as
+ * it works. */
+static bool choose_login(const struct access *access, size_t i) {
+    const struct bytes *user = find_option(&access->wanted, "masteruser", "primaryuser");
+    struct node_login *login = &access->logins[i].next;
+    struct buffer why = {0};
+    buffer_append_bytes(&login->password,
+                        *find_option(&access->wanted, "masterauth", "primaryauth"));
+    if (user != NULL) {
+        buffer_append_bytes(&login->user, *user);
+    } else if (find_option(&access->former, "masteruser", "primaryuser") == NULL) {
+        buffer_append_bytes(&login->user, buffer_view(&access->logins[i].present.user));
+        if (!will_accept(access, i)) buffer_clear(&login->user);
+    }
+    buffer_append_format(&why,
+                         "The nodes could not log in to each other: the user '%.*s' would refuse "
+                         "the file's masterauth. Nothing was changed.",
+                         BYTES_PRINTED(node_login_user(login)));
+    return expect(access, i, will_accept(access, i), &why);
+}
+
+/* Gives the user that the nodes will log in with its new rules. It also accepts each password with which
+ * a node logs in as that user now, until set_users drops these. */
+static bool add_login(const struct access *access, size_t i) {
+    const struct bytes user = node_login_user(&access->logins[i].next);
+    const struct words *line = find_user(&access->wanted, user);
+    if (line == NULL) return true;
+    struct buffer rules = {0};
+    buffer_append(&rules, line->items + 2, (line->count - 2) * sizeof(user));
+    for (size_t k = 0; k < access->addresses.count; k++) {
+        const struct logins *logins = &access->logins[k];
+        const struct bytes rule = buffer_view(&logins->present_rule);
+        if (logins->present.password.len > 0 &&
+            bytes_equal(node_login_user(&logins->present), user) &&
+            !user_rules_accept((const struct bytes *)rules.data, rules.len / sizeof(rule),
+                               buffer_view(&logins->present.password)))
+            buffer_append(&rules, &rule, sizeof(rule));
+    }
+    bool is_done = set_user(access, i, user, BYTES_LITERAL("reset"),
+                            (const struct bytes *)rules.data, rules.len / sizeof(user));
+    buffer_deinit(&rules);
+    return is_done;
+}
+
+static bool expect_login(const struct access *access, size_t i) {
+    const struct bytes user = node_login_user(&access->logins[i].next);
+    const struct bytes argv[] = {
+        BYTES_LITERAL("ACL"),   BYTES_LITERAL("DRYRUN"), user,
+        BYTES_LITERAL("PSYNC"), BYTES_LITERAL("?"),      BYTES_LITERAL("-1")};
+    struct buffer why = {0};
+    if (!try_login(access, i, user, buffer_view(&access->logins[i].next.password), &why))
+        return expect(access, i, false, &why);
+    struct reply *reply = executor_ask_with(access->clients[i], ARRAY_COUNT(argv), argv);
+    if (query_has_failed(reply)) return expect_ok(access, i, reply);
+    buffer_append_format(&why, "Replicas could not connect: %.*s", BYTES_PRINTED(reply->text));
+    bool may_replicate = bytes_equal_text(reply->text, "OK");
+    reply_destroy(reply);
+    return expect(access, i, may_replicate, &why);
+}
+
+/* add_password has yet to give `default` its password. That may close an open node, so no check may
+ * fail between it and use_login. */
+static bool expect_new_login(const struct access *access, size_t i) {
+    return bytes_equal_text(node_login_user(&access->logins[i].next), "default") ||
+           expect_login(access, i);
+}
+
+/* In one command, so that the node never sends one user's password for another. */
+static bool use_login(const struct access *access, size_t i) {
+    const struct bytes argv[] = {
+        BYTES_LITERAL("CONFIG"),     BYTES_LITERAL("SET"),
+        BYTES_LITERAL("masteruser"), buffer_view(&access->logins[i].next.user),
+        BYTES_LITERAL("masterauth"), buffer_view(&access->logins[i].next.password),
+    };
+    return tell(access, i, ARRAY_COUNT(argv), argv);
+}
+
+/* ---- the outcome ---- */
+
+static bool expect_option(const struct access *access, size_t i, const char *name,
+                          struct bytes wanted) {
+    struct buffer value = {0};
+    struct buffer why = {0};
+    bool is_read = query_option(access->clients[i], name, &value, &why) == QUERY_OK;
+    bool is_set = is_read && bytes_equal(buffer_view(&value), wanted);
+    if (is_read) buffer_append_format(&why, "Its %s was changed meanwhile.", name);
+    buffer_deinit(&value);
+    return expect(access, i, is_set, &why);
+}
+
+static bool has_name(const struct reply *names, struct bytes name) {
+    for (size_t k = 0; k < names->count; k++)
+        if (bytes_equal(names->items[k].text, name)) return true;
+    return false;
+}
+
+static bool expect_users(const struct access *access, size_t i) {
+    struct reply *names = NULL;
+    struct buffer why = {0};
+    if (query_list(access->clients[i], "ACL USERS", &names, &why) != QUERY_OK)
+        return expect(access, i, false, &why);
+    for (size_t k = 0; k < access->wanted.count; k++) {
+        const struct words *line = &access->wanted.items[k];
+        if (config_line_is(line, "user") && !has_name(names, line->items[1]))
+            buffer_append_format(&why, "The user '%.*s' is missing. ",
+                                 BYTES_PRINTED(line->items[1]));
+    }
+    for (size_t k = 0; k < names->count; k++)
+        if (is_deleted(access, names->items[k].text))
+            buffer_append_format(&why, "The user '%.*s' still exists. ",
+                                 BYTES_PRINTED(names->items[k].text));
+    reply_destroy(names);
+    return expect(access, i, why.len == 0, &why);
+}
+
+/* The tool's connection is the one that made the changes, so this also fails after a restart. */
+static bool verify(const struct access *access, size_t i) {
+    const struct node_login *login = &access->logins[i].next;
+    return expect_option(access, i, "masteruser", buffer_view(&login->user)) &&
+           expect_option(access, i, "masterauth", buffer_view(&login->password)) &&
+           expect_option(access, i, "cluster-secret",
+                         config_lines_view(&access->wanted, "cluster-secret")) &&
+           expect_users(access, i) && expect_login(access, i);
 }
 
 /* ---- all nodes ---- */
@@ -214,17 +412,26 @@ static bool on_all(const struct access *access,
 static bool apply(struct access *access) {
     size_t count = access->addresses.count;
     access->clients = mem_alloc_zero(count * sizeof(struct client *));
+    access->logins = mem_alloc_zero(count * sizeof(*access->logins));
     access->has_all = true;
     for (size_t i = 0; i < count && !interrupt_is_requested(); i++) {
         access->clients[i] = connect_node(access, &access->addresses.items[i]);
         access->has_all &= access->clients[i] != NULL;
     }
-    bool is_done = on_all(access, expect_no_newer) && on_all(access, add_secret) &&
-                   on_all(access, add_password) && on_all(access, use_password) &&
-                   on_all(access, set_users) && on_all(access, drop_old_secret) && access->has_all;
+    bool is_done = on_all(access, read_login) && on_all(access, expect_no_newer) &&
+                   on_all(access, choose_login) && on_all(access, add_secret) &&
+                   on_all(access, add_login) && on_all(access, expect_new_login) &&
+                   on_all(access, add_password) && on_all(access, use_login) &&
+                   on_all(access, set_users) && on_all(access, drop_old_secret) &&
+                   on_all(access, verify) && access->has_all;
     if (is_done) report_ok(&access->executor->report, "[OK] Set on %zu nodes.\n", count);
-    for (size_t i = 0; i < count; i++)
+    for (size_t i = 0; i < count; i++) {
         client_destroy(access->clients[i]);
+        node_login_deinit(&access->logins[i].present);
+        node_login_deinit(&access->logins[i].next);
+        buffer_deinit(&access->logins[i].present_rule);
+    }
+    mem_free(access->logins);
     mem_free(access->clients);
     return is_done;
 }
@@ -236,7 +443,8 @@ static bool read_files(struct access *access) {
         !config_lines_read(&access->wanted, bytes_of_text(options->config_path), report))
         return false;
     struct bytes password = config_lines_view(&access->wanted, "requirepass");
-    if (password.len == 0 || config_lines_view(&access->wanted, "masterauth").len == 0 ||
+    const struct bytes *masterauth = find_option(&access->wanted, "masterauth", "primaryauth");
+    if (password.len == 0 || masterauth == NULL || masterauth->len == 0 ||
         config_lines_view(&access->wanted, "aclfile").len > 0) {
         report_error(report, "[ERR] set-access needs --cluster-config: a file with requirepass and "
                              "masterauth, and without aclfile.\n");
