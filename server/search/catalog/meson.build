@@ -10,3 +10,9 @@ if criterion_dep.found()
     dependencies: [schema_dep, criterion_dep])
   test('survey', unit, suite: ['unit', 'index'])
 endif
+
+if get_option('fuzzers')
+  executable(
+    'recent_tables_fuzz', 'recent_tables_fuzz.c', 'recent_tables.c', schema_sources, dependencies: schema_deps,
+    c_args: '-fsanitize=fuzzer', link_args: '-fsanitize=fuzzer')
+endif

@@ -256,8 +256,7 @@ struct live_index_sizes live_index_sizes(struct live_index *index) {
     live_index_lock(index);
     changes_apply_batch(index);
     struct live_index_sizes sizes = {.contents = index_info(index->contents),
-                                     .queued_count = changes_queued_count(index),
-                                     .failure_count = index->language_failures.count};
+                                     .queued_count = changes_queued_count(index)};
     for (size_t i = 0; i < index->schema->field_count; i++) {
         const struct vector_index *vectors = index_vectors(index->contents, i);
         if (vectors != NULL) sizes.unlinked_count += vector_index_backlog(vectors);
