@@ -189,7 +189,8 @@ def test_sortby_without_fields_keeps_all_rows(lab):
 def test_sortable_lowers_the_case_only_in_hashes(lab):
     with lab.node().connect() as client:
         client.call_all([('FT.CREATE', 'hashes', 'SCHEMA', 'a', 'TAG', 'SORTABLE', 'b', 'TAG', 'CASESENSITIVE', 'SORTABLE'),
-                         ('FT.CREATE', 'json', 'ON', 'JSON', 'SCHEMA', '$.a', 'AS', 'a', 'TAG', 'SORTABLE', '$.a', 'AS', 'b', 'TEXT', 'SORTABLE'),
+                         ('FT.CREATE', 'json', 'ON', 'JSON', 'SCHEMA', '$.a', 'AS', 'a', 'TAG', 'SORTABLE', '$.a', 'AS', 'b',
+                          'TEXT', 'SORTABLE'),
                          ('HSET', 'h', 'a', 'Oslo', 'b', 'Oslo'), ('JSON.SET', 'j', '$', '{"a":"Oslo"}')])
         rows = [client.call('FT.AGGREGATE', index, '*', 'GROUPBY', 2, '@a', '@b')[1] for index in ('hashes', 'json')]
         assert rows == [[b'a', b'oslo', b'b', b'Oslo'], [b'a', b'Oslo', b'b', b'Oslo']]

@@ -7,7 +7,8 @@ from searching import DEBUG, count, info, metric, vector, verify
 HOUR = 3600
 VECTOR = ('VECTOR', 'HNSW', 6, 'TYPE', 'FLOAT32', 'DIM', 2, 'DISTANCE_METRIC', 'L2')
 HASHES = ('PREFIX', 1, 'h', 'SCHEMA', 't', 'TEXT', 'g', 'TAG', 'n', 'NUMERIC', 'v', *VECTOR)
-JSON = ('ON', 'JSON', 'SCHEMA', '$.t', 'AS', 't', 'TEXT', '$.g', 'AS', 'g', 'TAG', '$.n', 'AS', 'n', 'NUMERIC', '$.v', 'AS', 'v', *VECTOR)
+JSON = ('ON', 'JSON', 'SCHEMA', '$.t', 'AS', 't', 'TEXT', '$.g', 'AS', 'g', 'TAG', '$.n', 'AS', 'n', 'NUMERIC', '$.v', 'AS',
+        'v', *VECTOR)
 QUERIES = ('sofa', '@g:{soft}', '@n:[0 inf]', '*=>[KNN 10000 @v $v]')
 
 
@@ -18,7 +19,8 @@ def counts(node, index):
 def write_hashes(node, total, expire):
     """`expire` is the command that gives each hash an expiry time, without its key."""
     with node.connect() as client:
-        client.call_all(('HSET', f'h{i}', 't', 'sofa ' * 20, 'g', 'soft', 'n', i, 'v', vector(i, 1), 'other', 1) for i in range(total))
+        client.call_all(('HSET', f'h{i}', 't', 'sofa ' * 20, 'g', 'soft', 'n', i, 'v', vector(i, 1), 'other', 1)
+                        for i in range(total))
         client.call_all((expire[0], f'h{i}', *expire[1:]) for i in range(total))
 
 

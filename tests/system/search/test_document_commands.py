@@ -30,7 +30,8 @@ def test_a_client_library_adds_replaces_and_deletes_documents(node, client):
     index.add_document('d1', replace=True, t='chair')
     assert client.call('HGETALL', 'd1') == [b't', b'chair'] and client.call('TTL', 'd1') == -1
     index.add_document('d2', replace=True, t='chair')
-    assert [index.delete_document('d1'), index.delete_document('d1'), index.delete_document('d2', delete_actual_document=True)] == [1, 0, 1]
+    assert [index.delete_document('d1'), index.delete_document('d1'),
+            index.delete_document('d2', delete_actual_document=True)] == [1, 0, 1]
     assert client.call('DBSIZE') == 0
 
 
@@ -39,8 +40,8 @@ def test_options_are_stored_in_the_fields_that_the_index_names(client):
     client.call('FT.ALIASADD', 'alias', 'j')
     assert client.call('FT.ADD', 'alias', 'x', 0.5, 'PAYLOAD', 'FIELDS', 'LANGUAGE', 'german', 'FIELDS', 't', 'Häuser') == b'OK'
     assert as_dict(client.call('HGETALL', 'x')) == {'s': b'0.5', 'l': b'german', 'p': b'FIELDS', 't': 'Häuser'.encode()}
-    assert client.call('FT.SEARCH', 'j', 'haus', 'LANGUAGE', 'german', 'SCORER', 'DOCSCORE', 'WITHSCORES', 'WITHPAYLOADS', 'NOCONTENT') \
-        == [1, b'x', b'0.5', b'FIELDS']
+    assert client.call('FT.SEARCH', 'j', 'haus', 'LANGUAGE', 'german', 'SCORER', 'DOCSCORE', 'WITHSCORES', 'WITHPAYLOADS',
+                       'NOCONTENT') == [1, b'x', b'0.5', b'FIELDS']
 
 
 @pytest.mark.parametrize('words, error', [
@@ -54,7 +55,8 @@ def test_options_are_stored_in_the_fields_that_the_index_names(client):
     ('i d1 1 PARTIAL FIELDS t x', 'need REPLACE'), ('i d1 1 REPLACE FIELDS t', 'pairs'), ('i d1 1 REPLACE FIELDS', 'pairs'),
     ('i d1 1 REPLACE', 'pairs'), ('i d1 1 REPLACE LANGUAGE', 'syntax error')])
 def test_a_refused_addition_changes_nothing(client, words, error):
-    client.call_all([('HSET', 'd1', 't', 'old'), ('SET', 'dstring', 1), ('FT.CREATE', 'json', 'ON', 'JSON', 'SCHEMA', '$.t', 'TEXT')])
+    client.call_all([('HSET', 'd1', 't', 'old'), ('SET', 'dstring', 1),
+                     ('FT.CREATE', 'json', 'ON', 'JSON', 'SCHEMA', '$.t', 'TEXT')])
     before = client.call('DEBUG', 'DIGEST')
     assert error in error_of(client, 'FT.ADD', *words.split())
     assert client.call('DEBUG', 'DIGEST') == before
@@ -76,7 +78,8 @@ def test_events_transactions_and_users_see_the_key(node, client):
         events.call('SUBSCRIBE', '__keyspace@0__:d1')
         client.call('WATCH', 'd1')
         user.call('AUTH', 'writer', 'any')
-        assert user.call_all([('FT.ADD', 'i', 'd1', 1, 'REPLACE', 'FIELDS', 't', 'x')] * 2 + [('FT.DEL', 'i', 'd1')]) == [b'OK', b'OK', 1]
+        writes = [('FT.ADD', 'i', 'd1', 1, 'REPLACE', 'FIELDS', 't', 'x')] * 2 + [('FT.DEL', 'i', 'd1')]
+        assert user.call_all(writes) == [b'OK', b'OK', 1]
         assert [events.read()[2] for _ in range(4)] == [b'hset', b'del', b'hset', b'del']
         assert client.call_all([('MULTI',), ('EXEC',)])[1] is None
         for name in 'writer', 'reader':
@@ -94,7 +97,8 @@ def test_replicas_and_the_append_only_file_get_hset_and_del(lab):
         client.call_all([CREATE, ('FT.ADD', 'i', 'd1', 1, 'FIELDS', 'g', 'old'), ('FT.ADD', 'i', 'd2', 1, 'FIELDS', 't', 'x'),
                          ('FT.ADD', 'i', 'd1', 1, 'REPLACE', 'FIELDS', 't', 'new'), ('FT.DEL', 'i', 'd2')])
     primary.wait_replicated(replica)
-    calls = {name: replica.info('commandstats').get('cmdstat_' + name, 'calls=0').split(',')[0] for name in ('hset', 'del', 'ft.add')}
+    calls = {name: replica.info('commandstats').get('cmdstat_' + name, 'calls=0').split(',')[0]
+             for name in ('hset', 'del', 'ft.add')}
     assert calls == {'hset': 'calls=3', 'del': 'calls=2', 'ft.add': 'calls=0'}
     assert 'READONLY' in error_of(replica.connect(), 'FT.DEL', 'i', 'd1')
     expected = [1, b'd1', [b't', b'new']]

@@ -52,7 +52,8 @@ def test_any_options_get_a_reply(client):
     fill(client, 3)
     rng = random.Random(1)
     words = ('LIMIT SORTBY DESC RETURN AS PARAMS DIALECT TIMEOUT SCORER SLOP INKEYS INFIELDS FILTER GEOFILTER HIGHLIGHT FIELDS '
-             'TAGS SUMMARIZE FRAGS LEN SEPARATOR WITHSCORES WITHSORTKEYS WITHPAYLOADS NOCONTENT 0 0 1 1 2 2 3 -1 18446744073709551615 t t g n __key $').split()
+             'TAGS SUMMARIZE FRAGS LEN SEPARATOR WITHSCORES WITHSORTKEYS WITHPAYLOADS NOCONTENT '
+             '0 0 1 1 2 2 3 -1 18446744073709551615 t t g n __key $').split()
     replies = pipeline(client, [('FT.SEARCH', 'i', 'common', *rng.choices([*words, ''], k=rng.randrange(1, 6)))
                                 for _ in range(3000)])
     assert {type(reply) for reply in replies} == {list, ReplyError}

@@ -49,8 +49,8 @@ def test_the_best_fragments_come_in_the_order_of_the_text(client, options, expec
 
 def test_fragments_have_whole_words_and_no_line_breaks(client):
     assert summary(client, '(The cat\r\n sat,\tdown.)', 'cat', 'SEPARATOR', '\n') == '(The cat sat, down.)\n'
-    assert summary(client, 'Über größere Straßen fährt ÉCLAIR 東京 завтра 🐦 weiter', 'éclair', 'LEN', 4, 'HIGHLIGHT', 'TAGS', '«', '»') \
-        == 'Straßen fährt «ÉCLAIR» 東京 завтра... '
+    assert summary(client, 'Über größere Straßen fährt ÉCLAIR 東京 завтра 🐦 weiter', 'éclair', 'LEN', 4, 'HIGHLIGHT', 'TAGS',
+                   '«', '»') == 'Straßen fährt «ÉCLAIR» 東京 завтра... '
     assert summary(client, f'cat {words(1, 9)}', 'cat', 'LEN', 4) == 'cat w1 w2 w3 w4... '
     assert summary(client, f'{words(1, 9)} cat', 'cat', 'LEN', 4) == 'w6 w7 w8 w9 cat... '
     assert [summary(client, text, '*') for text in ('', ' ?! ')] == ['', ' ?! ']
@@ -99,4 +99,5 @@ def test_each_shard_summarizes_its_documents_for_a_client_library(lab):
         node.call('HSET', key, 'story', 'the printer', 'u', STORY)
     query = Query('print*').highlight(tags=['<', '>']).summarize(['u'], context_len=2, num_frags=1).scorer('DISMAX').with_scores()
     documents = cluster.nodes[1].client().ft('i').search(query).docs
-    assert [(each.id, each.story, each.u) for each in documents] == [(key, 'the <printer>', 'w40 <printer> w41... ') for key in 'abc']
+    assert [(each.id, each.story, each.u) for each in documents] == [(key, 'the <printer>', 'w40 <printer> w41... ')
+                                                                     for key in 'abc']
