@@ -6,6 +6,7 @@ Each write is a script that changes all keys of a slot by a counter, so a state 
 the clusters must be equal. A slot that a promotion calls complete must be such a state, and no older than it says. A switchover
 must keep each acknowledged write, also if it is interrupted.
 After a lost shard or a power cut the link must halt, and the standby keep what it had. No other fault may halt it.
+If the source is Dunlin, the clocks of its nodes are set ahead or back during these faults.
 """
 import argparse
 import contextlib
@@ -25,6 +26,7 @@ from harness import wait_for  # noqa: E402
 from resp import Closed, ClusterClient, Connection, ReplyError, slot_of  # noqa: E402
 from standby_pair import Pair, make_cluster, move_slot, picture, role_of  # noqa: E402
 from standby_sources import Group, Server  # noqa: E402
+from stepped_clock import give_each_node_a_clock  # noqa: E402
 
 TAGS = [f't{n}' for n in range(12)]
 NAMES = ['n', 'list', 'hash', 'set', 'zset', 'stream', 'timed', 'hll']
@@ -46,6 +48,7 @@ ACROSS_SLOTS = """redis.call('SELECT', 1)
 redis.call('LPUSH', 'jobs', ARGV[1], 0) redis.call('RPOPLPUSH', 'jobs', 'working') redis.call('LTRIM', 'jobs', 0, 9)
 redis.call('LTRIM', 'working', 0, 9) redis.call('SET', 'draft', ARGV[1]) redis.call('RENAME', 'draft', 'page')
 redis.call('MSET', 'x', ARGV[1], 'y', ARGV[1])"""
+CLOCK_STEP_S = 3600  # Less than the lifetime of the keys.
 OPTIONS = {'appendonly': 'yes', 'repl-ping-replica-period': 1}
 CLUSTER_OPTIONS = {'cluster-node-timeout': 3000, 'cluster-allow-replica-migration': 'no', 'shutdown-timeout': 1, **OPTIONS}
 
@@ -116,8 +119,10 @@ class NodeFaults:
 
 
 class Trial(NodeFaults):
-    def __init__(self, pair, rng, is_dunlin):
-        self.pair, self.rng, self.is_dunlin = pair, rng, is_dunlin
+    def __init__(self, pair, rng, clocks):
+        """`clocks` is None for a source that is another server."""
+        is_dunlin = clocks is not None
+        self.pair, self.rng, self.clocks, self.is_dunlin = pair, rng, clocks, is_dunlin
         self.names = NAMES + OWN_NAMES * is_dunlin
         self.acknowledged, self.wrong = [], []
 
@@ -148,6 +153,17 @@ class Trial(NodeFaults):
         finally:
             is_over.set()
             thread.join(120)
+
+    def step_clocks(self):
+        """Each node of the source gets a clock that is right, ahead or behind."""
+        steps = {node: self.rng.choice([0, CLOCK_STEP_S, -CLOCK_STEP_S]) for node in self.pair.source.nodes if self.is_dunlin}
+        print('  clocks', *steps.values(), flush=True)
+        for node, step in steps.items():
+            self.clocks[node].set(step)
+
+    def correct_clocks(self):
+        for clock in (self.clocks or {}).values():
+            clock.set(0)
 
     # -- faults of one side --
 
@@ -213,6 +229,7 @@ class Trial(NodeFaults):
         link, side = self.rng.choice(['up', 'cut', 'killed', 'twice']), self.rng.choice(['source', 'standby'])
         fault = self.rng.choice(self.faults_of(getattr(pair, side)))
         print(f'  {fault.__name__} at the {side}, link {link}', flush=True)
+        self.step_clocks()
         with self.writing():
             {'up': list, 'cut': pair.cut, 'killed': pair.kill, 'twice': pair.follow}[link]()
             fault(getattr(pair, side))
@@ -236,8 +253,10 @@ class Trial(NodeFaults):
             keys = picture(pair.standby).keys()
             if is_missed:
                 pair.kill()
+            self.step_clocks()
             next(steps)
             assert (pair.follow() if is_missed else pair.followers[-1]).wait(90) == 1
+        self.correct_clocks()
         assert any(node.info('replication')['standby_halted_slots'] != '0' for node in pair.standby.primaries())
         assert keys <= picture(pair.standby).keys()
         self.assert_reached(pair.standby, before)
@@ -332,6 +351,7 @@ class Trial(NodeFaults):
             print(f'{time.strftime("%T")} round {number}: {step.__name__}', flush=True)
             self.draw_compression(step)
             step()
+            self.correct_clocks()
             self.pair.assert_equal()
             assert not self.wrong, self.wrong[:3]
         print(f'passed: {rounds} rounds, {self.pair.copied_slots()} slots copied')
@@ -348,13 +368,14 @@ def main():
         lab = harness.Lab(harness.Ports(), 'standby')
         stack.push(lambda failure, *_: lab.close(failure is not None))
         print(f'seed {arguments.seed}, logs in {lab.folder}')
+        clocks = give_each_node_a_clock(lab) if arguments.source is None else None
         if arguments.shape == 'cluster':
             source, options = make_cluster(lab, 3, 1, CLUSTER_OPTIONS, binary=arguments.source), CLUSTER_OPTIONS
         else:
             source = (Server if arguments.shape == 'server' else Group)(lab, OPTIONS, arguments.source)
             options = {**CLUSTER_OPTIONS, 'cluster-databases': 2}
         pair = stack.enter_context(Pair(lab, source, make_cluster(lab, 2, 1, options, workers=2), 0.025))
-        Trial(pair, random.Random(arguments.seed), arguments.source is None).run(arguments.rounds)
+        Trial(pair, random.Random(arguments.seed), clocks).run(arguments.rounds)
 
 
 if __name__ == '__main__':

@@ -106,6 +106,19 @@ struct address site_address_of(const struct cluster_node *node, const struct add
     return address;
 }
 
+bool site_parse_members(struct bytes text, struct node_list *out) {
+    if (node_list_parse(text, out) != STATUS_OK) return false;
+    size_t count = 0;
+    for (size_t i = 0; i < out->count; i++) {
+        if (out->items[i]->is_in_handshake)
+            cluster_node_destroy(out->items[i]);
+        else
+            out->items[count++] = out->items[i];
+    }
+    out->count = count;
+    return true;
+}
+
 static void set_error(struct site *site, struct bytes text) {
     buffer_clear(&site->error);
     buffer_append_bytes(&site->error, text);

@@ -86,6 +86,8 @@ struct client *site_compress(const struct site *site, struct client *client, str
 struct client *site_dial_compressed(const struct site *site, const struct address *address,
                                     struct buffer *error);
 struct address site_address_of(const struct cluster_node *node, const struct address *asked);
+/* Parses CLUSTER NODES. Nodes in a handshake are left out, because their ids are temporary. */
+MUST_USE bool site_parse_members(struct bytes text, struct node_list *out);
 
 bool site_connect(struct site *site);
 /* The connection for a slot's commands; NULL: there is none. */

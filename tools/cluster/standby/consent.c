@@ -101,15 +101,21 @@ static bool refuse(struct link *link, const char *text) {
 
 /* -- the check of the target -- */
 
-/* INFO says enough, unless the server has modules, whose types the target may lack. The follower itself
- * reports a node that does not answer. */
-static void list_node(struct target_check *check, const struct site *source,
-                      const struct address *address, const struct slot_set *slots) {
-    struct buffer ignored = {0};
+/* INFO says enough, unless the server has modules, whose types the target may lack. A node that does not
+ * answer is no reason to refuse, since the follower waits for it. */
+static void list_node(struct target_check *check, struct link *link, const struct address *address,
+                      const struct slot_set *slots) {
+    struct buffer error = {0};
     struct bytes value;
-    struct client *client = site_dial_impatiently(source, address, &ignored);
+    struct client *client = site_dial_impatiently(link->source, address, &error);
     struct reply *info = client != NULL ? executor_ask(client, "INFO") : NULL;
-    if (info != NULL && info_key_count(info->text) > 0) {
+    if (info == NULL || info->kind == REPLY_ERROR) {
+        if (client != NULL)
+            buffer_append_bytes(&error,
+                                info != NULL ? info->text : bytes_of_text(client_error(client)));
+        link_say(link, LINK_WARNING, "The check of the target leaves out the data of %s:%d: %.*s",
+                 address->host, address->port, BYTES_PRINTED(buffer_view(&error)));
+    } else if (info_key_count(info->text) > 0) {
         for (uint32_t db = 0; (db = executor_next_database(info, db)) != UINT32_MAX; db++)
             target_check_add_database(check, db);
         target_check_add_bytes(
@@ -123,18 +129,19 @@ static void list_node(struct target_check *check, const struct site *source,
     }
     reply_destroy(info);
     client_destroy(client);
-    buffer_deinit(&ignored);
+    buffer_deinit(&error);
 }
 
 static bool list_source(void *arg, struct target_check *check) {
-    const struct site *source = arg;
+    struct link *link = arg;
+    const struct site *source = link->source;
     struct slot_set all;
     slot_set_fill(&all);
-    if (source->kind != SITE_CLUSTER) list_node(check, source, &source->primary, &all);
+    if (source->kind != SITE_CLUSTER) list_node(check, link, &source->primary, &all);
     for (size_t i = 0; source->kind == SITE_CLUSTER && i < source->view.count; i++) {
         const struct cluster_node *node = source->view.items[i];
         const struct address address = site_address_of(node, &source->primary);
-        if (!slot_set_is_empty(&node->slots)) list_node(check, source, &address, &node->slots);
+        if (!slot_set_is_empty(&node->slots)) list_node(check, link, &address, &node->slots);
     }
     return !interrupt_is_requested();
 }
@@ -149,7 +156,7 @@ static bool check_target(struct link *link) {
     struct target_check check = {
         .executor = link->executor,
         .list_keys = list_source,
-        .arg = link->source,
+        .arg = link,
         .writes = TARGET_STANDBY,
         .must_not_wait = !is_at_terminal(link->executor->context),
         .compresses = target_compresses(target->entry),

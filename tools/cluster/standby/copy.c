@@ -328,7 +328,8 @@ static bool was_wasted(const struct copy *copy) {
         const struct followed_slot *followed = &copy->link->follower.slots[slot];
         if (followed->held_until_ms > copy->began_ms &&
             (!position_is_complete(&followed->position, copy->position.link) ||
-             followed->position.time_ms < copy->position.time_ms))
+             followed->position.history != copy->position.history ||
+             followed->position.offset < copy->position.offset))
             return true;
     }
     return false;

@@ -7,9 +7,9 @@
 #include "tools/cluster/source/source.h"
 #include "tools/cluster/standby/link.h"
 
-enum { REPLICA_MS = 400, FOREIGN_MS = 3000, UNLISTED_MS = 10000 };
+enum { REPLICA_MS = 400, FOREIGN_MS = 3000, UNLISTED_MS = 10000, CLOCK_AHEAD_MS = 1000 };
 /* The replies of a heartbeat, in order. Redis 6.2 takes one section for each INFO. */
-enum { SERVER, PERSISTENCE, KEYSPACE, REPLICATION, LINEAGE, NODES, CLUSTER, REPLY_COUNT };
+enum { SERVER, PERSISTENCE, KEYSPACE, REPLICATION, STATS, LINEAGE, NODES, CLUSTER, REPLY_COUNT };
 enum { LINEAGE_MOVING, LINEAGE_ASSIGNED, LINEAGE_ENTRIES, LINEAGE_KNOWN, LINEAGE_ITEMS };
 
 enum watched {
@@ -28,8 +28,9 @@ struct watcher {
     bool is_given;      /* It is watched although no view has it. */
     bool has_ended;
 
-    uint64_t process; /* A digest of its run id. */
-    uint64_t started_ms;
+    uint32_t process;         /* A digest of its run id. */
+    uint64_t first_heard_ms;  /* When that process first answered, */
+    uint64_t first_uptime_ms; /* and its uptime then. */
     /* Of the present connection. */
     bool lacks_lineage;
     uint64_t lineage_known;
@@ -91,15 +92,14 @@ static uint64_t read_id(struct bytes info, const char *name, char out[REPLICATIO
                                      REPLICATION_ID_CAP));
 }
 
-/* The uptime is in whole seconds, so the first reply of a process may be the closer bound. */
-static void note_start(struct watcher *watcher, struct bytes server) {
+/* Only the first uptime of a process is used, because Redis derives it from the wall clock. */
+static void note_process(struct watcher *watcher, struct bytes server) {
     char id[REPLICATION_ID_CAP];
-    uint64_t process = read_id(server, "run_id", id);
-    uint64_t now_ms = info_number(server, "server_time_usec") / 1000;
-    if (process == watcher->process) return;
+    uint32_t process = (uint32_t)read_id(server, "run_id", id);
+    if (process == watcher->process && watcher->first_heard_ms != 0) return;
     watcher->process = process;
-    watcher->started_ms = min_u64(
-        now_ms, sub_or_zero(now_ms / 1000 + 1, info_number(server, "uptime_in_seconds")) * 1000);
+    watcher->first_heard_ms = clock_monotonic_ms();
+    watcher->first_uptime_ms = info_number(server, "uptime_in_seconds") * 1000;
 }
 
 static struct heartbeat read_heartbeat(const struct watcher *watcher, struct reply **replies,
@@ -115,7 +115,9 @@ static struct heartbeat read_heartbeat(const struct watcher *watcher, struct rep
                              ? sub_or_zero(info_number(info, "repl_backlog_first_byte_offset"), 1)
                              : NO_OFFSET,
         .keys = info_key_count(replies[KEYSPACE]->text),
-        .started_ms = watcher->started_ms,
+        .process = watcher->process,
+        .uptime_ms = watcher->first_uptime_ms + (clock_monotonic_ms() - watcher->first_heard_ms),
+        .has_replicated = info_number(replies[STATS]->text, "total_net_repl_input_bytes") != 0,
         .has_undated_aof = info_number(replies[PERSISTENCE]->text, "aof_enabled") != 0 &&
                            (replies[LINEAGE] == NULL || replies[NODES] == NULL),
     };
@@ -129,6 +131,13 @@ static struct heartbeat read_heartbeat(const struct watcher *watcher, struct rep
         info_find(server, "redis_version", &version))
         bytes_to_text(version, beat.redis_version, sizeof(beat.redis_version));
     return beat;
+}
+
+/* A position that is dated in the standby's future would show no lag, even without a follower. */
+static void limit_time(const struct link *link, struct heartbeat *beat) {
+    uint64_t standby_ms = link->standby_time_ms + (link->follower.now_ms - link->standby_read_ms);
+    if (link->standby_time_ms != 0 && beat->time_ms > standby_ms + CLOCK_AHEAD_MS)
+        beat->time_ms = standby_ms;
 }
 
 /* A source that is a standby itself has the data of an earlier time, or of none. */
@@ -152,9 +161,8 @@ static void hear_entry(struct follower *follower, const struct heartbeat *beat,
     entry.history = (uint64_t)reply->items[2].integer;
     entry.offset = (uint64_t)reply->items[3].integer;
     if (!slot_set_is_empty(&entry.slots)) return follower_hear_move(follower, &entry);
-    bool is_primary = !slot_set_is_empty(&beat->owned);
-    follower_hear_fork(follower, (struct fork){entry.history, entry.parent, entry.parent_offset,
-                                               is_primary ? beat->started_ms : UINT64_MAX});
+    follower_hear_node_fork(
+        follower, beat, (struct fork){entry.history, entry.parent, .offset = entry.parent_offset});
 }
 
 static void hear_lineage(struct watcher *watcher, const struct reply *lineage,
@@ -232,6 +240,7 @@ static bool hear(struct watcher *watcher, struct reply **replies, struct node_li
     else if (!place_member(watcher, replies, view, &beat))
         return false;
     hear_lineage(watcher, replies[LINEAGE], &beat);
+    limit_time(link, &beat);
     read_own_lag(replies[REPLICATION]->text, &beat);
     unsigned index = follower_hear(&link->follower, &beat);
     if (index == NO_INDEX) return false;
@@ -250,9 +259,9 @@ static bool is_asked(const struct watcher *watcher, unsigned index) {
 }
 
 static enum status send_questions(const struct watcher *watcher, struct client *client) {
-    static const char *const questions[] = {"INFO server",      "INFO persistence", "INFO keyspace",
-                                            "INFO replication", "STANDBY LINEAGE",  "CLUSTER NODES",
-                                            "CLUSTER INFO"};
+    static const char *const questions[] = {
+        "INFO server", "INFO persistence", "INFO keyspace", "INFO replication",
+        "INFO stats",  "STANDBY LINEAGE",  "CLUSTER NODES", "CLUSTER INFO"};
     struct buffer text = {0};
     for (unsigned i = 0; i < REPLY_COUNT; i++) {
         if (!is_asked(watcher, i)) continue;
@@ -279,7 +288,7 @@ static bool read_replies(struct watcher *watcher, struct client *client, struct 
     }
     if (status != STATUS_OK) buffer_append_text(error, client_error(client));
     if (status != STATUS_OK || error->len > 0) return false;
-    note_start(watcher, replies[SERVER]->text);
+    note_process(watcher, replies[SERVER]->text);
     if (info_number(replies[PERSISTENCE]->text, "loading") != 0) return false;
     if (replies[LINEAGE] == NULL || replies[LINEAGE]->count >= LINEAGE_ITEMS) return true;
     watcher->lacks_lineage = bytes_start_with(replies[LINEAGE]->text, "ERR") ||
@@ -295,7 +304,7 @@ static bool ask_node(struct watcher *watcher, struct client *client, struct buff
     struct node_list view = {0};
     bool has_stream = false;
     if (read_replies(watcher, client, replies, error) &&
-        (replies[NODES] == NULL || (node_list_parse(replies[NODES]->text, &view) == STATUS_OK &&
+        (replies[NODES] == NULL || (site_parse_members(replies[NODES]->text, &view) &&
                                     node_list_find_myself(&view) != NULL))) {
         link_lock(watcher->link);
         has_stream = !watcher->link->is_ending && hear(watcher, replies, &view);
@@ -382,7 +391,8 @@ void heartbeats_start(struct link *link) {
         add_watchers(link, &source->view, &source->address,
                      source->kind == SITE_CLUSTER ? WATCHED_NODE : WATCHED_SENTINEL);
     for (size_t i = 0; source->kind != SITE_SERVER && i < source->view.count; i++)
-        node_list_take(&link->members, cluster_node_copy(source->view.items[i]));
+        if (!source->view.items[i]->is_in_handshake)
+            node_list_take(&link->members, cluster_node_copy(source->view.items[i]));
     link->heard_ms = link->follower.now_ms;
     link_unlock(link);
 }

@@ -215,7 +215,7 @@ static void show_progress(struct link *link, bool *is_copying) {
 
 /* Of two followers, the one that writes carries out a switchover. */
 static bool is_writer(const struct link *link) {
-    return link->follower.slots[0].position.writer == link->follower.writer;
+    return position_follower(&link->follower.slots[0].position) == link->follower.writer;
 }
 
 static bool end_by_promotion(struct link *link) {
@@ -302,7 +302,7 @@ static struct link *link_create(struct executor *executor, struct site *source,
     link->source = source;
     link->standby = standby;
     link->follower.io = (struct follower_io){reader_read, link_queue, link};
-    link->follower.writer = random_number(UINT32_MAX);
+    link->follower.writer = (uint32_t)random_number(UINT32_MAX);
     return link;
 }
 

@@ -20,6 +20,7 @@ struct reader {
     struct link *link;
     unsigned index;
     pthread_t thread;
+    bool is_released; /* Its shard has left the source, and its index may be reused. */
     struct address address;
     char history[REPLICATION_ID_CAP];
     int file;
@@ -41,12 +42,14 @@ struct link {
 
     pthread_mutex_t lock; /* For the members below, and for the executor's report. */
     struct follower follower;
-    struct reader *readers[STREAMS_MAX];
+    struct reader *readers[STREAMS_MAX]; /* NULL for an unused stream. */
     struct watcher *watchers;
     struct node_list members; /* The source's latest view. */
     uint64_t heard_ms;        /* From any member. */
     struct address primary;   /* Of a source that is no cluster, and its config epoch. */
     uint64_t primary_epoch;
+    uint64_t standby_time_ms; /* The standby's wall clock, or 0, */
+    uint64_t standby_read_ms; /* and when it was read. */
     bool is_foreign; /* Another cluster answers at the source's address, and no member does. */
     bool has_failed;
     struct recent_warnings warnings;
@@ -81,7 +84,8 @@ bool link_start_thread(struct link *link, pthread_t *out, const char *name, void
 /* -- reader.c -- */
 
 struct reader *reader_create(struct link *link, unsigned index); /* NULL: the link ends. */
-void reader_destroy(struct reader *reader); /* The link is ending. NULL is fine. */
+/* The link is ending, or the reader is released. The lock is not held. NULL is fine. */
+void reader_destroy(struct reader *reader);
 struct bytes reader_read(void *link, unsigned index, uint64_t offset, size_t len);
 
 /* -- heartbeats.c -- */
@@ -95,7 +99,7 @@ void heartbeats_stop(struct link *link); /* The link is ending. */
 void copy_advance(struct reader *reader);
 /* Queues about `max_bytes` of the slots that this round may send. The lock is held. */
 void copy_queue(struct reader *reader, size_t max_bytes);
-/* The copy must be fetched, or the link ending. NULL is fine. */
+/* Cancels the fetch. While that runs, the lock must not be held. NULL is fine. */
 void copy_destroy(struct copy *copy);
 
 /* -- fetch_keys.c: the main thread -- */

@@ -120,6 +120,10 @@ static void *run(void *arg) {
     struct buffer error = {0};
     for (; !link->is_ending; link_sleep(link, HEARTBEAT_MS)) {
         link_lock(link);
+        if (reader->is_released) {
+            link_unlock(link);
+            break;
+        }
         struct stream *stream = link->follower.streams[reader->index];
         struct connection connection = {reader, stream, stream->generation, link->follower.now_ms};
         const struct reader now = *reader;

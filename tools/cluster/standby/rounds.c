@@ -28,6 +28,11 @@ bool link_read_standby(struct link *link) {
         follower_see(&link->follower, slot,
                      slot_set_has(&site->stable, slot) ? &site->positions[slot] : NULL,
                      site->owners[slot]);
+    for (unsigned i = 0; i < site->node_count; i++) {
+        link->standby_time_ms =
+            max_u64(i == 0 ? 0 : link->standby_time_ms, site->nodes[i].own.time_ms);
+        link->standby_read_ms = link->follower.now_ms;
+    }
     link_unlock(link);
     SLOT_SET_FOR_EACH (slot, &site->stable) {
         if (site->positions[slot].state != POSITION_PARTIAL) continue;
@@ -111,7 +116,7 @@ static bool begin_round(struct link *link) {
     bool is_current = follower_advance(&link->follower);
     link_check_losses(link);
     for (unsigned i = 0; i < link->follower.stream_count && !link->is_ending; i++)
-        copy_advance(link->readers[i]);
+        if (link->readers[i] != NULL) copy_advance(link->readers[i]);
     return is_current;
 }
 
@@ -119,8 +124,20 @@ static bool begin_round(struct link *link) {
 static bool queue_parts(struct link *link) {
     size_t before = link->requests.len;
     for (unsigned i = 0; i < link->follower.stream_count && !link->is_ending; i++)
-        copy_queue(link->readers[i], PART_BYTES);
+        if (link->readers[i] != NULL) copy_queue(link->readers[i], PART_BYTES);
     return link->requests.len > before;
+}
+
+/* Returns the reader of a shard that has left the source, for reader_destroy, or NULL. */
+static struct reader *detach_unused_reader(struct link *link) {
+    unsigned index = link->is_ending ? NO_INDEX : follower_release_stream(&link->follower);
+    if (index == NO_INDEX) return NULL;
+    struct reader *reader = link->readers[index];
+    link->readers[index] = NULL;
+    reader->is_released = true;
+    link_say(link, LINK_NOTICE, "The shard at %s:%d has left the source. Its buffer is released.",
+             reader->address.host, reader->address.port);
+    return reader;
 }
 
 bool link_run_round(struct link *link) {
@@ -130,6 +147,7 @@ bool link_run_round(struct link *link) {
     link_lock(link);
     uint64_t end_ms = link->follower.now_ms + ROUND_MS;
     bool may_go_on = begin_round(link);
+    struct reader *unused = detach_unused_reader(link);
     bool has_more = queue_parts(link) && may_go_on;
     link_unlock(link);
     while (send_requests(link, &count) && has_more && clock_monotonic_ms() < end_ms &&
@@ -139,5 +157,6 @@ bool link_run_round(struct link *link) {
         link_unlock(link);
     }
     receive_replies(link, (const void *)link->pending.data, count);
+    reader_destroy(unused);
     return count > 0;
 }

@@ -238,8 +238,10 @@ static bool would_lose_users(struct link *link, struct buffer *out) {
     struct reply *present = ask(link, link->standby->entry, "ACL LIST", REPLY_ARRAY);
     bool has_both = wanted != NULL && present != NULL;
     const struct reply *lost = has_both ? find_lost_user(link, wanted, present) : NULL;
-    bool is_unknown = !has_both && link->source->shares_state;
-    if (is_unknown) buffer_append_text(out, "the users of the two clusters can't be compared");
+    if (!has_both)
+        buffer_append_text(out,
+                           "the users of the two clusters can't be compared. Allow ACL LIST on "
+                           "both, or give the follower --cluster-keep-users");
     if (lost != NULL)
         buffer_append_format(out,
                              "the standby lacks the source's user %.*s. Create it there, or give "
@@ -247,7 +249,7 @@ static bool would_lose_users(struct link *link, struct buffer *out) {
                              BYTES_PRINTED(name_of(lost->text)));
     reply_destroy(present);
     reply_destroy(wanted);
-    return is_unknown || lost != NULL;
+    return !has_both || lost != NULL;
 }
 
 bool link_would_lose_shared_state(struct link *link, struct buffer *out) {

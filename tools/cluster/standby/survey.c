@@ -3,10 +3,12 @@
 #include <unistd.h>
 
 #include "server/base/clock.h"
+#include "server/base/mem.h"
 #include "server/base/minmax.h"
 #include "tools/client/interrupt.h"
 
 enum { PROGRESS_MS = 5000, POLL_US = 50000 };
+enum { ADVANCE_MS = 200 }; /* More than the jitter in the times of a chain that has stalled. */
 
 struct survey survey_of(const struct site *site, uint64_t link) {
     struct survey survey = {.oldest_ms = UINT64_MAX};
@@ -17,7 +19,6 @@ struct survey survey_of(const struct site *site, uint64_t link) {
         slot_set_remove(&survey.incomplete, slot);
         if (position->state == POSITION_HALTED) slot_set_add(&survey.halted, slot);
         survey.oldest_ms = min_u64(survey.oldest_ms, position->time_ms);
-        survey.newest_ms = max_u64(survey.newest_ms, position->time_ms);
     }
     for (unsigned i = 0; i < site->node_count; i++) {
         survey.keys += site->nodes[i].own.keys;
@@ -28,17 +29,33 @@ struct survey survey_of(const struct site *site, uint64_t link) {
     return survey;
 }
 
+/* Each slot is compared only with itself, because its shard has its own clock, which may be set back.
+ * A slot whose time is not known yet gets it now. */
+static bool have_all_advanced(const struct site *site, uint64_t link, uint64_t *first_times_ms) {
+    size_t count = 0;
+    SLOT_SET_FOR_EACH (slot, &site->known) {
+        const struct position *position = &site->positions[slot];
+        if (!position_is_complete(position, link)) continue;
+        if (first_times_ms[slot] == 0) first_times_ms[slot] = position->time_ms;
+        count += position->time_ms >= first_times_ms[slot] + ADVANCE_MS ||
+                 position->time_ms + ADVANCE_MS <= first_times_ms[slot];
+    }
+    return count == CLUSTER_SLOTS;
+}
+
 bool survey_await_progress(struct site *site) {
     uint64_t epoch = site->epoch;
     uint64_t link = standby_epoch_of(epoch).link;
-    uint64_t newest_ms = survey_of(site, link).newest_ms;
-    for (uint64_t end_ms = clock_monotonic_ms() + PROGRESS_MS;
-         clock_monotonic_ms() < end_ms && !interrupt_is_requested(); usleep(POLL_US)) {
-        if (!site_read(site, "STATUS") || !site_agrees(site, epoch)) continue;
-        const struct survey survey = survey_of(site, link);
-        if (survey.oldest_ms > newest_ms && slot_set_is_empty(&survey.incomplete)) return true;
+    uint64_t *first_times_ms = mem_alloc_zero(CLUSTER_SLOTS * sizeof(*first_times_ms));
+    uint64_t end_ms = clock_monotonic_ms() + PROGRESS_MS;
+    bool has_advanced = have_all_advanced(site, link, first_times_ms);
+    while (!has_advanced && clock_monotonic_ms() < end_ms && !interrupt_is_requested()) {
+        usleep(POLL_US);
+        has_advanced = site_read(site, "STATUS") && site_agrees(site, epoch) &&
+                       have_all_advanced(site, link, first_times_ms);
     }
-    return false;
+    mem_free(first_times_ms);
+    return has_advanced;
 }
 
 struct cluster_node survey_node(const struct site *site) {

@@ -6,10 +6,8 @@
 struct survey {
     struct slot_set incomplete; /* Also the slots whose owners have not answered. */
     struct slot_set halted;
-    /* The source's times in the complete slots; 0: there are none. */
-    uint64_t oldest_ms;
-    uint64_t newest_ms;
-    uint64_t lag_ms; /* Of the oldest, by the clocks of both clusters. */
+    uint64_t oldest_ms; /* Of the source's times in the complete slots; 0: there are none. */
+    uint64_t lag_ms;    /* Of the oldest, by the clocks of both clusters. */
     uint64_t keys;
 };
 

@@ -166,6 +166,7 @@ static int plan_switchover(struct executor *executor, const struct site *site) {
 
 enum outcome {
     OUTCOME_SWITCHED,
+    OUTCOME_UNCONFIRMED, /* The commit is made, but not all primaries have confirmed it. */
     OUTCOME_PROMOTED,
     OUTCOME_REFUSED,
     OUTCOME_WITHDRAWN,
@@ -190,7 +191,8 @@ static enum outcome await_outcome(struct executor *executor, struct site *site, 
     }
     struct standby_epoch now = standby_epoch_of(site->epoch);
     if (now.pair != standby_epoch_of(request).pair) return OUTCOME_PROMOTED;
-    return now.link > standby_epoch_of(request).link ? OUTCOME_SWITCHED : OUTCOME_REFUSED;
+    if (now.link <= standby_epoch_of(request).link) return OUTCOME_REFUSED;
+    return site_agrees(site, site->epoch) ? OUTCOME_SWITCHED : OUTCOME_UNCONFIRMED;
 }
 
 /* NULL, or a connection that gets the follower's reason for a refusal. */
@@ -226,6 +228,13 @@ static int report_outcome(struct executor *executor, enum outcome outcome,
             "To move the applications, point their address here, and run: --cluster config "
             "FORMER_SOURCE set cluster-standby-redirect THIS_HOST:PORT\n");
         return CLUSTER_DONE;
+    case OUTCOME_UNCONFIRMED:
+        return fail(
+            executor,
+            "The switchover is committed, and the former source no longer takes writes. But "
+            "not all primaries of this cluster have confirmed that they do. Start the nodes "
+            "that --cluster check names.",
+            NULL);
     case OUTCOME_PROMOTED:
         return fail(executor, "The standby was promoted meanwhile, and may lack writes.", NULL);
     case OUTCOME_REFUSED:
@@ -350,25 +359,45 @@ static int plan_promotion(struct executor *executor, const struct site *site) {
     return show_plan(executor, &plan);
 }
 
+/* Reads the site until the owners of all slots take writes. Reports why they don't. */
+static bool confirm_writes(struct executor *executor, struct site *site) {
+    uint64_t end_ms = deadline_ms(executor);
+    uint64_t agreed_ms = min_u64(end_ms, clock_monotonic_ms() + CURRENT_MS);
+    // A primary that has missed the new epoch learns it on the cluster bus.
+    while (site_read(site, "STATUS") && !interrupt_is_requested()) {
+        bool is_spreading =
+            slot_set_count(&site->known) == CLUSTER_SLOTS && !site_agrees(site, site->epoch);
+        if (clock_monotonic_ms() >= (site->is_installing ? end_ms : is_spreading ? agreed_ms : 0))
+            break;
+        usleep(POLL_US);
+    }
+    if (slot_set_count(&site->known) < CLUSTER_SLOTS)
+        fail(executor,
+             "The cluster is promoted, but lacks nodes. Start those that --cluster check names: ",
+             site);
+    else if (!site_agrees(site, site->epoch) ||
+             standby_epoch_of(site->epoch).role != STANDBY_ACTIVE)
+        fail(executor, "Not all primaries have confirmed the promotion. Run it again.", NULL);
+    else if (site->is_installing)
+        fail(executor,
+             "The cluster is promoted, but is still installing the copy of a slot, whose commands "
+             "wait. Run the promotion again to wait for that.",
+             NULL);
+    else
+        return true;
+    return false;
+}
+
 static int take_writes(struct executor *executor, struct site *site) {
     struct standby_epoch epoch = standby_epoch_of(site->epoch);
     // The promotion overrides any step that a follower has taken in this link meanwhile.
     site->epoch = standby_epoch_number((struct standby_epoch){.link = epoch.link + 1}) - 1;
     if (!site_set_epoch(site, epoch_with_role(epoch, STANDBY_ACTIVE, 0)))
         return fail(executor, "The promotion was not confirmed. Run it again. ", site);
-    int status = CLUSTER_DONE;
-    uint64_t end_ms = deadline_ms(executor);
-    while (site_read(site, "STATUS") && site->is_installing && clock_monotonic_ms() < end_ms &&
-           !interrupt_is_requested())
-        usleep(POLL_US);
-    if (slot_set_count(&site->known) == CLUSTER_SLOTS)
+    int status = confirm_writes(executor, site) ? CLUSTER_DONE : CLUSTER_FAILED;
+    if (status == CLUSTER_DONE)
         report_ok(&executor->report,
                   "[OK] This cluster takes writes, and no follower can change it.\n");
-    else
-        status = fail(
-            executor,
-            "The cluster is promoted, but lacks nodes. Start those that --cluster check names: ",
-            site);
     if (epoch.role == STANDBY_HANDING_OVER) return status; // The source has its own data.
     const struct survey survey = survey_of(site, epoch.link);
     return report_promotion(executor, status, &survey);
@@ -398,6 +427,7 @@ static int promote(struct executor *executor, struct site *site) {
     if (epoch.role != STANDBY_ACTIVE) warn_of_size(executor, site);
     if (options->only_plans) return plan_promotion(executor, site);
     if (standby_epoch_of(site->epoch).role != STANDBY_ACTIVE) return take_writes(executor, site);
+    if (!confirm_writes(executor, site)) return CLUSTER_FAILED;
     report_ok(&executor->report,
               "[OK] This cluster is no standby, and takes writes. Nothing has changed.\n");
     return CLUSTER_DONE;

@@ -20,7 +20,8 @@ void follower_see(struct follower *follower, unsigned slot, const struct positio
     followed->target = position == NULL ? NO_INDEX : (uint16_t)target;
     if (position == NULL) return;
     if (!position_equal(position, &followed->position)) {
-        if (followed->is_known && position->writer != 0 && position->writer != follower->writer)
+        if (followed->is_known && position_follower(position) != 0 &&
+            position_follower(position) != follower->writer)
             followed->held_until_ms = follower->now_ms + HOLD_MS;
         followed->position = *position;
         followed->changed = position_last_write(position);
@@ -50,7 +51,7 @@ struct position follower_position(const struct follower *follower, const struct 
     return (struct position){
         .state = POSITION_WHOLE,
         .link = follower->link,
-        .writer = follower->writer,
+        .writer = (uint64_t)stream->beat.process << 32 | follower->writer,
         .node = stream->beat.node,
         .history = stream->beat.history,
         .offset = stream->beat.offset,
@@ -93,11 +94,14 @@ void follower_send(struct follower *follower, const struct batch *batch) {
 
 /* -- the stream -- */
 
+/* The time of the last heartbeat that the offset includes, or 0. An earlier heartbeat may have a later
+ * time, since the source's clock can be set back. */
 static uint64_t time_at(const struct stream *stream, uint64_t offset) {
-    uint64_t time_ms = 0;
-    for (size_t i = 0; i < TIMES_MAX; i++)
-        if (stream->times[i].offset <= offset) time_ms = max_u64(time_ms, stream->times[i].time_ms);
-    return time_ms;
+    for (uint64_t count = stream->beat_count; count-- > sub_or_zero(stream->beat_count, TIMES_MAX);)
+        if (stream->times[count % TIMES_MAX].offset <= offset &&
+            stream->times[count % TIMES_MAX].time_ms != 0)
+            return stream->times[count % TIMES_MAX].time_ms;
+    return 0;
 }
 
 struct reading {
@@ -196,7 +200,8 @@ uint64_t follower_send_effects(struct follower *follower, unsigned index, struct
         batch.effects = buffer_view(&text);
         sent += text.len;
         if (next.offset != batch.expected.offset || next.history != batch.expected.history ||
-            next.time_ms >= batch.expected.time_ms + IDLE_MS)
+            batch.next.time_ms >= batch.expected.time_ms + IDLE_MS ||
+            batch.next.time_ms + IDLE_MS <= batch.expected.time_ms)
             follower_send(follower, &batch);
     }
     buffer_deinit(&text);

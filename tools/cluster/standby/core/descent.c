@@ -9,11 +9,10 @@ enum {
     ELECTION_MS = 60000, /* A restarted primary may serve for so long, and still be deposed. */
 };
 
-/* A state of a slot, and when the source had it. */
+/* A state of a slot. */
 struct point {
     uint64_t history;
     uint64_t offset; /* Of its last write, or later. */
-    uint64_t time_ms;
 };
 
 /* -- what the source has told -- */
@@ -25,10 +24,24 @@ void follower_hear_fork(struct follower *follower, struct fork fork) {
         if (known->history != fork.history || known->parent != fork.parent) continue;
         // A replica names the offset that it had when it heard of the fork.
         known->offset = max_u64(known->offset, fork.offset);
-        known->started_ms = min_u64(known->started_ms, fork.started_ms);
+        if (fork.cause > known->cause) known->cause = fork.cause;
+        known->uptime_ms = max_u64(known->uptime_ms, fork.uptime_ms);
         return;
     }
     follower->forks[follower->fork_count++ % FORKS_MAX] = fork;
+}
+
+/* A process that has loaded a file has a backlog only from the fork on. A promoted replica has received
+ * earlier bytes. If its backlog no longer has them, its counter of received bytes shows them. */
+void follower_hear_node_fork(struct follower *follower, const struct heartbeat *beat,
+                             struct fork fork) {
+    bool was_replica = beat->backlog_begin < fork.offset ||
+                       (beat->has_replicated && fork.history == beat->history);
+    if (!slot_set_is_empty(&beat->owned)) {
+        fork.cause = was_replica ? FORK_ELECTION : FORK_RESTART;
+        fork.uptime_ms = beat->uptime_ms;
+    }
+    follower_hear_fork(follower, fork);
 }
 
 void follower_hear_move(struct follower *follower, const struct lineage_entry *move) {
@@ -45,12 +58,11 @@ static const struct fork *find_fork(const struct follower *follower, uint64_t hi
     return NULL;
 }
 
-/* An elected replica may lack the last writes. A node that has started since then may not: it has
- * loaded an older file. */
+/* An elected replica may lack the last writes. A restarted node may not: it has loaded an older file. */
 static bool descends(const struct follower *follower, uint64_t history, struct point point) {
     for (unsigned step = 0; step < STEPS_MAX && history != point.history; step++) {
         const struct fork *fork = find_fork(follower, history);
-        if (fork == NULL || (fork->offset < point.offset && fork->started_ms >= point.time_ms))
+        if (fork == NULL || (fork->offset < point.offset && fork->cause != FORK_ELECTION))
             return false;
         history = fork->parent;
     }
@@ -64,8 +76,8 @@ static bool has_deposed_restart(const struct follower *follower, uint64_t histor
     const struct fork *election = find_fork(follower, history);
     const struct fork *restart = find_fork(follower, point.history);
     for (unsigned step = 0; step < STEPS_MAX && election != NULL && restart != NULL; step++) {
-        if (restart->started_ms == UINT64_MAX || restart->started_ms <= election->started_ms ||
-            restart->started_ms + ELECTION_MS < point.time_ms)
+        if (election->cause != FORK_ELECTION || restart->cause != FORK_RESTART ||
+            restart->uptime_ms > ELECTION_MS)
             return false;
         if (restart->parent == election->parent) return true;
         restart = find_fork(follower, restart->parent);
@@ -87,7 +99,7 @@ static struct point trace_moves(const struct follower *follower, unsigned slot,
                 next = move;
         }
         if (next == NULL) break;
-        point = (struct point){next->history, next->offset, point.time_ms};
+        point = (struct point){next->history, next->offset};
     }
     return point;
 }
@@ -113,8 +125,11 @@ static bool has_kept_data(const struct follower *follower, const struct stream *
         descends(follower, beat->history, (struct point){.history = position->history}))
         return false;
     // A server renews its history when its backlog expires.
-    if (beat->started_ms < position->time_ms) return beat->parent == 0;
-    return beat->has_undated_aof && owner->first_keys >= position->keys;
+    if (beat->process != 0 && beat->process == position_process(position)) return beat->parent == 0;
+    // That keeps the offset, which a restart resets. This must do if the position names no process.
+    bool may_be_same_process = position_process(position) == 0 && beat->parent == 0 &&
+                               owner->first_offset >= position->offset;
+    return (may_be_same_process || beat->has_undated_aof) && owner->first_keys >= position->keys;
 }
 
 /* The slot has no write between `last_write` and its position. */
@@ -126,14 +141,13 @@ static bool is_lost(struct follower *follower, unsigned slot, uint64_t last_writ
         position->keys == 0 || followed->move != NO_INDEX || follower_continues(follower, slot))
         return false;
     const struct stream *owner = follower->streams[followed->stream];
-    struct point point = trace_moves(
-        follower, slot, (struct point){position->history, last_write, position->time_ms});
+    struct point point = trace_moves(follower, slot, (struct point){position->history, last_write});
     if (descends(follower, owner->beat.history, point) ||
         has_deposed_restart(follower, owner->beat.history, point))
         return false;
     if (has_kept_data(follower, owner, position)) {
         follower_hear_fork(follower, (struct fork){owner->beat.history, position->history,
-                                                   LINEAGE_WHOLE_PARENT, owner->beat.started_ms});
+                                                   .offset = LINEAGE_WHOLE_PARENT});
         return false;
     }
     return slot_set_has(&owner->beat.assigned, slot) || !was_given_away(follower, slot, point);

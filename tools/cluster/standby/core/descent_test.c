@@ -6,7 +6,8 @@
 
 enum { A = 1, B, C };          /* Nodes. */
 enum { OLD = 11, NEW, OTHER }; /* Histories. */
-enum { OFFSET = 5000, FOLLOWED_MS = 100000, EARLIER_MS = 50000, LATER_MS = 100001, KEYS = 70 };
+enum { OFFSET = 5000, FOLLOWED_MS = 100000, KEYS = 70 };
+enum { FOLLOWED_PROCESS = 21, LATER_PROCESS };
 
 /* The standby has slot 0 at OFFSET of OLD, from node A. `owner` has the slot now. */
 struct example {
@@ -15,14 +16,15 @@ struct example {
     uint64_t idle_bytes; /* Before the position. */
     struct heartbeat owner;
     bool is_assigned;
+    bool lacks_process;      /* The position is from Dunlin 0.6. */
     struct heartbeat former; /* Unless its node is 0, it serves slot 1. */
     struct fork fork;
     uint64_t moved_at; /* Unless 0, the offset in OLD of an atomic move to OTHER. */
 };
 
-#define ELECTED .node = B, .history = NEW, .parent = OLD, .started_ms = EARLIER_MS
-#define RESTARTED .node = A, .history = NEW, .started_ms = LATER_MS
-#define TAKER .node = B, .history = OTHER, .started_ms = EARLIER_MS
+#define ELECTED .node = B, .history = NEW, .parent = OLD, .has_replicated = true
+#define RESTARTED .node = A, .history = NEW, .process = LATER_PROCESS
+#define TAKER .node = B, .history = OTHER
 
 static const struct example examples[] = {
     {"the same history", false, .owner = {.node = A, .history = OLD}},
@@ -32,20 +34,28 @@ static const struct example examples[] = {
     {"a dump that lacks only pings", false, 28,
      .owner = {RESTARTED, .parent = OLD, .fork = OFFSET - 28}},
     {"a replica that is elected with an older dump", true,
-     .owner = {.node = B, .history = NEW, .parent = OLD, .fork = 10, .started_ms = LATER_MS}},
+     .owner = {.node = B, .history = NEW, .parent = OLD, .fork = 10}},
+    {"an elected replica that only its backlog shows as one", false,
+     .owner = {.node = B, .history = NEW, .parent = OLD, .fork = 10, .backlog_begin = 9}},
     {"a start without files", true, .owner = {RESTARTED, .keys = KEYS}},
     {"two failovers", false, .owner = {.node = C, .history = OTHER, .parent = NEW, .fork = 9000},
-     .fork = {NEW, OLD, OFFSET, UINT64_MAX}},
+     .fork = {NEW, OLD, OFFSET, FORK_UNKNOWN, 0}},
     {"a failover after an older dump", true,
-     .owner = {.node = C, .history = OTHER, .parent = NEW, .fork = 9000},
-     .fork = {NEW, OLD, 10, LATER_MS}},
+     .owner = {.node = C, .history = OTHER, .parent = NEW, .fork = 9000, .has_replicated = true},
+     .fork = {NEW, OLD, 10, FORK_RESTART, 0}},
     {"an election that has outrun a restart", false,
-     .owner = {.node = B, .history = NEW, .parent = OTHER, .started_ms = 1},
-     .fork = {OLD, OTHER, 10, FOLLOWED_MS - 1000}},
+     .owner = {.node = B, .history = NEW, .parent = OTHER, .has_replicated = true},
+     .fork = {OLD, OTHER, 10, FORK_RESTART, 1000}},
     {"a replica that has long missed a restart", true,
-     .owner = {.node = B, .history = NEW, .parent = OTHER, .started_ms = 1},
-     .fork = {OLD, OTHER, 10, 2}},
-    {"an expired backlog", false, .owner = {.node = A, .history = NEW, .started_ms = EARLIER_MS}},
+     .owner = {.node = B, .history = NEW, .parent = OTHER, .has_replicated = true},
+     .fork = {OLD, OTHER, 10, FORK_RESTART, 100000}},
+    {"an expired backlog", false,
+     .owner = {.node = A, .history = NEW, .process = FOLLOWED_PROCESS}},
+    {"an expired backlog after an upgrade", false,
+     .owner = {RESTARTED, .keys = KEYS, .offset = OFFSET}, .lacks_process = true},
+    {"a start without files after an upgrade", true, .owner = {RESTARTED}, .lacks_process = true},
+    {"a dump without a history after an upgrade", true,
+     .owner = {RESTARTED, .keys = KEYS, .offset = 1}, .lacks_process = true},
     {"an undated file with all keys", false,
      .owner = {RESTARTED, .has_undated_aof = true, .keys = KEYS}},
     {"an undated file with fewer keys", true,
@@ -64,7 +74,8 @@ static const struct example examples[] = {
 static void hear(struct follower *follower, struct heartbeat beat, unsigned slot) {
     if (beat.node == 0) return;
     beat.is_ok = true;
-    beat.offset = beat.backlog_begin = 20000;
+    if (beat.offset == 0) beat.offset = 20000;
+    if (beat.backlog_begin == 0) beat.backlog_begin = beat.offset;
     slot_set_add(&beat.owned, slot);
     beat.stable = beat.owned;
     follower->streams[follower_hear(follower, &beat)]->is_open = true;
@@ -73,10 +84,11 @@ static void hear(struct follower *follower, struct heartbeat beat, unsigned slot
 static struct follower *follower_of(const struct example *example) {
     struct follower *follower = mem_alloc_zero(sizeof(*follower));
     struct lineage_entry move = {OLD, example->moved_at, OTHER, 10, .slots = {{1}}};
+    uint64_t writer = example->lacks_process ? 0 : (uint64_t)FOLLOWED_PROCESS << 32;
     follower->link = 1;
     follower_see(follower, 0,
-                 &(struct position){POSITION_WHOLE, 1, 0, A, OLD, OFFSET, example->idle_bytes << 32,
-                                    FOLLOWED_MS, KEYS},
+                 &(struct position){POSITION_WHOLE, 1, writer, A, OLD, OFFSET,
+                                    example->idle_bytes << 32, FOLLOWED_MS, KEYS},
                  0);
     follower_hear_fork(follower, example->fork);
     if (example->moved_at != 0) follower_hear_move(follower, &move);

@@ -30,6 +30,16 @@ static inline uint64_t position_last_write(const struct position *position) {
     return sub_or_zero(position->offset, position->db >> 32);
 }
 
+/* The low half of a position's `writer` identifies the follower. The high half identifies the process
+ * of the source's primary. It is 0 if that is unknown, as in the positions of Dunlin 0.6. */
+static inline uint32_t position_follower(const struct position *position) {
+    return (uint32_t)position->writer;
+}
+
+static inline uint32_t position_process(const struct position *position) {
+    return (uint32_t)(position->writer >> 32);
+}
+
 /* What a node of the source says. It gives the time first, then its offset, and then its slots. */
 struct heartbeat {
     uint64_t node;
@@ -40,7 +50,9 @@ struct heartbeat {
     uint64_t fork;
     uint64_t backlog_begin; /* The first offset that can be continued, or NO_OFFSET. */
     uint64_t keys;
-    uint64_t started_ms;    /* The process has started at this time or before. */
+    uint32_t process;    /* A digest of its run id; 0: it has none. */
+    uint64_t uptime_ms;  /* Measured on the follower's monotonic clock since the first heartbeat. */
+    bool has_replicated; /* The process has received data from a primary. */
     bool has_undated_aof;   /* Its append-only file does not say where in a history it ends. */
     char redis_version[16]; /* Empty for another server. */
     uint64_t config_epoch;
@@ -51,14 +63,22 @@ struct heartbeat {
     struct slot_set assigned; /* Those that it has got without their keys, if it tells. */
 };
 
+enum fork_cause {
+    FORK_UNKNOWN,  /* No primary has reported the fork. */
+    FORK_RESTART,  /* A process has loaded the parent's data from a file. */
+    FORK_ELECTION, /* A process that was replicating the parent has been promoted. */
+};
+
 /* `history` begins with the data that `parent` had at `offset`. */
 struct fork {
     uint64_t history;
     uint64_t parent;
     uint64_t offset;
-    uint64_t started_ms; /* Of the primary that has begun it; UINT64_MAX: unknown. */
+    enum fork_cause cause;
+    uint64_t uptime_ms; /* Of the primary that has last reported it. */
 };
 
+/* An unused stream is all zero, except for its generation. */
 struct stream {
     struct heartbeat beat;
     uint64_t heard_ms;
@@ -68,8 +88,10 @@ struct stream {
     uint64_t begin;      /* The reader has the bytes between these two offsets. */
     uint64_t end;
     uint64_t spare;      /* Bytes that the reader keeps beyond the capacity, for a copy. */
-    uint64_t first_keys; /* In the first heartbeat of the present history. */
-    bool has_retired;    /* Its node has given its last slots away while it served. */
+    uint64_t first_keys; /* These two are from the first heartbeat of the present history. */
+    uint64_t first_offset;
+    uint64_t needed_ms;            /* When it last had slots, or a position was in it. */
+    bool has_retired;              /* Its node has given its last slots away while it served. */
     char cause[EFFECTS_CAUSE_CAP]; /* The last command that has put slots in doubt. */
     struct branch {
         uint64_t history;
@@ -103,7 +125,7 @@ struct follower_io {
 struct follower {
     struct follower_io io;
     uint64_t link;
-    uint64_t writer;
+    uint32_t writer;
     uint64_t capacity; /* Bytes that the reader keeps of each stream. */
     uint64_t now_ms;   /* Monotonic. */
     struct effects effects;
@@ -160,6 +182,9 @@ uint64_t follower_resume_at(const struct follower *follower, const struct stream
 bool follower_continues(const struct follower *follower, unsigned slot);
 /* Sets `stream` and `move` of each slot. */
 void follower_find_owners(struct follower *follower);
+/* After follower_find_owners: clears one stream whose shard has left the source, so that its index can
+ * be reused. Returns that index, or NO_INDEX. */
+unsigned follower_release_stream(struct follower *follower);
 
 /* -- batches.c: the standby -- */
 
@@ -202,6 +227,9 @@ void follower_patch(struct follower *follower);
 /* -- descent.c: what the source has lost -- */
 
 void follower_hear_fork(struct follower *follower, struct fork fork);
+/* The same for a fork that the node of this heartbeat reports. This sets its cause and uptime. */
+void follower_hear_node_fork(struct follower *follower, const struct heartbeat *beat,
+                             struct fork fork);
 void follower_hear_move(struct follower *follower, const struct lineage_entry *move);
 /* Renews `suspects`, after follower_find_owners. Returns those that have been suspects for long enough. */
 struct slot_set follower_find_losses(struct follower *follower);

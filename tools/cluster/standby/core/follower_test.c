@@ -65,8 +65,10 @@ static void fail_over(struct world *world, unsigned index) {
     shard->beat.parent = shard->beat.history;
     shard->beat.fork = shard->log.len = shard->replicated;
     shard->beat.node = shard->beat.history = shard->beat.config_epoch = ++world->serial;
-    world->forks[world->fork_count++] = (struct fork){
-        .history = shard->beat.history, .parent = shard->beat.parent, .offset = shard->beat.fork};
+    world->forks[world->fork_count++] = (struct fork){.history = shard->beat.history,
+                                                      .parent = shard->beat.parent,
+                                                      .offset = shard->beat.fork,
+                                                      .cause = FORK_ELECTION};
     for (EACH_KEY(key, world))
         if (key->owner == index) key->value = key->replicated;
 }
@@ -137,7 +139,7 @@ static void restart(struct world *world, struct process *process, struct command
     process->world = world;
     follower->io = (struct follower_io){read_stream, apply, process};
     follower->link = 1;
-    follower->writer = ++world->serial;
+    follower->writer = (uint32_t)++world->serial;
     follower->capacity = 600;
     follower->effects.keys = keys;
 }

@@ -3,7 +3,11 @@
 #include "server/base/minmax.h"
 #include "tools/cluster/standby/core/follower.h"
 
-enum { LIVE_MS = 1500 };
+enum {
+    LIVE_MS = 1500,
+    RELEASE_MS =
+        10000, /* A failover of the standby may take positions back into a former stream. */
+};
 
 void follower_deinit(struct follower *follower) {
     for (unsigned i = 0; i < follower->stream_count; i++)
@@ -83,12 +87,14 @@ static void branch(struct stream *stream, const struct heartbeat *beat) {
     memcpy(stream->branches, branches, sizeof(branches));
     stream->copying = (struct slot_set){0};
     stream->first_keys = beat->keys;
+    stream->first_offset = beat->offset;
     reconnect(stream);
 }
 
 static unsigned find_stream(struct follower *follower, const struct heartbeat *beat) {
     unsigned own = NO_INDEX;
     unsigned inherited = NO_INDEX;
+    unsigned unused = NO_INDEX;
     if (slot_set_is_empty(&beat->owned)) return NO_INDEX;
     for (unsigned i = 0; i < follower->stream_count; i++) {
         const struct stream *stream = follower->streams[i];
@@ -99,10 +105,11 @@ static unsigned find_stream(struct follower *follower, const struct heartbeat *b
         if (serves && stream_find(stream, beat->history) != 0) return NO_INDEX;
         if (parent_end == NO_OFFSET || (parent_end != 0 && !serves)) inherited = i;
         if (stream->beat.node == beat->node) own = i;
+        if (stream->beat_count == 0) unused = i;
     }
     // A node that has restarted claims its slots before it knows whether it still has them.
     if (!beat->is_ok) return NO_INDEX;
-    unsigned index = inherited != NO_INDEX ? inherited : own;
+    unsigned index = inherited != NO_INDEX ? inherited : own != NO_INDEX ? own : unused;
     if (index == NO_INDEX && follower->stream_count < STREAMS_MAX) {
         index = follower->stream_count++;
         follower->streams[index] = mem_alloc_zero(sizeof(struct stream));
@@ -142,20 +149,20 @@ static void place_reader(const struct follower *follower, struct stream *stream)
 unsigned follower_hear(struct follower *follower, const struct heartbeat *beat) {
     unsigned index = find_stream(follower, beat);
     bool has_slots = !slot_set_is_empty(&beat->owned);
-    follower_hear_fork(follower, (struct fork){beat->history, beat->parent, beat->fork,
-                                               has_slots ? beat->started_ms : UINT64_MAX});
+    follower_hear_node_fork(follower, beat,
+                            (struct fork){beat->history, beat->parent, .offset = beat->fork});
     for (unsigned i = 0; i < follower->stream_count; i++) {
         struct stream *former = follower->streams[i];
         if (i == index || former->beat.node != beat->node || (has_slots && !beat->is_ok)) continue;
-        former->has_retired |= !has_slots && stream_serves(follower, former) &&
-                               beat->started_ms <= former->beat.started_ms;
+        former->has_retired |=
+            !has_slots && stream_serves(follower, former) && beat->process == former->beat.process;
         former->beat.owned = former->beat.stable = former->copying = (struct slot_set){0};
     }
     if (index == NO_INDEX) return index;
     struct stream *stream = follower->streams[index];
     stream->has_retired = false;
     stream->beat = *beat;
-    stream->heard_ms = follower->now_ms;
+    stream->heard_ms = stream->needed_ms = follower->now_ms;
     // A node that does not serve may have a successor, and a node without a backlog counts no writes.
     bool is_current = beat->is_ok && beat->backlog_begin != NO_OFFSET;
     stream->times[stream->beat_count % TIMES_MAX].offset = beat->offset;
@@ -207,4 +214,51 @@ void follower_find_owners(struct follower *follower) {
     }
     for (size_t i = 0; i < follower_move_count(follower); i++)
         note_move(follower, (uint16_t)i);
+}
+
+/* -- shards that have left -- */
+
+static bool has_position(const struct follower *follower, const struct stream *stream) {
+    for (unsigned slot = 0; slot < CLUSTER_SLOTS; slot++)
+        if (position_is_complete(&follower->slots[slot].position, follower->link) &&
+            stream_find(stream, follower->slots[slot].position.history) != 0)
+            return true;
+    return false;
+}
+
+/* Whether each slot's position is in the stream of its live owner. Otherwise the way from a position to
+ * the owner may lead through any former shard. */
+static bool are_all_slots_with_owners(const struct follower *follower) {
+    for (unsigned slot = 0; slot < CLUSTER_SLOTS; slot++) {
+        const struct followed_slot *followed = &follower->slots[slot];
+        const struct position *position = &followed->position;
+        if (!followed->is_known || followed->move != NO_INDEX) return false;
+        if (!position_is_complete(position, follower->link) || position->history == 0) continue;
+        const struct stream *stream = follower_find_history(follower, position->history, 0);
+        if (stream == NULL || !stream_is_live(follower, stream) ||
+            !slot_set_has(&stream->beat.owned, slot))
+            return false;
+    }
+    return true;
+}
+
+static bool is_owner(const struct follower *follower, unsigned index) {
+    for (unsigned slot = 0; slot < CLUSTER_SLOTS; slot++)
+        if (follower->slots[slot].stream == index) return true;
+    return false;
+}
+
+unsigned follower_release_stream(struct follower *follower) {
+    for (unsigned i = 0; i < follower->stream_count; i++) {
+        struct stream *stream = follower->streams[i];
+        if (stream->beat_count == 0 || stream_is_live(follower, stream)) continue;
+        if (is_owner(follower, i) || has_position(follower, stream))
+            stream->needed_ms = follower->now_ms;
+        if (follower->now_ms < stream->needed_ms + RELEASE_MS ||
+            !are_all_slots_with_owners(follower))
+            continue;
+        *stream = (struct stream){.generation = stream->generation + 1};
+        return i;
+    }
+    return NO_INDEX;
 }
