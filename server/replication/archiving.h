@@ -24,10 +24,10 @@ void archiving_inherit(struct replication *replication, bool is_dated);
 /* Appends the lines of a heartbeat that are about the stream. In a turn. */
 void archiving_describe(struct replication *replication, struct buffer *out);
 
-/* What the archiver's heartbeats say of the archive. Moments are Unix times. */
+/* What the archiver's heartbeats say of the archive. */
 struct archive_health {
-    uint64_t restorable_ms; /* 0: no archiver has reached this node. */
-    uint64_t gap_end_ms;    /* Of the latest gap; 0: none is known. */
+    uint64_t restorable_ms; /* On a monotonic clock; 0: no archiver has reached this node. */
+    uint64_t gap_end_ms;    /* Unix time of the latest gap; 0: none is known. */
     uint64_t snapshot_failure_count;
     uint64_t copy_failure_count;
     uint64_t copy_running_ms;

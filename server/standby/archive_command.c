@@ -28,6 +28,12 @@ static void describe_renames(const struct command_table *commands, struct buffer
     buffer_append_text(out, "\r\n");
 }
 
+/* The node keeps the last restorable moment on this clock, so that a step of the wall clock does not
+ * change the lag. The offset allows for moments from before the machine's start. */
+static uint64_t steady_ms(void) {
+    return (UINT64_C(1) << 48) + clock_monotonic_ms();
+}
+
 void standby_command_archive(struct command_context *context) {
     const struct cluster *cluster = context_modules(context)->cluster;
     struct replication *replication = context_modules(context)->replication;
@@ -44,7 +50,10 @@ void standby_command_archive(struct command_context *context) {
     for (size_t i = 2; i < context->argc; i++)
         if (!number_parse_u64(context->argv[i], numbers[i - 2]))
             return reply_not_an_integer(context->reply);
-    if (health.restorable_ms != 0) archiving_note_health(replication, health);
+    if (health.restorable_ms != 0) {
+        health.restorable_ms = steady_ms() - sub_or_zero(clock_wall_ms(), health.restorable_ms);
+        archiving_note_health(replication, health);
+    }
     struct buffer text = {0};
     archiving_describe(replication, &text);
     buffer_append_format(&text, "is_ok:%d\r\ndatabases:%u\r\nunsharded:%s\r\n",
@@ -70,7 +79,7 @@ static void read_archive(void *replication, struct metric_samples *out) {
     if (health.restorable_ms == 0) return;
     struct sample *sample = metric_samples_add(out, NULL);
     sample->health = health;
-    sample->lag_seconds = (double)sub_or_zero(clock_wall_ms(), health.restorable_ms) / 1000;
+    sample->lag_seconds = (double)sub_or_zero(steady_ms(), health.restorable_ms) / 1000;
     sample->copy_seconds = (double)health.copy_running_ms / 1000;
     sample->gap_end_s = health.gap_end_ms / 1000;
 }

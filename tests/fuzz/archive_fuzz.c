@@ -21,6 +21,7 @@ static void walk_timeline(const struct log_index *index) {
     for (size_t i = timeline_find_ranges(timeline, &ranges); i-- > 0;)
         if (timeline_find_chains(timeline, ranges[i].to_ms, NULL, 0, &chains))
             chains_deinit(&chains);
+    if (timeline_find_latest(timeline, &(struct latest_moment){0}, &chains)) chains_deinit(&chains);
     mem_free(ranges);
     timeline_destroy(timeline);
 }

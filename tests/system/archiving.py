@@ -20,14 +20,15 @@ def moment():
 class Archive:
     """Records `source` for the time of a `with` block."""
 
-    def __init__(self, lab, source, *options):
+    def __init__(self, lab, source, *options, env=None):
+        self.env = env
         self.folder, self.scratch, self.log = (pathlib.Path(lab.folder, name) for name in ('archive', 'scratch', 'archiver.log'))
         self.words = [DUNLIN_CLI, '--cluster', 'archive', source.address, self.folder, *options]
         os.makedirs(self.scratch, exist_ok=True)
 
     def __enter__(self):
         with open(self.log, 'w') as log:
-            self.process = subprocess.Popen([*harness.DYING_WITH_PARENT, *self.words], stdout=log, stderr=log)
+            self.process = subprocess.Popen([*harness.DYING_WITH_PARENT, *self.words], stdout=log, stderr=log, env=self.env)
         try:
             wait_for(lambda: 'is restorable' in self.log.read_text(), 'the archive is restorable', timeout=60)
         except BaseException:

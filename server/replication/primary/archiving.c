@@ -135,8 +135,9 @@ struct archive_health archiving_health(struct replication *replication) {
 void archiving_note_health(struct replication *replication, struct archive_health told) {
     struct archive_health *known = &replication->downstream->archiving.health;
     pthread_mutex_lock(&replication->lock);
-    told.gap_count = known->gap_count + (told.gap_end_ms > known->gap_end_ms);
-    told.gap_end_ms = max_u64(told.gap_end_ms, known->gap_end_ms);
+    // A new gap may have an earlier time, if a clock was set back.
+    if (told.gap_end_ms == 0) told.gap_end_ms = known->gap_end_ms;
+    told.gap_count = known->gap_count + (told.gap_end_ms != known->gap_end_ms);
     *known = told;
     pthread_mutex_unlock(&replication->lock);
 }

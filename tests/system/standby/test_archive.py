@@ -102,6 +102,26 @@ def test_failovers_and_restarts_leave_no_gap_also_while_the_archiver_is_away(lab
         assert restored(archive, target, '--at', at) == state
 
 
+def test_a_node_that_regains_its_role_after_a_restart_leaves_no_gap(lab):
+    source = make_cluster(lab, 1, 1, {'cluster-node-timeout': 15000})
+    [first], second = source.primaries(), source.replica_of(source.primaries()[0])
+
+    def promote(node):
+        source.wait_links()
+        node.call('CLUSTER', 'FAILOVER')
+        wait_for(lambda: source.primaries() == [node], 'the replica has taken over')
+        call_all(source, [('INCR', 'n')])
+
+    with Archive(lab, second) as archive:
+        promote(second)
+        wait_said(archive, 'from where the archive has ended')
+        first.restart()
+        source.wait_ok()
+        promote(first)
+    assert archive.history('gap') == [] and len(list(archive.folder.glob('*/*.rdb'))) == 1
+    assert restored(archive, lab.node(), '--at', 'latest') == picture(source)
+
+
 @pytest.mark.parametrize('is_cluster', [True, False], ids=['cluster', 'server'])
 def test_a_restarted_source_keeps_its_archive_and_a_restored_copy_is_refused(lab, is_cluster):
     source, copy = (make_cluster(lab, 1, 0, {'appendonly': 'yes'}).nodes[0] if is_cluster else lab.node({'appendonly': 'yes'})

@@ -86,7 +86,7 @@ static bool advance(struct archiver *archiver) {
     pthread_mutex_lock(&archiver->lock);
     // Invariant 8: the folder stays untouched until the source has proved to be its own.
     if (log->file < 0 && archiver->source.is_identified) {
-        upkeep_remove_partial_files(archiver);
+        retention_remove_partial_files(archiver);
         log_open(archiver);
     }
     uint64_t open_ms = snapshots_advance(archiver) || archiver->is_backlog_filling ? ROUND_MS
@@ -101,17 +101,14 @@ static bool advance(struct archiver *archiver) {
 /* Stores what the source has now. Just after a start or a failover, a reader or a snapshot may need some
  * more rounds for that. False: the disk has failed. */
 static bool drain(struct archiver *archiver) {
-    pthread_mutex_lock(&archiver->lock);
-    uint64_t began_ms = clock_monotonic_ms();
-    uint64_t wanted_ms = archiver->source.time_ms + (began_ms - archiver->source.heard_ms);
-    pthread_mutex_unlock(&archiver->lock);
+    uint64_t began_ms = archiver_steady_ms();
     archiver->is_draining = true;
     for (usleep(NAP_US);; usleep(ROUND_MS * 1000)) {
         advance(archiver);
         if (archiver->log.file < 0) return !archiver->is_stopping;
         if (!close_round(archiver)) return false;
-        if (archiver->summary.restorable_ms >= wanted_ms || archiver->has_failed ||
-            clock_monotonic_ms() > began_ms + LAST_ROUNDS_MS || interrupt_is_urgent())
+        if (archiver->recordings.restorable_steady_ms >= began_ms || archiver->has_failed ||
+            archiver_steady_ms() > began_ms + LAST_ROUNDS_MS || interrupt_is_urgent())
             return true;
     }
 }
@@ -125,7 +122,7 @@ static bool record(struct archiver *archiver) {
     for (; goes_on(archiver) && !archiver->is_stopping; usleep(2 * NAP_US)) {
         nodes_join(archiver);
         if (!advance(archiver) || !close_round(archiver)) continue;
-        if (has_told || archiver->summary.restorable_ms <= recovered_ms) continue;
+        if (has_told || archiver->summary.restorable_ms == recovered_ms) continue;
         archiver_say(archiver, LINK_NOTICE, "The archive is restorable.");
         has_told = true;
     }
@@ -164,12 +161,10 @@ static bool open_folder(struct archiver *archiver) {
         archiver->folder = disk_open(AT_FDCWD, path, O_RDONLY | O_DIRECTORY);
     if (archiver->folder < 0)
         archiver_say(archiver, LINK_FAILURE, "Can't write into %s: %s", path, strerror(errno));
-    else if (disk_lock(archiver->folder) == STATUS_BUSY)
-        archiver_say(archiver, LINK_FAILURE, "Another archiver writes into %s.", path);
     else if (faccessat(archiver->folder, BACKUP_MANIFEST, F_OK, 0) == 0)
         archiver_say(archiver, LINK_FAILURE, "%s has a backup. An archive needs its own folder.",
                      path);
-    return !archiver->has_failed;
+    return !archiver->has_failed && folder_lock(archiver);
 }
 
 bool archiver_run(struct executor *executor, const struct archiver_options *options) {
@@ -178,6 +173,7 @@ bool archiver_run(struct executor *executor, const struct archiver_options *opti
         .options = *options,
         .site = site_create(executor, &options->sources[0], false),
         .folder = -1,
+        .lock_file = -1,
         .log.file = -1,
     };
     archiver.site->compression = executor->context->options.compression;
@@ -188,6 +184,7 @@ bool archiver_run(struct executor *executor, const struct archiver_options *opti
     pthread_mutexattr_destroy(&attributes);
     signal(SIGXFSZ, SIG_IGN); // A limit on the size of files is then like a full disk.
     if (open_folder(&archiver)) run(&archiver);
+    folder_unlock(&archiver);
     if (archiver.folder >= 0) close(archiver.folder);
     recordings_deinit(&archiver.recordings);
     gap_finder_deinit(&archiver.gaps);

@@ -8,6 +8,7 @@
 
 #include <pthread.h>
 
+#include "server/base/clock.h"
 #include "tools/cluster/archive/archiver.h"
 #include "tools/cluster/archive/core/gap_finder.h"
 #include "tools/cluster/archive/core/recordings.h"
@@ -20,12 +21,18 @@
 enum { NAP_US = 10000, HEARTBEAT_EVERY_MS = 100 };
 enum { UNLISTED_MS = 10000 }; /* A node that the others no longer name is watched for this long. */
 
+/* The steady time of recordings.h. The offset allows for moments from before the machine's start. */
+static inline uint64_t archiver_steady_ms(void) {
+    return (UINT64_C(1) << 48) + clock_monotonic_ms();
+}
+
 /* A reply to STANDBY ARCHIVE. */
 struct node_state {
     char id[NODE_ID_LEN + 1];
     char replication_id[REPLICATION_ID_CAP];
     struct stream_offer offer; /* Without forks. */
     uint64_t time_ms;
+    uint64_t steady_ms; /* When it was asked for. */
     uint64_t database_count;
     uint64_t backlog_size; /* 0: the node does not say. */
     struct unsharded_text unsharded;
@@ -110,6 +117,7 @@ struct archiver {
     struct archiver_options options;
     struct site *site; /* Only for connections. */
     int folder;
+    int lock_file;           /* -1: there is none. */
     _Atomic uint64_t round;  /* Rises when all readers are to store what the source has now. */
     _Atomic bool has_writes; /* A reader has received more than a ping in this round. */
     _Atomic bool is_backlog_filling; /* This round has taken a large part of a backlog. */
@@ -117,7 +125,7 @@ struct archiver {
     _Atomic bool is_stopping;        /* The threads of nodes and snapshots end. */
     _Atomic bool has_failed;         /* The run ends. */
     struct {                         /* The heartbeats carry these to the nodes' metrics. */
-        _Atomic uint64_t copied_ms;  /* The last restorable moment, as far as it is copied. */
+        _Atomic uint64_t copied_ms;  /* The steady time of the last moment that is copied. */
         _Atomic uint64_t gap_end_ms;
         _Atomic uint64_t snapshot_failure_count;
         _Atomic uint64_t copy_failure_count;
@@ -133,12 +141,16 @@ struct archiver {
     struct log_file log;
     char last_log[ARCHIVE_NAME_CAP]; /* Empty: the folder has none. */
     bool needs_generation;
+    uint64_t base_steady_ms; /* Of the summary's `base_ms`. */
+    /* A shard's clock was set back by more than TIMELINE_SKEW_MAX_MS: */
+    bool has_step_in_file;       /* in the open file, */
+    bool has_step_in_generation; /* or in this generation. */
     struct snapshot_job *snapshots;
     uint64_t next_snapshot_ms; /* For nodes that are found later. */
     struct {
         pthread_t thread;
         struct buffer generations; /* With files that are not copied, divided by blanks. */
-        uint64_t restorable_ms;    /* With these files. */
+        uint64_t restorable_ms;    /* The steady time of the last moment in these files. */
         uint64_t file_count;
         uint64_t snapshot_bytes; /* That are not copied. */
         uint64_t timeout_count;  /* The thread's own: since the last good copy. */
@@ -155,6 +167,11 @@ void archiver_say(struct archiver *archiver, enum link_message kind, const char 
 bool archiver_fail_to_write(struct archiver *archiver);
 bool archiver_start_thread(struct archiver *archiver, pthread_t *out, const char *name,
                            void *(*run)(void *arg), void *arg);
+
+/* -- lock.c: the main thread -- */
+
+bool folder_lock(struct archiver *archiver); /* False: another archiver runs, and this run ends. */
+void folder_unlock(struct archiver *archiver);
 
 /* -- nodes.c -- */
 
@@ -211,6 +228,9 @@ bool log_recover(struct archiver *archiver);
 void log_open(struct archiver *archiver); /* With the lock. */
 /* Any thread, with the lock. */
 void log_append(struct archiver *archiver, struct segment *segment, struct bytes frame);
+/* With the lock: a shard's clock shows `time_ms` after it has shown `passed_ms`. */
+void log_note_time(struct archiver *archiver, const char *node, uint64_t passed_ms,
+                   uint64_t time_ms);
 /* Makes the open file a part of the archive, and opens the next one. False: the disk has failed. */
 bool log_rotate(struct archiver *archiver);
 void log_discard(struct archiver *archiver);
@@ -219,17 +239,30 @@ struct partial_name {
     char text[ARCHIVE_NAME_CAP + sizeof(PARTIAL)];
 };
 struct partial_name partial_name_of(const char *name);
-void generation_name_at(uint64_t time_ms, char out[ARCHIVE_NAME_CAP]);
+/* The time in the name of a generation, or of a file in it. 0: it has none. */
+uint64_t generation_time_ms(const char *name);
 
 /* -- copy_command.c: the thread of upkeep.c -- */
 
 bool copy_command_run(struct archiver *archiver, const char *generations);
 
+/* -- retention.c: the thread of upkeep.c -- */
+
+/* The wall clock, without jumps ahead that are more recent than the kept time. Begins as all zero. */
+struct retention_clock {
+    uint64_t wall_ms; /* The last reading that was accepted, */
+    uint64_t read_ms; /* and its monotonic time. */
+};
+
+/* Removes the generations that no kept moment needs. `source_ms` is the source's time. */
+void retention_remove_expired(struct archiver *archiver, struct retention_clock *clock,
+                              uint64_t source_ms);
+/* Any thread: removes the unfinished files of an earlier run. */
+void retention_remove_partial_files(const struct archiver *archiver);
+
 /* -- upkeep.c -- */
 
 bool upkeep_start(struct archiver *archiver);
 /* This generation, or this file's, has something to copy. */
-void upkeep_note_files(struct archiver *archiver, const char *name, uint64_t restorable_ms);
+void upkeep_note_files(struct archiver *archiver, const char *name);
 void upkeep_finish(struct archiver *archiver); /* After a last copy. */
-/* Removes the unfinished files of an earlier run. */
-void upkeep_remove_partial_files(const struct archiver *archiver);

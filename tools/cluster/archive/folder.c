@@ -12,6 +12,7 @@
 #include "server/base/mem.h"
 #include "server/base/minmax.h"
 #include "tools/client/interrupt.h"
+#include "tools/cluster/archive/core/timeline.h"
 #include "tools/cluster/executor/backup/backup_folder.h"
 
 /* -- names -- */
@@ -25,6 +26,7 @@ static struct archive_names list(const char *folder, const char *generation, con
     struct buffer path = {0};
     struct buffer names = {0};
     DIR *directory = opendir(backup_path(folder, generation, &path));
+    int error = directory == NULL && errno != ENOENT && errno != ENOTDIR ? errno : 0;
     for (struct dirent *entry; directory != NULL && (entry = readdir(directory)) != NULL;) {
         char name[ARCHIVE_NAME_CAP] = "";
         int len = snprintf(name, sizeof(name), "%s%s%s", generation, ending != NULL ? "/" : "",
@@ -38,7 +40,7 @@ static struct archive_names list(const char *folder, const char *generation, con
     buffer_deinit(&path);
     size_t count = names.len / ARCHIVE_NAME_CAP;
     if (count > 1) qsort(names.data, count, ARCHIVE_NAME_CAP, compare_names);
-    return (struct archive_names){(void *)names.data, count};
+    return (struct archive_names){(void *)names.data, count, error};
 }
 
 struct archive_names archive_list_generations(const char *folder) {
@@ -287,30 +289,54 @@ static void add_log(struct listing *listing, const char *name) {
     index_deinit(&index);
 }
 
-/* The latest moment in a generation's first file, or 0 if that can't be read. The generation's name
- * would not do, since it follows the archiver's clock. */
-static uint64_t read_beginning_ms(const char *folder, const char *generation) {
-    char name[ARCHIVE_NAME_CAP];
+struct log_times archive_read_times(const char *folder, const char *name) {
     struct buffer text = {0};
     struct buffer ignored = {0};
     struct log_index index = {0};
-    uint64_t time_ms = 0;
-    archive_name_log(generation, 1, name);
+    struct log_times times = {0};
     bool is_read = archive_read_index(folder, name, &text, &index, &ignored) == STATUS_OK;
     const struct segment *segments = (const void *)index.segments.data;
-    for (size_t i = 0; is_read && i < index.segments.len / sizeof(*segments); i++)
-        time_ms = max_u64(time_ms, segments[i].end_ms);
+    for (size_t i = 0; is_read && i < index.segments.len / sizeof(*segments); i++) {
+        times.first_ms = min_u64(i == 0 ? UINT64_MAX : times.first_ms, segments[i].end_ms);
+        times.last_ms = max_u64(times.last_ms, segments[i].end_ms);
+    }
+    if (is_read) times.base_ms = index.summary.base_ms;
     index_deinit(&index);
     buffer_deinit(&ignored);
     buffer_deinit(&text);
-    return time_ms;
+    return times;
+}
+
+/* The generation's name would not do, since it follows the archiver's clock. */
+static struct log_times read_beginning(const char *folder, const char *generation) {
+    char name[ARCHIVE_NAME_CAP];
+    archive_name_log(generation, 1, name);
+    return archive_read_times(folder, name);
+}
+
+bool archive_repeats_times(const char *folder, uint64_t from_ms, uint64_t to_ms) {
+    struct archive_names generations = archive_list_generations(folder);
+    bool repeats = false;
+    for (size_t i = 1; i < generations.count && !repeats; i++) {
+        uint64_t begin_ms = read_beginning(folder, generations.items[i]).first_ms;
+        if (begin_ms == 0 || begin_ms > to_ms) continue;
+        struct archive_names logs = archive_list_files(folder, generations.items[i - 1], ".log");
+        // The step may have come just before the last file.
+        for (size_t k = sub_or_zero(logs.count, 2); k < logs.count; k++) {
+            uint64_t passed_ms = archive_read_times(folder, logs.items[k]).last_ms;
+            repeats |= passed_ms >= from_ms && passed_ms > begin_ms + TIMELINE_SKEW_MAX_MS;
+        }
+        mem_free(logs.items);
+    }
+    mem_free(generations.items);
+    return repeats;
 }
 
 static size_t find_generation(const char *folder, struct archive_names generations,
                               uint64_t time_ms) {
     size_t found = 0;
     for (size_t i = 1; i < generations.count; i++) {
-        uint64_t begin_ms = read_beginning_ms(folder, generations.items[i]);
+        uint64_t begin_ms = read_beginning(folder, generations.items[i]).last_ms;
         if (begin_ms > time_ms) break;
         if (begin_ms != 0) found = i;
     }
@@ -331,6 +357,9 @@ bool archive_read(const char *folder, struct archive_window window, struct archi
     out->has_earlier_files = first > 0;
     for (size_t i = first; i < generations.count && !out->has_later_files; i++) {
         struct archive_names logs = archive_list_files(folder, generations.items[i], ".log");
+        if (logs.error != 0)
+            buffer_append_format(&out->problems, "%s/%s can't be read: %s\n", folder,
+                                 generations.items[i], strerror(logs.error));
         // Room that stays unused takes no memory, but the copies of a growing array would.
         if (i == first)
             buffer_set_cap(&listing.segments,

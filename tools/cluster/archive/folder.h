@@ -56,6 +56,7 @@ MUST_USE bool archive_check_snapshot(const struct archive *archive,
 struct archive_names {
     char (*items)[ARCHIVE_NAME_CAP]; /* Sorted. Release them with mem_free. */
     size_t count;
+    int error; /* An errno if the folder exists, but can't be listed. */
 };
 
 struct archive_names archive_list_generations(const char *folder);
@@ -64,6 +65,17 @@ struct archive_names archive_list_files(const char *folder, const char *generati
 /* The log files of a generation count from 1. `generation` may also be the name of a file in it. */
 unsigned long archive_log_number(const char *name);
 void archive_name_log(const char *generation, unsigned long number, char out[ARCHIVE_NAME_CAP]);
+
+/* Some times of a log file. Those that it lacks are 0, and all are if it can't be read. */
+struct log_times {
+    uint64_t first_ms; /* The earliest and the latest end of a segment. */
+    uint64_t last_ms;
+    uint64_t base_ms; /* Of its summary. */
+};
+
+struct log_times archive_read_times(const char *folder, const char *name);
+/* Whether a generation begins with a large step back that repeats some of these times. */
+bool archive_repeats_times(const char *folder, uint64_t from_ms, uint64_t to_ms);
 /* `out` points into `text`. STATUS_UNSUPPORTED: the file has a later version. */
 MUST_USE enum status archive_read_index(const char *folder, const char *name, struct buffer *text,
                                         struct log_index *out, struct buffer *error);

@@ -21,7 +21,12 @@ struct partial_name partial_name_of(const char *name) {
     return partial;
 }
 
-void generation_name_at(uint64_t time_ms, char out[ARCHIVE_NAME_CAP]) {
+uint64_t generation_time_ms(const char *name) {
+    struct tm parts = {0};
+    return strptime(name, GENERATION_FORMAT, &parts) != NULL ? (uint64_t)timegm(&parts) * 1000 : 0;
+}
+
+static void generation_name_at(uint64_t time_ms, char out[ARCHIVE_NAME_CAP]) {
     time_t seconds = (time_t)(time_ms / 1000);
     struct tm parts = {0};
     gmtime_r(&seconds, &parts);
@@ -43,15 +48,41 @@ static void report_gaps(struct archiver *archiver, struct bytes index, uint64_t 
 
 /* -- recovery -- */
 
+/* The wall clock gives an estimate of the steady times, until the readers have stored new segments. A
+ * history that has no segment in the last file has ended before those that have one. */
+static void recover_recordings(struct archiver *archiver, const struct log_index *index) {
+    const struct checkpoint *checkpoints = (const void *)index->checkpoints.data;
+    uint64_t now_ms = archiver_steady_ms();
+    uint64_t wall_ms = clock_wall_ms();
+    uint64_t closed_ms = now_ms;
+    uint64_t last_ms = 0;
+    for (size_t i = 0; i < index->checkpoints.len / sizeof(*checkpoints); i++) {
+        const struct segment *next = &checkpoints[i].next;
+        struct recording *recording = recordings_put(&archiver->recordings, &checkpoints[i]);
+        recording->steady_ms = now_ms - sub_or_zero(wall_ms, next->end_ms);
+        if (!index_has_history(index, next->history)) continue;
+        closed_ms = min_u64(closed_ms, recording->steady_ms);
+        last_ms = max_u64(last_ms, next->end_ms);
+    }
+    for (struct recording *each = archiver->recordings.newest; each != NULL; each = each->older)
+        if (!index_has_history(index, each->checkpoint.next.history))
+            each->steady_ms = min_u64(each->steady_ms, closed_ms - 1);
+    archiver->recordings.restorable_steady_ms =
+        index->summary.restorable_ms == 0
+            ? 0
+            : now_ms - sub_or_zero(wall_ms, index->summary.restorable_ms);
+    archiver->base_steady_ms = now_ms - sub_or_zero(wall_ms, index->summary.base_ms);
+    archiver->has_step_in_generation =
+        last_ms != 0 && index->summary.base_ms > last_ms + TIMELINE_SKEW_MAX_MS;
+}
+
 static void take_state(struct archiver *archiver, const struct log_index *index,
                        struct bytes text) {
     const struct segment *segments = (const void *)index->segments.data;
-    const struct checkpoint *checkpoints = (const void *)index->checkpoints.data;
     archiver->summary = index->summary;
     buffer_clear(&archiver->source.members);
     buffer_append_bytes(&archiver->source.members, index->summary.members);
-    for (size_t i = 0; i < index->checkpoints.len / sizeof(*checkpoints); i++)
-        recordings_put(&archiver->recordings, &checkpoints[i]);
+    recover_recordings(archiver, index);
     uint64_t frames_end = ARCHIVE_HEAD_BYTES;
     for (size_t i = 0; i < index->segments.len / sizeof(*segments); i++)
         frames_end += segments[i].stored_len;
@@ -89,8 +120,14 @@ bool log_recover(struct archiver *archiver) {
     archiver->summary = (struct archive_summary){0};
     archiver->last_log[0] = '\0';
     archiver->needs_generation = true;
-    for (size_t i = generations.count; !is_found && i-- > 0;) {
+    if (generations.error != 0)
+        archiver_say(archiver, LINK_FAILURE, "%s can't be read: %s", folder,
+                     strerror(generations.error));
+    for (size_t i = generations.count; !is_found && !archiver->has_failed && i-- > 0;) {
         struct archive_names logs = archive_list_files(folder, generations.items[i], ".log");
+        if (logs.error != 0)
+            archiver_say(archiver, LINK_FAILURE, "%s/%s can't be read: %s", folder,
+                         generations.items[i], strerror(logs.error));
         for (size_t k = logs.count; !is_found && k-- > 0;)
             is_found = recover_from(archiver, logs.items[k]);
         mem_free(logs.items);
@@ -101,11 +138,14 @@ bool log_recover(struct archiver *archiver) {
 
 /* -- the open file -- */
 
-/* Invariant 7: a generation ends only once it has its base. */
+/* Invariant 7: a generation ends only once it has its base. A reader looks for large steps of a clock only
+ * between generations, so such a step ends one too. */
 static bool is_generation_due(const struct archiver *archiver) {
     const struct archive_summary *summary = &archiver->summary;
     if (summary->base_ms == 0 || archiver->snapshots != NULL || archiver->is_draining) return false;
-    return summary->restorable_ms >= summary->base_ms + archiver->options.base_every_ms ||
+    return archiver->has_step_in_generation ||
+           archiver->recordings.restorable_steady_ms >=
+               archiver->base_steady_ms + archiver->options.base_every_ms ||
            summary->stream_bytes >
                max_u64(STREAM_MIN_BYTES, STREAM_PER_SNAPSHOT * summary->snapshot_bytes);
 }
@@ -114,14 +154,12 @@ static bool is_generation_due(const struct archiver *archiver) {
 static bool begin_generation(struct archiver *archiver) {
     struct archive_summary *summary = &archiver->summary;
     char name[ARCHIVE_NAME_CAP];
-    struct tm last = {0};
-    bool has_last = strptime(archiver->last_log, GENERATION_FORMAT, &last) != NULL;
-    generation_name_at(
-        max_u64(clock_wall_ms(), has_last ? (uint64_t)(timegm(&last) + 1) * 1000 : 0), name);
+    generation_name_at(max_u64(clock_wall_ms(), generation_time_ms(archiver->last_log) + 1000),
+                       name);
     archive_name_log(name, 1, archiver->log.name);
     recordings_begin_generation(&archiver->recordings);
     summary->base_ms = summary->snapshot_bytes = summary->stream_bytes = 0;
-    archiver->needs_generation = false;
+    archiver->needs_generation = archiver->has_step_in_generation = false;
     return (mkdirat(archiver->folder, name, 0777) == 0 || errno == EEXIST) &&
            disk_sync_folder(archiver->folder);
 }
@@ -151,6 +189,17 @@ void log_append(struct archiver *archiver, struct segment *segment, struct bytes
     log->stream_bytes += segment->end - segment->begin;
 }
 
+void log_note_time(struct archiver *archiver, const char *node, uint64_t passed_ms,
+                   uint64_t time_ms) {
+    // A promoted replica may begin some seconds before the end of a deposed primary.
+    if (time_ms + TIMELINE_SKEW_MAX_MS >= passed_ms) return;
+    archiver->has_step_in_file = archiver->has_step_in_generation = true;
+    archiver_say(archiver, LINK_WARNING,
+                 "The clock of %s has gone back from %s to %s. The times between these are "
+                 "ambiguous in the archive.",
+                 node, moment_format(passed_ms).text, moment_format(time_ms).text);
+}
+
 void log_discard(struct archiver *archiver) {
     struct log_file *log = &archiver->log;
     if (log->file < 0) return;
@@ -165,7 +214,12 @@ void log_discard(struct archiver *archiver) {
 static void finish_index(struct archiver *archiver) {
     struct log_file *log = &archiver->log;
     archiver->summary.stream_bytes += log->stream_bytes;
+    bool had_base = archiver->summary.base_ms != 0;
     recordings_summarise(&archiver->recordings, &archiver->summary);
+    if (!had_base) archiver->base_steady_ms = archiver->recordings.restorable_steady_ms;
+    // The search for gaps compares times, so it begins again after a step.
+    if (archiver->has_step_in_file) gap_finder_deinit(&archiver->gaps);
+    archiver->has_step_in_file = false;
     for (const struct recording *each = archiver->recordings.newest; each != NULL;
          each = each->older)
         if (recording_has_segments(each)) index_add_checkpoint(&log->index, &each->checkpoint);
@@ -190,15 +244,23 @@ static bool give_name(const struct archiver *archiver, const char *name) {
     return is_named;
 }
 
+/* Retention compares a file's date with the archiver's clock, which a file server does not share. A file
+ * system that refuses this keeps its own date. */
+static void set_date(int file) {
+    const struct timespec date = {.tv_sec = (time_t)(clock_wall_ms() / 1000)};
+    (void)futimens(file, (const struct timespec[]){{.tv_nsec = UTIME_OMIT}, date});
+}
+
 /* Invariant 1: the log file gets its name last, so that it lists no snapshot that a crash could lose. */
 static bool publish(struct archiver *archiver, struct log_file *log, struct bytes snapshots) {
     bool is_durable = disk_write(log->file, buffer_view(&log->index), NULL) && disk_sync(log->file);
+    if (is_durable) set_date(log->file);
     for (size_t at = 0; is_durable && at < snapshots.len; at += ARCHIVE_NAME_CAP)
         is_durable = give_name(archiver, (const char *)snapshots.data + at);
     is_durable = (is_durable && give_name(archiver, log->name)) || archiver_fail_to_write(archiver);
     close(log->file);
     if (is_durable) {
-        upkeep_note_files(archiver, log->name, archiver->summary.restorable_ms);
+        upkeep_note_files(archiver, log->name);
         report_gaps(archiver, buffer_view(&log->index), log->len);
     }
     buffer_deinit(&log->index);

@@ -1,5 +1,6 @@
 archive_core_lib = static_library(
   'archive_core',
+  'core/clock_steps.c',
   'core/format.c',
   'core/gap_finder.c',
   'core/recordings.c',
@@ -10,8 +11,8 @@ archive_core_lib = static_library(
 archive_core_dep = declare_dependency(link_with: archive_core_lib, dependencies: [base_dep, cluster_plan_dep, resp_dep])
 
 archive_lib = static_library(
-  'archive', 'archiver.c', 'copy_command.c', 'folder.c', 'group.c', 'log_files.c', 'nodes.c', 'record.c',
-  'sentinels.c', 'snapshots.c', 'upkeep.c',
+  'archive', 'archiver.c', 'copy_command.c', 'folder.c', 'group.c', 'lock.c', 'log_files.c', 'nodes.c',
+  'record.c', 'retention.c', 'sentinels.c', 'snapshots.c', 'upkeep.c',
   c_args: warm_args,
   dependencies: [archive_core_dep, cluster_source_dep])
 archive_dep = declare_dependency(link_with: archive_lib, dependencies: [archive_core_dep, cluster_executor_dep])

@@ -101,7 +101,6 @@ static void take_view(const struct source_node *node, const struct node_list *vi
     for (size_t i = 0; i < view->count; i++) {
         const struct cluster_node *listed = view->items[i];
         const struct address address = site_address_of(listed, &node->address);
-        if (listed->is_in_handshake) continue;
         if (node->state.is_ok || !source_has_member(source, listed->id))
             buffer_append_format(&source->members, "%s ", listed->id);
         struct source_node *known =
@@ -118,7 +117,7 @@ static void read_text(struct bytes info, const char *name, char *out, size_t cap
     bytes_to_text(info_find(info, name, &value) ? value : BYTES_LITERAL(""), out, cap);
 }
 
-static void read_state(struct source_node *node, struct bytes info) {
+static void read_state(struct source_node *node, struct bytes info, uint64_t steady_ms) {
     struct node_state *state = &node->state;
     struct bytes folder;
     struct bytes renames;
@@ -128,6 +127,7 @@ static void read_state(struct source_node *node, struct bytes info) {
                   .offset = info_number(info, "offset"),
                   .has_slots = info_number(info, "has_slots") != 0},
         .time_ms = info_number(info, "time_ms"),
+        .steady_ms = steady_ms,
         .database_count = info_number(info, "databases"),
         .backlog_size = info_number(info, "backlog_size"),
         .takes_health = info_number(info, "takes_health") != 0,
@@ -176,7 +176,7 @@ static void ask_for_view(struct source_node *node) {
     pthread_mutex_unlock(&archiver->lock);
     struct reply *reply =
         is_due ? expect_text(node, executor_ask(node->client, "CLUSTER NODES")) : NULL;
-    if (reply != NULL && node_list_parse(reply->text, &view) == STATUS_OK) {
+    if (reply != NULL && site_parse_members(reply->text, &view)) {
         pthread_mutex_lock(&archiver->lock);
         take_view(node, &view);
         pthread_mutex_unlock(&archiver->lock);
@@ -185,9 +185,15 @@ static void ask_for_view(struct source_node *node) {
     reply_destroy(reply);
 }
 
+/* The last restorable moment by this node's clock, so that the node shows the true lag. */
+static uint64_t find_copied_ms(const struct source_node *node) {
+    uint64_t copied_ms = node->state.time_ms + node->archiver->health.copied_ms;
+    return max_u64(sub_or_zero(copied_ms, node->state.steady_ms), 1);
+}
+
 static struct reply *send_heartbeat(const struct source_node *node, bool tells_health) {
     const struct archiver *archiver = node->archiver;
-    uint64_t copied_ms = tells_health ? archiver->health.copied_ms : 0;
+    uint64_t copied_ms = tells_health ? find_copied_ms(node) : 0;
     if (!tells_health || !node->state.takes_health)
         return executor_ask(node->client, "STANDBY ARCHIVE %llu", (unsigned long long)copied_ms);
     return executor_ask(node->client, "STANDBY ARCHIVE %llu %llu %llu %llu %llu",
@@ -208,9 +214,10 @@ static bool renew_state(struct source_node *node) {
             archiver->site, site_dial_impatiently(archiver->site, &node->address, &node->error),
             &node->error);
     if (node->client == NULL) return false;
+    uint64_t asked_ms = archiver_steady_ms();
     struct reply *reply = expect_text(node, send_heartbeat(node, tells_health));
     if (reply == NULL) return false;
-    read_state(node, reply->text);
+    read_state(node, reply->text, asked_ms);
     reply_destroy(reply);
     if (node->state.is_cluster) {
         ask_for_view(node);

@@ -8,8 +8,9 @@
 #include "tools/cluster/executor/nodes/connection.h"
 
 enum {
-    CATCH_UP_MS = 250, /* A round takes what a reader has by then. */
-    HANDOVER_MS = 200, /* For the reader of a former primary to store its last bytes. */
+    CATCH_UP_MS = 250,      /* A round takes what a reader has by then. */
+    HANDOVER_MS = 200,      /* For the reader of a former primary to store its last bytes. */
+    HANDOVER_MAX_MS = 5000, /* The same, if the alternative is a gap. */
     LAST_BYTES_MS =
         300, /* The silence after which a node that was a primary has sent everything. */
     STALL_MS = 10000,
@@ -46,7 +47,12 @@ static void store(void *arg, const struct segment *done, struct bytes stream,
     pthread_mutex_lock(&node->archiver->lock);
     segment.config_epoch = node->config_epoch;
     log_append(node->archiver, &segment, buffer_view(&recorder->frame));
+    log_note_time(node->archiver, node->name, node->recording->checkpoint.next.end_ms,
+                  segment.begin_ms);
     recording_advance(node->recording, next);
+    node->recording->steady_ms =
+        min_u64(archiver_steady_ms(),
+                sub_or_zero(node->state.steady_ms + segment.end_ms, node->state.time_ms));
     pthread_mutex_unlock(&node->archiver->lock);
     if (recorder->frame.cap / 4 > SEGMENT_BYTES) buffer_deinit(&recorder->frame);
 }
@@ -191,25 +197,54 @@ static void tell_beginning(const struct source_node *node, const struct recordin
         archiver_say(archiver, LINK_NOTICE, "Recording %s from a new snapshot.", node->name);
 }
 
+/* A node that has restarted with its clock behind leaves no gap in the times, so the gap is counted here. */
+static void note_hidden_gap(const struct source_node *node) {
+    struct archiver *archiver = node->archiver;
+    for (const struct recording *each = archiver->recordings.newest; each != NULL;
+         each = each->older) {
+        const struct segment *end = &each->checkpoint.next;
+        if (!bytes_equal_text(end->address, node->name) || end->end_ms <= node->state.time_ms)
+            continue;
+        log_note_time(archiver, node->name, end->end_ms, node->state.time_ms);
+        archiver->health.gap_end_ms = node->state.time_ms;
+    }
+}
+
+/* Whether a former primary's reader may still store bytes that lead to the offered stream. A node that
+ * regains its role soon after a restart has a short backlog, which only those bytes reach. */
+static bool has_active_ancestor(const struct recordings *recordings,
+                                const struct stream_offer *offer) {
+    for (const struct recording *each = recordings->newest; each != NULL; each = each->older)
+        if (each->is_read && stream_offer_descends(offer, each->checkpoint.next.history))
+            return true;
+    return false;
+}
+
 /* Gives the node its recording. False: the reader of the former primary is about to end. */
-static bool claim(struct recorder *recorder, const struct stream_offer *offer, bool may_wait) {
+static bool claim(struct recorder *recorder, const struct stream_offer *offer, uint64_t waited_ms) {
     struct source_node *node = recorder->node;
     struct archiver *archiver = node->archiver;
     struct checkpoint start;
     pthread_mutex_lock(&archiver->lock);
     const struct recording *own = recordings_find(&archiver->recordings, offer->history);
     const struct recording *from = recordings_resume(&archiver->recordings, offer, &start);
-    bool waits = may_wait && (archiver->log.file < 0 || (from != NULL && from->is_read));
+    bool waits = from == NULL && own == NULL && has_active_ancestor(&archiver->recordings, offer)
+                     ? waited_ms < HANDOVER_MAX_MS && !archiver->is_stopping
+                     : waited_ms < HANDOVER_MS &&
+                           (archiver->log.file < 0 || (from != NULL && from->is_read));
     // A node that has restarted claims its slots before it knows whether it still has them.
     if (!waits && archiver->log.file >= 0 &&
         (own != NULL ? !own->is_read : is_credible(&node->state))) {
+        uint64_t steady_ms = from != NULL ? from->steady_ms : 0;
         tell_beginning(node, from);
+        if (from == NULL && offer->has_slots && node->state.has_backlog) note_hidden_gap(node);
         start.next.address = bytes_of_text(node->name);
         start.next.renames = buffer_view(&node->renames);
         recorder->round_offset = start.next.begin;
         segmenter_begin(&recorder->segmenter, &start.next);
         node->recording = recordings_put(&archiver->recordings, &start);
         node->recording->is_read = true;
+        node->recording->steady_ms = steady_ms;
     }
     pthread_mutex_unlock(&archiver->lock);
     return !waits;
@@ -248,8 +283,8 @@ void node_record(struct source_node *node) {
     if (!node_ask_for_forks(node)) return;
     struct stream_offer offer = node_offer(node);
     if (!node->state.has_backlog) offer.backlog_begin = UINT64_MAX;
-    for (uint64_t end_ms = clock_monotonic_ms() + HANDOVER_MS;
-         !claim(&recorder, &offer, clock_monotonic_ms() < end_ms);)
+    for (uint64_t began_ms = clock_monotonic_ms();
+         !claim(&recorder, &offer, clock_monotonic_ms() - began_ms);)
         usleep(NAP_US);
     if (node->recording == NULL) return;
     read_stream(&recorder);

@@ -28,6 +28,7 @@ struct snapshot_job {
     /* The thread's own until `is_done`, except for the snapshot's history. */
     struct client *clock;
     struct archived_snapshot snapshot;
+    uint64_t steady_ms; /* Of the snapshot's time. */
     char sha256[SHA256_TEXT_LEN + 1];
     struct buffer error; /* Empty: the file is whole. */
     _Atomic bool is_done;
@@ -40,6 +41,7 @@ static void read_time(void *arg) {
     struct snapshot_job *job = arg;
     struct reply *reply = executor_ask(job->clock, "STANDBY ARCHIVE 0");
     if (reply != NULL) job->snapshot.time_ms = info_number(reply->text, "time_ms");
+    job->steady_ms = archiver_steady_ms();
     reply_destroy(reply);
 }
 
@@ -149,12 +151,19 @@ bool snapshots_advance(struct archiver *archiver) {
     return are_done && archiver->snapshots != NULL;
 }
 
+/* If the shard's clock was set back meanwhile, its recording need not reach the snapshot's time. */
+static enum snapshot_verdict offer(struct archiver *archiver, const struct snapshot_job *job) {
+    struct archived_snapshot snapshot = job->snapshot;
+    const struct recording *recording = recordings_find(&archiver->recordings, snapshot.history);
+    if (recording != NULL && recording->steady_ms > job->steady_ms + CLOCK_STEP_MS)
+        snapshot.time_ms = min_u64(snapshot.time_ms, recording->checkpoint.next.end_ms);
+    return recordings_offer_snapshot(&archiver->recordings, &snapshot);
+}
+
 void snapshots_list(struct archiver *archiver, struct buffer *names) {
     for (struct snapshot_job **place = &archiver->snapshots, *job; (job = *place) != NULL;) {
         enum snapshot_verdict verdict =
-            job->is_done && job->error.len == 0
-                ? recordings_offer_snapshot(&archiver->recordings, &job->snapshot)
-                : SNAPSHOT_AHEAD;
+            job->is_done && job->error.len == 0 ? offer(archiver, job) : SNAPSHOT_AHEAD;
         if (verdict == SNAPSHOT_TAKEN) {
             index_add_snapshot(&archiver->log.index, &job->snapshot);
             archiver->summary.snapshot_bytes += job->snapshot.bytes;

@@ -46,20 +46,46 @@ static bool read_window(struct archive_reader *reader) {
     return !interrupt_is_requested();
 }
 
+static void take_all_files(struct archive_window *window) {
+    window->from_ms = 0;
+    window->earlier_generations = SIZE_MAX;
+    window->to_ms = UINT64_MAX;
+}
+
+/* After a step of a clock, any file may have the window's times. Such a step may also be the reason for a
+ * time that is missing. */
+static bool may_need_all_files(const struct archive_reader *reader) {
+    const struct archive *archive = &reader->archive;
+    const struct archive_window *window = &reader->window;
+    const struct clock_step *steps;
+    uint64_t to_ms = reader->query.times.to_ms;
+    if (reader->query.times.from_ms == UINT64_MAX) return false;
+    for (size_t i = 0; i < archive->segment_count; i++) {
+        const struct segment *segment = &archive->segments[i];
+        if (segment_may_jump(segment) &&
+            ((segment->begin_ms < window->from_ms && window->from_ms <= segment->end_ms) ||
+             (segment->begin_ms < window->to_ms && window->to_ms <= segment->end_ms)))
+            return true;
+    }
+    bool is_missing = archive->has_later_files;
+    for (size_t i = 0; i < reader->range_count; i++)
+        is_missing &= !time_ranges_overlap(reader->ranges[i], (struct time_range){to_ms, to_ms});
+    return is_missing || timeline_list_steps(reader->timeline, &steps) > 0;
+}
+
 /* Returns false if the window has a restorable moment on each side of the query, or can't get one. */
 static bool widen_window(struct archive_reader *reader) {
     const struct time_range times = reader->query.times;
     struct archive_window *window = &reader->window;
     size_t count = reader->range_count;
+    if ((reader->archive.has_earlier_files || reader->archive.has_later_files) &&
+        may_need_all_files(reader)) {
+        take_all_files(window);
+        return true;
+    }
     if (reader->archive.has_earlier_files &&
         (count == 0 || reader->ranges[0].from_ms > times.from_ms)) {
         window->earlier_generations = 2 * window->earlier_generations + 1;
-        return true;
-    }
-    if (reader->archive.has_later_files &&
-        (count == 0 || reader->ranges[count - 1].to_ms < times.to_ms)) {
-        uint64_t margin_ms = window->to_ms - times.to_ms;
-        window->to_ms = margin_ms < UINT32_MAX ? times.to_ms + 8 * margin_ms : UINT64_MAX;
         return true;
     }
     return false;
@@ -92,10 +118,14 @@ bool archive_reader_init(struct archive_reader *reader, struct executor *executo
         .executor = executor,
         .query = query,
         .window = {.from_ms = sub_or_zero(query.times.from_ms, query.margin_ms),
+                   // The gap before the latest moment may lie between two generations.
+                   .earlier_generations = query.times.from_ms == UINT64_MAX,
                    .to_ms = to_ms + TIMELINE_ABSENCE_MAX_MS,
                    .checked_ms = query.checks_frames ? to_ms : 0},
         .archive.folder = folder,
     };
+    if (archive_repeats_times(folder, reader->window.from_ms, reader->window.to_ms))
+        take_all_files(&reader->window);
     if (!read_indexes(reader)) return false;
     if (unsharded_add_text(&reader->unsharded, summary->unsharded)) return true;
     report_error(&executor->report, "[ERR] %.*s has a damaged list of unsharded databases.\n",

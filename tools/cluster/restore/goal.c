@@ -3,6 +3,7 @@
 #include "server/base/minmax.h"
 #include "tools/cluster/executor/output/event.h"
 #include "tools/cluster/plan/moment.h"
+#include "tools/cluster/restore/warnings.h"
 
 /* Flushes further from an event are not read, so that their files need not be intact. */
 enum { FLUSH_SEARCH_MS = 20 * TIMELINE_SKEW_MAX_MS };
@@ -111,19 +112,20 @@ static bool refuse(const struct archive_reader *reader, uint64_t time_ms) {
     return false;
 }
 
-static bool find_latest(const struct archive_reader *reader, uint64_t *out_ms) {
-    if (reader->range_count == 0) {
+static bool find_latest(struct goal *goal, const struct archive_reader *reader,
+                        struct chains *out) {
+    if (!timeline_find_latest(reader->timeline, &goal->latest, out)) {
         report_error(&reader->executor->report,
                      "[ERR] The archive has no restorable moment. Nothing was changed.\n");
         return false;
     }
-    *out_ms = reader->ranges[reader->range_count - 1].to_ms;
+    goal->time_ms = goal->latest.time_ms;
     return true;
 }
 
 static bool find_chains(struct goal *goal, struct archive_reader *reader, struct chains *out) {
     struct buffer cuts = {0};
-    if (goal->is_latest && !find_latest(reader, &goal->time_ms)) return false;
+    if (goal->is_latest) return find_latest(goal, reader, out);
     bool is_found = (!goal->has_event || find_cuts(reader, goal->event, &cuts)) &&
                     (timeline_find_chains(reader->timeline, goal->time_ms, (const void *)cuts.data,
                                           cuts.len / sizeof(struct stream_position), out) ||
@@ -144,10 +146,17 @@ static bool check_snapshots(struct archive_reader *reader, const struct chains *
     return are_intact;
 }
 
+static bool warn(const struct goal *goal, struct archive_reader *reader,
+                 const struct chains *chains) {
+    if (goal->is_latest) return warn_of_latest(reader, &goal->latest, chains);
+    warn_of_clock_steps(reader, (struct time_range){goal->time_ms, goal->time_ms});
+    return true;
+}
+
 /* Each round passes over at least one snapshot. */
 bool goal_find_chains(struct goal *goal, struct archive_reader *reader, struct chains *out) {
     while (find_chains(goal, reader, out)) {
-        if (check_snapshots(reader, out)) return true;
+        if (check_snapshots(reader, out)) return warn(goal, reader, out);
         chains_deinit(out);
         if (!archive_reader_pass_over_snapshots(reader)) break;
     }

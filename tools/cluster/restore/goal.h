@@ -7,6 +7,7 @@
 struct goal {
     uint64_t time_ms; /* With an event: the millisecond before it. */
     bool is_latest;   /* goal_find_chains sets the time. */
+    struct latest_moment latest;
     bool has_event;
     struct event_id event;
 };
@@ -20,6 +21,6 @@ MUST_USE bool goal_parse_time(struct report *report, const char *text, uint64_t 
 
 /* The part of an archive that the goal needs for these slots. */
 struct archive_query goal_query(const struct goal *goal, const struct slot_set *slots);
-/* The chains begin at intact snapshots. */
+/* The chains begin at intact snapshots. Warns if they may not be what the user expects. */
 MUST_USE bool goal_find_chains(struct goal *goal, struct archive_reader *reader,
                                struct chains *out);

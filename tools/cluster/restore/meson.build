@@ -4,7 +4,7 @@ restore_core_lib = static_library(
 restore_core_dep = declare_dependency(link_with: restore_core_lib, dependencies: archive_core_dep)
 
 restore_lib = static_library(
-  'restore', 'archive_reader.c', 'goal.c', 'point_in_time.c', 'replay.c', 'scratch_server.c',
+  'restore', 'archive_reader.c', 'goal.c', 'point_in_time.c', 'replay.c', 'scratch_server.c', 'warnings.c',
   c_args: warm_args,
   dependencies: [archive_dep, restore_core_dep, standby_core_dep])
 restore_dep = declare_dependency(link_with: restore_lib, dependencies: [archive_dep, restore_core_dep])

@@ -63,12 +63,6 @@ static void describe(const struct restore *restore) {
                      slot_set_count(&chain->owned), BYTES_PRINTED(chain->snapshot->file),
                      count_stream_bytes(chain));
     }
-    const struct archive_reader *reader = &restore->reader;
-    if (restore->goal.is_latest && reader->range_count > 1)
-        report_warning(report,
-                       "*** The latest moment follows a gap. If a shard has lost its keys then, "
-                       "restore --at %s.\n",
-                       moment_format(reader->ranges[reader->range_count - 2].to_ms).text);
 }
 
 /* The replay would find a damaged file too, but much later, and only the first one. */
@@ -230,6 +224,10 @@ static bool choose_keys(struct restore *restore) {
     report_plain(&restore->executor->report,
                  "The moment has %" PRIu64 " keys, of which %" PRIu64 " have expired since.\n",
                  restore->key_count, restore->expired_count);
+    if (restore->goal.is_latest && restore->key_count == 0)
+        report_warning(&restore->executor->report,
+                       "*** --at latest restores no key. --cluster history lists earlier moments, "
+                       "and the gaps and flushes before this one.\n");
     executor_flush(restore->executor);
     struct json *json = executor_event(restore->executor, "moment");
     if (json == NULL) return true;

@@ -15,6 +15,7 @@
 #include "tools/cluster/restore/core/events.h"
 #include "tools/cluster/restore/goal.h"
 #include "tools/cluster/restore/scratch_server.h"
+#include "tools/cluster/restore/warnings.h"
 #include "tools/cluster/verbs/verbs.h"
 
 /* Events that reach into the window are followed this far beyond it. A burst is measured against as much
@@ -41,7 +42,7 @@ struct match {
 };
 
 static bool overlaps(struct time_range window, uint64_t from_ms, uint64_t to_ms) {
-    return from_ms <= window.to_ms && window.from_ms <= to_ms;
+    return time_ranges_overlap(window, (struct time_range){from_ms, to_ms});
 }
 
 /* -- output -- */
@@ -80,6 +81,24 @@ static void show_ranges(const struct history *history) {
         if (i > 0) show_range(history, true, ranges[i - 1].to_ms + 1, ranges[i].from_ms - 1);
         show_range(history, false, ranges[i].from_ms, ranges[i].to_ms);
     }
+}
+
+/* Says what a restore of the latest moment would leave out, unless the window ends before it. */
+static bool show_latest(struct history *history) {
+    struct archive_reader *reader = &history->reader;
+    struct latest_moment latest;
+    struct chains chains;
+    if (reader->archive.has_later_files ||
+        !timeline_find_latest(reader->timeline, &latest, &chains))
+        return true;
+    bool is_shown = latest.time_ms <= history->window.to_ms;
+    if (is_shown && latest.segment_count > 0)
+        report_warning(&history->executor->report,
+                       "*** By the order of the log files, the latest moment is %s.\n",
+                       moment_format(latest.time_ms).text);
+    bool is_read = !is_shown || warn_of_latest(reader, &latest, &chains);
+    chains_deinit(&chains);
+    return is_read;
 }
 
 /* Begins an event's line, or with --json returns its object. */
@@ -320,7 +339,9 @@ int executor_history(struct executor *executor, size_t count UNUSED, const struc
                    (executor->context->options.match == NULL || read_commands(&history));
     if (is_done) {
         show_ranges(&history);
-        is_done = read_segments(&history);
+        warn_of_clock_steps(&history.reader, history.window);
+        is_done = show_latest(&history);
+        is_done &= read_segments(&history);
         if (!interrupt_is_requested()) show_events(&history);
     }
     command_keys_destroy(history.commands);

@@ -230,6 +230,13 @@ enum status index_read(struct bytes text, uint64_t file_len, struct log_index *o
     return is_whole ? STATUS_OK : STATUS_BAD_FORMAT;
 }
 
+bool index_has_history(const struct log_index *index, uint64_t history) {
+    const struct segment *segments = (const void *)index->segments.data;
+    for (size_t i = 0; i < index->segments.len / sizeof(*segments); i++)
+        if (segments[i].history == history) return true;
+    return false;
+}
+
 void index_deinit(struct log_index *index) {
     buffer_deinit(&index->segments);
     buffer_deinit(&index->snapshots);

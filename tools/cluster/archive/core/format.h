@@ -17,6 +17,9 @@
 enum { ARCHIVE_VERSION = 1, ARCHIVE_HEAD_BYTES = 8, ARCHIVE_TAIL_BYTES = 24 };
 enum { ARCHIVE_NAME_CAP = 64, ARCHIVE_GENERATION_LEN = 16, ARCHIVE_INDEX_MAX = 256 << 20 };
 
+/* A time mark may be a little older than a heartbeat before it. Beyond this, the clock was set back. */
+enum { CLOCK_STEP_MS = 1000 };
+
 /* Whole commands and transactions of one primary's stream, during which its slots did not change.
  *
  * It has the moments T with begin_ms < T <= end_ms, which may be none. The shard's data at T is that
@@ -46,6 +49,14 @@ struct segment {
     struct bytes renames;    /* The primary's, for renames_undo. */
     struct bytes file;       /* The name of its log file. */
 };
+
+/* A segment is longer than this only if its clock has jumped ahead, or if the stream had no time mark for
+ * so long while the archiver was away. Dunlin 0.6 has also written long ones when it caught up. */
+enum { SEGMENT_MAX_MS = 12000 };
+
+static inline bool segment_may_jump(const struct segment *segment) {
+    return segment->end_ms - segment->begin_ms > SEGMENT_MAX_MS;
+}
 
 /* All keys of a primary, as a replica gets them. A segment of the same history reaches `offset`, and the
  * stream selects a database before its next write. */
@@ -102,6 +113,8 @@ void segment_pack(struct segment *segment, struct bytes stream, struct buffer *f
 
 /* How many bytes at the end of a file are its index, by the last ARCHIVE_TAIL_BYTES. 0: it has none. */
 uint64_t index_length(struct bytes tail, uint64_t file_len);
+/* Whether the file has a segment of the history. */
+bool index_has_history(const struct log_index *index, uint64_t history);
 /* Replaces `out`, which then points into `text`. STATUS_UNSUPPORTED: it has a later version. */
 MUST_USE enum status index_read(struct bytes text, uint64_t file_len, struct log_index *out);
 void index_deinit(struct log_index *index);

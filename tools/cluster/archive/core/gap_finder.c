@@ -31,6 +31,18 @@ void gap_finder_deinit(struct gap_finder *finder) {
     *finder = (struct gap_finder){0};
 }
 
+/* A history that has ended with its clock ahead would seem to cover the time of its successor. */
+static void limit_ended_histories(struct log_index *index) {
+    struct checkpoint *checkpoints = (void *)index->checkpoints.data;
+    uint64_t restorable_ms = index->summary.restorable_ms;
+    for (size_t i = 0; i < index->checkpoints.len / sizeof(*checkpoints); i++) {
+        struct segment *next = &checkpoints[i].next;
+        if (restorable_ms != 0 && next->end_ms > restorable_ms + TIMELINE_SKEW_MAX_MS &&
+            !index_has_history(index, next->history))
+            next->end_ms = restorable_ms;
+    }
+}
+
 static uint64_t latest_ms(const struct log_index *index) {
     const struct checkpoint *checkpoints = (const void *)index->checkpoints.data;
     uint64_t time_ms = 0;
@@ -89,6 +101,7 @@ void gap_finder_add(struct gap_finder *finder, struct bytes index_text, uint64_t
     buffer_append_bytes(&file.text, index_text);
     if (index_read(buffer_view(&file.text), file_len, &file.index) != STATUS_OK)
         return release(&file);
+    limit_ended_histories(&file.index);
     buffer_append(&finder->files, &file, sizeof(file));
     if (count_files(finder) == 1) {
         finder->restorable_ms = file.index.summary.restorable_ms;

@@ -4,6 +4,7 @@
 #include "server/base/minmax.h"
 #include "server/base/slot_set.h"
 #include "tools/cluster/archive/core/segmenter.h"
+#include "tools/cluster/archive/core/timeline.h"
 
 /* For so long another replica of a failed primary may yet be promoted in the place of the first. */
 enum { ENDED_KEPT_MS = 60 * 1000 };
@@ -18,6 +19,7 @@ static void remove_at(struct recording **place) {
 void recordings_deinit(struct recordings *recordings) {
     while (recordings->newest != NULL)
         remove_at(&recordings->newest);
+    recordings->restorable_steady_ms = 0;
 }
 
 struct recording *recordings_find(const struct recordings *recordings, uint64_t history) {
@@ -28,7 +30,10 @@ struct recording *recordings_find(const struct recordings *recordings, uint64_t 
 }
 
 void recording_advance(struct recording *recording, const struct segment *next) {
-    recording->checkpoint.next = *next;
+    struct checkpoint *checkpoint = &recording->checkpoint;
+    if (next->end_ms < checkpoint->next.end_ms) // The clock was set back.
+        checkpoint->snapshot_ms = min_u64(checkpoint->snapshot_ms, next->end_ms);
+    checkpoint->next = *next;
     segment_keep_texts(&recording->checkpoint.next, &recording->texts);
 }
 
@@ -38,6 +43,7 @@ struct recording *recordings_put(struct recordings *recordings,
     if (recording == NULL) {
         recording = mem_alloc_zero(sizeof(*recording));
         recording->older = recordings->newest;
+        recording->steady_ms = checkpoint->next.end_ms;
         recordings->newest = recording;
     }
     recording->checkpoint = *checkpoint;
@@ -48,7 +54,7 @@ struct recording *recordings_put(struct recordings *recordings,
 const struct recording *recordings_latest(const struct recordings *recordings) {
     const struct recording *latest = NULL;
     for (const struct recording *each = recordings->newest; each != NULL; each = each->older)
-        if (each->checkpoint.next.end_ms > (latest != NULL ? latest->checkpoint.next.end_ms : 0))
+        if (recording_has_segments(each) && (latest == NULL || each->steady_ms > latest->steady_ms))
             latest = each;
     return latest;
 }
@@ -137,49 +143,65 @@ void recordings_begin_generation(struct recordings *recordings) {
 
 /* -- the last restorable moment -- */
 
-static void cover(uint64_t *ends_ms, struct bytes text, uint64_t end_ms) {
+/* An end of a recording by both clocks. All zero: there is none. */
+struct end {
+    uint64_t time_ms;
+    uint64_t steady_ms;
+};
+
+static void cover(struct end *ends, struct bytes text, struct end end) {
     struct slot_set slots;
     if (!slot_set_read(text, &slots)) return;
     SLOT_SET_FOR_EACH (slot, &slots)
-        ends_ms[slot] = max_u64(ends_ms[slot], end_ms);
+        if (end.steady_ms > ends[slot].steady_ms) ends[slot] = end;
 }
 
-/* The last moment of the slot that is furthest behind. 0: a slot has no recording with a snapshot. */
-static uint64_t find_common_end(const struct recordings *recordings, bool needs_base) {
-    uint64_t *ends_ms = mem_alloc_zero(HASH_SLOT_COUNT * sizeof(*ends_ms));
+/* The end of the slot that is furthest behind. All zero: a slot has no recording with a snapshot. */
+static struct end find_common_end(const struct recordings *recordings, bool needs_base) {
+    struct end *ends = mem_alloc_zero(HASH_SLOT_COUNT * sizeof(*ends));
     for (const struct recording *each = recordings->newest; each != NULL; each = each->older) {
         const struct segment *next = &each->checkpoint.next;
+        const struct end end = {next->end_ms, each->steady_ms};
         if (needs_base ? !each->checkpoint.has_base : each->checkpoint.snapshot_ms == 0) continue;
-        cover(ends_ms, next->owned, next->end_ms);
+        cover(ends, next->owned, end);
         // A node that is joining knows no owner yet.
-        if (next->owned.len > 0) cover(ends_ms, next->unassigned, next->end_ms);
+        if (next->owned.len > 0) cover(ends, next->unassigned, end);
     }
-    uint64_t end_ms = UINT64_MAX;
+    struct end common = {UINT64_MAX, UINT64_MAX};
     for (unsigned slot = 0; slot < HASH_SLOT_COUNT; slot++)
-        end_ms = min_u64(end_ms, ends_ms[slot]);
-    mem_free(ends_ms);
-    return end_ms;
+        common = (struct end){min_u64(common.time_ms, ends[slot].time_ms),
+                              min_u64(common.steady_ms, ends[slot].steady_ms)};
+    mem_free(ends);
+    return common;
 }
 
+/* All shards must have reached the last snapshot. A clock that is far off is not waited for. */
 static uint64_t find_base_ms(const struct recordings *recordings) {
-    uint64_t base_ms = 0;
+    struct end base = {0};
     for (const struct recording *each = recordings->newest; each != NULL; each = each->older) {
-        if (each->checkpoint.has_base)
-            base_ms = max_u64(base_ms, each->checkpoint.snapshot_ms);
-        else if (each->is_read)
-            return 0;
+        const struct checkpoint *checkpoint = &each->checkpoint;
+        if (!checkpoint->has_base && each->is_read) return 0;
+        if (!checkpoint->has_base) continue;
+        uint64_t age_ms = sub_or_zero(checkpoint->next.end_ms, checkpoint->snapshot_ms);
+        base = (struct end){max_u64(base.time_ms, checkpoint->snapshot_ms),
+                            max_u64(base.steady_ms, sub_or_zero(each->steady_ms, age_ms))};
     }
-    return find_common_end(recordings, true) >= base_ms ? base_ms : 0;
+    const struct end end = find_common_end(recordings, true);
+    bool is_far_off = end.time_ms != 0 && end.time_ms + TIMELINE_SKEW_MAX_MS < base.time_ms;
+    bool is_reached = is_far_off ? end.steady_ms >= base.steady_ms : end.time_ms >= base.time_ms;
+    return is_reached ? base.time_ms : 0;
 }
 
 void recordings_summarise(struct recordings *recordings, struct archive_summary *summary) {
-    uint64_t end_ms = find_common_end(recordings, false);
+    const struct end end = find_common_end(recordings, false);
     if (summary->base_ms == 0) summary->base_ms = find_base_ms(recordings);
     // The first restorable moment is that of the first base.
-    if (end_ms != 0 && (summary->restorable_ms != 0 || summary->base_ms != 0))
-        summary->restorable_ms = end_ms;
+    if (end.time_ms != 0 && (summary->restorable_ms != 0 || summary->base_ms != 0)) {
+        summary->restorable_ms = end.time_ms;
+        recordings->restorable_steady_ms = end.steady_ms;
+    }
     for (struct recording **place = &recordings->newest; *place != NULL;) {
-        if (!(*place)->is_read && (*place)->checkpoint.next.end_ms + ENDED_KEPT_MS < end_ms)
+        if (!(*place)->is_read && (*place)->steady_ms + ENDED_KEPT_MS < end.steady_ms)
             remove_at(place);
         else
             place = &(*place)->older;

@@ -1,5 +1,8 @@
 /* How far each replication history of the source is recorded: where a reader goes on, which shard needs
  * a snapshot, and up to when all slots can be restored. No IO. An all-zero struct is empty.
+ *
+ * Each shard has its own clock, which may step. So recordings are compared by their *steady time*, which
+ * is that of the archiver's monotonic clock.
  */
 #pragma once
 
@@ -8,13 +11,16 @@
 struct recording {
     struct recording *older;
     struct checkpoint checkpoint;
-    struct buffer texts;             /* Of the checkpoint. */
+    struct buffer texts; /* Of the checkpoint. */
+    /* When its end was the present. The caller sets this; it begins as the checkpoint's time. */
+    uint64_t steady_ms;
     bool is_read;                    /* A reader has it. The caller clears this. */
     uint64_t snapshot_failure_count; /* Since its last snapshot. The caller raises this. */
 };
 
 struct recordings {
     struct recording *newest;
+    uint64_t restorable_steady_ms; /* The steady time of the summary's `restorable_ms`. */
 };
 
 /* `history` begins with the data that `parent` had at `offset`. */
@@ -45,7 +51,7 @@ static inline bool recording_has_segments(const struct recording *recording) {
     return recording->checkpoint.next.end_ms != 0;
 }
 
-/* The recording that reaches furthest in time, or NULL. */
+/* The recording that reaches furthest in steady time, or NULL. */
 const struct recording *recordings_latest(const struct recordings *recordings);
 /* Whether the offered stream is this history, or has come from it by forks. */
 bool stream_offer_descends(const struct stream_offer *offer, uint64_t history);

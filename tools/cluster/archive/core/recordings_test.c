@@ -80,6 +80,17 @@ Test(recordings, a_generation_has_its_base_when_segments_reach_a_snapshot_of_eac
     recordings_deinit(&recordings);
 }
 
+Test(recordings, a_history_that_has_ended_with_its_clock_ahead_hides_no_later_one) {
+    struct recordings recordings = {0};
+    struct archive_summary summary = {0};
+    record(&recordings, A, "0-16383", 9000000)->steady_ms = 1000;
+    const struct recording *later = record(&recordings, B, "0-16383", 70000);
+    cr_expect_eq(recordings_latest(&recordings), later);
+    recordings_summarise(&recordings, &summary);
+    cr_expect(summary.restorable_ms == 70000 && recordings_find(&recordings, A) == NULL);
+    recordings_deinit(&recordings);
+}
+
 Test(recordings, a_history_is_forgotten_only_when_others_have_its_slots) {
     struct recordings recordings = {0};
     struct archive_summary summary = {0};

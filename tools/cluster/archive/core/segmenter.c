@@ -5,9 +5,6 @@
 #include "server/base/renames.h"
 #include "server/base/slot_set.h"
 
-/* A mark may be a little older than a heartbeat before it. Beyond this, the clock was set back. */
-enum { CLOCK_STEP_MS = 1000 };
-
 void segment_keep_texts(struct segment *segment, struct buffer *texts) {
     struct bytes *all[] = {&segment->owned, &segment->open, &segment->unassigned, &segment->address,
                            &segment->renames};
@@ -54,17 +51,23 @@ void segmenter_cut(struct segmenter *segmenter) {
 
 /* Invariant 3: more writes of this millisecond may follow, so only the one before it is complete. */
 static void advance_time(struct segmenter *segmenter, uint64_t time_ms) {
+    // A jump of the clock gets a segment of its own, so that readers can tell which times it has skipped.
+    if (time_ms > segmenter->open.begin_ms + SEGMENT_MAX_MS) segmenter_cut(segmenter);
     segmenter->open.end_ms = max_u64(segmenter->open.end_ms, sub_or_zero(time_ms, 1));
+}
+
+static void restart_time(struct segmenter *segmenter, uint64_t time_ms) {
+    segmenter_cut(segmenter);
+    segmenter->open.begin_ms = segmenter->open.end_ms = time_ms - 1;
 }
 
 static void read_time(struct segmenter *segmenter, uint64_t time_ms) {
     // A deposed primary may have been recorded beyond the promotion of this one.
     uint64_t tolerance_ms = segmenter->awaits_first_mark ? 0 : CLOCK_STEP_MS;
     bool goes_back = time_ms + tolerance_ms <= segmenter->open.end_ms;
-    if (time_ms != 0 && (segmenter->mark_ms == 0 || goes_back)) {
-        segmenter_cut(segmenter);
-        segmenter->open.begin_ms = segmenter->open.end_ms = time_ms - 1;
-    }
+    if (time_ms != 0 && (segmenter->mark_ms == 0 || goes_back)) restart_time(segmenter, time_ms);
+    // A heartbeat that is still waiting may have the time from before the step.
+    if (time_ms != 0 && goes_back) segmenter->heartbeat.time_ms = 0;
     advance_time(segmenter, time_ms);
     segmenter->mark_ms = time_ms;
     segmenter->awaits_first_mark = false;
@@ -129,6 +132,11 @@ static void use_heartbeat(struct segmenter *segmenter) {
 }
 
 void segmenter_hear(struct segmenter *segmenter, uint64_t offset, uint64_t time_ms) {
+    // An idle shard writes no mark that would show a step back.
+    bool is_idle = offset == segmenter->heartbeat.offset && offset == segmenter->open.end;
+    if (is_idle && segmenter->mark_ms != 0 && time_ms != 0 &&
+        time_ms + CLOCK_STEP_MS <= segmenter->open.end_ms)
+        restart_time(segmenter, time_ms);
     segmenter->heartbeat.offset = offset;
     segmenter->heartbeat.time_ms = time_ms;
     use_heartbeat(segmenter);

@@ -77,10 +77,18 @@ Test(segmenter, writes_without_a_time_are_kept_and_their_moments_are_a_gap) {
            "(10,10] 0-9 db0 w1 f0 d0;(49,59] 0-9 db0 w0 f0 d0;");
 }
 
+Test(segmenter, a_jump_ahead_gets_a_segment_of_its_own) {
+    expect(at(10), "ping 20;INCR a;ping 90000;ping 90010;INCR a",
+           "(10,19] 0-9 db0 w1 f0 d0;(19,89999] 0-9 db0 w0 f0 d0;(89999,90009] 0-9 db0 w1 f0 d0;");
+}
+
 Test(segmenter, time_goes_back_only_for_a_clock_step_or_a_promotion) {
     struct segment promoted = at(5000);
     promoted.parent = 1;
     expect(at(5000), "ping 4990;hear 5010", "(5000,5009] 0-9 db0 w0 f0 d0;");
     expect(promoted, "ping 4990;hear 5010", "(4989,5009] 0-9 db0 w0 f0 d0;");
     expect(at(5000), "ping 100;hear 200", "(99,199] 0-9 db0 w0 f0 d0;");
+    expect(at(5000), "hear 5100;hear 100;hear 200",
+           "(5000,5099] 0-9 db0 w0 f0 d0;(99,199] 0-9 db0 w0 f0 d0;");
+    expect(at(5000), "hear 5100 20;ping 100", "(99,99] 0-9 db0 w0 f0 d0;");
 }

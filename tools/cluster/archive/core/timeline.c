@@ -5,32 +5,10 @@
 #include "server/base/check.h"
 #include "server/base/mem.h"
 #include "server/base/minmax.h"
-
-#define NEVER UINT64_MAX
+#include "tools/cluster/archive/core/timeline_internal.h"
 
 enum { NEIGHBOURS_MAX = 1024 }; /* Spans that are searched for the other end of a move. */
 enum { HANDOVER_MAX_MS = 500 }; /* Between two owners of a slot, if their clocks agree. */
-
-/* Consecutive segments of one history, with the same slots and no gap. */
-struct span {
-    const struct segment **segments;
-    size_t count;
-    struct segment whole;  /* The first segment, extended to the end of the last. */
-    struct span *previous; /* Has the bytes before this span's; NULL: they are not archived. */
-    struct span *next;
-    uint64_t inherited_ms; /* The time of the oldest snapshot that leads to its beginning, */
-    uint64_t base_ms;      /* and to its end. Either may be NEVER. */
-    uint64_t handover_ms;  /* How far from its beginning the other end of a move may be dated. */
-};
-
-struct timeline {
-    const struct segment **sorted; /* By history and offset, as are the spans. */
-    struct span *spans;
-    size_t span_count;
-    const struct archived_snapshot *snapshots;
-    size_t snapshot_count;
-    struct slot_set selected;
-};
 
 struct slot_set timeline_read_slots(struct bytes text) {
     struct slot_set slots;
@@ -83,7 +61,9 @@ static void gather_spans(struct timeline *timeline, size_t segment_count) {
     struct buffer spans = {0};
     for (size_t i = 0; i < segment_count; timeline->span_count++) {
         struct span span = {&timeline->sorted[i], 1, *timeline->sorted[i], .base_ms = NEVER};
-        for (i++; i < segment_count && extends(&span.whole, timeline->sorted[i]); i++) {
+        for (i++; i < segment_count && extends(&span.whole, timeline->sorted[i]) &&
+                  !segment_may_jump(span.segments[0]) && !segment_may_jump(timeline->sorted[i]);
+             i++) {
             span.whole.end = timeline->sorted[i]->end;
             span.whole.end_ms = timeline->sorted[i]->end_ms;
             span.count++;
@@ -99,6 +79,19 @@ static struct span *find_span(const struct timeline *timeline, size_t count, uin
     while (count-- > 0)
         if (reaches(&timeline->spans[count].whole, history, offset)) return &timeline->spans[count];
     return NULL;
+}
+
+const struct span *timeline_span_of(const struct timeline *timeline,
+                                    const struct segment *segment) {
+    size_t first = 0;
+    for (size_t end = timeline->span_count; end - first > 1;) {
+        size_t middle = first + (end - first) / 2;
+        if (compare_positions(timeline->spans[middle].segments, &segment) <= 0)
+            first = middle;
+        else
+            end = middle;
+    }
+    return &timeline->spans[first];
 }
 
 static void link_spans(struct timeline *timeline) {
@@ -171,6 +164,8 @@ static void spread_bases(struct timeline *timeline) {
             uint64_t known_ms = span->inherited_ms;
             if (span->previous != NULL)
                 span->inherited_ms = find_base_ms(timeline, span->previous, span->whole.begin);
+            // A snapshot from before a step back is older than the span, whatever its time says.
+            if (span->is_set_back && span->inherited_ms != NEVER) span->inherited_ms = 0;
             span->base_ms = find_base_ms(timeline, span, span->whole.end);
             has_changed |= span->inherited_ms != known_ms;
         }
@@ -180,7 +175,9 @@ static void spread_bases(struct timeline *timeline) {
 struct timeline *timeline_create(const struct segment *segments, size_t segment_count,
                                  const struct archived_snapshot *snapshots, size_t snapshot_count) {
     struct timeline *timeline = mem_alloc(sizeof(*timeline));
-    *timeline = (struct timeline){.sorted = mem_alloc((segment_count + 1) * sizeof(void *)),
+    *timeline = (struct timeline){.segments = segments,
+                                  .segment_count = segment_count,
+                                  .sorted = mem_alloc((segment_count + 1) * sizeof(void *)),
                                   .snapshots = snapshots,
                                   .snapshot_count = snapshot_count};
     for (size_t i = 0; i < segment_count; i++)
@@ -189,6 +186,7 @@ struct timeline *timeline_create(const struct segment *segments, size_t segment_
     memset(&timeline->selected, 0xff, sizeof(timeline->selected));
     gather_spans(timeline, segment_count);
     link_spans(timeline);
+    clock_steps_find(timeline);
     measure_skew(timeline, segments, segment_count);
     prolong_drained(timeline);
     spread_bases(timeline);
@@ -199,6 +197,7 @@ void timeline_destroy(struct timeline *timeline) {
     if (timeline == NULL) return;
     mem_free(timeline->sorted);
     mem_free(timeline->spans);
+    buffer_deinit(&timeline->steps);
     mem_free(timeline);
 }
 
@@ -207,17 +206,6 @@ void timeline_select_slots(struct timeline *timeline, const struct slot_set *slo
 }
 
 /* -- the slots of a moment -- */
-
-/* One shard at a moment. */
-struct shard {
-    const struct span *span;
-    uint64_t time_ms;
-    uint64_t cut; /* An offset that takes the place of the time, or NEVER. */
-};
-
-static bool can_replay(const struct shard *shard) {
-    return shard->span->base_ms <= shard->time_ms;
-}
 
 enum direction { EARLIER, LATER };
 
@@ -243,7 +231,7 @@ static bool have_owners(const struct shard *shards, size_t count, struct slot_se
     }
     for (size_t i = 0; i < count; i++) {
         const struct span *span = shards[i].span;
-        for (unsigned steps = 0; can_replay(&shards[i]) && !slot_set_is_empty(&slots) &&
+        for (unsigned steps = 0; shard_can_replay(&shards[i]) && !slot_set_is_empty(&slots) &&
                                  (span = step(&shards[i], span, direction, &steps)) != NULL;)
             if (direction == EARLIER ? span->whole.end_ms + span->next->handover_ms >= unowned.to_ms
                                      : span->whole.begin_ms <= unowned.from_ms + span->handover_ms)
@@ -301,7 +289,7 @@ static bool is_restorable(const struct timeline *timeline, const struct shard *s
     for (size_t i = 0; i < count; i++) {
         const struct segment *whole = &shards[i].span->whole;
         add(&assigned, without(timeline->selected, timeline_read_slots(whole->unassigned)));
-        if (!can_replay(&shards[i])) continue;
+        if (!shard_can_replay(&shards[i])) continue;
         add(&owned, owned_by(shards[i].span));
         add(&migrating, common(owned_by(shards[i].span), timeline_read_slots(whole->open)));
     }
@@ -310,7 +298,7 @@ static bool is_restorable(const struct timeline *timeline, const struct shard *s
     *out_passing = without(assigned, owned);
     add(&migrating, *out_passing);
     for (size_t i = 0; i < count; i++) {
-        if (can_replay(&shards[i])) continue;
+        if (shard_can_replay(&shards[i])) continue;
         struct slot_set lacking = common(imported_by(shards[i].span), migrating);
         add(&lacking, without(owned_by(shards[i].span), owned));
         if (slot_set_overlaps(&lacking, &timeline->selected)) return false;
@@ -330,8 +318,14 @@ static int compare_beginnings(const void *left, const void *right) {
 static bool is_restorable_at(const struct timeline *timeline, struct shard *shards, size_t count,
                              uint64_t time_ms) {
     struct slot_set passing;
-    for (size_t i = 0; i < count; i++)
+    // The shards that have the moment are moved to the front.
+    for (size_t i = count; i-- > 0;) {
         shards[i].time_ms = time_ms;
+        if (span_has_moment(shards[i].span, time_ms)) continue;
+        const struct shard absent = shards[i];
+        shards[i] = shards[--count];
+        shards[count] = absent;
+    }
     return is_restorable(timeline, shards, count, &passing);
 }
 
@@ -367,6 +361,10 @@ size_t timeline_find_ranges(const struct timeline *timeline, struct time_range *
             }
             to_ms = min_u64(to_ms, span->whole.end_ms);
             if (span->base_ms > from_ms) to_ms = min_u64(to_ms, span->base_ms - 1);
+            if (span->skipped.from_ms > from_ms)
+                to_ms = min_u64(to_ms, span->skipped.from_ms - 1);
+            else if (span->skipped.to_ms >= from_ms)
+                to_ms = min_u64(to_ms, span->skipped.to_ms);
         }
         if (is_restorable_at(timeline, shards, present, from_ms) &&
             is_restorable_at(timeline, shards, present, to_ms))
@@ -395,17 +393,19 @@ static bool trace(const struct timeline *timeline, const struct shard *shard, st
     struct buffer slices = {0};
     const struct span *span = shard->span;
     uint64_t end = shard->cut;
+    uint64_t newest_ms = shard->time_ms; /* Of a snapshot that can be used. */
     chain->until_ms = end == NEVER ? shard->time_ms : NEVER;
     for (size_t left = timeline->span_count; span != NULL && left-- > 0; span = span->previous) {
         for (size_t i = span->count; chain->snapshot == NULL && i-- > 0;) {
             const struct segment *segment = span->segments[i];
             if (end == NEVER ? segment->begin_ms >= shard->time_ms : segment->begin > end) continue;
             struct slice slice = {segment, segment->begin, min_u64(segment->end, end)};
-            chain->snapshot = find_snapshot(timeline, slice, shard->time_ms);
+            chain->snapshot = find_snapshot(timeline, slice, newest_ms);
             if (chain->snapshot != NULL) slice.begin = chain->snapshot->offset;
             buffer_append(&slices, &slice, sizeof(slice));
             end = slice.begin;
         }
+        if (span->is_set_back) newest_ms = NEVER;
     }
     chain->slices = (void *)slices.data;
     chain->slice_count = slices.len / sizeof(struct slice);
@@ -439,7 +439,7 @@ static uint64_t changed_ms(const struct shard *shard, unsigned slot) {
 static bool outranks(const struct shard *a, const struct shard *b, unsigned slot) {
     const struct segment *ours = &a->span->whole;
     const struct segment *theirs = &b->span->whole;
-    // A clock that was set back shows a time twice. The first one counts, unless a cut says otherwise.
+    if (a->is_superseded != b->is_superseded) return b->is_superseded;
     if (ours->history == theirs->history) return a->cut != NEVER;
     if (ours->parent == theirs->history || theirs->parent == ours->history)
         return ours->parent == theirs->history;
@@ -499,8 +499,9 @@ static void assign_slots(const struct shard *shards, struct chains *chains,
     }
 }
 
-static void move_to_cut(const struct timeline *timeline, struct shard *shards, size_t count,
-                        struct stream_position cut) {
+/* Returns the new count of the shards. */
+static size_t move_to_cut(const struct timeline *timeline, struct shard *shards, size_t count,
+                          uint64_t time_ms, struct stream_position cut) {
     const struct span *goal = find_span(timeline, timeline->span_count, cut.history, cut.offset);
     const struct span *span = goal;
     for (size_t left = timeline->span_count; span != NULL && left-- > 0; span = span->previous)
@@ -508,9 +509,13 @@ static void move_to_cut(const struct timeline *timeline, struct shard *shards, s
             if (shards[i].span != span) continue;
             // Of two cuts of one shard, the first counts.
             if (shards[i].cut == NEVER)
-                shards[i] = (struct shard){goal, shards[i].time_ms, cut.offset};
-            return;
+                shards[i] = (struct shard){goal, time_ms, .cut = cut.offset};
+            return count;
         }
+    // The clock has not shown the millisecond before the first write after a step back.
+    if (goal != NULL && goal->is_set_back && goal->whole.begin_ms == time_ms)
+        shards[count++] = (struct shard){goal, time_ms, .cut = cut.offset};
+    return count;
 }
 
 static void drop_idle(struct chains *chains, const struct slot_set *selected) {
@@ -524,34 +529,109 @@ static void drop_idle(struct chains *chains, const struct slot_set *selected) {
     }
 }
 
-bool timeline_find_chains(const struct timeline *timeline, uint64_t time_ms,
-                          const struct stream_position *cuts, size_t cut_count,
-                          struct chains *out) {
-    struct shard *shards = mem_alloc((timeline->span_count + 1) * sizeof(*shards));
+/* `choose` ranks the states of one shard. The array of shards is changed. */
+static bool plan_chains(const struct timeline *timeline, struct shard *shards, size_t count,
+                        void (*choose)(const struct timeline *timeline, struct shard *shards,
+                                       size_t count),
+                        struct chains *out) {
     struct slot_set passing;
-    size_t count = 0;
-    for (size_t i = 0; i < timeline->span_count; i++) {
-        const struct span *span = &timeline->spans[i];
-        if (span->whole.begin_ms < time_ms && time_ms <= span->whole.end_ms)
-            shards[count++] = (struct shard){span, time_ms, NEVER};
-    }
-    for (size_t i = 0; i < cut_count; i++)
-        move_to_cut(timeline, shards, count, cuts[i]);
     bool is_whole = is_restorable(timeline, shards, count, &passing);
     *out = (struct chains){mem_alloc_zero((count + 1) * sizeof(struct chain)), 0};
     for (size_t i = 0; is_whole && i < count; i++) {
-        if (!can_replay(&shards[i])) continue;
+        if (!shard_can_replay(&shards[i])) continue;
         shards[out->count] = shards[i];
         is_whole = trace(timeline, &shards[i], &out->items[out->count++]);
     }
     if (is_whole) {
+        choose(timeline, shards, out->count);
         assign_slots(shards, out, &passing);
         drop_idle(out, &timeline->selected);
     } else {
         chains_deinit(out);
     }
+    return is_whole;
+}
+
+bool timeline_find_chains(const struct timeline *timeline, uint64_t time_ms,
+                          const struct stream_position *cuts, size_t cut_count,
+                          struct chains *out) {
+    struct shard *shards = mem_alloc((timeline->span_count + 1) * sizeof(*shards));
+    size_t count = 0;
+    for (size_t i = 0; i < timeline->span_count; i++) {
+        const struct span *span = &timeline->spans[i];
+        if (span_has_moment(span, time_ms))
+            shards[count++] = (struct shard){span, time_ms, .cut = NEVER};
+    }
+    for (size_t i = 0; i < cut_count; i++)
+        count = move_to_cut(timeline, shards, count, time_ms, cuts[i]);
+    bool is_whole = plan_chains(timeline, shards, count, clock_steps_choose, out);
     mem_free(shards);
     return is_whole;
+}
+
+/* -- the latest moment -- */
+
+/* Lists the last state of each history in the log file that ends before the segment `*end`, and moves
+ * `*end` to the beginning of that file. */
+static size_t list_file_ends(const struct timeline *timeline, size_t *end, struct shard *out) {
+    const struct bytes file = timeline->segments[*end - 1].file;
+    size_t count = 0;
+    for (; *end > 0 && bytes_equal(timeline->segments[*end - 1].file, file); --*end) {
+        const struct segment *segment = &timeline->segments[*end - 1];
+        bool is_listed = false;
+        for (size_t i = 0; i < count; i++)
+            is_listed |= out[i].span->whole.history == segment->history;
+        if (!is_listed)
+            out[count++] = (struct shard){timeline_span_of(timeline, segment), segment->end_ms,
+                                          .cut = segment->end};
+    }
+    return count;
+}
+
+/* All readers end a log file together, so its end is a moment that needs no clock. */
+static bool find_last_whole_file(const struct timeline *timeline, struct latest_moment *out_moment,
+                                 struct chains *out) {
+    struct shard *shards = mem_alloc((timeline->span_count + 1) * sizeof(*shards));
+    bool is_whole = false;
+    *out = (struct chains){0};
+    for (size_t end = timeline->segment_count; end > 0 && !is_whole;) {
+        *out_moment = (struct latest_moment){NEVER, end};
+        size_t count = list_file_ends(timeline, &end, shards);
+        is_whole = plan_chains(timeline, shards, count, clock_steps_choose_last, out);
+        for (size_t i = 0; is_whole && i < count; i++) {
+            const struct slot_set slots = common(owned_by(shards[i].span), timeline->selected);
+            if (shard_can_replay(&shards[i]) && !shards[i].is_superseded &&
+                !slot_set_is_empty(&slots))
+                out_moment->time_ms = min_u64(out_moment->time_ms, shards[i].time_ms);
+        }
+        if (is_whole && out_moment->time_ms == NEVER) out_moment->time_ms = shards[0].time_ms;
+    }
+    mem_free(shards);
+    return is_whole;
+}
+
+/* Whether the last restorable time may not be the last state. */
+static bool are_times_misleading(const struct timeline *timeline, uint64_t last_ms,
+                                 const struct latest_moment *last_file) {
+    for (size_t i = 0; i < timeline->segment_count; i++)
+        if (segment_may_jump(&timeline->segments[i]) && timeline->segments[i].end_ms > last_ms)
+            return true;
+    return timeline->steps.len > 0 ||
+           (last_file->segment_count == timeline->segment_count && last_file->time_ms < last_ms);
+}
+
+bool timeline_find_latest(const struct timeline *timeline, struct latest_moment *out_moment,
+                          struct chains *out) {
+    struct time_range *ranges;
+    size_t count = timeline_find_ranges(timeline, &ranges);
+    uint64_t last_ms = count > 0 ? ranges[count - 1].to_ms : 0;
+    mem_free(ranges);
+    if (find_last_whole_file(timeline, out_moment, out) &&
+        (count == 0 || are_times_misleading(timeline, last_ms, out_moment)))
+        return true;
+    chains_deinit(out);
+    *out_moment = (struct latest_moment){.time_ms = last_ms};
+    return count > 0 && timeline_find_chains(timeline, last_ms, NULL, 0, out);
 }
 
 void chains_deinit(struct chains *chains) {

@@ -2,6 +2,8 @@
  *
  * A shard can be replayed to a moment if unbroken segments lead there from a snapshot, also through the
  * forks of failovers. The moment is restorable if such shards have all assigned slots.
+ *
+ * Times only select a state. Stream positions and the order of the log files say which state is later.
  */
 #pragma once
 
@@ -15,7 +17,7 @@ enum { TIMELINE_ABSENCE_MAX_MS = 3600 * 1000 };
 
 struct timeline;
 
-/* Both arrays are borrowed. O(n log n). */
+/* Both arrays are borrowed, and in the order in which they were written. O(n log n). */
 struct timeline *timeline_create(const struct segment *segments, size_t segment_count,
                                  const struct archived_snapshot *snapshots, size_t snapshot_count);
 void timeline_destroy(struct timeline *timeline); /* NULL is fine. */
@@ -27,6 +29,19 @@ struct time_range {
     uint64_t from_ms;
     uint64_t to_ms; /* Inclusive. */
 };
+
+static inline bool time_ranges_overlap(struct time_range a, struct time_range b) {
+    return a.from_ms <= b.to_ms && b.from_ms <= a.to_ms;
+}
+
+/* A shard's clock was set back, or its new primary has a clock that is behind. */
+struct clock_step {
+    const struct segment *segment; /* The first one after the step. */
+    struct time_range repeated;
+};
+
+/* Returns how many steps there are. They belong to the timeline, and are in the order of the files. */
+size_t timeline_list_steps(const struct timeline *timeline, const struct clock_step **out);
 
 /* Returns how many ranges are restorable. They are in order, with a gap between any two. The caller
  * releases `*out` with mem_free. */
@@ -69,6 +84,20 @@ MUST_USE bool timeline_find_chains(const struct timeline *timeline, uint64_t tim
                                    const struct stream_position *cuts, size_t cut_count,
                                    struct chains *out);
 void chains_deinit(struct chains *chains);
+
+struct latest_moment {
+    uint64_t time_ms; /* If the shards end at different times: the earliest. */
+    /* 0: all shards are cut at that time. Otherwise a clock has stepped, or the clocks have no time in
+     * common. Each shard then ends with one log file, which ends after this many segments. */
+    size_t segment_count;
+};
+
+/* Plans the restore of the last restorable state. False: there is none, and `out` is empty. */
+MUST_USE bool timeline_find_latest(const struct timeline *timeline,
+                                   struct latest_moment *out_moment, struct chains *out);
+/* If the chain's shard was recorded anew from a snapshot: its last segment before that. Otherwise NULL. */
+const struct segment *timeline_find_break(const struct timeline *timeline,
+                                          const struct chain *chain);
 
 /* Parses one of a segment's texts of slots. A damaged one has none. */
 struct slot_set timeline_read_slots(struct bytes text);

@@ -199,6 +199,90 @@ Test(timeline, keys_that_leave_for_an_unrecorded_shard_make_a_gap) {
     expect_ranges("[5 1000][4001 9000]");
 }
 
+enum { NOW = 1000000, HOUR = 3600000 };
+
+/* Ten bytes with these times, in a log file of that name. */
+static struct segment *date(uint64_t history, uint64_t begin, uint64_t begin_ms, uint64_t end_ms,
+                            const char *file) {
+    struct segment *segment = record(history, begin, begin + 10, ALL);
+    segment->begin_ms = begin_ms;
+    segment->end_ms = end_ms;
+    segment->file = bytes_of_text(file);
+    return segment;
+}
+
+static struct latest_moment plan_latest(void) {
+    struct timeline *timeline = timeline_create(segments, segment_count, snapshots, snapshot_count);
+    struct latest_moment latest;
+    chains_deinit(&chains);
+    cr_assert(timeline_find_latest(timeline, &latest, &chains));
+    timeline_destroy(timeline);
+    return latest;
+}
+
+Test(timeline, times_of_a_clock_that_was_ahead_give_way_to_the_corrected_ones) {
+    date(A, 0, NOW, NOW + 5000, "1");
+    date(A, 10, NOW + 5000, NOW + 30000, "2");
+    date(A, 20, NOW + 30000, NOW + 35000, "3");
+    date(A, 30, NOW + 15000, NOW + 24000, "4");
+    date(A, 40, NOW + 24000, NOW + 33000, "5");
+    snapshot(A, 0);
+    snapshot(A, 25);
+    snapshots[1].time_ms = NOW + 32000;
+    cr_assert_eq(last_slice(owner_at(NOW + 1000, 0))->end, 10);
+    cr_assert_eq(last_slice(owner_at(NOW + 16000, 0))->end, 40);
+    cr_assert_eq(owner_of(0)->snapshot->offset, 25);
+    cr_assert_eq(last_slice(owner_at(NOW + 31000, 0))->end, 50);
+    cr_assert_eq(plan_latest().time_ms, NOW + 33000);
+    cr_assert_eq(last_slice(owner_of(0))->end, 50);
+}
+
+Test(timeline, times_of_a_clock_that_was_behind_give_way_to_the_earlier_ones) {
+    date(A, 0, NOW + HOUR, NOW + HOUR + 5000, "1");
+    date(A, 10, NOW, NOW + 5000, "2");
+    snapshot(A, 0);
+    cr_assert_eq(plan_latest().time_ms, NOW + 5000);
+    cr_assert_eq(last_slice(owner_of(0))->end, 20);
+    date(A, 20, NOW + 5000, NOW + HOUR + 15000, "3");
+    cr_assert_eq(last_slice(owner_at(NOW + HOUR + 1000, 0))->end, 10);
+    cr_assert(plan(NOW + HOUR + 1000, &(struct stream_position){A, 25}, 1));
+    cr_assert_eq(last_slice(owner_of(0))->end, 25);
+}
+
+Test(timeline, a_corrected_jump_hides_no_gap) {
+    date(A, 0, NOW, NOW + HOUR, "1");
+    date(A, 10, NOW + 20000, NOW + 25000, "2");
+    date(A, 30, NOW + 40000, NOW + 45000, "3");
+    snapshot(A, 0);
+    snapshot(A, 30);
+    expect_ranges("[1000001 1008999][1020001 1025000][1040001 1045000][4591001 4600250]");
+    cr_assert(!plan(NOW + 30000, NULL, 0));
+}
+
+Test(timeline, the_latest_moment_has_the_last_primary_whatever_its_clock_says) {
+    date(A, 0, NOW + HOUR, NOW + HOUR + 5000, "1");
+    struct segment *promoted = date(B, 10, NOW + HOUR - 500, NOW + HOUR + 900, "2");
+    promoted->parent = A;
+    promoted->fork = 10;
+    snapshot(A, 0);
+    plan_latest();
+    cr_assert_eq(last_slice(owner_of(0))->segment->history, B);
+    date(C, 0, NOW, NOW + 5000, "2");
+    snapshot(C, 0);
+    plan_latest();
+    cr_assert_eq(last_slice(owner_of(0))->segment->history, C);
+}
+
+Test(timeline, shards_without_a_common_time_end_with_their_last_common_file) {
+    date(A, 0, NOW, NOW + 5000, "1")->owned = BYTES_LITERAL("0-9");
+    date(B, 0, NOW + HOUR, NOW + HOUR + 5000, "1")->owned = BYTES_LITERAL("10-16383");
+    date(A, 10, NOW + 5000, NOW + 9000, "2")->owned = BYTES_LITERAL("0-9");
+    snapshot(A, 0);
+    snapshot(B, 0);
+    cr_assert_eq(plan_latest().segment_count, 2);
+    cr_assert(last_slice(owner_of(0))->end == 10 && last_slice(owner_of(10))->end == 10);
+}
+
 Test(timeline, a_shard_is_replayed_up_to_its_cut) {
     record(A, 0, 20, "0-9")->unassigned = BYTES_LITERAL("20-16383");
     record(A, 20, 40, "0-9")->unassigned = BYTES_LITERAL("20-16383");

@@ -1,0 +1,32 @@
+"""The lock of an archive's folder."""
+import fcntl
+import os
+
+import pytest
+
+import harness
+from archiving import Archive
+
+
+@pytest.mark.parametrize('locked', ['archiver.lock', '.'], ids=['from another host', 'by release 0.6'])
+def test_a_locked_folder_is_refused(lab, locked):
+    source = lab.node()
+    archive = Archive(lab, source)
+    archive.folder.mkdir()
+    (archive.folder / 'archiver.lock').touch()
+    file = os.open(archive.folder / locked, os.O_RDONLY)
+    fcntl.flock(file, fcntl.LOCK_EX)
+    assert 'Another archiver' in archive.verb('archive', source.address, archive.folder, status=1)
+    fcntl.flock(file, fcntl.LOCK_UN)
+    with archive, pytest.raises(BlockingIOError):
+        fcntl.flock(file, fcntl.LOCK_EX | fcntl.LOCK_NB)
+    os.close(file)
+
+
+def test_a_file_system_without_locks_gets_a_warning(lab):
+    library = os.path.join(lab.folder, 'no_locks.so')
+    harness.run('cc', '-shared', '-fPIC', '-x', 'c', '-o', library, '-',
+                stdin='#include <errno.h>\nint flock(int file, int how) { errno = ENOLCK; return -1; }')
+    env = {**os.environ, 'LD_PRELOAD': library, 'ASAN_OPTIONS': 'verify_asan_link_order=0'}
+    with Archive(lab, lab.node(), env=env) as archive:
+        assert "Can't lock" in archive.log.read_text()
