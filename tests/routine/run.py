@@ -2,6 +2,7 @@
 """A year of one cluster on three hosts, by the commands of the manual, while an application writes and queries.
 
 A planned step may lose no write and fail no request. In an outage requests may fail, but no answer may be wrong.
+A rolling restart must leave no gap in the archive.
 The longest wait of a request is printed for each step, and is not judged.
 """
 import argparse
@@ -28,6 +29,7 @@ from resp import ReplyError  # noqa: E402
 STEPS = ('upgrade', 'fail_over', 'reboot', 'grow', 'shrink', 'change_addresses', 'exchange_addresses', 'lose_host',
          'replace_host', 'restore')
 OUTAGES = ('exchange_addresses', 'lose_host')
+ROLLING_RESTARTS = ('upgrade', 'reboot', 'change_addresses')
 REPLICATION_LAG_S = 1
 QUERIES = [[('FT.SEARCH', 'docs', 'w999x')], [('TS.MGET', 'FILTER', 'unit=volt')]]
 
@@ -64,22 +66,24 @@ class Year:
     def start_archiver(self):
         self.archiver = self.hosts.spawn_tool(self.hosts.folder / 'archiver.log', 'archive', self.hosts.seed, self.archive)
 
+    def history(self, kind):
+        lines = read_lines(self.tool('history', self.archive, '--json').partition('\n')[2])
+        return [line for line in lines if line['type'] == kind]
+
     def wait_archived(self):
         now_ms = time.time() * 1000
-
-        def is_archived():
-            lines = read_lines(self.tool('history', self.archive, '--json').partition('\n')[2])
-            return any(line['type'] == 'range' and line['to_ms'] > now_ms for line in lines)
-        wait_for(is_archived, 'the archive has reached the present', 180, 2)
+        wait_for(lambda: any(line['to_ms'] > now_ms for line in self.history('range')),
+                 'the archive has reached the present', 180, 2)
 
     # -- the steps --
 
     def upgrade(self):
         self.hosts.server, self.hosts.cli = harness.DUNLIN_SERVER, harness.DUNLIN_CLI
-        self.hosts.restart()
+        # The new archiver comes first, since that of the last release may leave gaps in a rolling restart.
         self.archiver.terminate()
         expect(self.archiver.wait(60), 0, 'status of the archiver')
         self.start_archiver()
+        self.hosts.restart()
 
     def fail_over(self):
         """The application asks each node too rarely to meet a change of role, and hides closed connections."""
@@ -169,7 +173,7 @@ class Year:
 
     def take_step(self, name):
         """Returns the errors that the application should not have seen."""
-        began = time.monotonic()
+        began, began_ms = time.monotonic(), time.time() * 1000
         getattr(self, name)()
         if name != 'lose_host':
             self.wait()
@@ -183,6 +187,9 @@ class Year:
             print(f'    {times} times {text[:300]}', flush=True)
         self.application.check_data()
         assert self.archiver.poll() is None, 'the archiver has ended'
+        if name in ROLLING_RESTARTS:
+            self.wait_archived()
+            expect([gap for gap in self.history('gap') if gap['from_ms'] > began_ms], [], 'gaps in the archive')
         return faults
 
 
