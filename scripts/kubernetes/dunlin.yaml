@@ -347,7 +347,7 @@ data:
 
     # Takes a time or an event as `--cluster restore` does, and a folder for the generations that it needs.
     fetch_moment() {
-        moment=$(generation_at "$(echo "${1%@*}" | sed 's/^[0-9.]*$/@&/; s/^latest$/now/')") ||
+        moment=$(generation_at "$(echo "${1%@*}" | sed 's/^[0-9.]*$/@&/; s/^latest$/9999-01-01/')") ||
             fail "$1 is neither a time, such as 2027-01-31T12:00:00Z, nor an event that the Job history has listed."
         find_archives
         # The installation that replaces a lost one has an archive too, which begins after the moment.
@@ -1789,4 +1789,4 @@ spec:
               configMap: {name: dunlin, defaultMode: 0555}
             - name: auth
               secret: {secretName: "dunlin", defaultMode: 0440, optional: false}
-# sha256 350006e05f45e57aaf58cd20c440e854353a269a3450dfc5ad04ce037594b70d
+# sha256 67a4674d25f421bc6be01815184d606bcb030cdbc402c1c317141244e26847fe

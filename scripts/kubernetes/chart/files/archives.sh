@@ -112,7 +112,7 @@ make_snapshot_placeholders() {
 
 # Takes a time or an event as `--cluster restore` does, and a folder for the generations that it needs.
 fetch_moment() {
-    moment=$(generation_at "$(echo "${1%@*}" | sed 's/^[0-9.]*$/@&/; s/^latest$/now/')") ||
+    moment=$(generation_at "$(echo "${1%@*}" | sed 's/^[0-9.]*$/@&/; s/^latest$/9999-01-01/')") ||
         fail "$1 is neither a time, such as 2027-01-31T12:00:00Z, nor an event that the Job history has listed."
     find_archives
     # The installation that replaces a lost one has an archive too, which begins after the moment.
