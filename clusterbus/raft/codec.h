@@ -58,7 +58,7 @@ static inline bool codec_read_bool(struct codec_reader *reader) {
     return codec_read(reader, 1, 1) == 1;
 }
 
-/* Bytes behind a length of four bytes. */
+/* Bytes that follow a length of four bytes. */
 static inline struct bytes codec_read_string(struct codec_reader *reader, size_t max_len) {
     return codec_read_bytes(reader, codec_read(reader, 4, max_len));
 }

@@ -1,4 +1,4 @@
-/* What a step hands to its caller. */
+/* The effects of a step. */
 #include "clusterbus/raft/raft_internal.h"
 #include "server/base/mem.h"
 
@@ -20,7 +20,7 @@ struct raft_effect *raft_add_effect(struct raft *raft, enum raft_effect_type typ
 }
 
 void raft_send(struct raft *raft, const struct raft_id *to, struct raft_message *message) {
-    if (message->type != RAFT_MESSAGE_NO_LOG) { // That one repeats its request's.
+    if (message->type != RAFT_MESSAGE_NO_LOG) { // NO_LOG repeats those of its request.
         message->log = raft->stored.log;
         message->term = raft->stored.term;
     }
@@ -37,7 +37,7 @@ void raft_send_snapshot(struct raft *raft, const struct raft_id *to) {
                                      .snapshot = raft->stored.entries.snapshot});
 }
 
-static void hand_over(struct raft *raft, enum raft_effect_type type, struct bytes bytes) {
+static void add_apply_effect(struct raft *raft, enum raft_effect_type type, struct bytes bytes) {
     struct raft_effect *effect = raft_add_effect(raft, type);
     effect->index = raft->applied_index;
     buffer_append_bytes(&effect->bytes, bytes);
@@ -47,10 +47,11 @@ void raft_apply_committed(struct raft *raft) {
     const struct raft_entries *entries = &raft->stored.entries;
     if (raft->applied_index < entries->snapshot.index) {
         raft->applied_index = entries->snapshot.index;
-        hand_over(raft, RAFT_EFFECT_RESTORE, entries->snapshot.state);
+        add_apply_effect(raft, RAFT_EFFECT_RESTORE, entries->snapshot.state);
     }
     while (raft->applied_index < raft->commit_index) {
         const struct raft_entry *entry = raft_entries_at(entries, ++raft->applied_index);
-        if (entry->kind == RAFT_ENTRY_COMMAND) hand_over(raft, RAFT_EFFECT_APPLY, entry->data);
+        if (entry->kind == RAFT_ENTRY_COMMAND)
+            add_apply_effect(raft, RAFT_EFFECT_APPLY, entry->data);
     }
 }

@@ -1,9 +1,11 @@
 /* Pre-votes and votes. */
 #include "clusterbus/raft/raft_internal.h"
+#include "server/base/check.h"
 
-#define TURN_MAX_MS 20u
+#define STAGGER_MAX_MS 20u
 
-static void ask(struct raft *raft, const struct raft_id *voter) {
+static void request_vote(struct raft *raft, const struct raft_id *voter) {
+    ASSERT(raft->role == RAFT_PRE_CANDIDATE || raft_is_vote_durable(raft)); // R2
     uint64_t last_index = raft_last_index(raft);
     raft_send(raft, voter,
               &(struct raft_message){
@@ -24,16 +26,17 @@ static bool count_grant(struct raft *raft, const struct raft_id *from) {
 }
 
 /* Returns whether the server's own vote is a majority. */
-static bool ask_all(struct raft *raft) {
+static bool request_votes(struct raft *raft) {
     const struct raft_voters *voters = &raft->stored.entries.voters;
     for (uint32_t i = 0; i < voters->count; i++)
-        if (!node_id_equal(&voters->ids[i].node, &raft->config.node)) ask(raft, &voters->ids[i]);
+        if (!node_id_equal(&voters->ids[i].node, &raft->config.node))
+            request_vote(raft, &voters->ids[i]);
     raft->election.grants = 0;
     raft_reset_election_timer(raft);
     return count_grant(raft, &raft->stored.myself);
 }
 
-/* It asks for votes when its own is durable. */
+/* The candidate requests votes once its own vote is durable. */
 static void become_candidate(struct raft *raft) {
     raft_become_follower(raft, raft->stored.term + 1);
     raft_store_vote(raft, raft->stored.term, &raft->stored.myself);
@@ -45,20 +48,21 @@ static bool may_campaign(const struct raft *raft) {
     const struct raft_entries *entries = &raft->stored.entries;
     if (!raft_has_log(raft) || raft->storage.is_failing || !raft_is_vote_durable(raft))
         return false;
-    // Only a peer's bad message comes this far. The numbers must stay fit for the file.
+    // Only a corrupt message leads to such numbers. They must stay within what the file can encode.
     if (raft_max(raft->stored.term, raft_last_index(raft)) > CODEC_COUNTER_MAX / 2) return false;
     if (raft_voters_has(&entries->voters, &raft->stored.myself)) return true;
-    // The entry that removes this server may be in no other log, and then no other can win.
+    // The entry that removes this server may be in no other log, and then no other server can win.
     if (entries->voters_index <= raft->commit_index) return false;
     struct raft_voters before;
     raft_entries_voters(entries, entries->voters_index - 1, &before);
     return raft_voters_has(&before, &raft->stored.myself);
 }
 
-/* A leader that steps down tells nobody, so a server that can't campaign must notice too. */
+/* A leader does not announce that it steps down, so a server that can't campaign needs a timeout
+ * too. */
 static void forget_silent_leader(struct raft *raft) {
     uint64_t limit_ms = 2 * (uint64_t)raft->config.learner_heartbeat_ms + raft->config.election_ms;
-    if (raft->now_ms > raft->follower.heard_at_ms + limit_ms)
+    if (raft->now_ms > raft->follower.last_contact_ms + limit_ms)
         raft->follower.leader = (struct raft_id){0};
 }
 
@@ -71,19 +75,20 @@ void raft_election_start_if_due(struct raft *raft) {
     raft->role = RAFT_PRE_CANDIDATE;
     raft->follower.leader = (struct raft_id){0};
     raft->election.serial++;
-    if (ask_all(raft)) become_candidate(raft);
+    if (request_votes(raft)) become_candidate(raft);
 }
 
-/* All voters may notice at the same moment, so they take turns. */
+/* All voters may notice a lost leader at once, so their elections are staggered. */
 void raft_election_start_soon(struct raft *raft) {
-    int seat = raft_voters_find(&raft->stored.entries.voters, &raft->config.node);
-    uint64_t turn_ms = raft_min(TURN_MAX_MS, raft->config.heartbeat_ms / 4);
-    uint64_t at_ms = raft->now_ms + 1 + (uint64_t)(seat > 0 ? seat : 0) * turn_ms;
+    int voter_index = raft_voters_find(&raft->stored.entries.voters, &raft->config.node);
+    uint64_t stagger_ms = raft_min(STAGGER_MAX_MS, raft->config.heartbeat_ms / 4);
+    uint64_t at_ms = raft->now_ms + 1 + (uint64_t)(voter_index > 0 ? voter_index : 0) * stagger_ms;
     raft->election.starts_at_ms = raft_min(raft->election.starts_at_ms, at_ms);
 }
 
 static void reply_to(struct raft *raft, const struct raft_id *candidate, bool is_pre_vote,
                      uint64_t serial, bool is_granted) {
+    ASSERT(is_pre_vote || raft_is_vote_durable(raft)); // R2
     raft_send(raft, candidate,
               &(struct raft_message){.type = RAFT_MESSAGE_VOTE_REPLY,
                                      .serial = serial,
@@ -92,9 +97,9 @@ static void reply_to(struct raft *raft, const struct raft_id *candidate, bool is
 }
 
 void raft_election_on_vote_durable(struct raft *raft) {
-    if (raft->role == RAFT_CANDIDATE && ask_all(raft)) raft_become_leader(raft);
-    if (raft->follower.owes_its_vote) {
-        raft->follower.owes_its_vote = false;
+    if (raft->role == RAFT_CANDIDATE && request_votes(raft)) raft_become_leader(raft);
+    if (raft->follower.is_vote_reply_pending) {
+        raft->follower.is_vote_reply_pending = false;
         raft_reset_election_timer(raft);
         reply_to(raft, &raft->stored.vote, false, 0, true);
     }
@@ -107,19 +112,19 @@ static bool is_up_to_date(const struct raft *raft, const struct raft_message *re
                                             : request->index >= last_index;
 }
 
-static bool hears_a_leader(const struct raft *raft) {
+static bool has_live_leader(const struct raft *raft) {
     return raft->role == RAFT_LEADER ||
            (raft->follower.leader.file_id != 0 &&
-            raft->now_ms < raft->follower.heard_at_ms + raft->config.election_ms);
+            raft->now_ms < raft->follower.last_contact_ms + raft->config.election_ms);
 }
 
-/* A learner answers too: the entry that made it a voter may not have reached it. */
+/* A learner replies too, since the entry that made it a voter may not have reached it. */
 void raft_election_on_request(struct raft *raft, const struct raft_id *from,
                               const struct raft_message *request) {
     if (request->is_pre_vote) {
-        bool is_free = !hears_a_leader(raft) && !raft->storage.is_failing;
-        bool is_granted = is_free && is_up_to_date(raft, request);
-        if (is_free && !is_granted && raft->election.leaderless_terms == 0)
+        bool may_grant = !has_live_leader(raft) && !raft->storage.is_failing;
+        bool is_granted = may_grant && is_up_to_date(raft, request);
+        if (may_grant && !is_granted && raft->election.leaderless_terms == 0)
             raft_election_start_soon(raft); // This server is the better candidate.
         reply_to(raft, from, true, request->serial, is_granted);
         return;
@@ -127,7 +132,7 @@ void raft_election_on_request(struct raft *raft, const struct raft_id *from,
     if (raft->stored.vote.file_id != 0 || !is_up_to_date(raft, request)) return;
     raft_store_vote(raft, raft->stored.term, from);
     raft->role = RAFT_FOLLOWER;
-    raft->follower.owes_its_vote = true;
+    raft->follower.is_vote_reply_pending = true;
 }
 
 void raft_election_on_reply(struct raft *raft, const struct raft_id *from,
@@ -143,9 +148,9 @@ void raft_election_on_reply(struct raft *raft, const struct raft_id *from,
     }
 }
 
-/* One of the first voters has not got the log yet. */
+/* One of the initial voters has not received the log yet. */
 void raft_election_on_no_log(struct raft *raft, const struct raft_id *from) {
     if (raft->role != RAFT_PRE_CANDIDATE) return;
     raft_send_snapshot(raft, from);
-    ask(raft, from);
+    request_vote(raft, from);
 }

@@ -20,12 +20,12 @@
 #include "clusterbus/raft/entries.h"
 #include "server/base/status.h"
 
-/* Each founding makes a log with a higher generation and a random nonce. */
+/* Each bootstrap creates a log with a higher generation and a random nonce. */
 struct raft_log_id {
     uint64_t generation, nonce;
 };
 
-/* What a server must not forget. Without entries the log has ended, or there never was one. */
+/* A server's persistent state. Without entries, the log has ended or never existed. */
 struct raft_stored {
     struct raft_id myself;
     struct raft_log_id log;
@@ -34,7 +34,7 @@ struct raft_stored {
     struct raft_entries entries;
 };
 
-/* Where the next frame goes. */
+/* The end of the file, and the seed for the next frame's checksum. */
 struct raft_file {
     uint64_t size_bytes;
     uint64_t seed;

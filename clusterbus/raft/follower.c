@@ -1,11 +1,12 @@
-/* Taking entries and snapshots from other servers. */
+/* A follower's handling of entries and snapshots. */
 #include "clusterbus/raft/raft_internal.h"
 #include "server/base/mem.h"
 
 #define BACKOFF_DOUBLINGS_MAX 4u
 
 void raft_reset_election_timer(struct raft *raft) {
-    // An election takes two fsyncs in a row. On slow disks it ends only if the timeout grows.
+    // An election needs two consecutive fsyncs. On slow disks it completes only if the timeout
+    // grows.
     uint32_t terms = raft->election.leaderless_terms;
     uint64_t timeout_ms = (uint64_t)raft->config.election_ms
                           << raft_min(terms > 0 ? terms - 1 : 0, BACKOFF_DOUBLINGS_MAX);
@@ -49,7 +50,7 @@ static enum status note_divergence(struct raft *raft) {
     return STATUS_BAD_FORMAT;
 }
 
-static enum status take_entries(struct raft *raft, const struct raft_message *append) {
+static enum status append_entries(struct raft *raft, const struct raft_message *append) {
     const struct raft_entries *entries = &raft->stored.entries;
     struct codec_reader reader = {.rest = append->data};
     uint64_t index = append->index;
@@ -59,7 +60,7 @@ static enum status take_entries(struct raft *raft, const struct raft_message *ap
         if (index <= entries->snapshot.index) continue;
         if (raft_entries_match(entries, index, entry.term)) {
             if (bytes_equal(raft_entries_at(entries, index)->data, entry.data)) continue;
-            return note_divergence(raft); // A leader with an old file has used its term again.
+            return note_divergence(raft); // A leader with an old file has reused its term.
         }
         // No leader contradicts a committed entry, or one of its own.
         if (index <= raft_max(raft->commit_index, raft->follower.match_index) ||
@@ -76,13 +77,13 @@ enum status raft_follower_on_append(struct raft *raft, const struct raft_id *fro
                                     const struct raft_message *append) {
     const struct raft_entries *entries = &raft->stored.entries;
     if (raft->role == RAFT_LEADER) return note_divergence(raft); // A term has one leader.
-    // A leader that was away may be back with an old file, so its entries are compared again.
-    // Every leader has what a snapshot covers.
+    // A leader may have restarted from an old file, so its entries are compared again. Every leader
+    // has the entries that a snapshot covers.
     if (!raft_id_equal(&raft->follower.leader, from))
         raft->follower.match_index = entries->snapshot.index;
     raft->role = RAFT_FOLLOWER;
     raft->follower.leader = *from;
-    raft->follower.heard_at_ms = raft->now_ms;
+    raft->follower.last_contact_ms = raft->now_ms;
     raft->follower.serial = append->serial;
     raft->election.leaderless_terms = 0;
     raft_reset_election_timer(raft);
@@ -94,14 +95,14 @@ enum status raft_follower_on_append(struct raft *raft, const struct raft_id *fro
         reply(raft, false, append->index > last_index ? last_index : raft->commit_index);
         return STATUS_OK;
     }
-    enum status status = take_entries(raft, append);
+    enum status status = append_entries(raft, append);
     if (status == STATUS_OK) reply(raft, true, raft->follower.match_index);
     return status;
 }
 
 void raft_follower_on_snapshot(struct raft *raft, const struct raft_snapshot *snapshot) {
     if (raft->role == RAFT_LEADER || snapshot->index <= raft->commit_index) return;
-    raft->role = RAFT_FOLLOWER; // The votes that it has collected were those of another set.
+    raft->role = RAFT_FOLLOWER; // Its votes were from another configuration.
     raft->follower.match_index = raft_min(raft->follower.match_index, raft->commit_index);
     raft_store_snapshot(raft, snapshot);
 }

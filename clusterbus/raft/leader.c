@@ -2,9 +2,10 @@
 #include <stdlib.h>
 
 #include "clusterbus/raft/raft_internal.h"
+#include "server/base/check.h"
 #include "server/base/mem.h"
 
-#define BATCH_BYTES (64u << 10) /* An APPEND ends with the entry that passes this. */
+#define BATCH_BYTES (64u << 10) /* An APPEND ends with the entry that exceeds this. */
 #define VOTER_LAG_MAX 64u       /* Entries that a new voter may lack. */
 
 /* A peer begins with its node's id, so the key may be either. */
@@ -26,7 +27,7 @@ static void add_peer(struct raft *raft, const struct raft_leader *old, const str
         *peer = *known;
     else
         *peer = (struct raft_peer){
-            .id = *id, .next_index = raft->leader.first_index, .heard_at_ms = raft->now_ms};
+            .id = *id, .next_index = raft->leader.first_index, .last_contact_ms = raft->now_ms};
     peer->is_voter = is_voter;
 }
 
@@ -50,6 +51,8 @@ static void append(struct raft *raft, enum raft_entry_kind kind, struct bytes da
 }
 
 void raft_become_leader(struct raft *raft) {
+    ASSERT(raft->role == RAFT_CANDIDATE && raft_is_vote_durable(raft)); // R3
+    ASSERT(raft_voters_is_majority(&raft->stored.entries.voters, raft->election.grants));
     raft->role = RAFT_LEADER;
     raft->election.leaderless_terms = 0;
     append(raft, RAFT_ENTRY_EMPTY, BYTES_LITERAL(""));
@@ -61,7 +64,7 @@ static bool has_committed_in_term(const struct raft *raft) {
     return raft->commit_index >= raft->leader.first_index;
 }
 
-/* NULL if another file answers for that node. */
+/* Returns NULL if that node has replied with another file. */
 static const struct raft_peer *find_server(const struct raft *raft, const struct raft_id *id) {
     const struct raft_peer *peer = find_peer(&raft->leader, &id->node);
     return peer != NULL && peer->id.file_id == id->file_id ? peer : NULL;
@@ -73,24 +76,25 @@ static uint64_t durable_index_of(const struct raft *raft, const struct raft_id *
     return peer != NULL ? peer->durable_index : 0;
 }
 
-static bool answers(const struct raft *raft, const struct raft_id *id) {
+static bool is_responsive(const struct raft *raft, const struct raft_id *id) {
     if (raft_id_equal(id, &raft->stored.myself)) return true;
     const struct raft_peer *peer = find_server(raft, id);
     if (peer == NULL) return false;
-    uint64_t patience_ms = 2 * (uint64_t)raft->config.election_ms;
-    if (!peer->is_voter && !peer->is_waiting) patience_ms += raft->config.learner_heartbeat_ms;
-    return raft->now_ms <= peer->heard_at_ms + patience_ms;
+    uint64_t timeout_ms = 2 * (uint64_t)raft->config.election_ms;
+    if (!peer->is_voter && !peer->is_waiting) timeout_ms += raft->config.learner_heartbeat_ms;
+    return raft->now_ms <= peer->last_contact_ms + timeout_ms;
 }
 
-static bool keeps_up(const struct raft *raft, const struct raft_id *id) {
+static bool is_caught_up(const struct raft *raft, const struct raft_id *id) {
     uint64_t index = durable_index_of(raft, id);
-    return answers(raft, id) && index >= raft->leader.first_index &&
+    return is_responsive(raft, id) && index >= raft->leader.first_index &&
            index + VOTER_LAG_MAX >= raft->commit_index;
 }
 
-/* A server that died before the entry which calls for other voters still seems to answer. */
+/* A recent reply is not enough: the server may have failed just before the entry that led to this
+ * change of voters. */
 static bool has_all_commits(const struct raft *raft, const struct raft_id *id) {
-    return answers(raft, id) && durable_index_of(raft, id) >= raft->commit_index;
+    return is_responsive(raft, id) && durable_index_of(raft, id) >= raft->commit_index;
 }
 
 static bool has_majority(const struct raft *raft, const struct raft_voters *voters,
@@ -111,11 +115,11 @@ enum status raft_leader_change_voter(struct raft *raft, const struct raft_id *se
                                      uint8_t weight) {
     struct raft_voters voters = raft->stored.entries.voters;
     if (!raft_voters_change(&voters, server, weight)) return STATUS_OUT_OF_RANGE;
-    // Majorities overlap only between consecutive sets. An earlier leader's change may
-    // still be in another log, until this leader has committed an entry.
+    // Majorities are certain to overlap only between consecutive configurations. An earlier
+    // leader's change may still be in another log until this leader has committed an entry.
     if (!has_committed_in_term(raft) || raft->stored.entries.voters_index > raft->commit_index)
         return STATUS_BUSY;
-    if (!raft_voters_has(&raft->stored.entries.voters, server) && !keeps_up(raft, server))
+    if (!raft_voters_has(&raft->stored.entries.voters, server) && !is_caught_up(raft, server))
         return STATUS_BUSY;
     if (!has_majority(raft, &voters, has_all_commits)) return STATUS_BUSY;
 
@@ -137,7 +141,7 @@ void raft_leader_on_reply(struct raft *raft, const struct raft_id *from,
         peer->id = *from;
         peer->durable_index = 0;
     }
-    peer->heard_at_ms = raft->now_ms;
+    peer->last_contact_ms = raft->now_ms;
     peer->durable_index = raft_max(peer->durable_index, reply->durable_index);
     if (!peer->is_waiting || reply->serial != peer->serial) return;
     peer->is_waiting = false;
@@ -146,7 +150,7 @@ void raft_leader_on_reply(struct raft *raft, const struct raft_id *from,
     if (!reply->is_accepted) peer->sent_commit_index = 0;
 }
 
-/* Without entries it is a heartbeat, or asks again for a reply that is overdue. */
+/* Without entries, this is a heartbeat or the retry of an unanswered request. */
 static void send_append(struct raft *raft, struct raft_peer *peer, bool has_entries) {
     const struct raft_entries *entries = &raft->stored.entries;
     struct raft_id to = {.node = peer->id.node};
@@ -168,13 +172,13 @@ static void send_append(struct raft *raft, struct raft_peer *peer, bool has_entr
                   .data = buffer_view(&data),
               });
     buffer_deinit(&data);
-    // A late reply may be that of the first request, so a repetition does not count here.
+    // A late reply may belong to the first request, so a retry does not count here.
     if (!peer->is_waiting) peer->sent_commit_index = raft->commit_index;
     peer->is_waiting = true;
     peer->sent_at_ms = raft->now_ms;
 }
 
-/* A learner that holds the log must be able to count on a majority of the voters to hold it too. */
+/* Learners get the log only once a majority of the voters is known to have it. */
 static bool may_send_to(const struct raft *raft, const struct raft_peer *peer) {
     return peer->is_voter || has_committed_in_term(raft);
 }
@@ -185,11 +189,11 @@ void raft_leader_on_link_up(struct raft *raft, const struct node_id *node) {
 }
 
 static void send_if_due(struct raft *raft, struct raft_peer *peer) {
-    bool has_news =
+    bool has_update =
         peer->next_index <= raft_last_index(raft) || peer->sent_commit_index < raft->commit_index;
     uint32_t interval_ms = peer->is_voter || peer->is_waiting ? raft->config.heartbeat_ms
                                                               : raft->config.learner_heartbeat_ms;
-    if (has_news && !peer->is_waiting)
+    if (has_update && !peer->is_waiting)
         send_append(raft, peer, true);
     else if (raft->now_ms >= peer->sent_at_ms + interval_ms)
         send_append(raft, peer, false);
@@ -206,12 +210,14 @@ static void commit(struct raft *raft) {
         for (uint32_t k = 0; k < voters->count; k++)
             subset |= (uint32_t)(indexes[k] >= indexes[i]) << k;
         // Entries of earlier terms commit only together with one of this term.
-        if (raft_voters_is_majority(voters, subset) && indexes[i] >= raft->leader.first_index)
-            raft->commit_index = raft_max(raft->commit_index, indexes[i]);
+        if (!raft_voters_is_majority(voters, subset) || indexes[i] < raft->leader.first_index)
+            continue;
+        ASSERT(raft_entries_term(&raft->stored.entries, indexes[i]) == raft->stored.term); // R5
+        raft->commit_index = indexes[i];
     }
 }
 
-/* A message that moves no index concerns only its sender. Ticks send the heartbeats. */
+/* A message that advances no index concerns only its sender. Ticks send the heartbeats. */
 static void send_due(struct raft *raft, const struct node_id *sender) {
     struct raft_leader *leader = &raft->leader;
     if (sender != NULL && leader->offered_index == raft_last_index(raft) &&
@@ -235,6 +241,6 @@ void raft_leader_advance(struct raft *raft, const struct node_id *sender) {
     // The voters campaign as soon as they know that the removal is committed.
     for (uint32_t i = 0; is_removed && i < raft->leader.peer_count; i++)
         if (raft->leader.peers[i].is_voter) send_append(raft, &raft->leader.peers[i], true);
-    if (is_removed || !has_majority(raft, &entries->voters, answers))
+    if (is_removed || !has_majority(raft, &entries->voters, is_responsive))
         raft_become_follower(raft, raft->stored.term);
 }

@@ -38,14 +38,14 @@ struct raft_message {
     uint64_t from_file_id;
     uint64_t to_file_id; /* 0: whichever file the node has. Never 0 for a vote. */
     uint64_t term;       /* The sender's own, also in a pre-vote. */
-    uint64_t serial;     /* Chosen by a request, repeated by its reply. */
+    uint64_t serial;     /* Set in a request, and echoed in its reply. */
     bool is_pre_vote;
     bool is_accepted;
-    /* In APPEND_REPLY: up to where the logs match, or after a refusal where they may. */
+    /* In APPEND_REPLY: the last matching index, or after a rejection the last that may match. */
     uint64_t index;
     uint64_t index_term;
     uint64_t commit_index;
-    uint64_t durable_index; /* Up to where the logs match in the sender's file. */
+    uint64_t durable_index; /* The last matching index that is durable at the sender. */
     struct bytes data;      /* Encoded entries, or a command. */
     struct raft_snapshot snapshot;
 };

@@ -8,7 +8,7 @@ struct raft *raft_create(const struct raft_config *config, struct raft_stored *s
                          uint64_t now_ms, struct rng *rng) {
     ASSERT(config->heartbeat_ms > 0 && config->election_ms > config->heartbeat_ms);
     struct raft *raft = mem_alloc(sizeof(*raft));
-    // The file that was read may be torn, or still in the page cache. So nothing counts as durable.
+    // The file that was read may be torn, or only in the page cache, so nothing counts as durable.
     *raft = (struct raft){
         .config = *config,
         .storage = {.change = 1, .needs_new_file = true},
@@ -24,9 +24,10 @@ struct raft *raft_create(const struct raft_config *config, struct raft_stored *s
     }
     raft->commit_index = raft->stored.entries.snapshot.index;
     raft_reset_election_timer(raft);
-    // A voter that is a majority by itself has nobody to wait for.
-    int seat = raft_voters_find(&raft->stored.entries.voters, &config->node);
-    if (seat >= 0 && raft_voters_is_majority(&raft->stored.entries.voters, 1u << seat))
+    // A voter that is a majority on its own need not wait for the election timeout.
+    int voter_index = raft_voters_find(&raft->stored.entries.voters, &config->node);
+    if (voter_index >= 0 &&
+        raft_voters_is_majority(&raft->stored.entries.voters, 1u << voter_index))
         raft->election.starts_at_ms = now_ms;
     return raft;
 }
@@ -111,7 +112,8 @@ static enum status receive_in_term(struct raft *raft, const struct raft_id *from
             raft_election_on_no_log(raft, from);
         break;
     case RAFT_MESSAGE_PROPOSE:
-        if (raft->role == RAFT_LEADER) (void)raft_leader_propose(raft, message->data); // Repeated.
+        // The sender retries.
+        if (raft->role == RAFT_LEADER) (void)raft_leader_propose(raft, message->data);
         break;
     }
     return STATUS_OK;
@@ -128,7 +130,7 @@ static enum status receive(struct raft *raft, const struct raft_input *input) {
         return STATUS_NOT_FOUND;
     struct raft_id from = {*node, message.from_file_id};
     if (!raft_has_log(raft)) {
-        // A late snapshot from a lost file may be of a log that died with it.
+        // A delayed snapshot from a lost file may belong to a log that no longer exists.
         if (from.file_id != input->known_file_id) return STATUS_NOT_FOUND;
         return receive_without_log(raft, &from, &message);
     }
@@ -138,8 +140,8 @@ static enum status receive(struct raft *raft, const struct raft_input *input) {
 
     if (message.term > raft->stored.term) raft_become_follower(raft, message.term);
     if (message.term == raft->stored.term) return receive_in_term(raft, &from, &message);
-    // A refusal tells the sender the term. A learner has no other way to tell it, and would never
-    // follow or vote again.
+    // The rejection carries the current term. A learner has no other way to pass on its higher
+    // term, and would never follow or vote again.
     if (message.type == RAFT_MESSAGE_VOTE || message.type == RAFT_MESSAGE_APPEND)
         raft_send(raft, &from, &(struct raft_message){.type = RAFT_MESSAGE_VOTE_REPLY});
     return STATUS_OK;
@@ -186,7 +188,7 @@ static enum status compact(struct raft *raft, struct bytes state) {
     return STATUS_OK;
 }
 
-static enum status found(struct raft *raft, const struct raft_input *input) {
+static enum status bootstrap(struct raft *raft, const struct raft_input *input) {
     if (raft_has_log(raft)) return STATUS_EXISTS;
     if (input->generation <= raft->stored.log.generation) return STATUS_STALE_EPOCH;
     if (input->generation > CODEC_COUNTER_MAX ||
@@ -240,11 +242,27 @@ static enum status handle(struct raft *raft, const struct raft_input *input) {
     case RAFT_INPUT_COMPACT:
         return compact(raft, input->bytes);
     case RAFT_INPUT_FOUND:
-        return found(raft, input);
+        return bootstrap(raft, input);
     case RAFT_INPUT_END:
         return end(raft, input->generation);
     }
     return STATUS_OK;
+}
+
+static void check_invariants(const struct raft *raft) {
+    const struct raft_stored *stored = &raft->stored;
+    const struct raft_storage *storage = &raft->storage;
+    uint64_t last_index = raft_last_index(raft);
+    if (raft->role == RAFT_CANDIDATE || raft->role == RAFT_LEADER)
+        ASSERT(raft_id_equal(&stored->vote, &stored->myself)); // R3
+    if (raft->role == RAFT_LEADER)
+        ASSERT(raft_entries_term(&stored->entries, last_index) == stored->term); // R4
+    ASSERT(stored->entries.snapshot.index <= raft->applied_index);               // R7
+    ASSERT(raft->applied_index == raft->commit_index && raft->commit_index <= last_index);
+    ASSERT(storage->durable.change <= storage->written.change); // R8
+    ASSERT(storage->written.change <= storage->change);
+    ASSERT(storage->durable.index <= storage->written.index);
+    ASSERT(storage->written.index <= last_index);
 }
 
 enum status raft_step(struct raft *raft, const struct raft_input *input, struct raft_effects *out) {
@@ -257,6 +275,7 @@ enum status raft_step(struct raft *raft, const struct raft_input *input, struct 
         raft_leader_advance(raft, input->type == RAFT_INPUT_MESSAGE ? &input->node : NULL);
     raft_storage_start_write(raft);
     raft_apply_committed(raft);
+    check_invariants(raft);
     return status;
 }
 

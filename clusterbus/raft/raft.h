@@ -1,19 +1,21 @@
-/* Raft as a pure state machine: the replicated log of docs/internals/spec/agreed-topology.md.
+/* Raft as a pure state machine, for the metadata log (docs/internals/spec/cluster-bus.md, section
+ * 9.6).
  *
- * It has no clock, no socket, no file and no global. `raft_step` takes one input with the time and
- * a random source, and adds *effects* for the caller to carry out in their order. Commands and
- * snapshots are opaque bytes here; clusterbus/topology/ gives them their meaning.
+ * It has no clock, socket, file or global. `raft_step` takes one input with the time and a random
+ * source, and appends *effects* that the caller carries out in order. Commands and snapshots are
+ * opaque bytes here; clusterbus/topology/ interprets them.
  *
- * The words are those of the Raft paper, and:
+ * The terms are those of the Raft paper, and:
  *   server    a node with one log file (voters.h).
- *   learner   a member that gets the log and does not vote.
- *   found     to begin a log, from a first snapshot. A server holds one log or none.
+ *   learner   a member that receives the log and does not vote.
+ *   found     to bootstrap a log from a first snapshot. A server holds at most one log.
  *
- * Messages may be lost, repeated and reordered. No effect waits for another: a write completes
- * later, as an input, and Raft itself holds back the votes and acknowledgements that depend on it.
+ * Messages may be lost, duplicated and reordered. No effect waits for another: a write completes
+ * later, as an input, and Raft itself delays the votes and acknowledgements that depend on it.
  * While writes fail, a server still follows the log and forwards proposals.
  *
- * Pointers in an input need to be valid during the call only. One thread at a time.
+ * Pointers in an input need only be valid during the call. The caller serialises all calls.
+ * raft_internal.h lists the invariants.
  */
 #pragma once
 
@@ -34,55 +36,58 @@ struct raft;
 
 struct raft_config {
     struct node_id node;
-    uint32_t heartbeat_ms;         /* To voters; also the time until a request is repeated. */
-    uint32_t learner_heartbeat_ms; /* To learners that have everything. */
-    /* A voter campaigns after one to two of these without a leader, and a leader steps down after
-     * two without a quorum. Several heartbeats long. */
+    uint32_t heartbeat_ms;         /* To voters. Also the time until a request is retried. */
+    uint32_t learner_heartbeat_ms; /* To learners that are up to date. */
+    /* The election timeout, which is several heartbeats long. A voter starts an election after one
+     * to two of these without a leader. A leader steps down after two without a quorum. */
     uint32_t election_ms;
 };
 
-/* Creates a server. `stored` is from raft_file_decode and names config->node; its entries are
- * taken. With NULL (the file is missing, damaged or another node's) it is a new server without a
- * log. The first step restores the snapshot and writes the file anew. Never NULL. */
+/* Creates a server. `stored` comes from raft_file_decode and belongs to config->node; the server
+ * takes its entries. With NULL (the file is missing, damaged or another node's), it is a new server
+ * without a log. The first step restores the snapshot and rewrites the file. Never returns NULL. */
 struct raft *raft_create(const struct raft_config *config, struct raft_stored *stored,
                          uint64_t now_ms, struct rng *rng);
 void raft_destroy(struct raft *raft);                                     /* NULL is fine. */
 void raft_configure(struct raft *raft, const struct raft_config *config); /* For the same node. */
 
 enum raft_input_type {
-    /* Time has passed. Timers are as exact as these are frequent. */
+    /* Time has passed. The interval between ticks limits the precision of timers. */
     RAFT_INPUT_TICK,
-    /* `bytes` from the member `node`. It was dropped after STATUS_BAD_FORMAT, STATUS_UNSUPPORTED,
-     * STATUS_STALE_EPOCH (it is of another log) or STATUS_NOT_FOUND (it is for a lost file).
-     * A server without a log listens only to the sender's `known_file_id`, which gossip tells. */
+    /* The message `bytes` from the member `node`. It is dropped with STATUS_BAD_FORMAT,
+     * STATUS_UNSUPPORTED, STATUS_STALE_EPOCH (it belongs to another log) or STATUS_NOT_FOUND (it is
+     * addressed to a lost file). A server without a log accepts it only from the sender's
+     * `known_file_id`, which comes from gossip. */
     RAFT_INPUT_MESSAGE,
-    /* The write under way is durable, or has failed. A failed one is repeated later. */
+    /* The pending write is durable, or has failed. A failed write is retried later. */
     RAFT_INPUT_WRITTEN,
     RAFT_INPUT_WRITE_FAILED,
-    /* The command `bytes`. STATUS_OK promises nothing: propose it again until it is applied, and
-     * expect it to be applied more than once. STATUS_AGAIN: no leader is known. STATUS_BUSY: too
-     * many entries are uncommitted. STATUS_TOO_BIG: above RAFT_COMMAND_MAX_BYTES. */
+    /* Proposes the command `bytes`. STATUS_OK does not mean that it will commit: propose it again
+     * until it is applied, and expect it to be applied more than once. STATUS_AGAIN: no leader is
+     * known. STATUS_BUSY: too many entries are uncommitted. STATUS_TOO_BIG: above
+     * RAFT_COMMAND_MAX_BYTES. */
     RAFT_INPUT_PROPOSE,
-    /* Gives `server` the vote `weight`. STATUS_AGAIN: this server does not lead. STATUS_BUSY: the
-     * last change or the leader's first entry is uncommitted, the new voter lags, or too few of
-     * the new voters answer. STATUS_OUT_OF_RANGE: see raft_voters_change. */
+    /* Sets the voting `weight` of `server`. STATUS_AGAIN: this server is not the leader.
+     * STATUS_BUSY: the last change or the leader's first entry is uncommitted, the new voter lags,
+     * or too few of the new voters respond. STATUS_OUT_OF_RANGE: see raft_voters_change. */
     RAFT_INPUT_CHANGE_VOTER,
-    /* `members` are the nodes that get the log, besides the voters. None at first. */
+    /* Sets the `members` that receive the log besides the voters. There are none at first. */
     RAFT_INPUT_MEMBERS,
-    /* The link to `node` is new, or has broken. Hints that save the wait for a timer. */
+    /* The link to `node` has connected, or has closed. These hints save the wait for a timer. */
     RAFT_INPUT_LINK_UP,
     RAFT_INPUT_LINK_DOWN,
     /* Sends the snapshot to `node`, which can't reach the leader. */
     RAFT_INPUT_SHARE,
-    /* `bytes` is the state after all effects so far. It replaces the applied entries, which
-     * nothing else frees: give it when the log has grown by a thousand entries or so.
-     * STATUS_TOO_BIG: above RAFT_SNAPSHOT_MAX_BYTES. */
+    /* Compacts the log: `bytes`, the state after all effects so far, replaces the applied entries.
+     * Nothing else frees them, so do this about every thousand entries. STATUS_TOO_BIG: above
+     * RAFT_SNAPSHOT_MAX_BYTES. */
     RAFT_INPUT_COMPACT,
-    /* Founds the log `generation` with `voters`, of which this server is one, and the state
-     * `bytes` at index 1. STATUS_EXISTS: it holds a log. STATUS_STALE_EPOCH: that generation has
-     * ended. STATUS_OUT_OF_RANGE, STATUS_TOO_BIG. */
+    /* Bootstraps the log `generation` with `voters`, which include this server, and the state
+     * `bytes` at index 1. STATUS_EXISTS: the server holds a log. STATUS_STALE_EPOCH: that
+     * generation has ended. Also STATUS_OUT_OF_RANGE and STATUS_TOO_BIG. */
     RAFT_INPUT_FOUND,
-    /* All logs up to `generation` have ended. The server drops such a log and takes none again. */
+    /* All logs up to `generation` have ended. The server drops such a log, and never accepts one
+     * again. */
     RAFT_INPUT_END,
 };
 
@@ -103,11 +108,12 @@ struct raft_input {
 
 enum raft_effect_type {
     RAFT_EFFECT_SEND, /* `bytes` to `node`. */
-    /* The two writes. At most one is under way, until an input says how it ended. */
-    RAFT_EFFECT_APPEND_FILE,  /* Append `bytes`, and fsync. */
-    RAFT_EFFECT_REPLACE_FILE, /* Write `bytes` to a new file, fsync, rename, fsync the folder. */
-    RAFT_EFFECT_RESTORE,      /* The state is now `bytes`, as of `index`. */
-    RAFT_EFFECT_APPLY,        /* The command `bytes` is committed at `index`. */
+    /* The two kinds of write. At most one is pending, until an input reports its result. */
+    RAFT_EFFECT_APPEND_FILE, /* Append `bytes`, and fsync. */
+    /* Write `bytes` to a new file; fsync it, rename it, and fsync the directory. */
+    RAFT_EFFECT_REPLACE_FILE,
+    RAFT_EFFECT_RESTORE, /* The state is now `bytes`, as of `index`. */
+    RAFT_EFFECT_APPLY,   /* The command `bytes` is committed at `index`. */
 };
 
 struct raft_effect {
@@ -123,7 +129,7 @@ struct raft_effects {
     size_t count, cap;
 };
 
-void raft_effects_deinit(struct raft_effects *effects); /* They are empty again. */
+void raft_effects_deinit(struct raft_effects *effects); /* Leaves the list empty. */
 
 /* Handles one input and all timers that are due. There may be effects whatever the status. */
 enum status raft_step(struct raft *raft, const struct raft_input *input, struct raft_effects *out);
@@ -138,8 +144,8 @@ enum raft_role {
 struct raft_status {
     enum raft_role role;
     struct node_id leader;   /* All zero: none is known. */
-    uint64_t commit_index;   /* All up to here has been an effect. */
-    uint64_t election_at_ms; /* When it campaigns, if it may and hears no leader until then. */
+    uint64_t commit_index;   /* Every entry up to here has been applied. */
+    uint64_t election_at_ms; /* When the election timeout expires. */
     bool is_write_failing;
     /* Another server holds a different history of this log, as after a restore of old files.
      * Raft can't repair that: end the log. */

@@ -1,47 +1,60 @@
-/* A server's state, shared by the files of this folder. Each calls only those above it here. */
+/* A server's state, shared by the files of this directory. Each file calls only those listed before
+ * it.
+ *
+ * The code asserts these invariants. They hold whatever messages arrive.
+ *
+ *   R1  The term never decreases within a log, and a server votes at most once in a term.
+ *   R2  A vote is requested or granted only when the term and the vote are durable.
+ *   R3  A candidate or leader has voted for itself. A leader has won a majority of the votes.
+ *   R4  A leader only appends to its log, and its last entry is of its own term.
+ *   R5  A leader commits by counting replicas only for an entry of its own term.
+ *   R6  A committed entry is never replaced.
+ *   R7  After a step: snapshot index <= applied index == commit index <= last index.
+ *   R8  The file is never ahead of memory: durable <= written <= current.
+ */
 #pragma once
 
 #include "clusterbus/raft/message.h"
 #include "clusterbus/raft/raft.h"
 
-/* What a leader knows of another node. It has one request to it under way at a time. */
+/* A leader's state for another node. At most one request to that node is in flight. */
 struct raft_peer {
-    struct raft_id id; /* With the file that answered last; file_id 0: unknown. */
+    struct raft_id id; /* The file that replied last; file_id 0: unknown. */
     bool is_voter;
     bool is_waiting;
-    uint64_t serial; /* Of the request under way, or of the next one. */
+    uint64_t serial; /* Of the request in flight, or of the next one. */
     uint64_t next_index;
     uint64_t durable_index;
     uint64_t sent_commit_index;
-    uint64_t sent_at_ms, heard_at_ms;
+    uint64_t sent_at_ms, last_contact_ms;
 };
 
 struct raft_leader {
     struct raft_peer *peers; /* Sorted by node. */
     uint32_t peer_count;
-    uint64_t first_index; /* Its first entry of this term. */
-    /* The last and the commit index when all peers were last looked at. */
+    uint64_t first_index; /* The leader's first entry of this term. */
+    /* The last index and the commit index when all peers were last checked for due requests. */
     uint64_t offered_index, offered_commit_index;
 };
 
-/* What a follower knows of its term's leader. */
+/* A follower's state for the leader of its term. */
 struct raft_follower {
     struct raft_id leader; /* file_id 0: none. */
-    uint64_t heard_at_ms;
+    uint64_t last_contact_ms;
     uint64_t match_index;
-    uint64_t serial;    /* Of the leader's last request. */
-    bool owes_its_vote; /* The reply waits for the write. */
+    uint64_t serial;            /* Of the leader's last request. */
+    bool is_vote_reply_pending; /* The vote is sent once it is durable. */
 };
 
 struct raft_election {
     uint64_t starts_at_ms;
     uint64_t serial;           /* Of the pre-vote. */
-    uint32_t grants;           /* A bit for each voter, by its place in the set. */
-    uint32_t leaderless_terms; /* In a row. */
+    uint32_t grants;           /* A bit for each voter, by its index in the set. */
+    uint32_t leaderless_terms; /* Consecutive terms without a leader. */
 };
 
-/* Changes of the term, the vote or the log's id are numbered. A `raft_mark` says how much of them
- * and of the entries a file has. */
+/* Changes of the term, the vote and the log's id are numbered. A `raft_mark` is the last such
+ * change and the last entry that a file contains. */
 struct raft_mark {
     uint64_t change, index;
 };
@@ -50,7 +63,7 @@ struct raft_storage {
     struct raft_file file;
     uint64_t base_bytes;
     uint64_t change;
-    struct raft_mark written; /* Once the write under way is durable. */
+    struct raft_mark written; /* Includes the pending write. */
     struct raft_mark durable;
     bool is_writing, is_failing, needs_new_file;
     uint64_t retry_at_ms;
@@ -69,7 +82,7 @@ struct raft {
     struct node_id *members;
     uint32_t member_count;
 
-    /* Of the step under way. */
+    /* Valid during a step. */
     uint64_t now_ms;
     struct rng *rng;
     struct raft_effects *out;
@@ -98,7 +111,7 @@ static inline bool raft_is_vote_durable(const struct raft *raft) {
 /* ---- effects.c ---- */
 
 struct raft_effect *raft_add_effect(struct raft *raft, enum raft_effect_type type);
-/* Fills in the header, but for the serial. `to->file_id` may be 0. */
+/* Fills in the header, except for the serial. `to->file_id` may be 0. */
 void raft_send(struct raft *raft, const struct raft_id *to, struct raft_message *message);
 void raft_send_snapshot(struct raft *raft, const struct raft_id *to);
 void raft_apply_committed(struct raft *raft);
@@ -133,7 +146,8 @@ enum status raft_leader_change_voter(struct raft *raft, const struct raft_id *se
 void raft_leader_on_reply(struct raft *raft, const struct raft_id *from,
                           const struct raft_message *reply);
 void raft_leader_on_link_up(struct raft *raft, const struct node_id *node);
-/* Commits, sends what is due, and steps down if it must. `sender`: of the step's message, or NULL. */
+/* Advances the commit index, sends the due requests, and steps down if it must. `sender` is the
+ * sender of the step's message, or NULL. */
 void raft_leader_advance(struct raft *raft, const struct node_id *sender);
 
 /* ---- election.c ---- */

@@ -1,4 +1,4 @@
-/* Changes what a server must not forget, and tracks how much of that its file has. */
+/* Changes the persistent state, and tracks how much of it is durable. */
 #include "clusterbus/raft/raft_internal.h"
 #include "server/base/check.h"
 
@@ -11,13 +11,16 @@ static void note_replaced_after(struct raft_storage *storage, uint64_t index) {
 }
 
 void raft_store_vote(struct raft *raft, uint64_t term, const struct raft_id *vote) {
+    ASSERT(term > raft->stored.term ||
+           (term == raft->stored.term && raft->stored.vote.file_id == 0)); // R1
     raft->stored.term = term;
     raft->stored.vote = vote != NULL ? *vote : (struct raft_id){0};
     raft->storage.change++;
 }
 
 void raft_store_entry(struct raft *raft, uint64_t index, const struct raft_entry *entry) {
-    ASSERT(index > raft->commit_index);
+    ASSERT(raft->role != RAFT_LEADER || index == raft_last_index(raft) + 1); // R4
+    ASSERT(index > raft->commit_index);                                      // R6
     note_replaced_after(&raft->storage, index - 1);
     raft_entries_put(&raft->stored.entries, index, entry);
 }
@@ -33,7 +36,9 @@ void raft_store_snapshot(struct raft *raft, const struct raft_snapshot *snapshot
 void raft_store_empty_log(struct raft *raft, struct raft_log_id log) {
     raft_entries_deinit(&raft->stored.entries);
     raft->stored.log = log;
-    raft_store_vote(raft, 0, NULL);
+    raft->stored.term = 0;
+    raft->stored.vote = (struct raft_id){0};
+    raft->storage.change++;
     note_replaced_after(&raft->storage, 0);
     raft->commit_index = 0;
     raft->applied_index = 0;
@@ -68,7 +73,7 @@ void raft_storage_end_write(struct raft *raft, bool is_durable) {
     if (is_durable) {
         storage->durable = storage->written;
     } else {
-        // Nobody knows what a file holds after a failed fsync, so nothing is appended to it.
+        // The file's contents are unknown after a failed fsync, so it is rewritten.
         storage->needs_new_file = true;
         storage->retry_at_ms = raft->now_ms + raft->config.election_ms;
     }

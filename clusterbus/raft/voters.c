@@ -24,10 +24,12 @@ bool raft_voters_is_majority(const struct raft_voters *voters, uint32_t subset) 
     return lead > 0;
 }
 
-/* Whether a majority of `before` can be disjoint from one of `after`. They differ in seat `at`. */
+/* Whether a majority of `before` can be disjoint from one of `after`. The sets differ in voter
+ * `at`. */
 static bool can_split(const struct raft_voters *before, const struct raft_voters *after,
                       uint32_t at) {
-    bool is_sum[RAFT_VOTERS_MAX * RAFT_WEIGHT_MAX + 1] = {true}; /* Of some of the other seats. */
+    /* Subset sums of the other weights. */
+    bool is_sum[RAFT_VOTERS_MAX * RAFT_WEIGHT_MAX + 1] = {true};
     int total = 0;
     for (uint32_t i = 0; i < after->count; i++) {
         if (i == at) continue;
@@ -37,7 +39,7 @@ static bool can_split(const struct raft_voters *before, const struct raft_voters
     }
     int old_weight = at < before->count ? before->weights[at] : 0;
     int new_weight = after->weights[at];
-    /* One side wins with the seat's larger weight, and the other against its smaller one. */
+    /* One side wins with the voter's larger weight, and the other against its smaller one. */
     for (int sum = 0; sum <= total; sum++) {
         int lead = 2 * sum - total;
         if (is_sum[sum] && (lead - old_weight) * (lead - new_weight) < 0) return true;

@@ -30,19 +30,19 @@ static inline bool raft_id_equal(const struct raft_id *a, const struct raft_id *
     return a->file_id == b->file_id && node_id_equal(&a->node, &b->node);
 }
 
-/* The node's place in `ids`, whatever its file; -1 if it has none. */
+/* The node's index in `ids`, with any file; -1 if it is not a voter. */
 int raft_voters_find(const struct raft_voters *voters, const struct node_id *node);
 bool raft_voters_has(const struct raft_voters *voters, const struct raft_id *id);
 
 uint8_t raft_voters_weight_of(const struct raft_voters *voters,
                               const struct raft_id *id); /* Or 0. */
 
-/* `subset` has a bit for each place in `ids`. */
+/* `subset` has a bit for each index of `ids`. */
 bool raft_voters_is_majority(const struct raft_voters *voters, uint32_t subset);
 
-/* Gives `id` this weight; 0 removes it. False, without a change, if no voter or too many would be
- * left, if the node votes with another file, or if an old and a new majority could be disjoint.
- * They never are after a change by 1, nor between sets whose weights are all plain. */
+/* Sets the weight of `id`; 0 removes it. Returns false, without a change, if no voter or too many
+ * would be left, if the node votes with another file, or if an old and a new majority could be
+ * disjoint. They can't be after a change by 1, or between sets whose weights are all plain. */
 bool raft_voters_change(struct raft_voters *voters, const struct raft_id *id, uint8_t weight);
 
 void raft_id_encode(const struct raft_id *id, struct buffer *out);

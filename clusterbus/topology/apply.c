@@ -89,7 +89,7 @@ static void note_ready(struct topology *topology, const struct topology_request 
 
 enum topology_verdict topology_apply(struct topology *topology, uint64_t index,
                                      const struct topology_entry *entry) {
-    // Such an entry could be valid twice.
+    // Otherwise a duplicate of the entry could be applied again.
     if (entry->seen_index >= index) return TOPOLOGY_STALE;
     enum topology_verdict verdict = topology_check(topology, entry);
     if (verdict != TOPOLOGY_VALID) return verdict;

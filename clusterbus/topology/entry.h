@@ -1,11 +1,11 @@
-/* The commands of the topology's log, and their bytes.
+/* The commands of the metadata log, and their encoding.
  *
  *   all         kind (1), request id (8), seen index (8), node (40), incarnation (8)
  *   then        what the kind uses, in this order: other (40), slots (slot_set.h), flag (1),
  *               move id (8), complete for (8), position's term (8) and offset (8),
  *               length (4) and change (shared_state.h)
  *
- * docs/internals/spec/agreed-topology.md says who proposes each, and when.
+ * docs/internals/spec/cluster-bus.md, section 9.5, says which node proposes each, and when.
  */
 #pragma once
 
@@ -21,40 +21,41 @@ struct topology_position {
     uint64_t term, offset;
 };
 
-/* The one order of positions: negative, zero or positive. */
+/* Compares by term, then by offset. Returns a negative number, zero or a positive number. */
 static inline int topology_position_compare(struct topology_position a,
                                             struct topology_position b) {
     if (a.term != b.term) return a.term < b.term ? -1 : 1;
     return (a.offset > b.offset) - (a.offset < b.offset);
 }
 
-/* The numbers are in the encoding. */
+/* These numbers are part of the encoding. */
 enum topology_entry_kind {
-    TOPOLOGY_READY,     /* The first snapshot is right about `node`. */
-    TOPOLOGY_END,       /* Gossip decides again. */
+    TOPOLOGY_READY,     /* `node` confirms that the first snapshot describes it correctly. */
+    TOPOLOGY_END,       /* The log ends, and the cluster returns to gossip. */
     TOPOLOGY_ADMIT,     /* `node` joins, as the primary of the new shard `other`. */
     TOPOLOGY_FORGET,    /* `node` leaves. */
-    TOPOLOGY_REPLICATE, /* `node` goes to the shard of `other`. */
+    TOPOLOGY_REPLICATE, /* `node` becomes a replica in the shard of `other`. */
     /* `node` becomes the primary of the new shard `other`. `flag`: it has no data any more. */
     TOPOLOGY_NEW_SHARD,
     TOPOLOGY_RESTART, /* `node` is a new incarnation, with `complete_for` and `position`. */
-    TOPOLOGY_ELECT,   /* `node`, at `position`, leads its shard. `flag`: an operator forces it. */
+    /* `node`, at `position`, becomes its shard's primary. `flag`: an operator forces it. */
+    TOPOLOGY_ELECT,
 
     /* From here on `node` is the primary that proposes. */
-    TOPOLOGY_ADD_IN_SYNC,    /* `other` joins the set. */
+    TOPOLOGY_ADD_IN_SYNC,    /* `other` joins the in-sync set. */
     TOPOLOGY_REMOVE_IN_SYNC, /* `other` leaves the set, or an attempt to add it ends. */
-    TOPOLOGY_SET_CONFIRMING, /* The mark becomes `flag`. */
+    TOPOLOGY_SET_CONFIRMING, /* The shard's `is_confirming` becomes `flag`. */
     TOPOLOGY_BUMP_EPOCH,     /* Its config epoch becomes the highest. */
 
     /* From here on they change slots or moves. */
     TOPOLOGY_ADD_SLOTS,     /* It takes `slots`, which have no owner. */
     TOPOLOGY_DELETE_SLOTS,  /* It gives `slots` up. */
-    TOPOLOGY_ASSIGN_SLOTS,  /* The primary `other` gets `slots`, on the word of a tool. */
+    TOPOLOGY_ASSIGN_SLOTS,  /* The primary `other` gets `slots`, as SETSLOT NODE asks. */
     TOPOLOGY_SET_MIGRATING, /* Its `slots` move to `other`, key by key. */
     TOPOLOGY_SET_IMPORTING, /* `slots` come from `other`, key by key. */
-    TOPOLOGY_SET_STABLE,    /* It takes these two marks off `slots`. */
-    TOPOLOGY_BEGIN_MOVE,    /* Its `slots` begin to move to `other` as a whole. */
-    TOPOLOGY_COMMIT_MOVE,   /* It is the target of `move_id`, and its set has the data. */
+    TOPOLOGY_SET_STABLE,    /* It clears the migrating and importing states of `slots`. */
+    TOPOLOGY_BEGIN_MOVE,    /* It begins an atomic migration of `slots` to `other`. */
+    TOPOLOGY_COMMIT_MOVE,   /* It is the target of `move_id`, and its in-sync set has the data. */
     TOPOLOGY_ABORT_MOVE,    /* It is either side of `move_id`. */
 
     TOPOLOGY_SHARE, /* A `change` of the shared state. It names no shard, and has its own base. */

@@ -2,7 +2,7 @@
 #include "clusterbus/topology/topology_internal.h"
 #include "server/base/check.h"
 
-/* The members of a shard, but for one. */
+/* A summary of the other members of a node's shard. */
 struct others {
     uint32_t count, in_sync_count;
     struct topology_position highest; /* Of the restarted ones. */
@@ -86,7 +86,8 @@ static enum topology_verdict check_elect(const struct topology *topology,
 static enum topology_verdict check_set_change(const struct topology_request *request) {
     const struct topology_member *other = request->other;
     if (other->shard != request->node->shard) return TOPOLOGY_WRONG_SHARD;
-    // Removing a node that is outside is valid: the new version voids proposals to add it.
+    // Removing a node that is not in the set is valid: the new version invalidates proposals to add
+    // it.
     if (request->entry->kind == TOPOLOGY_REMOVE_IN_SYNC)
         return other == request->node ? TOPOLOGY_STILL_NEEDED : TOPOLOGY_VALID;
     if (other->standing == TOPOLOGY_RESTARTED) return TOPOLOGY_MAY_LACK_WRITES;
@@ -117,7 +118,8 @@ enum topology_verdict topology_check_shard(const struct topology *topology,
     case TOPOLOGY_REMOVE_IN_SYNC:
         return check_set_change(request);
     case TOPOLOGY_SET_CONFIRMING:
-        // Valid also without a change: the new version voids proposals of the opposite.
+        // This is valid even without a change: the new version invalidates proposals of the
+        // opposite.
         return TOPOLOGY_VALID;
     default:
         UNREACHABLE();
@@ -190,7 +192,7 @@ static void forget(struct topology *topology, uint64_t index, struct topology_me
     remove_if_empty(topology, index, shard);
 }
 
-/* A primary takes its replicas along. */
+/* A primary's replicas move to the new shard with it. */
 static void replicate(struct topology *topology, uint64_t index, const struct topology_member *node,
                       uint16_t to) {
     uint16_t from = node->shard;

@@ -1,12 +1,12 @@
-/* Users, libraries and options that all nodes share (cluster-shared-state), as bytes. The log orders
- * the changes. What an item's value means is the server's matter.
+/* The encoding of the users, libraries and options that all nodes share (cluster-shared-state). The
+ * log orders the changes. The server interprets the values.
  *
  *   state, change   base (8), version (8), is on (1), count of ids (1), ids (8 each), items
  *   item            kind (1), version (8), length (4), name, length (4), value
  *
- * A *change* is valid only for the state whose version is its base. It brings the new head, and the
- * items that differ. A whole state is a change with base 0, so it can begin a new log. No bytes
- * stand for no state, whose version is 0.
+ * A *change* is valid only for the state whose version is its base. It has the new header, and the
+ * items that differ. A whole state is a change with base 0, so it can begin a new log. An empty
+ * string means that there is no state, and has the version 0.
  *
  * Decoded values point into the bytes.
  */
@@ -33,9 +33,8 @@ struct shared_item {
 /* All zero: no state. */
 struct shared_state {
     uint64_t base, version;
-    bool is_on; /* A state that is off has no items. */
-    struct bytes
-        ids; /* Of the last changes, so that a proposer finds out whether its own has won. */
+    bool is_on;         /* A state that is off has no items. */
+    struct bytes ids;   /* The ids of the last changes, by which a proposer recognises its own. */
     struct bytes items; /* Sorted by kind, then name. */
 };
 
@@ -56,7 +55,7 @@ MUST_USE enum status shared_state_apply(struct bytes state, struct bytes change,
 
 void shared_item_encode(const struct shared_item *item, struct buffer *out);
 
-/* These take from the front of items that were decoded or encoded here. False at the end. */
+/* Removes the first of the items, which this module has decoded or encoded. False at the end. */
 bool shared_item_next(struct bytes *items, struct shared_item *out);
 
 /* The items of one kind and name in two lists. One that a list lacks has version 0. */

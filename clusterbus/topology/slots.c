@@ -2,7 +2,7 @@
 #include "clusterbus/topology/topology_internal.h"
 #include "server/base/check.h"
 
-/* The shard whose mark it is. */
+/* The shard that has set this migrating or importing state. */
 static uint16_t holder_of(const struct topology_move *move) {
     return move->kind == TOPOLOGY_IMPORTING ? move->target : move->source;
 }
@@ -70,19 +70,18 @@ static enum topology_verdict check_open(const struct topology *topology,
     if (wanted.kind == TOPOLOGY_IMPORTING ? owns_any(topology, wanted.target, &wanted.slots)
                                           : !owns_all(topology, wanted.source, &wanted.slots))
         return TOPOLOGY_WRONG_OWNER;
-    bool needs_room = true;
+    bool adds_move = true;
     for (uint32_t i = 0; i < topology->move_count; i++) {
         const struct topology_move *move = &topology->moves[i];
         if (are_alike(move, &wanted)) {
             if (slot_set_contains(&move->slots, &wanted.slots)) return TOPOLOGY_UNCHANGED;
-            if (wanted.kind != TOPOLOGY_WHOLE) needs_room = false;
+            if (wanted.kind != TOPOLOGY_WHOLE) adds_move = false;
         }
         if ((move->kind == TOPOLOGY_WHOLE || wanted.kind == TOPOLOGY_WHOLE) &&
             slot_set_overlaps(&move->slots, &wanted.slots))
             return TOPOLOGY_SLOT_MOVING;
     }
-    return needs_room && topology->move_count == TOPOLOGY_MOVES_MAX ? TOPOLOGY_FULL
-                                                                    : TOPOLOGY_VALID;
+    return adds_move && topology->move_count == TOPOLOGY_MOVES_MAX ? TOPOLOGY_FULL : TOPOLOGY_VALID;
 }
 
 static enum topology_verdict check_close(const struct topology *topology,
@@ -106,9 +105,9 @@ static enum topology_verdict check_assign(const struct topology *topology,
         if (is_stale(topology, topology->owners[slot], request->entry->seen_index))
             return TOPOLOGY_STALE;
     }
-    bool is_so = owns_all(topology, request->other->shard, slots) &&
-                 !has_marks(topology, request->node->shard, slots);
-    return is_so ? TOPOLOGY_UNCHANGED : TOPOLOGY_VALID;
+    bool is_unchanged = owns_all(topology, request->other->shard, slots) &&
+                        !has_marks(topology, request->node->shard, slots);
+    return is_unchanged ? TOPOLOGY_UNCHANGED : TOPOLOGY_VALID;
 }
 
 enum topology_verdict topology_check_slots(const struct topology *topology,
@@ -150,8 +149,8 @@ static void note_change(struct topology *topology, uint64_t index,
     topology->shards[move->target].slots_version = index;
 }
 
-/* Takes `slots` out of the move at `at`; NULL stands for all. The last move takes the place of
- * one that ends, so callers go from the last to the first. */
+/* Removes `slots` from the move at `at`; NULL stands for all. If the move ends, the last move
+ * replaces it in the array, so callers iterate backwards. */
 static void shrink_move(struct topology *topology, uint64_t index, uint32_t at,
                         const struct slot_set *slots) {
     struct topology_move *move = &topology->moves[at];
@@ -161,14 +160,15 @@ static void shrink_move(struct topology *topology, uint64_t index, uint32_t at,
         *move = topology->moves[--topology->move_count];
 }
 
-void topology_end_moves(struct topology *topology, uint64_t index, uint16_t shard, bool is_gone) {
+void topology_end_moves(struct topology *topology, uint64_t index, uint16_t shard,
+                        bool is_removed) {
     for (uint32_t i = topology->move_count; i-- > 0;) {
         const struct topology_move *move = &topology->moves[i];
         if ((move->source == shard || move->target == shard) &&
-            (is_gone || move->kind == TOPOLOGY_WHOLE))
+            (is_removed || move->kind == TOPOLOGY_WHOLE))
             shrink_move(topology, index, i, NULL);
     }
-    for (uint32_t slot = 0; is_gone && slot < TOPOLOGY_SLOT_COUNT; slot++)
+    for (uint32_t slot = 0; is_removed && slot < TOPOLOGY_SLOT_COUNT; slot++)
         if (topology->owners[slot] == shard) topology->owners[slot] = TOPOLOGY_NO_SHARD;
 }
 
@@ -210,7 +210,8 @@ static void open_move(struct topology *topology, uint64_t index,
         struct topology_move *alike = NULL;
         for (uint32_t i = 0; i < topology->move_count; i++)
             if (are_alike(&topology->moves[i], &wanted)) alike = &topology->moves[i];
-        // The new mark replaces one with the same partner, and takes slots from the others.
+        // The new move is merged with one that has the same partner, and takes its slots from the
+        // others.
         if (alike != NULL) slot_set_add_all(&wanted.slots, &alike->slots);
         remove_marks(topology, index, holder_of(&wanted), &wanted.slots);
     }

@@ -18,8 +18,8 @@ void topology_destroy(struct topology *topology) {
     mem_free(topology);
 }
 
-/* The place of the first member whose id is not smaller. */
-static uint32_t place_of(const struct topology *topology, const struct node_id *id) {
+/* The index of the first member whose id is not smaller. */
+static uint32_t lower_bound(const struct topology *topology, const struct node_id *id) {
     uint32_t low = 0;
     uint32_t high = topology->member_count;
     while (low < high) {
@@ -34,7 +34,7 @@ static uint32_t place_of(const struct topology *topology, const struct node_id *
 
 const struct topology_member *topology_find_member(const struct topology *topology,
                                                    const struct node_id *id) {
-    uint32_t at = place_of(topology, id);
+    uint32_t at = lower_bound(topology, id);
     bool is_there = at < topology->member_count && node_id_equal(&topology->members[at].id, id);
     return is_there ? &topology->members[at] : NULL;
 }
@@ -51,14 +51,14 @@ uint16_t topology_find_shard(const struct topology *topology, const struct node_
     return TOPOLOGY_NO_SHARD;
 }
 
-/* Makes room for one more. An array has room up to the next power of two. */
+/* Grows an array for one more item. Its capacity is the next power of two. */
 static void *grow(void *items, uint32_t count, size_t item_bytes) {
     if ((count & (count - 1)) != 0) return items;
     return mem_realloc(items, (count == 0 ? 1 : 2 * (size_t)count) * item_bytes);
 }
 
 void topology_insert_member(struct topology *topology, const struct topology_member *member) {
-    uint32_t at = place_of(topology, &member->id);
+    uint32_t at = lower_bound(topology, &member->id);
     topology->members = grow(topology->members, topology->member_count, sizeof(*member));
     memmove(&topology->members[at + 1], &topology->members[at],
             (topology->member_count++ - at) * sizeof(*member));

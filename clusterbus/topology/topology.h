@@ -1,12 +1,12 @@
-/* The state that the committed entries of the log are applied to: members, shards, owners of slots
- * and moves. The rules are those of docs/internals/spec/agreed-topology.md. Raft itself keeps the
- * voters (raft_stored_view).
+/* The replicated state machine of the metadata log: members, shards, slot owners and slot moves.
+ * Its rules are in docs/internals/spec/cluster-bus.md, section 9. Raft itself stores the voters
+ * (raft_stored_view).
  *
- * No IO, no clock and no randomness: the same entries give every node the same bytes. An entry that
- * breaks a rule is committed like any other, and changes nothing.
+ * It uses no IO, clock or randomness, so the same entries give every node the same bytes. An entry
+ * that breaks a rule is committed like any other, and changes nothing.
  *
- * Read the fields; only the functions change them. Pointers and the numbers of shards are valid
- * until the next entry is applied.
+ * Only the functions below change the fields. Pointers and shard numbers are valid until the next
+ * entry is applied.
  */
 #pragma once
 
@@ -39,7 +39,7 @@ struct topology_member {
     uint16_t shard;
     enum topology_standing standing;
     uint64_t incarnation;              /* 0 until it is ready. */
-    struct topology_position position; /* What it reported, while it is TOPOLOGY_RESTARTED. */
+    struct topology_position position; /* Reported at its restart; only for TOPOLOGY_RESTARTED. */
 };
 
 /* Has at least one member. */
@@ -47,16 +47,16 @@ struct topology_shard {
     struct node_id id;
     struct node_id primary; /* All zero: none, until an election. */
     uint64_t term;
-    uint64_t config_epoch;  /* Under which gossip shows its slots. */
-    uint64_t version;       /* The index of the last entry that changed its nodes or its mark. */
+    uint64_t config_epoch; /* The config epoch that gossip shows for its slots. */
+    uint64_t version; /* The index of the last entry that changed its nodes or `is_confirming`. */
     uint64_t slots_version; /* The same for its slots and moves. */
     bool is_confirming;
 };
 
 enum topology_move_kind {
-    TOPOLOGY_MIGRATING, /* The source's mark of a move key by key. */
-    TOPOLOGY_IMPORTING, /* The target's. */
-    TOPOLOGY_WHOLE,     /* Ends with the term of either shard. */
+    TOPOLOGY_MIGRATING, /* The source's state in a key-by-key migration. */
+    TOPOLOGY_IMPORTING, /* The target's state in a key-by-key migration. */
+    TOPOLOGY_WHOLE,     /* An atomic migration. A new term in either shard ends it. */
 };
 
 struct topology_move {
@@ -75,11 +75,11 @@ struct topology {
     struct topology_move *moves;
     uint32_t member_count, shard_count, move_count;
     uint16_t owners[TOPOLOGY_SLOT_COUNT]; /* The number of a shard, or TOPOLOGY_NO_SHARD. */
-    struct buffer shared;                 /* shared_state.h. A log begins without. */
+    struct buffer shared;                 /* See shared_state.h. Empty in a new log. */
     uint64_t shared_version;
 };
 
-/* A node as gossip shows it when a log is founded. */
+/* A node as gossip shows it when a log is bootstrapped. */
 struct topology_founder {
     struct node_id id, shard_id;
     bool is_primary;
@@ -87,9 +87,9 @@ struct topology_founder {
     const struct slot_set *slots; /* Of a primary; NULL: none. */
 };
 
-/* Creates the first state of a log. Each set holds only its primary, and no shard is confirming.
- * Returns STATUS_OUT_OF_RANGE unless the ids are valid and distinct, each shard has one primary,
- * each slot has one owner, and no config epoch is above `epoch`. */
+/* Creates the first state of a log. Each in-sync set holds only its primary, and no shard is
+ * confirming. Returns STATUS_OUT_OF_RANGE unless the ids are valid and distinct, each shard has one
+ * primary, each slot has one owner, and no config epoch is above `epoch`. */
 MUST_USE enum status topology_create(const struct topology_founder *nodes, uint32_t node_count,
                                      uint64_t epoch, struct topology **out_topology);
 void topology_destroy(struct topology *topology); /* NULL is fine. */
@@ -123,7 +123,7 @@ enum topology_verdict {
 
 const char *topology_verdict_text(enum topology_verdict verdict);
 
-/* What applying the entry to this state would give. O(members + slots + moves). */
+/* The verdict that topology_apply would return. O(members + slots + moves). */
 enum topology_verdict topology_check(const struct topology *topology,
                                      const struct topology_entry *entry);
 

@@ -1,4 +1,4 @@
-/* Shared by the files of this folder. Each calls only those above it here. */
+/* Shared by the files of this directory. Each file calls only those listed before it. */
 #pragma once
 
 #include "clusterbus/topology/topology.h"
@@ -29,8 +29,9 @@ enum topology_verdict topology_check_slots(const struct topology *topology,
                                            const struct topology_request *request);
 void topology_change_slots(struct topology *topology, uint64_t index,
                            const struct topology_request *request);
-/* Ends the shard's moves as a whole. With `is_gone` it also loses its slots and marks. */
-void topology_end_moves(struct topology *topology, uint64_t index, uint16_t shard, bool is_gone);
+/* Ends the shard's atomic migrations. With `is_removed` it also loses its slots and its key-by-key
+ * migrations. */
+void topology_end_moves(struct topology *topology, uint64_t index, uint16_t shard, bool is_removed);
 
 /* ---- shards.c: rules 2 to 4, and the membership commands ---- */
 
