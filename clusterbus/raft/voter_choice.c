@@ -4,7 +4,7 @@
 
 #define FEW_VOTERS 3u
 
-/* What a member has in common with those that are ranked so far. */
+/* How many domains and shards a member shares with those that are ranked so far. */
 struct overlap {
     uint8_t domains, shards;
     bool is_ranked;
@@ -13,12 +13,12 @@ struct overlap {
 /* The best members, best first. The voters are the first few of them. */
 struct ranking {
     bool keeps_resigned;
-    uint32_t seat_count;
+    uint32_t size;
     uint32_t loss_count;      /* The largest minority of the primaries that are fit. */
     struct overlap *overlaps; /* For each candidate. */
     uint32_t count, primary_count;
     const struct raft_candidate *members[RAFT_VOTERS_WANTED];
-    /* Their domains, but for one that all of them share: no choice would help there. */
+    /* Their domains, except one that all of them share, since no choice would help there. */
     uint32_t domain_count;
     struct domain {
         uint32_t subset;
@@ -41,11 +41,11 @@ static uint32_t cost_of_member(const struct ranking *ranking, const struct raft_
     enum raft_fitness fitness = is_kept ? RAFT_FIT : member->fitness;
     if (fitness > (ranking->count < FEW_VOTERS ? RAFT_MISSED : RAFT_FIT)) return UINT32_MAX;
     if (overlap.is_ranked) return UINT32_MAX;
-    bool is_large = ranking->seat_count > RAFT_VOTERS_SMALL;
-    bool is_out_of_turn =
+    bool is_large = ranking->size > RAFT_VOTERS_SMALL;
+    bool is_extra_primary =
         is_large && member->is_primary && ranking->primary_count * 2 > ranking->count;
     uint32_t change = is_large ? (uint32_t)(!member->is_voter + !member->is_leader) : 0;
-    return (uint32_t)fitness << 25 | (uint32_t)is_out_of_turn << 24 |
+    return (uint32_t)fitness << 25 | (uint32_t)is_extra_primary << 24 |
            (uint32_t)overlap.domains << 16 | (uint32_t)!member->is_primary << 8 | change << 6 |
            overlap.shards;
 }
@@ -165,12 +165,12 @@ static struct raft_voters choose(const struct raft_candidates *candidates, bool 
         fit += candidates->members[i].is_primary && candidates->members[i].fitness == RAFT_FIT;
     }
     struct ranking ranking = {.keeps_resigned = keeps_resigned,
-                              .seat_count = RAFT_VOTERS_SMALL,
+                              .size = RAFT_VOTERS_SMALL,
                               .loss_count = fit > 0 ? (fit - 1) / 2 : 0};
     // Enough to outvote any minority of the primaries, also if `weigh` drops a seat.
-    if (primaries > RAFT_VOTERS_SMALL + 1) ranking.seat_count = (primaries + 1) | 1;
+    if (primaries > RAFT_VOTERS_SMALL + 1) ranking.size = (primaries + 1) | 1;
     ranking.overlaps = mem_alloc_zero(candidates->count * sizeof(*ranking.overlaps));
-    for (uint32_t i = 0; i < ranking.seat_count && i < RAFT_VOTERS_WANTED; i++)
+    for (uint32_t i = 0; i < ranking.size && i < RAFT_VOTERS_WANTED; i++)
         if (!rank_next(&ranking, candidates)) break;
     mem_free(ranking.overlaps);
     for (int kind = 0; kind < RAFT_DOMAIN_COUNT; kind++)
@@ -178,7 +178,7 @@ static struct raft_voters choose(const struct raft_candidates *candidates, bool 
     return weigh(&ranking);
 }
 
-/* A server that is no candidate counts as down. */
+/* A server that is not a candidate counts as down. */
 static struct raft_candidate find(const struct raft_candidates *candidates,
                                   const struct raft_id *id) {
     for (uint32_t i = 0; i < candidates->count; i++)
@@ -224,14 +224,14 @@ bool raft_voters_plan(const struct raft_voters *voters, const struct raft_candid
                       struct raft_id *out_id, uint8_t *out_weight) {
     struct raft_voters wanted = raft_voters_choose(candidates);
     if (wanted.count == 0) return false;
-    // Voters that don't work go first, which never raises the quorum. Working ones go after new
-    // ones have come. The leader goes last, since that costs an election.
+    // Failed voters are removed first, which never raises the quorum. Healthy ones are removed
+    // after the new ones have been added. The leader is removed last, since that costs an election.
     const struct raft_id *order[RAFT_VOTERS_MAX * 3];
     uint32_t count = 0;
-    uint32_t leader_seat = RAFT_VOTERS_MAX;
+    uint32_t leader_index = RAFT_VOTERS_MAX;
     for (uint32_t i = 0; i < voters->count; i++) {
         struct raft_candidate voter = find(candidates, &voters->ids[i]);
-        if (voter.is_leader) leader_seat = i;
+        if (voter.is_leader) leader_index = i;
         if (voter.fitness >= RAFT_MISSED && (voter.is_down || !voter.has_resigned))
             order[count++] = &voters->ids[i];
     }
@@ -239,8 +239,8 @@ bool raft_voters_plan(const struct raft_voters *voters, const struct raft_candid
         if (wanted.weights[i] > raft_voters_weight_of(voters, &wanted.ids[i]))
             order[count++] = &wanted.ids[i];
     for (uint32_t i = 0; i < voters->count; i++)
-        if (i != leader_seat) order[count++] = &voters->ids[i];
-    if (leader_seat < voters->count) order[count++] = &voters->ids[leader_seat];
+        if (i != leader_index) order[count++] = &voters->ids[i];
+    if (leader_index < voters->count) order[count++] = &voters->ids[leader_index];
 
     for (uint32_t i = 0; i < count; i++) {
         uint8_t weight =

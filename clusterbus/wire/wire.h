@@ -1,13 +1,13 @@
-/* Converts packets of the bus to values and back (specification 2).
+/* Encodes and decodes the packets of the bus (specification 2).
  *
  * Decoding accepts any bytes: the result is a message or a status, and nothing outside the packet
- * is read. A message points into the packet and is valid as long as that. Encoding writes to memory
- * that the caller has measured with the size macros. Integers are big-endian, except a module's id,
- * which is opaque.
+ * is read. A message points into the packet, and is valid as long as the packet is. Encoding writes
+ * to memory that the caller has sized with the macros below. Integers are big-endian, except a
+ * module's id, which is opaque.
  *
- *   full:  header 2256 | gossip entries 104 each | extensions      (PING, PONG, MEET)
- *          header 2256 | payload by type                          (the others)
- *   light: header 16   | payload                                  (PUBLISH, PUBLISHSHARD, MODULE, LOG)
+ *   full:  header 2256 | gossip entries 104 each | extensions    (PING, PONG, MEET)
+ *          header 2256 | payload by type                        (the others)
+ *   light: header 16   | payload                  (PUBLISH, PUBLISHSHARD, MODULE, LOG)
  */
 #pragma once
 
@@ -44,8 +44,8 @@ enum wire_type {
     WIRE_MFSTART,
     WIRE_MODULE,
     WIRE_PUBLISH_SHARD,
-    WIRE_LOG = 0x444c, /* Our own, for nodes with WIRE_SPEAKS_LOG only. Always light. */
-    /* The same. A PING or a PONG whose slots are ranges: see wire_pack. */
+    WIRE_LOG = 0x444c, /* Only for nodes with WIRE_SPEAKS_LOG. Always light. */
+    /* Only for Dunlin. A PING or a PONG whose slots are encoded as ranges (wire_pack). */
     WIRE_PACKED_PING = 0x4450,
     WIRE_PACKED_PONG,
 };
@@ -58,10 +58,10 @@ enum wire_message_flag { /* mflags[0] */
 
 enum wire_own_flag { /* mflags[2], which no other server uses. */
                      WIRE_LISTS_OPEN_SLOTS = 0x01,
-                     WIRE_HAS_CLUSTER_ID = 0x02, /* cluster_id is valid; 0: it has none yet. */
+                     WIRE_HAS_CLUSTER_ID = 0x02, /* `cluster_id` is valid; 0 there: none yet. */
                      WIRE_CLUSTER_IS_AGREED = 0x04,
-                     WIRE_REJECTS = 0x08, /* PONG: the receiver is no mate. */
-                     /* See bootstrap.c. */
+                     WIRE_REJECTS = 0x08, /* In a PONG: the receiver may not join. */
+                     /* The next three belong to bootstrap.c. */
                      WIRE_IS_SPARE = 0x10,
                      WIRE_SHARES_SLOTS = 0x20,
                      WIRE_GIVES_SLOTS = 0x40, /* `given` is for the receiver. */
@@ -72,7 +72,7 @@ enum wire_own_flag { /* mflags[2], which no other server uses. */
 /* mflags[1], which no other server uses either. Release 0.1.0 uses its upper four bits. */
 #define WIRE_SPEAKS_LOG 0x08u
 #define WIRE_WITHHOLDS_IDS 0x04u /* See wire_withhold_ids. */
-#define WIRE_IS_BRIEF 0x02u      /* This and the next: specification 4.7. */
+#define WIRE_IS_BRIEF 0x02u      /* This flag and the next: specification 4.7. */
 #define WIRE_SPEAKS_LISTS 0x01u
 
 enum wire_extension_type {
@@ -82,14 +82,15 @@ enum wire_extension_type {
     WIRE_EXTENSION_SHARD_ID,
     WIRE_EXTENSION_CLIENT_IPV4,
     WIRE_EXTENSION_CLIENT_IPV6,
-    WIRE_EXTENSION_CLIENT_PORT, /* The other extensions are texts; this is a number of two bytes. */
+    WIRE_EXTENSION_CLIENT_PORT, /* This and the next are numbers of two bytes. */
     WIRE_EXTENSION_CLIENT_TLS_PORT,
     WIRE_EXTENSION_ZONE,
-    WIRE_EXTENSION_OPEN_SLOTS = 0x444c, /* Our own extension: gossip/open_runs.c. */
-    WIRE_EXTENSION_MACHINE,             /* Ours, too: cluster-announce-machine. */
-    WIRE_EXTENSION_LOG,                 /* Ours, too: struct wire_log_status. */
-    WIRE_EXTENSION_DATA,                /* Ours, too: struct wire_data_status. */
-    WIRE_EXTENSION_EXTERNAL,            /* Ours, too: cluster-announce-external. */
+    /* This and all following are Dunlin's own. The first lists the open slots. */
+    WIRE_EXTENSION_OPEN_SLOTS = 0x444c,
+    WIRE_EXTENSION_MACHINE,  /* cluster-announce-machine */
+    WIRE_EXTENSION_LOG,      /* struct wire_log_status */
+    WIRE_EXTENSION_DATA,     /* struct wire_data_status */
+    WIRE_EXTENSION_EXTERNAL, /* cluster-announce-external */
     /* For nodes with WIRE_SPEAKS_LISTS. Numbers of 8 bytes: hashes of node ids, or one epoch. */
     WIRE_EXTENSION_SUSPECTS = 0x4460,
     WIRE_EXTENSION_FAILED,
@@ -99,19 +100,19 @@ enum wire_extension_type {
     WIRE_EXTENSION_STANDBY_EPOCH = 0x4470, /* 8 bytes; left out while it is 0. */
 };
 
-/* What a node says about itself: docs/internals/whose-data-wins.md. Release 0.4.0 also sets 0x08 to
- * 0x40 and 0x400, so these bits must get no new meaning. */
+/* The state of the sender's data (specification 10). Release 0.4.0 also sets 0x08 to 0x40 and
+ * 0x400, so these bits must not be reused. */
 enum wire_data_flag {
     WIRE_DATA_IS_EMPTY = 0x01,        /* A replica without a link has no keys. */
     WIRE_DATA_IS_UNDECIDED = 0x02,    /* A restarted primary that does not serve yet. */
-    WIRE_DATA_CHOOSES_YOU = 0x04,     /* The receiver is to take that primary's place. */
+    WIRE_DATA_CHOOSES_YOU = 0x04,     /* That primary asks the receiver to take over. */
     WIRE_DATA_HAS_STOPPED = 0x80,     /* A primary's last packet after a clean stop. */
     WIRE_DATA_IS_STOPPING = 0x100,    /* A replica asks its primary to store their offset. */
     WIRE_DATA_IS_OUT_OF_SYNC = 0x200, /* A replica may lack writes that an ended log confirmed. */
     WIRE_DATA_LACKS_INDEXES = 0x800,  /* The sender could not answer queries yet. */
 };
 
-/* Sent within a shard, and to other nodes while a flag is set. On the wire: these numbers. */
+/* Sent within a shard, and to other nodes while a flag is set. Each field takes 8 bytes. */
 struct wire_data_status {
     uint64_t flags;
     uint64_t priority;
@@ -122,35 +123,35 @@ struct wire_data_status {
 
 enum wire_log_flag {
     WIRE_LOG_HAS_LEADER = 0x01,
-    WIRE_LOG_IS_STUCK = 0x02,       /* It holds no log, or one that has lost most of its voters. */
-    WIRE_LOG_IS_JOINING = 0x04,     /* It has not had a place in the log since it was last free. */
-    WIRE_LOG_IS_ELIGIBLE = 0x08,    /* It would stand for election if its shard needed a primary. */
-    WIRE_LOG_LEADS = 0x10,          /* It is its shard's primary, */
-    WIRE_LOG_RELEASES = 0x20,       /* and does not await the receiver. */
-    WIRE_LOG_NEEDS_SNAPSHOT = 0x40, /* Its full synchronisation waits to be released. */
-    WIRE_LOG_NEEDS_RELAY = 0x80,    /* It has had no leader for a while. */
-    WIRE_LOG_KNOWS_WEIGHTS = 0x100, /* It can decode voters with weights. */
-    WIRE_LOG_CANNOT_WRITE = 0x200,  /* Writes of its log's file fail or hang. */
-    WIRE_LOG_NOT_A_MEMBER = 0x400,  /* The receiver is not in its view. */
-    /* It has no need of its own for a log. Nodes that don't know `auto` always want one. */
+    WIRE_LOG_IS_STUCK = 0x02,    /* The sender has no log, or most of its voters are lost. */
+    WIRE_LOG_IS_JOINING = 0x04,  /* The sender has not been admitted since it last had no log. */
+    WIRE_LOG_IS_ELIGIBLE = 0x08, /* The sender could be a candidate in its shard's election. */
+    WIRE_LOG_LEADS = 0x10,       /* The sender is its shard's primary. */
+    WIRE_LOG_RELEASES = 0x20, /* That primary does not wait for the receiver's acknowledgements. */
+    WIRE_LOG_NEEDS_SNAPSHOT = 0x40, /* The sender's full synchronisation waits for that release. */
+    WIRE_LOG_NEEDS_RELAY = 0x80,    /* The sender has had no leader for a while. */
+    WIRE_LOG_KNOWS_WEIGHTS = 0x100, /* The sender can decode voters with weights. */
+    WIRE_LOG_CANNOT_WRITE = 0x200,  /* Writes to the sender's log file fail or hang. */
+    WIRE_LOG_NOT_A_MEMBER = 0x400,  /* The receiver is not a member in the sender's log. */
+    /* The sender itself does not need a log. */
     WIRE_LOG_IS_OPTIONAL = 0x800,
-    WIRE_LOG_IS_STOPPING = 0x1000, /* It writes its last files, and serves nothing. */
+    WIRE_LOG_IS_STOPPING = 0x1000, /* The sender writes its final files, and serves nothing. */
     WIRE_LOG_RESIGNS = 0x8000,     /* The sender stops. A primary sets this before IS_STOPPING. */
     WIRE_LOG_KNOWS_MANY_VOTERS = 0x100000, /* The sender can decode more than eight voters. */
-    WIRE_LOG_PRIMARY_SERVES = 0x200000,    /* The sender hears the receiver's primary serve. */
+    WIRE_LOG_PRIMARY_SERVES = 0x200000,    /* The sender sees the receiver's primary serving. */
 };
 
-/* What a node tells of its metadata log. On the wire: these numbers, 8 bytes each. */
+/* The state of the sender's metadata log. Each field takes 8 bytes. */
 struct wire_log_status {
     uint64_t flags;
     uint64_t file_id;
     uint64_t incarnation;
-    uint64_t generation; /* To which it is bound; 0: none. */
-    uint64_t nonce;      /* Of the log that it holds. */
+    uint64_t generation; /* Of the log that the sender has joined; 0: none. */
+    uint64_t nonce;      /* Of the log that the sender stores. */
     uint64_t ended;      /* All generations up to this one have ended. */
     uint64_t applied_index;
-    uint64_t consent;      /* A digest of the cluster for which it would take a log; 0: none. */
-    uint64_t term, offset; /* Its position. */
+    uint64_t consent;      /* A digest of the cluster for which it accepts a log; 0: none. */
+    uint64_t term, offset; /* The position of the sender's data. */
 };
 #define WIRE_LOG_STATUS_LEN 80u
 
@@ -167,12 +168,12 @@ struct wire_header {
     struct node_id replica_of; /* All zero for a primary. */
     char ip[BUS_IP_CAP];       /* Terminated. Empty: use the socket's address. */
     uint16_t extension_count;
-    /* In bytes that other servers ignore: cluster_id.c, bootstrap.c. */
+    /* These use header bytes that other servers ignore (cluster_id.c, bootstrap.c). */
     uint64_t cluster_id;
     uint64_t planner; /* node_id_hash of the node that the sender supports; 0: none. */
     struct slot_range given;
     uint64_t given_epoch;
-    /* In the same bytes, without WIRE_GIVES_SLOTS: config epoch - settled epoch + 1; 0: not told. */
+    /* The same bytes without WIRE_GIVES_SLOTS: config epoch - settled epoch + 1; 0: unknown. */
     uint32_t epoch_span;
     uint32_t update_epoch_span; /* Of the node that an UPDATE is about. */
     uint16_t unsharded_checksum;
@@ -230,8 +231,9 @@ uint16_t wire_peek_type(struct bytes packet, bool *out_is_light);
 /* True when the type may have a light header. */
 bool wire_type_has_light_form(uint16_t type);
 
-/* STATUS_OK. STATUS_UNSUPPORTED: another version, an unknown type, or a light header where there is
- * none. STATUS_BAD_FORMAT: a wrong length for the type (specification 1.4). */
+/* Returns STATUS_UNSUPPORTED for another version, an unknown type, or a light header on a type that
+ * has no light form. Returns STATUS_BAD_FORMAT if the length is wrong for the type (specification
+ * 1.4). */
 MUST_USE enum status wire_decode(struct bytes packet, struct wire_message *out);
 
 /* Reads entry `index` of a decoded message's gossip section. */
@@ -275,6 +277,6 @@ void wire_withhold_ids(uint8_t *packet);
  * Returns the new length. A packet of another type, or one that would not shrink, stays as it is. */
 size_t wire_pack(uint8_t *packet, size_t len);
 bool wire_is_packed(struct bytes packet);
-/* Restores a framed packet that is packed. `out` has room for BUS_SLOT_BYTES more than that.
- * Returns the length; 0: it is malformed. */
+/* Unpacks a packed packet into `out`, which must be BUS_SLOT_BYTES longer than the packet. Returns
+ * the length, or 0 if the packet is malformed. */
 size_t wire_unpack(struct bytes packet, uint8_t *out);
