@@ -24,7 +24,7 @@ bool renewal_is_pending(const struct replication *replication) {
     return true;
 }
 
-/* Whether the backlog has ample room for what the peer lacks. A full synchronisation would follow
+/* Whether the backlog has ample space for what the peer lacks. A full synchronisation would follow
  * otherwise. */
 static bool can_continue(const struct replica *replica) {
     struct journal *journal = replica->replication->journal;

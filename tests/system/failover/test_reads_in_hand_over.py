@@ -74,6 +74,7 @@ def test_a_read_after_the_lease_has_ended_waits_for_the_demotion(stuck_disk, lab
         assert searcher.call('PING') == counter.call('PING') == getter.call('PING') == b'PONG'
 
 
+@pytest.mark.deep  # The replica must resume within two seconds.
 def test_failover_waits_for_all_replicas_that_a_reply_needs(lab):
     options = {'min-replicas-to-ack': 2, 'repl-diskless-sync-delay': 0}
     old, new, slow = (lab.node(options) for _ in range(3))
@@ -90,3 +91,20 @@ def test_failover_waits_for_all_replicas_that_a_reply_needs(lab):
         assert writer.read() == b'OK'
         wait_for(lambda: (old.role(), new.role()) == ('slave', 'master'), 'the roles have changed')
     assert failures(readers) == []
+
+
+@pytest.mark.parametrize('change', [('repl-compression', 'yes'), ('cluster-previous-secret', '')], ids=lambda change: change[0])
+def test_cluster_failover_after_a_change_that_renews_links(lab, change):
+    cluster = lab.cluster(3, 1, {**OPTIONS, 'cluster-secret': 'o' * 32})
+    wait_in_sync(cluster)
+    for node in cluster.nodes:  # The links keep the old secret until it is revoked.
+        node.call('CONFIG', 'SET', 'cluster-secret', 'n' * 32, 'cluster-previous-secret', 'o' * 32)
+    old = cluster.owner_of(0)
+    new = cluster.replica_of(old)
+    with reading(old.connect, LOCAL_READS) as readers, old.connect() as writer:
+        for node in new, old:
+            node.call('CONFIG', 'SET', *change)
+        assert writer.call_all([('SET', KEY, 1), ('WAIT', 1, 0)]) == [b'OK', 1]
+        wait_for(lambda: new.call('CLUSTER', 'FAILOVER'), 'the replica is linked to its primary', every=0.001)
+        wait_for(lambda: (old.role(), new.role()) == ('slave', 'master'), 'the roles have changed')
+    assert failures(readers) == [] and new.call('GET', KEY) == b'1'
