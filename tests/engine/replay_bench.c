@@ -94,6 +94,7 @@ static void print_row(struct engine *engine, const struct role *role, const char
 }
 
 int main(int argc, char **argv) {
+    clock_choose_ticks();
     uint32_t threads = argc > 1 ? (uint32_t)strtoul(argv[1], NULL, 10) : 2;
     uint64_t keys = argc > 2 ? strtoull(argv[2], NULL, 10) : 1000000;
     if (threads < 1 || threads > 64 || keys == 0) {

@@ -295,6 +295,7 @@ static void print_table_with_file(struct bench *bench) {
 }
 
 int main(int argc, char **argv) {
+    clock_choose_ticks();
     struct bench bench = {
         .threads = argc > 1 ? (uint32_t)strtoul(argv[1], NULL, 10) : 2,
         .keys = argc > 2 ? strtoull(argv[2], NULL, 10) : 1000000,
