@@ -94,10 +94,10 @@ static bool expect(const struct access *access, size_t i, bool holds, struct buf
 static bool try_login(const struct access *access, size_t i, struct bytes user,
                       struct bytes password, struct buffer *why) {
     struct cluster_context context = *access->executor->context;
-    const struct executor stranger = {.context = &context,
-                                      .address_map = access->executor->address_map};
+    const struct executor anonymous = {.context = &context,
+                                       .address_map = access->executor->address_map};
     context.password = NULL;
-    struct client *client = executor_try_connect(&stranger, &access->addresses.items[i], why);
+    struct client *client = executor_try_connect(&anonymous, &access->addresses.items[i], why);
     bool is_accepted = client != NULL && executor_log_in(client, user, password);
     if (client != NULL && !is_accepted)
         buffer_append_format(why, "The user '%.*s' can't log in with the file's password.",

@@ -76,7 +76,7 @@ static bool read_open_slots_mark(struct executor *executor, uint64_t *mark) {
                                                    open[k]->items[slot].slot);
                 if (query_has_failed(reply)) {
                     report_error(&executor->report,
-                                 "[ERR] Can't tell whether the keys of the open slot %u are "
+                                 "[ERR] Can't check whether the keys of the open slot %u are "
                                  "moving. Close it, or use --cluster-pause.\n",
                                  open[k]->items[slot].slot);
                     return executor_expect_ok(executor, member->node, member->client, reply);
@@ -369,7 +369,7 @@ static bool collect(struct backup *backup) {
     bool is_paused = executor->context->options.pause_ms > 0;
     for (unsigned round = 0; round < ROUNDS_MAX; round++) {
         size_t open_count = count_open_slots(executor);
-        uint64_t marks[2] = {0}; /* In a pause the keys of open slots stand still, too. */
+        uint64_t marks[2] = {0}; /* No key moves during a pause. */
         if (!is_paused && !read_open_slots_mark(executor, &marks[0])) return false;
         if (is_paused) drop_files(backup); /* Other files show another moment. */
         if (!fetch_files(backup) || !reload(backup)) return false;

@@ -314,7 +314,7 @@ static bool find_own_backup(struct executor *executor, const struct backup_set *
 }
 
 /* Says nothing if the cluster has each user as the backup does. */
-static void tell_users_stay(struct executor *executor, struct bytes saved) {
+static void warn_of_kept_users(struct executor *executor, struct bytes saved) {
     const enum backup_part_kind kind = BACKUP_PART_USERS;
     struct buffer present = {0};
     struct buffer ignored = {0};
@@ -359,7 +359,7 @@ bool shared_restore_plan(struct shared_restore *restore, struct executor *execut
             !find_own_backup(executor, set, &is_own))
             return false;
         if (is_own) {
-            tell_users_stay(executor, buffer_view(&set->parts[kind]));
+            warn_of_kept_users(executor, buffer_view(&set->parts[kind]));
             continue;
         }
         if (!has_asked) obstacle = find_member(restore);
