@@ -233,6 +233,11 @@ def test_queries_that_a_user_may_not_run(lab):
     verb('backup', first.address, path, *login, '--cluster-pause', 30000)
     first.call('CLUSTER', 'SETSLOT', 0, 'STABLE')
 
+    for node in cluster.nodes:
+        node.call('FLUSHALL')
+        node.call('ACL', 'SETUSER', 'blind', '-cluster|info')
+    assert '30 keys restored' in verb('restore', first.address, path, *login)
+
     one_shard = lab.node()
     for key in first.keys():
         one_shard.call('SET', key, picture(cluster)[key][2])

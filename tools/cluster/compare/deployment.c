@@ -73,7 +73,9 @@ static bool add_primaries(struct deployment *deployment, struct client **entry) 
     node_list_deinit(&site->view);
     site->view = view;
     buffer_clear(&site->error);
-    if (query_unsharded(*entry, &deployment->unsharded, &site->error) != QUERY_OK) return false;
+    // If the user may not ask, the keys of an unsharded database are reported as unreadable.
+    if (query_unsharded(*entry, &deployment->unsharded, &site->error) == QUERY_NO_REPLY)
+        return false;
     for (size_t i = 0; i < view.count; i++)
         if (!view.items[i]->is_replica && !view.items[i]->is_in_handshake &&
             !add_primary(deployment, view.items[i], entry))

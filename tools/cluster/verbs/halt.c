@@ -6,7 +6,6 @@
 #include "tools/cluster/executor/keys/key_files.h"
 #include "tools/cluster/executor/keys/target_watch.h"
 #include "tools/cluster/executor/nodes/connection.h"
-#include "tools/cluster/executor/nodes/databases.h"
 #include "tools/cluster/executor/nodes/entry.h"
 #include "tools/cluster/executor/nodes/load.h"
 #include "tools/cluster/source/source.h"
@@ -21,8 +20,7 @@ struct halt {
     struct slot_set slots;
     /* Of copy-back. */
     struct site *source;
-    struct executor loaded;     /* The source. */
-    struct unsharded unsharded; /* Of the source. */
+    struct executor loaded; /* The source. */
     struct target_watch watch;
     enum sender_conflict on_conflict;
     struct key_sender *sender;
@@ -156,7 +154,6 @@ static bool send_keys(struct halt *halt, bool only_looks) {
     key_sender_destroy(halt->sender);
     halt->sender = key_sender_create(&(struct key_sender_options){.executor = &halt->loaded,
                                                                   .watch = &halt->watch,
-                                                                  .unsharded = halt->unsharded,
                                                                   .on_conflict = halt->on_conflict,
                                                                   .only_looks = only_looks,
                                                                   .patience_ms = PATIENCE_MS});
@@ -267,8 +264,7 @@ static bool reach_source(struct halt *halt) {
                           ? executor_load(&halt->loaded, &source->primary)
                           : executor_load_server(&halt->loaded, &source->primary, &source->error) ||
                                 fail(halt, "Can't use the source: ", source)) &&
-                     target_watch_begin(&halt->watch) &&
-                     executor_read_unsharded(&halt->loaded, &halt->unsharded);
+                     target_watch_begin(&halt->watch);
     executor_flush(&halt->loaded);
     return is_loaded;
 }

@@ -25,7 +25,6 @@
 #include "tools/cluster/executor/keys/target_watch.h"
 #include "tools/cluster/executor/nodes/connect.h"
 #include "tools/cluster/executor/nodes/connection.h"
-#include "tools/cluster/executor/nodes/databases.h"
 #include "tools/cluster/executor/nodes/entry.h"
 #include "tools/cluster/executor/nodes/facts.h"
 #include "tools/cluster/executor/nodes/load.h"
@@ -53,12 +52,11 @@ struct import {
     struct executor source; /* With the credentials of the source. */
     struct address address; /* Of the source. */
     enum sender_conflict on_conflict;
-    bool is_lfu;                /* The source counts how often keys are used, not when. */
-    uint32_t source_db;         /* Selected on all its primaries. */
-    uint32_t target_db;         /* For the keys of the database that is being read. */
-    struct key_sender *sender;  /* With --cluster-copy. */
-    bool is_writing;            /* The sender is. */
-    struct unsharded unsharded; /* Of the cluster that gets the keys. */
+    bool is_lfu;               /* The source counts how often keys are used, not when. */
+    uint32_t source_db;        /* Selected on all its primaries. */
+    uint32_t target_db;        /* For the keys of the database that is being read. */
+    struct key_sender *sender; /* With --cluster-copy. */
+    bool is_writing;           /* The sender is. */
     const struct cluster_node *owners[CLUSTER_SLOTS];
     struct address *locations;  /* Owned. Of each member, for MIGRATE. */
     size_t together;            /* Keys in the next MIGRATE. */
@@ -133,7 +131,6 @@ static void create_sender(struct import *import, enum sender_conflict on_conflic
     import->sender = key_sender_create(&(struct key_sender_options){
         .executor = executor,
         .watch = &import->watch,
-        .unsharded = import->unsharded,
         .context = import,
         .on_conflict = on_conflict,
         .only_looks = sending != SENDING_KEYS,
@@ -182,7 +179,7 @@ static bool take_key(struct import *import, struct bytes name, struct reply *con
         .idle_seconds = import->is_lfu ? -1 : used,
         .freq = import->is_lfu ? (int)used : -1,
     };
-    if (!import->has_split_rule && !unsharded_has(&import->unsharded, key.db))
+    if (!import->has_split_rule && !unsharded_has(&import->watch.unsharded, key.db))
         import->has_split_rule = executor_tell_split_rule(import->executor, &key);
     // The check refers to the nodes as they were loaded in the first round.
     if (import->is_writing && import->watch.round == 0 &&
@@ -356,7 +353,7 @@ static bool move_batch(struct import *import, const struct member *from,
 }
 
 static const struct cluster_node *owner_of(const struct import *import, struct bytes key) {
-    return import->owners[slot_of_key(&import->unsharded, import->target_db, key)];
+    return import->owners[slot_of_key(&import->watch.unsharded, import->target_db, key)];
 }
 
 /* A cluster moves only keys of one slot with a command. */
@@ -760,9 +757,8 @@ static int run(struct import *import, const struct address *cluster) {
     find_owners(import);
     target_watch_use_all(&import->watch);
     if (!executor_conflict_policy(executor, &import->on_conflict) ||
-        !target_watch_begin(&import->watch) ||
-        !executor_read_unsharded(executor, &import->unsharded) ||
-        !skipped_keys_open(&import->skipped) || !check_target(import))
+        !target_watch_begin(&import->watch) || !skipped_keys_open(&import->skipped) ||
+        !check_target(import))
         return CLUSTER_FAILED;
     if (executor->context->options.only_plans) return look(import);
     if (!executor_read_evictions(executor, &import->evictions)) return CLUSTER_FAILED;

@@ -18,7 +18,6 @@
 #include "tools/cluster/executor/keys/target_watch.h"
 #include "tools/cluster/executor/nodes/connect.h"
 #include "tools/cluster/executor/nodes/connection.h"
-#include "tools/cluster/executor/nodes/databases.h"
 #include "tools/cluster/executor/nodes/facts.h"
 #include "tools/cluster/executor/nodes/readiness.h"
 #include "tools/cluster/executor/output/event.h"
@@ -52,7 +51,6 @@ struct reading {
     bool checks_sizes;     /* While it only looks. */
     bool has_libraries;    /* The files do. */
     struct buffer payload; /* Of the key that is being sent. */
-    struct unsharded unsharded;
     bool has_split_rule;
     struct buffer error;
     uint64_t total_bytes;
@@ -177,7 +175,7 @@ static bool take_key(struct reading *reading, const struct key_file *file,
         .idle_seconds = item->idle_seconds,
         .freq = item->freq,
     };
-    if (!reading->has_split_rule && !unsharded_has(&reading->unsharded, key.db))
+    if (!reading->has_split_rule && !unsharded_has(&reading->watch.unsharded, key.db))
         reading->has_split_rule = executor_tell_split_rule(reading->executor, &key);
     if (key_sender_send(reading->sender, &key)) return true;
     buffer_append_text(&reading->error, key_sender_error(reading->sender));
@@ -237,7 +235,6 @@ static struct key_sender *create_sender(struct reading *reading) {
     struct key_sender *sender = key_sender_create(&(struct key_sender_options){
         .executor = executor,
         .watch = &reading->watch,
-        .unsharded = reading->unsharded,
         .on_conflict = reading->on_conflict,
         .only_looks = reading->pass != PASS_WRITE,
         .ignores_values = reading->pass == PASS_COUNT,
@@ -471,9 +468,7 @@ bool executor_restore_files(struct executor *executor, size_t count, const struc
         only_plans || (reading.on_conflict == SENDER_FAIL && !is_cluster_empty(executor));
     reading.indexes = read_indexes(&reading);
     bool is_done =
-        target_watch_begin(&reading.watch) &&
-        executor_read_unsharded(executor, &reading.unsharded) &&
-        skipped_keys_open(&reading.skipped) &&
+        target_watch_begin(&reading.watch) && skipped_keys_open(&reading.skipped) &&
         executor_restore_indexes(executor, &reading.indexes, reading.on_conflict, true) &&
         check_target(&reading) && (!must_look || run_pass(&reading, PASS_COMPARE, &reading.counts));
     reading.has_all_keys = must_look && reading.counts.missing == 0 && !reading.has_libraries;

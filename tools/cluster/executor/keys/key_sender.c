@@ -5,7 +5,6 @@
 #include <time.h>
 
 #include "server/base/buffer.h"
-#include "server/base/check.h"
 #include "server/base/clock.h"
 #include "server/base/mem.h"
 #include "server/base/minmax.h"
@@ -133,7 +132,6 @@ static void clear(struct queue *queue) {
 /* ---- the sender ---- */
 
 struct key_sender *key_sender_create(const struct key_sender_options *options) {
-    ASSERT(options->only_looks || options->watch != NULL);
     struct key_sender *sender = mem_alloc_zero(sizeof(*sender));
     sender->options = *options;
     for (unsigned slot = 0; slot < CLUSTER_SLOTS; slot++)
@@ -481,7 +479,8 @@ static void dispatch(struct key_sender *sender, struct entry *entry) {
     uint16_t index =
         entry->is_asking
             ? sender->targets[entry->target]->first
-            : sender->owners[slot_of_key(&sender->options.unsharded, entry->db, entry->name)];
+            : sender
+                  ->owners[slot_of_key(&sender->options.watch->unsharded, entry->db, entry->name)];
     if (index == NO_TARGET) index = 0; /* Nobody is known to serve it: the first one says so. */
     index = find_connection(sender, index, entry->db);
     struct target *target = sender->targets[index];
@@ -530,7 +529,8 @@ static void redirect(struct key_sender *sender, struct entry *entry, const struc
         entry->is_asking = true;
         entry->target = target;
     } else {
-        sender->owners[slot_of_key(&sender->options.unsharded, entry->db, entry->name)] = target;
+        sender->owners[slot_of_key(&sender->options.watch->unsharded, entry->db, entry->name)] =
+            target;
     }
     try_again(sender, entry, (const char *)reply->text.data);
 }
@@ -748,10 +748,7 @@ static void repeat(struct key_sender *sender) {
 
 bool key_sender_send(struct key_sender *sender, const struct sent_key *key) {
     if (sender->has_failed) return false;
-    if (sender->options.watch != NULL &&
-        !target_watch_use_slot(sender->options.watch,
-                               slot_of_key(&sender->options.unsharded, key->db, key->name)))
-        return true;
+    if (!target_watch_use_key(sender->options.watch, key->db, key->name)) return true;
     if (key->expires_at_ms != 0 && key->expires_at_ms <= (int64_t)clock_wall_ms()) {
         sender->counts.expired++;
         return true;

@@ -11,7 +11,7 @@
  * Redirections are followed, and a node that is busy or gone is retried for some time. After a
  * broken connection unconfirmed keys are sent again: a key that exists with the same value counts
  * as arrived. So an interrupted run can be repeated from its beginning. A confirmed key can still be
- * lost with its primary, so a sender that writes needs a watch (target_watch.h).
+ * lost with its primary, so each sender has a watch (target_watch.h).
  *
  * When a server is too old to decode a value, or its size limits refuse it, commands build it.
  *
@@ -28,7 +28,6 @@
 
 #include "server/base/bytes.h"
 #include "server/base/compiler.h"
-#include "server/base/unsharded.h"
 #include "tools/client/client.h"
 #include "tools/cluster/plan/node_model.h"
 
@@ -48,8 +47,7 @@ struct target_watch;
 
 struct key_sender_options {
     const struct executor *executor; /* Of the cluster that gets the keys; makes the connections. */
-    struct target_watch *watch;      /* Chooses the slots to send. NULL with only_looks: all. */
-    struct unsharded unsharded;      /* Of that cluster. */
+    struct target_watch *watch;      /* Has begun. It chooses the keys to send. */
     enum sender_conflict on_conflict;
     bool only_looks;      /* Writes nothing: finds what would be in conflict. */
     bool compares_expiry; /* With only_looks: another deadline is a conflict, too. */

@@ -6,6 +6,7 @@
 #include "tools/client/interrupt.h"
 #include "tools/cluster/executor/nodes/connect.h"
 #include "tools/cluster/executor/nodes/connection.h"
+#include "tools/cluster/executor/nodes/databases.h"
 #include "tools/cluster/executor/nodes/load.h"
 #include "tools/cluster/executor/output/waiting.h"
 #include "tools/cluster/plan/info_text.h"
@@ -112,6 +113,9 @@ bool target_watch_begin(struct target_watch *watch) {
     }
     record_primaries(watch, infos);
     slot_set_fill(&watch->pending);
+    watch->knows_slots =
+        query_unsharded(executor->members[0].client, &watch->unsharded, NULL) == QUERY_OK;
+    if (!watch->knows_slots) target_watch_use_all(watch);
     executor_free_replies(executor, infos);
     return is_allowed;
 }
@@ -120,7 +124,9 @@ void target_watch_deinit(struct target_watch *watch) {
     mem_free(watch->primaries);
 }
 
-bool target_watch_use_slot(struct target_watch *watch, unsigned slot) {
+bool target_watch_use_key(struct target_watch *watch, uint64_t db, struct bytes name) {
+    if (!watch->knows_slots) return true;
+    unsigned slot = slot_of_key(&watch->unsharded, db, name);
     slot_set_add(&watch->used, slot);
     return slot_set_has(&watch->pending, slot);
 }

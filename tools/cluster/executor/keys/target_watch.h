@@ -15,6 +15,7 @@
  */
 #pragma once
 
+#include "server/base/unsharded.h"
 #include "tools/cluster/executor/executor.h"
 #include "tools/cluster/plan/address.h"
 
@@ -25,7 +26,10 @@ struct target_watch {
     struct executor *executor; /* Has loaded the target: a cluster, or one server. */
     const char *advice;        /* What the user should do after a loss; NULL: run the verb again. */
     unsigned round;            /* Of writing; 0 is the first. */
+    struct unsharded unsharded; /* Of the target, from target_watch_begin. */
 
+    bool
+        knows_slots; /* False: the unsharded databases can't be read, so any key may be in any slot. */
     struct watched_primary *primaries;
     size_t primary_count;
     struct slot_set moving;  /* Slots that were open when the primaries were recorded. */
@@ -37,8 +41,8 @@ struct target_watch {
 MUST_USE bool target_watch_begin(struct target_watch *watch);
 void target_watch_deinit(struct target_watch *watch);
 
-/* Notes that the result depends on the slot. Returns whether this round writes its keys. */
-MUST_USE bool target_watch_use_slot(struct target_watch *watch, unsigned slot);
+/* Notes that the result depends on the key's slot. Returns whether this round writes the key. */
+MUST_USE bool target_watch_use_key(struct target_watch *watch, uint64_t db, struct bytes name);
 
 /* Notes that the result depends on all primaries, as it does with functions and search indexes. */
 void target_watch_use_all(struct target_watch *watch);
