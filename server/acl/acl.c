@@ -383,41 +383,64 @@ void acl_replace_take(struct acl *acl, struct acl_user **users, uint32_t count,
     acl_refresh_sessions(acl);
 }
 
-/* -- figures -- */
+/* -- unsaved changes -- */
 
-struct denial_sample {
+static uint64_t digest_users(const struct acl *acl) {
+    uint64_t sum = 0;
+    for (uint32_t i = 0; i < acl->user_count; i++)
+        sum += acl->users[i]->rules_digest;
+    return sum;
+}
+
+void acl_note_saved(struct acl *acl) {
+    acl->saved_digest = digest_users(acl);
+}
+
+void acl_note_config_rewritten(struct acl *acl) {
+    if (!acl_has_file(acl)) acl_note_saved(acl);
+}
+
+/* -- metrics -- */
+
+struct acl_sample {
     struct metric_series denials;
+    uint64_t has_unsaved_changes;
 };
 
-static void read_denials(void *state, struct metric_samples *out) {
+static void read_sample(void *state, struct metric_samples *out) {
     static const char *const reasons[DENIAL_REASONS] = {"auth",    "cmd", "key",
                                                         "channel", "db",  "tls_cert"};
     const struct acl *acl = state;
-    struct denial_sample *sample = metric_samples_add(out, NULL);
+    struct acl_sample *sample = metric_samples_add(out, NULL);
     for (int i = 0; i < DENIAL_REASONS; i++)
         metric_series_add(&sample->denials, reasons[i], (double)atomic_load(&acl->log.totals[i]));
+    sample->has_unsaved_changes = digest_users(acl) != acl->saved_digest;
 }
 
-static const struct metric denial_rows[] = {
+static const struct metric metric_rows[] = {
     {.name = "acl_access_denied_*",
-     .value = METRIC_VALUE(struct denial_sample, denials),
+     .value = METRIC_VALUE(struct acl_sample, denials),
      .type = METRIC_COUNTER,
      .label = "reason",
      .help = "Refused logins (`auth`, by certificate `tls_cert`), and commands that were refused "
              "because of the command, a "
              "key, a channel or the database."},
+    {.name = "acl_unsaved_changes",
+     .value = METRIC_VALUE(struct acl_sample, has_unsaved_changes),
+     .help = "1 if the users differ from those of the start or the last `ACL LOAD`, `ACL SAVE` or "
+             "`CONFIG REWRITE`. Without `cluster-shared-state`, a restart then loses the changes."},
     METRIC_END,
 };
 
-static const struct metric_group denial_group = {
+static const struct metric_group stats_group = {
     .section = METRIC_SECTION_STATS,
     .order = 2,
-    .rows = denial_rows,
-    .sample_size = sizeof(struct denial_sample),
-    .read = read_denials,
+    .rows = metric_rows,
+    .sample_size = sizeof(struct acl_sample),
+    .read = read_sample,
 };
 
-const struct metric_group *const acl_metrics[] = {&denial_group, NULL};
+const struct metric_group *const acl_metrics[] = {&stats_group, NULL};
 
 void acl_reset_stats(struct acl *acl) {
     for (int i = 0; i < DENIAL_REASONS; i++)

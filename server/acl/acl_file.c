@@ -153,9 +153,10 @@ bool acl_start(struct acl *acl, struct buffer *error) {
     }
     if (!take_declared(acl, &has_default, error)) return false;
     acl_clear_declared(acl);
-    if (acl->options->password.len == 0) return true;
-    if (!has_default) acl_set_default_password(acl);
-    if (acl_default_has_no_password(acl))
+    bool has_password = acl->options->password.len > 0;
+    if (has_password && !has_default) acl_set_default_password(acl);
+    acl_note_saved(acl);
+    if (has_password && acl_default_has_no_password(acl))
         log_warning("The line 'user default ... nopass' overrides 'requirepass': that user has no "
                     "password. Remove the line, or give it the password");
     return true;
@@ -262,6 +263,7 @@ bool acl_load(struct acl *acl, const struct session *me, struct buffer *error) {
     bool is_fine = error->len == error_start;
     if (is_fine) {
         replace_users(acl, &loaded, me);
+        acl_note_saved(acl);
     } else {
         buffer_append_text(error, "WARNING: ACL errors detected, no change to the previously "
                                   "active ACL rules was performed");
@@ -271,7 +273,7 @@ bool acl_load(struct acl *acl, const struct session *me, struct buffer *error) {
     return is_fine;
 }
 
-bool acl_save(const struct acl *acl) {
+bool acl_save(struct acl *acl) {
     struct buffer text = {0};
     for (uint32_t i = 0; i < acl->user_count; i++) {
         user_describe(acl->users[i], &text);
@@ -280,6 +282,7 @@ bool acl_save(const struct acl *acl) {
     enum status status = config_file_io.replace(acl->options->file, buffer_view(&text));
     int reason = errno;
     buffer_deinit(&text);
+    if (status == STATUS_OK) acl_note_saved(acl);
     errno = reason;
     return status == STATUS_OK;
 }

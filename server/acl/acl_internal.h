@@ -46,7 +46,8 @@ struct acl {
     struct acl_user **users; /* In the order of their names. */
     uint32_t user_count;
     struct acl_user *default_user;
-    size_t rules_len;          /* Sum over the other users. */
+    size_t rules_len;      /* Sum over the other users. */
+    uint64_t saved_digest; /* Of the users when they were last read from or written to a file. */
     struct text_list declared; /* The `user` lines of the configuration, until acl_start. */
     struct name_set declared_names;
     struct acl_user *default_before; /* As it was before requirepass was set, to go back to. */
@@ -64,6 +65,8 @@ const struct rule_set *acl_rules(struct acl *acl);
 /* Whether a start could read a file with `fresh` in it, in place of `user` if that is not NULL. */
 bool acl_has_room(const struct acl *acl, const struct acl_user *user, const struct acl_user *fresh,
                   const char **out_problem);
+/* Records that a restart would bring back the present users. */
+void acl_note_saved(struct acl *acl);
 /* Puts it among the users; there is none of its name. */
 void acl_add_take(struct acl *acl, struct acl_user *user);
 /* Everything parked, for what follows. Closes the users' sessions, `me` after its reply, and
@@ -86,7 +89,7 @@ struct bytes *acl_cut_line(struct bytes line, uint32_t *out_count);
 /* Reads the file; on failure nothing has changed and `error` has all reasons. */
 bool acl_load(struct acl *acl, const struct session *me, struct buffer *error);
 /* Replaces the file. errno says why not. */
-bool acl_save(const struct acl *acl);
+bool acl_save(struct acl *acl);
 /* Appends the index-th `user` line for CONFIG REWRITE, without its first word. False: no more. */
 bool acl_format_line(const struct acl *acl, size_t index, struct buffer *out);
 

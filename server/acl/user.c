@@ -6,6 +6,7 @@
 #include <openssl/sha.h>
 
 #include "server/acl/rules_internal.h"
+#include "server/base/crc.h"
 #include "server/base/mem.h"
 
 /* -- life -- */
@@ -52,6 +53,7 @@ void user_assign(struct acl_user *user, const struct acl_user *other,
     copy->is_on = other->is_on;
     copy->needs_no_password = other->needs_no_password;
     copy->may_do_everything = other->may_do_everything;
+    copy->rules_digest = other->rules_digest;
     text_list_copy(&copy->passwords, &other->passwords);
     selector_copy(&copy->root, &other->root, rules);
     for (uint32_t i = 0; i < other->selector_count; i++) {
@@ -277,6 +279,7 @@ static void measure(struct acl_user *user) {
     struct buffer text = {0};
     user_describe(user, &text);
     user->rules_len = text.len;
+    user->rules_digest = crc64(0, buffer_view(&text));
     user->rules_count = 1;
     for (size_t i = 0; i < text.len; i++)
         user->rules_count += text.data[i] == ' ';

@@ -72,10 +72,12 @@ void admin_config_set(struct command_context *context) {
 void admin_config_rewrite(struct command_context *context) {
     if (!command_room_require(context, acl_text_bytes(context_modules(context)->acl))) return;
     struct buffer error = {0};
-    if (config_rewrite(context_modules(context)->config, &error) == STATUS_OK)
+    if (config_rewrite(context_modules(context)->config, &error) == STATUS_OK) {
+        acl_note_config_rewritten(context_modules(context)->acl);
         reply_ok(context->reply);
-    else
+    } else {
         reply_config_error(context, &error);
+    }
     buffer_deinit(&error);
 }
 
