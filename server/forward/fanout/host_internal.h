@@ -52,6 +52,8 @@ void origin_check_and_start(struct task *task);
 
 extern const struct fanout_service probe_service;
 void probe_begin(struct command_context *context); /* Takes over the reply. */
+/* Ends the probe of a node that forwards, if the user of its `link` may not do that. */
+void probe_check_rights(struct task *task, const struct session *link);
 
 /* -- serve.c: at a shard -- */
 

@@ -2,7 +2,10 @@
  *
  * The reply is an array. It begins with 1 if clients of this node need these connections, and else with 0.
  * An id and a sentence follow for each member that the bus reaches, but that can't be dialled.
+ * If this node has a forwarding port, a member that would refuse its forwarded commands counts too.
  */
+#include <stdio.h>
+
 #include "server/dispatch/catalog_hooks.h"
 #include "server/forward/fanout/host_internal.h"
 #include "server/forward/forward.h"
@@ -13,12 +16,27 @@ enum {
     PROBED_MAX = 32,
 };
 
+/* The request of a node that forwards. Release 0.6 ignores it. */
+#define ASKS_TO_FORWARD "forwarding"
+
 static enum fanout_progress answer(struct fanout_task *task UNUSED,
                                    struct command_context *context UNUSED) {
     return FANOUT_DONE;
 }
 
 const struct fanout_service probe_service = {.name = "probe", .step = answer};
+
+void probe_check_rights(struct task *task, const struct session *link) {
+    if (task->service != &probe_service || link->access == SESSION_ACCESS_ALL ||
+        !bytes_equal_text(task->request.payload, ASKS_TO_FORWARD))
+        return;
+    char error[192];
+    snprintf(error, sizeof(error),
+             "ERR Node %.*s" NODE_REFUSES
+             "NOPERM: forwarding needs masteruser and masterauth of a user with all rights",
+             NODE_ID_LENGTH, task->request.assignment.node.text);
+    task_end(task, TASK_FAILED, error);
+}
 
 /* Reservoir sampling. Returns how many nodes it has chosen. */
 static uint32_t choose_nodes(struct command_context *context, struct node_id *out) {
@@ -63,7 +81,9 @@ static enum fanout_progress report(struct fanout_call *call, struct command_cont
 
 void probe_begin(struct command_context *context) {
     struct node_id nodes[PROBED_MAX];
+    bool forwards = context_modules(context)->settings.forward->port != 0;
     const struct fanout_round round = {.service = &probe_service,
+                                       .request = bytes_of_text(forwards ? ASKS_TO_FORWARD : ""),
                                        .nodes = nodes,
                                        .node_count = choose_nodes(context, nodes),
                                        .patience_ms = PATIENCE_MS};

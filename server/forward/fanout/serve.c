@@ -73,6 +73,7 @@ static void begin_task(struct command_context *context, int64_t id) {
     task->remote.session_id = context->session->id;
     task->remote.id = id;
     task->deliver = deliver_answer;
+    if (task->stage != TASK_ENDED) probe_check_rights(task, context->session);
     if (task->stage != TASK_ENDED) admit(task);
     if (task->stage != TASK_ENDED && task->service->is_write &&
         context->session->access != SESSION_ACCESS_ALL) {
