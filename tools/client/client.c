@@ -218,7 +218,9 @@ static enum status secure(struct client *client, const struct client_target *tar
             return fail_tls(client, STATUS_IO_ERROR, tls_stream_error(client->tls));
         enum status status = wait_tls(client, progress, timeout_ms);
         if (status == STATUS_TIMEOUT)
-            return fail_tls(client, status, "no answer; the port may be one without TLS");
+            return fail_tls(client, status,
+                            "no reply within the time limit; the server hangs, or the port may be "
+                            "one without TLS");
         if (status == STATUS_IO_ERROR) return fail_errno(client);
     }
 }

@@ -237,3 +237,16 @@ def test_primaries_are_spread_by_failovers(lab):
     expect('failover', entry, nodes[5].id)
     expect('ensure', *(node.address for node in nodes), '--cluster-exact', '--cluster-masters', '3', '--cluster-replicas', '1')
     assert [node.role() for node in nodes] == ['master'] * 3 + ['slave'] * 3
+
+
+def test_primaries_leave_nodes_with_a_higher_priority_number(lab):
+    nodes = on_hosts(lab, 'xyzuvw')
+    exact = ('ensure', *(node.address for node in nodes), '--cluster-exact', '--cluster-masters', '3', '--cluster-replicas', '1')
+    for number, words in (5, ('rebalance', nodes[0].address, '--cluster-spread-primaries')), (9, exact):
+        distant = [node for node in nodes if node.role() == 'master']
+        for node in distant:
+            node.call('CONFIG', 'SET', 'cluster-replica-priority', number)
+        assert expect('check', nodes[0].address).count('has a higher cluster-replica-priority') == 3
+        expect(*words)
+        expect('wait', nodes[0].address)
+        assert [node.role() for node in distant] == ['slave'] * 3

@@ -95,6 +95,18 @@ def test_a_reshape_outlasts_restarts_and_ends_for_a_newer_one_or_a_signal(lab):
         assert last.wait(120) == 0
 
 
+def test_a_new_run_outranks_an_older_one_whose_clock_is_ahead(lab):
+    node = lab.cluster_node(CALM)
+    node.call('CLUSTER', 'ADDSLOTSRANGE', 0, 16383)
+    older = b'__dunlin__:reshape:009000000000000:00000000'
+    with node.connect() as client:
+        client.call('SUBSCRIBE', older)
+        with reshaping(node) as newer:
+            wait_for(lambda: max(node.call('PUBSUB', 'CHANNELS')) > older, 'the new run has the higher number', 60)
+            client.call('UNSUBSCRIBE')
+            assert newer.wait(120) == 0
+
+
 def accepts(node, user, password):
     try:
         return bool(node.call('AUTH', user, password))

@@ -93,8 +93,9 @@ struct cluster_options {
     int64_t deployed_count;  /* Nodes before the change. */
 
     /* A rolling restart. */
-    const char *exec;  /* A shell runs it for each node or host. */
-    const char *hosts; /* Only these, divided by commas. */
+    const char *exec;          /* A shell runs it for each node or host. */
+    const char *hosts;         /* Only these, divided by commas. */
+    const char *changed_users; /* Comma-separated users that a restart may remove or change. */
 
     /* Moving keys. */
     int64_t pipeline;          /* Keys in one MIGRATE; 0: as many as take a few milliseconds. */

@@ -9,6 +9,8 @@
 #include "tools/cluster/plan/primary_spread.h"
 
 #define DIAL_HINT "let the nodes reach each other's client ports, and check masterauth and TLS"
+#define HOSTNAME_HINT                                                                              \
+    "set cluster-announce-hostname there, or cluster-preferred-endpoint-type ip on all nodes"
 
 static const struct {
     const char *name;
@@ -34,6 +36,7 @@ static const struct {
     [FINDING_NO_LEADER] =
         {"no-leader", "bring its voters back; if they are lost, run CLUSTER FAILOVER TAKEOVER"},
     [FINDING_CANNOT_DIAL] = {"cannot-dial", DIAL_HINT},
+    [FINDING_NO_HOSTNAME] = {"no-hostname", HOSTNAME_HINT},
     [FINDING_UNREACHABLE] = {"unreachable", "start the node, or remove it with del-node"},
     [FINDING_HANDSHAKE] = {"handshake", "check that the cluster bus port is reachable"},
     [FINDING_CLUSTER_DOWN] = {"cluster-down", "see the other findings"},
@@ -56,6 +59,9 @@ static const struct {
     [FINDING_OPEN_BUS] = {"open-bus", "set cluster-secret or tls-cluster on all nodes"},
     [FINDING_STEMMER_MIX] = {"stemmer-mix", "install the same package or libstemmer on all nodes"},
     [FINDING_OLD_VERSION] = {"unsupported-version", "upgrade it through each later version"},
+    [FINDING_NO_HOSTNAME_UNUSED] = {"no-hostname", HOSTNAME_HINT},
+    [FINDING_WORSE_PRIORITY] = {"worse-priority", "run rebalance with --cluster-spread-primaries"},
+    [FINDING_UNCHECKED] = {"unchecked", "run check as a user with all rights"},
 };
 
 /* ---- the list ---- */
@@ -473,15 +479,41 @@ static void find_single_points(const struct node_list *nodes, enum domain_kind k
     }
 }
 
+static bool is_for_priority(const struct step *failover) {
+    return failover->node->priority < failover->other->priority;
+}
+
 static void find_uneven_primaries(const struct node_list *nodes, struct findings *out) {
     struct plan plan = {0};
+    struct finding *finding = NULL;
     spread_plan_primaries(nodes, &plan);
-    if (plan.count > 0) {
-        struct finding *finding = add(out, FINDING_UNEVEN_PRIMARIES);
-        for (size_t i = 0; i < plan.count; i++)
-            add_node(finding, plan.items[i].node);
+    for (size_t i = 0; i < plan.count; i++) {
+        if (is_for_priority(&plan.items[i])) continue;
+        if (finding == NULL) finding = add(out, FINDING_UNEVEN_PRIMARIES);
+        add_node(finding, plan.items[i].node);
     }
+    for (size_t i = 0; i < plan.count; i++)
+        if (is_for_priority(&plan.items[i]))
+            add_about(out, FINDING_WORSE_PRIORITY, plan.items[i].other, plan.items[i].node);
     plan_deinit(&plan);
+}
+
+static void find_missing_hostnames(const struct node_list *nodes, enum finding_code code,
+                                   struct findings *out) {
+    const struct cluster_node *redirecting = NULL;
+    for (size_t i = 0; i < nodes->count && redirecting == NULL; i++)
+        if (nodes->items[i]->prefers_hostnames) redirecting = nodes->items[i];
+    for (size_t i = 0; i < nodes->count && redirecting != NULL; i++) {
+        const struct cluster_node *node = nodes->items[i];
+        bool has_slots = !node->is_replica && !slot_set_is_empty(&node->slots);
+        if (node->is_reachable && node->hostname[0] == 0 &&
+            has_slots == (code == FINDING_NO_HOSTNAME))
+            add_about(out, code, node, redirecting);
+    }
+}
+
+static bool is_unchecked(const struct cluster_node *node) {
+    return node->unchecked != NULL;
 }
 
 static void find_open_buses(const struct node_list *nodes, struct findings *out) {
@@ -527,6 +559,7 @@ void findings_collect(const struct node_list *nodes, const struct finding_option
         if (lacks_leader(nodes)) add(out, FINDING_NO_LEADER);
     }
     find_nodes(nodes, FINDING_CANNOT_DIAL, cannot_dial, out);
+    find_missing_hostnames(nodes, FINDING_NO_HOSTNAME, out);
     if (options->searches_extra) find_extra(nodes, options, out);
     // A cluster that has lost a shard or its leader would name every domain.
     bool has_stopped =
@@ -541,6 +574,8 @@ void findings_collect(const struct node_list *nodes, const struct finding_option
     find_open_buses(nodes, out);
     find_mix(nodes, FINDING_STEMMER_MIX, stemmer_of, out);
     find_nodes(nodes, FINDING_OLD_VERSION, runs_old_version, out);
+    find_missing_hostnames(nodes, FINDING_NO_HOSTNAME_UNUSED, out);
+    if (options->searches_domains) find_nodes(nodes, FINDING_UNCHECKED, is_unchecked, out);
 }
 
 /* ---- questions about findings ---- */
@@ -659,6 +694,13 @@ void finding_describe(const struct finding *finding, struct buffer *out) {
             "Nodes %1 and %2 have different stemmers, so a search can miss documents",
         [FINDING_OLD_VERSION] =
             "Node %1 runs Dunlin 0.4 or older, and only consecutive versions work together",
+        [FINDING_NO_HOSTNAME] = "Node %1 has no cluster-announce-hostname, so clients of %2 get "
+                                "'MOVED ?:port' for its slots",
+        [FINDING_NO_HOSTNAME_UNUSED] = "Node %1 has no cluster-announce-hostname, so clients of %2 "
+                                       "will get 'MOVED ?:port' once it has slots",
+        [FINDING_WORSE_PRIORITY] =
+            "Primary %1 has a higher cluster-replica-priority than its replica %2: --cluster "
+            "rebalance --cluster-spread-primaries swaps their roles",
     };
     switch (finding->code) {
     case FINDING_OPEN_SLOT:
@@ -684,6 +726,10 @@ void finding_describe(const struct finding *finding, struct buffer *out) {
     case FINDING_CANNOT_DIAL_UNUSED:
         append_sentence(finding, "Node %1 can't dial a member. ", out);
         buffer_append_text(out, finding->nodes[0]->dial_failure);
+        break;
+    case FINDING_UNCHECKED:
+        append_sentence(finding, "Node %1 was not fully checked: ", out);
+        buffer_append_text(out, finding->nodes[0]->unchecked);
         break;
     case FINDING_NOT_READY:
         buffer_append_text(out, "Node ");

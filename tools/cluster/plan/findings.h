@@ -30,6 +30,7 @@ enum finding_code {
     FINDING_NOT_SERVING,    /* All slots have an owner, but these primaries answer CLUSTERDOWN. */
     FINDING_NO_LEADER,      /* A metadata log is in force, and has no leader. */
     FINDING_CANNOT_DIAL,    /* The node's queries or forwarded commands can't reach a member. */
+    FINDING_NO_HOSTNAME,    /* The primary has none, and the second node redirects by host name. */
 
     /* These don't. */
     FINDING_UNREACHABLE,
@@ -52,6 +53,9 @@ enum finding_code {
     FINDING_OPEN_BUS,           /* These nodes have neither cluster-secret nor tls-cluster. */
     FINDING_STEMMER_MIX,        /* The second node has another libstemmer than the first. */
     FINDING_OLD_VERSION,        /* The node runs Dunlin 0.4 or older. */
+    FINDING_NO_HOSTNAME_UNUSED, /* As FINDING_NO_HOSTNAME, but the node has no slots yet. */
+    FINDING_WORSE_PRIORITY, /* The primary has a higher cluster-replica-priority than the second node. */
+    FINDING_UNCHECKED,      /* A query of the node has failed, so a part of the check is missing. */
 };
 
 struct finding {

@@ -1,5 +1,6 @@
 #include "tools/cluster/plan/info_text.h"
 
+#include "server/base/minmax.h"
 #include "server/base/number.h"
 
 static size_t line_len(struct bytes text) {
@@ -45,18 +46,30 @@ uint64_t info_number(struct bytes info, const char *name) {
     return info_read_number(info, name, &number) ? number : 0;
 }
 
-uint64_t info_key_count(struct bytes info) {
-    static const char mark[] = ":keys=";
-    uint64_t sum = 0;
-    if (info.len == 0) return 0;
-    const uint8_t *end = info.data + info.len;
-    const uint8_t *at = info.data;
-    while ((at = memmem(at, (size_t)(end - at), mark, sizeof(mark) - 1)) != NULL) {
-        at += sizeof(mark) - 1;
-        uint64_t count;
-        if (read_leading_number(bytes_of(at, (size_t)(end - at)), &count)) sum += count;
+/* Reads the number after the next `mark`, and advances `text` past the mark. */
+static bool take_marked_number(struct bytes *text, const char *mark, uint64_t *out) {
+    const uint8_t *at;
+    while (text->len > 0 && (at = memmem(text->data, text->len, mark, strlen(mark))) != NULL) {
+        *text = bytes_from(*text, (size_t)(at - text->data) + strlen(mark));
+        if (read_leading_number(*text, out)) return true;
     }
+    return false;
+}
+
+uint64_t info_key_count(struct bytes info) {
+    uint64_t sum = 0;
+    for (uint64_t count; take_marked_number(&info, ":keys=", &count);)
+        sum += count;
     return sum;
+}
+
+bool info_read_replica_lag(struct bytes info, uint64_t *out) {
+    uint64_t own_offset;
+    if (!info_read_number(info, "master_repl_offset", &own_offset)) return false;
+    *out = 0;
+    for (uint64_t offset; take_marked_number(&info, ",offset=", &offset);)
+        *out = max_u64(*out, sub_or_zero(own_offset, offset));
+    return true;
 }
 
 struct unsharded info_unsharded(struct bytes info) {

@@ -24,5 +24,9 @@ uint64_t info_number(struct bytes info, const char *name);
 /* Keys in all databases together. */
 uint64_t info_key_count(struct bytes info);
 
+/* How many bytes the slowest replica is behind; 0 without replicas. False when the text lacks the
+ * primary's own offset. */
+MUST_USE bool info_read_replica_lag(struct bytes info, uint64_t *out);
+
 /* The unsharded databases in a reply to CLUSTER INFO. */
 struct unsharded info_unsharded(struct bytes info);

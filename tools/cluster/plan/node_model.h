@@ -113,6 +113,10 @@ struct cluster_node {
     char *
         dial_failure; /* Owned; a sentence about a member that it can't dial. NULL: none is known. */
     bool needs_dialling; /* Its clients use queries on all shards, or forwarding. */
+    bool
+        prefers_hostnames; /* Its redirections contain host names. False also if it was not asked. */
+    const char
+        *unchecked; /* A literal: which part of `check` has failed here, and why. NULL: none. */
     struct node_facts facts;
     uint64_t *slot_keys; /* Owned; the number of keys in each of the CLUSTER_SLOTS slots, in all
                             databases. NULL: not asked for. */

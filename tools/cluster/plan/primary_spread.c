@@ -16,12 +16,13 @@ struct seat {
     size_t host;
     size_t zone; /* A host without a zone is a zone of its own. */
     size_t next_on_host;
-    size_t shard;         /* NOBODY: the node is no candidate for a primary. */
-    size_t next_in_shard; /* The next candidate. */
-    size_t chosen;        /* Of a shard: the node that is going to be its primary. */
-    size_t host_load;     /* Of a host: the chosen nodes on it. */
-    size_t zone_load;     /* Of a zone: likewise. */
-    size_t reached_by;    /* Of a host: its node to which the search has found a failover. */
+    size_t shard;           /* NOBODY: the node is no candidate for a primary. */
+    size_t next_in_shard;   /* The next candidate. */
+    size_t first_candidate; /* Of a shard: its primary, unless a replica has a better priority. */
+    size_t chosen;          /* Of a shard: the node that is going to be its primary. */
+    size_t host_load;       /* Of a host: the chosen nodes on it. */
+    size_t zone_load;       /* Of a zone: likewise. */
+    size_t reached_by;      /* Of a host: its node to which the search has found a failover. */
 };
 
 struct planner {
@@ -34,8 +35,12 @@ struct planner {
 static void find_place(struct planner *planner, size_t i) {
     struct seat *seat = &planner->seats[i];
     struct copy one = spread_copy_of(planner->nodes[i]);
-    *seat = (struct seat){
-        .host = i, .zone = i, .next_on_host = NOBODY, .shard = NOBODY, .next_in_shard = NOBODY};
+    *seat = (struct seat){.host = i,
+                          .zone = i,
+                          .next_on_host = NOBODY,
+                          .shard = NOBODY,
+                          .next_in_shard = NOBODY,
+                          .chosen = NOBODY};
     for (size_t k = 0; k < i && seat->host == i; k++) {
         struct copy other = spread_copy_of(planner->nodes[k]);
         uint64_t shared = planner->seats[k].host == k ? spread_pair_score(&one, &other) : 0;
@@ -61,20 +66,26 @@ static void find_candidates(struct planner *planner, size_t shard) {
     const struct cluster_node *primary = planner->nodes[shard];
     struct seat *seats = planner->seats;
     if (primary->is_replica || !primary->is_reachable || slot_set_is_empty(&primary->slots)) return;
-    seats[shard].shard = seats[shard].chosen = shard;
-    add_load(seats, shard, 1);
     uint64_t priority = primary->priority;
     for (size_t i = 0; i < planner->count; i++) {
         const struct cluster_node *node = planner->nodes[i];
         if (may_succeed(node, primary) && node->priority < priority) priority = node->priority;
     }
+    size_t first = NOBODY;
     for (size_t i = planner->count; i-- > 0;) {
         if (!may_succeed(planner->nodes[i], primary) || planner->nodes[i]->priority != priority)
             continue;
         seats[i].shard = shard;
-        seats[i].next_in_shard = seats[shard].next_in_shard;
-        seats[shard].next_in_shard = i;
+        seats[i].next_in_shard = first;
+        first = i;
     }
+    if (primary->priority == priority) {
+        seats[shard].shard = shard;
+        seats[shard].next_in_shard = first;
+        first = shard;
+    }
+    seats[shard].first_candidate = seats[shard].chosen = first;
+    add_load(seats, first, 1);
 }
 
 static bool is_emptier(const struct seat *seats, size_t a, size_t b) {
@@ -94,7 +105,8 @@ static size_t find_emptiest_host(struct planner *planner, size_t from) {
         if (is_emptier(seats, host, best)) best = host;
         for (size_t i = host; i != NOBODY; i = seats[i].next_on_host) {
             if (seats[i].shard == NOBODY || seats[seats[i].shard].chosen != i) continue;
-            for (size_t k = seats[i].shard; k != NOBODY; k = seats[k].next_in_shard) {
+            for (size_t k = seats[seats[i].shard].first_candidate; k != NOBODY;
+                 k = seats[k].next_in_shard) {
                 if (seats[seats[k].host].reached_by != NOBODY) continue;
                 seats[seats[k].host].reached_by = k;
                 planner->queue[tail++] = seats[k].host;
@@ -139,9 +151,11 @@ void spread_plan_primaries(const struct node_list *nodes, struct plan *plan) {
     }
     for (size_t i = 0; i < nodes->count; i++) {
         const struct seat *seat = &planner.seats[i];
-        if (seat->shard == i && seat->chosen != i)
-            plan_add_failover(plan, nodes->items[seat->chosen], nodes->items[i],
-                              "the primaries are spread more evenly so");
+        if (seat->chosen == NOBODY || seat->chosen == i) continue;
+        plan_add_failover(plan, nodes->items[seat->chosen], nodes->items[i],
+                          seat->shard == i
+                              ? "the primaries are spread more evenly so"
+                              : "it has a lower cluster-replica-priority than its primary");
     }
     mem_free(planner.seats);
     mem_free(planner.queue);

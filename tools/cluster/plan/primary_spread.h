@@ -2,6 +2,7 @@
  *
  * No data is copied. A shard gets only a primary that is ready, does not have
  * cluster-replica-no-failover, and has the lowest cluster-replica-priority of its primary and such replicas.
+ * A primary with a higher number always hands over, even if the result is less even.
  */
 #pragma once
 

@@ -49,6 +49,13 @@ Test(info_text, finds_lines_by_their_whole_name) {
     cr_assert_eq(info_number(info, "last"), 5);
     cr_assert(info_find(info, "db3", &value) && bytes_equal_text(value, "keys=30,expires=0"));
     cr_assert_eq(info_key_count(info), 42);
+    uint64_t number = 0;
+    const struct bytes replication =
+        BYTES_LITERAL("slave0:port=1,offset=70,lag=0\r\nslave1:port=2,offset=99,lag=0\r\n"
+                      "master_repl_offset:90\r\n");
+    cr_assert(info_read_replica_lag(replication, &number) && number == 20);
+    cr_assert_not(info_read_replica_lag(BYTES_LITERAL("NOPERM no permissions"), &number));
+    cr_assert_not(info_read_number(info, "memory", &number));
     cr_assert_eq(info_key_count(bytes_of(NULL, 0)), 0);
 }
 

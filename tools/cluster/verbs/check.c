@@ -34,8 +34,9 @@ int executor_run_check(struct executor *executor, size_t count, const struct byt
                               executor->context->is_json ||
                               executor->context->options.shows_extra_checks;
     if (executor->checks_places) {
-        executor_load_machines(executor);
+        is_clean &= executor_load_machines(executor);
         executor_load_buses(executor);
+        executor_load_endpoint_types(executor);
         executor_probe_members(executor);
     }
     is_clean &= executor_check_into(executor, &findings);

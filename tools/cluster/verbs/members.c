@@ -15,6 +15,7 @@
 #include "tools/cluster/executor/shape/formation.h"
 #include "tools/cluster/executor/shape/joining.h"
 #include "tools/cluster/plan/info_text.h"
+#include "tools/cluster/plan/join.h"
 #include "tools/cluster/plan/membership.h"
 #include "tools/cluster/verbs/verbs.h"
 
@@ -216,6 +217,16 @@ static bool plan_additions(struct executor *executor, struct addition *addition)
     return is_planned;
 }
 
+/* MEET succeeds before the nodes have talked, and they never do if the cluster bus is blocked. */
+static bool have_new_nodes_joined(struct executor *executor, const struct plan *plan) {
+    struct node_list view = {0};
+    bool have_joined = executor_read_view(executor->members[0].client, &view);
+    for (size_t i = 0; i < plan->count && have_joined; i++)
+        have_joined = plan->items[i].kind != STEP_MEET || join_knows(&view, plan->items[i].node);
+    node_list_deinit(&view);
+    return have_joined;
+}
+
 static int add_nodes(struct executor *executor, struct addition *addition) {
     for (size_t i = 0; i < addition->new_count; i++) {
         report_info(&executor->report, ">>> Adding node %s:%d to cluster %s:%d\n",
@@ -236,6 +247,8 @@ static int add_nodes(struct executor *executor, struct addition *addition) {
     if (!executor_run_plan(executor, &addition->plan)) return CLUSTER_FAILED;
     executor_flush(executor);
     executor_settle(executor);
+    if (!have_new_nodes_joined(executor, &addition->plan) && !executor_wait_for_join(executor))
+        return CLUSTER_FAILED;
     report_ok(&executor->report, addition->new_count == 1 ? "[OK] New node added correctly.\n"
                                                           : "[OK] New nodes added correctly.\n");
     return CLUSTER_DONE;

@@ -224,10 +224,11 @@ int executor_rebalance(struct executor *executor, size_t count, const struct byt
     double *weights = mem_alloc(executor->nodes.count * sizeof(*weights));
     uint64_t *loads = NULL;
     uint64_t *slot_bytes = mem_alloc_zero(CLUSTER_SLOTS * sizeof(*slot_bytes));
-    const struct unsharded unsharded = executor_unsharded(executor);
+    struct unsharded unsharded;
     int status = CLUSTER_FAILED;
     if (rebalance_read_weights(&executor->nodes, &options->weights, weights, &executor->report) &&
-        check(executor) && measure_slots(executor, &loads) &&
+        check(executor) && executor_read_unsharded(executor, &unsharded) &&
+        measure_slots(executor, &loads) &&
         (loads != NULL || unsharded_is_empty(&unsharded) ||
          executor_read_loads(executor, "memory", slot_bytes) != NULL)) {
         struct rebalance_request request = {

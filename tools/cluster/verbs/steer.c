@@ -95,6 +95,21 @@ static bool is_better_successor(const struct cluster_node *a, const struct clust
     return data_decides ? a->process.repl_offset > b->process.repl_offset : order < 0;
 }
 
+static MUST_USE bool read_candidate(struct executor *executor, const struct member *member) {
+    struct buffer why = {0};
+    struct reply *info = NULL;
+    bool is_read = query_text(member->client, "INFO", &info, &why) == QUERY_OK &&
+                   query_machine(member->client, member->node, &why) == QUERY_OK;
+    if (is_read)
+        node_read_process(member->node, info->text);
+    else
+        report_warning(&executor->report, "*** %s:%d is not considered: %.*s\n", member->node->host,
+                       member->node->port, BYTES_PRINTED(buffer_view(&why)));
+    reply_destroy(info);
+    buffer_deinit(&why);
+    return is_read;
+}
+
 static struct cluster_node *choose_successor(struct executor *executor,
                                              const struct cluster_node *primary) {
     struct cluster_node *chosen = NULL;
@@ -102,10 +117,7 @@ static struct cluster_node *choose_successor(struct executor *executor,
         struct member *member = &executor->members[i];
         if (!member->node->is_reachable || !member->node->is_replica) continue;
         if (strcmp(member->node->primary_id, primary->id) != 0) continue;
-        struct reply *info = executor_ask(member->client, "INFO");
-        if (info != NULL && info->kind != REPLY_ERROR) node_read_process(member->node, info->text);
-        reply_destroy(info);
-        executor_read_machine(member->client, member->node);
+        if (!read_candidate(executor, member)) continue;
         if (chosen == NULL ||
             is_better_successor(member->node, chosen, executor->context->options.is_forced))
             chosen = member->node;

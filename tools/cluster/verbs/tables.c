@@ -151,7 +151,8 @@ int executor_slot(struct executor *executor, size_t count, const struct bytes *w
         executor_translate(executor, &address);
         if (!executor_load(executor, &address)) return CLUSTER_FAILED;
     }
-    const struct unsharded unsharded = executor_unsharded(executor);
+    struct unsharded unsharded;
+    if (!executor_read_unsharded(executor, &unsharded)) return CLUSTER_FAILED;
     for (size_t i = 0; i < count; i++) {
         unsigned slot = slot_of_key(&unsharded, 0, words[i]);
         const struct cluster_node *owner = owner_of(executor, slot);
@@ -201,7 +202,12 @@ int executor_diff(struct executor *executor, size_t count, const struct bytes *w
     size_t view_count = 0;
     for (size_t i = 0; i < executor->nodes.count; i++) {
         struct member *member = &executor->members[i];
-        if (!member->node->is_reachable) continue;
+        if (!member->node->is_reachable) {
+            report_warning(&executor->report,
+                           "*** %s:%d does not answer, so its view is not compared.\n",
+                           member->node->host, member->node->port);
+            continue;
+        }
         views[view_count++] = (struct node_view){.node = member->node, .view = &member->view};
     }
     size_t dispute_count = slot_dispute_find(views, view_count, &disputes);

@@ -61,14 +61,26 @@ void executor_free_replies(const struct executor *executor, struct reply **repli
     mem_free(replies);
 }
 
-uint64_t executor_sum_field(const struct executor *executor, const char *command,
-                            const char *field) {
+bool executor_sum_field(const struct executor *executor, const char *command, const char *field,
+                        uint64_t *out, struct buffer *why) {
     struct reply **replies = executor_ask_all(executor, ASK_ALL, command);
-    uint64_t sum = 0;
-    for (size_t i = 0; i < executor->nodes.count; i++)
-        if (replies[i] != NULL) sum += info_number(replies[i]->text, field);
+    bool is_complete = true;
+    *out = 0;
+    for (size_t i = 0; i < executor->nodes.count; i++) {
+        const struct member *member = &executor->members[i];
+        if (!query_has_failed(replies[i])) {
+            *out += info_number(replies[i]->text, field);
+        } else if (is_complete && member->client != NULL && member->node->is_reachable &&
+                   !member->node->is_replica) {
+            is_complete = false;
+            if (why != NULL)
+                buffer_append_format(why, "%s failed at %s:%d: %s", command, member->node->host,
+                                     member->node->port,
+                                     query_failure_text(member->client, replies[i]));
+        }
+    }
     executor_free_replies(executor, replies);
-    return sum;
+    return is_complete;
 }
 
 bool executor_log_in(struct client *client, struct bytes user, struct bytes password) {
@@ -78,14 +90,6 @@ bool executor_log_in(struct client *client, struct bytes user, struct bytes pass
     bool is_accepted = reply != NULL && reply->kind != REPLY_ERROR;
     reply_destroy(reply);
     return is_accepted;
-}
-
-void executor_read_options(struct client *client, struct buffer *out) {
-    struct reply *reply = executor_ask(client, "CONFIG GET *");
-    for (size_t i = 0; reply != NULL && i + 1 < reply->count; i += 2)
-        buffer_append_format(out, "%.*s:%.*s\r\n", BYTES_PRINTED(reply->items[i].text),
-                             BYTES_PRINTED(reply->items[i + 1].text));
-    reply_destroy(reply);
 }
 
 struct reply *executor_ask_when_loaded(struct client *client, const char *format, ...) {
@@ -112,7 +116,7 @@ bool executor_expect_ok(struct executor *executor, const struct cluster_node *no
         return true;
     }
     report_reason(&executor->report, "Node %s:%d replied with error:\n%s\n", node->host, node->port,
-                  reply == NULL ? client_error(client) : (const char *)reply->text.data);
+                  query_failure_text(client, reply));
     reply_destroy(reply);
     return false;
 }
@@ -126,13 +130,9 @@ bool executor_expect_answer(struct executor *executor, const struct cluster_node
     return status == QUERY_OK;
 }
 
-static bool has_text(const struct reply *reply, const char *part) {
-    if (reply == NULL || reply->text.data == NULL) return false;
-    return memmem(reply->text.data, reply->text.len, part, strlen(part)) != NULL;
-}
-
 bool executor_is_error(const struct reply *reply, const char *part) {
-    return reply != NULL && reply->kind == REPLY_ERROR && has_text(reply, part);
+    return reply != NULL && reply->kind == REPLY_ERROR && reply->text.len > 0 &&
+           memmem(reply->text.data, reply->text.len, part, strlen(part)) != NULL;
 }
 
 uint32_t executor_next_database(const struct reply *keyspace, uint32_t from) {
@@ -157,10 +157,10 @@ bool executor_select(struct executor *executor, const struct member *member, uin
 bool executor_expect_cluster_node(struct executor *executor, const struct address *address,
                                   struct client *client) {
     struct reply *reply = executor_ask(client, "INFO");
-    bool is_told = reply != NULL && reply->kind != REPLY_ERROR;
-    bool is_enabled = is_told && has_text(reply, "cluster_enabled:1");
+    bool is_told = !query_has_failed(reply);
+    bool is_enabled = is_told && info_has_value(reply->text, "cluster_enabled", "1");
     const char *reason = "is not configured as a cluster node.";
-    if (!is_told) reason = reply == NULL ? client_error(client) : (const char *)reply->text.data;
+    if (!is_told) reason = query_failure_text(client, reply);
     if (!is_enabled) {
         report_error(&executor->report, "[ERR] Node %s:%d %s\n", address->host, address->port,
                      reason);
@@ -169,14 +169,21 @@ bool executor_expect_cluster_node(struct executor *executor, const struct addres
     return is_enabled;
 }
 
-bool executor_is_empty_node(struct client *client) {
-    struct reply *info = executor_ask(client, "INFO");
-    struct reply *cluster = executor_ask(client, "CLUSTER INFO");
-    bool is_empty = info != NULL && !has_text(info, "# Keyspace\r\ndb") &&
-                    has_text(cluster, "\ncluster_known_nodes:1\r");
+bool executor_read_is_empty(struct executor *executor, const struct address *address,
+                            struct client *client, bool *out) {
+    struct buffer why = {0};
+    struct reply *info = NULL;
+    uint64_t known_count = 0;
+    bool is_read =
+        query_text(client, "INFO", &info, &why) == QUERY_OK &&
+        query_field(client, "CLUSTER INFO", "cluster_known_nodes", &known_count, &why) == QUERY_OK;
+    *out = is_read && info_key_count(info->text) == 0 && known_count == 1;
+    if (!is_read)
+        report_error(&executor->report, "[ERR] Node %s:%d: %.*s\n", address->host, address->port,
+                     BYTES_PRINTED(buffer_view(&why)));
     reply_destroy(info);
-    reply_destroy(cluster);
-    return is_empty;
+    buffer_deinit(&why);
+    return is_read;
 }
 
 bool executor_read_view(struct client *client, struct node_list *out) {

@@ -20,15 +20,15 @@ enum audience { ASK_ALL, ASK_PRIMARIES };
 MUST_USE struct reply **executor_ask_all(const struct executor *executor, enum audience audience,
                                          const char *command);
 void executor_free_replies(const struct executor *executor, struct reply **replies);
-/* The sum of a field over all nodes' replies to INFO or CLUSTER INFO. */
-uint64_t executor_sum_field(const struct executor *executor, const char *command,
-                            const char *field);
+
+/* Sums a field of INFO or CLUSTER INFO over all reachable nodes; a server without the field adds 0.
+ * False when a primary does not answer, and `why` has the reason unless it is NULL. A replica may fail,
+ * since it may be loading. */
+MUST_USE bool executor_sum_field(const struct executor *executor, const char *command,
+                                 const char *field, uint64_t *out, struct buffer *why);
 
 /* True when the server accepts the password. An empty user is `default`. */
 MUST_USE bool executor_log_in(struct client *client, struct bytes user, struct bytes password);
-
-/* Appends a line `name:value` for each option, or nothing if the server does not tell. */
-void executor_read_options(struct client *client, struct buffer *out);
 
 /* Like executor_ask, for a node that may just load its data, as one does that has become a replica: asks
  * again until it has, for half a minute at most. */
@@ -62,5 +62,7 @@ MUST_USE bool executor_read_view(struct client *client, struct node_list *out);
 MUST_USE bool executor_expect_cluster_node(struct executor *executor, const struct address *address,
                                            struct client *client);
 
-/* True when the node knows no other node and has no keys. */
-MUST_USE bool executor_is_empty_node(struct client *client);
+/* Sets `out` to whether the node knows no other node and has no keys. False when a query fails, which
+ * is reported. */
+MUST_USE bool executor_read_is_empty(struct executor *executor, const struct address *address,
+                                     struct client *client, bool *out);

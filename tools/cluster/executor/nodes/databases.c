@@ -50,7 +50,14 @@ struct unsharded executor_unsharded(const struct executor *executor) {
 
 /* Replicas count, too: they may have been primaries a moment ago. */
 void executor_warn_of_cross_slot_commands(struct executor *executor) {
-    uint64_t count = executor_sum_field(executor, "CLUSTER INFO", "cluster_cross_slot_commands");
+    struct buffer why = {0};
+    uint64_t count = 0;
+    if (!executor_sum_field(executor, "CLUSTER INFO", "cluster_cross_slot_commands", &count, &why))
+        report_warning(
+            &executor->report,
+            "*** Can't check whether clients use keys of different slots together: %.*s\n",
+            BYTES_PRINTED(buffer_view(&why)));
+    buffer_deinit(&why);
     if (count == 0) return;
     report_warning(&executor->report,
                    "*** WARNING: %llu command(s) have used keys of different slots together "

@@ -19,18 +19,24 @@ struct inquiry {
     const struct slot_set *slots; /* The slots whose keys are counted. */
     struct failure {
         bool is_one;
-        struct reply *reply; /* Owned; NULL: the connection failed. */
-    } * failures;            /* One for each member. */
+        struct reply *reply; /* Owned; NULL: the connection failed, or `why` has the reason. */
+        struct buffer why;
+    } * failures; /* One for each member. */
 };
 
-/* Records an error and takes the reply. Errors of replicas are ignored, since a replica may be
- * loading. */
+/* Records an error and takes the reply. A replica may be loading, so its error only makes it count as
+ * not ready. */
 static void fail(struct inquiry *inquiry, size_t i, struct reply *reply) {
-    if (inquiry->executor->members[i].node->is_replica) {
+    struct cluster_node *node = inquiry->executor->members[i].node;
+    if (node->is_replica) {
+        node->process.is_known = false;
+        node->unchecked =
+            "its state is unknown, since it refuses INFO or CLUSTER INFO, or does not answer";
         reply_destroy(reply);
         return;
     }
-    inquiry->failures[i] = (struct failure){.is_one = true, .reply = reply};
+    inquiry->failures[i].is_one = true;
+    inquiry->failures[i].reply = reply;
 }
 
 /* Asks all members in parallel, then reports errors in the members' order. */
@@ -43,9 +49,13 @@ static bool ask_everybody(struct executor *executor, const struct slot_set *slot
     bool is_answered = true;
     for (size_t i = 0; i < count; i++) {
         const struct member *member = &executor->members[i];
-        if (!inquiry.failures[i].is_one) continue;
-        is_answered &=
-            executor_expect_ok(executor, member->node, member->client, inquiry.failures[i].reply);
+        struct failure *failure = &inquiry.failures[i];
+        if (failure->is_one)
+            is_answered &=
+                failure->why.len > 0
+                    ? executor_expect_answer(executor, member->node, QUERY_REFUSED, &failure->why)
+                    : executor_expect_ok(executor, member->node, member->client, failure->reply);
+        buffer_deinit(&failure->why);
     }
     mem_free(inquiry.failures);
     return is_answered;
@@ -121,7 +131,9 @@ static void learn_facts(void *context, size_t i) {
     }
     node_read_process(member->node, info->text);
     struct reply *cluster = executor_ask(member->client, "CLUSTER INFO");
-    if (query_has_failed(cluster)) {
+    if (executor_is_error(cluster, "LOADING") && member->node->is_replica) {
+        reply_destroy(cluster); // INFO has said that it is not ready.
+    } else if (query_has_failed(cluster)) {
         fail(inquiry, i, cluster);
     } else {
         *facts = (struct node_facts){
@@ -151,21 +163,25 @@ bool executor_load_facts(struct executor *executor) {
     return is_answered;
 }
 
-static void learn_machine(void *members, size_t i) {
-    const struct member *member = (const struct member *)members + i;
-    if (member->node->is_reachable) executor_read_machine(member->client, member->node);
+static void learn_machine(void *context, size_t i) {
+    struct inquiry *inquiry = context;
+    const struct member *member = &inquiry->executor->members[i];
+    struct failure *failure = &inquiry->failures[i];
+    if (member->node->is_reachable &&
+        query_machine(member->client, member->node, &failure->why) != QUERY_OK)
+        fail(inquiry, i, NULL);
 }
 
-void executor_load_machines(struct executor *executor) {
-    parallel_for(executor->nodes.count, learn_machine, executor->members);
+bool executor_load_machines(struct executor *executor) {
+    return ask_everybody(executor, NULL, learn_machine);
 }
 
 /* False also for a server that lacks the option or forbids CONFIG. */
-static bool has_option(struct client *client, const char *option, const char *value) {
-    struct reply *reply = executor_ask(client, "CONFIG GET %s", option);
-    bool has_it = !query_has_failed(reply) && reply->count == 2 &&
-                  bytes_equal_text(reply->items[1].text, value);
-    reply_destroy(reply);
+static bool has_option(struct client *client, const char *option, const char *wanted) {
+    struct buffer value = {0};
+    bool has_it = query_option(client, option, &value, NULL) == QUERY_OK &&
+                  bytes_equal_text(buffer_view(&value), wanted);
+    buffer_deinit(&value);
     return has_it;
 }
 
@@ -187,6 +203,41 @@ void executor_load_buses(struct executor *executor) {
     parallel_for(executor->nodes.count, learn_bus, executor);
 }
 
+/* For a node that refuses CONFIG: CLUSTER SLOTS shows "?" where its redirections do. */
+static bool lists_unknown_hostname(const struct member *member) {
+    struct reply *ranges = NULL;
+    bool is_found = false;
+    if (query_list(member->client, "CLUSTER SLOTS", &ranges, NULL) != QUERY_OK) {
+        member->node->unchecked =
+            "its redirections are unknown, since CONFIG GET and CLUSTER SLOTS fail";
+        return false;
+    }
+    for (size_t i = 0; i < ranges->count; i++) {
+        const struct reply *range = &ranges->items[i]; // The first and last slot, then the nodes.
+        for (size_t k = 2; k < range->count; k++)
+            is_found |=
+                range->items[k].count > 0 && bytes_equal_text(range->items[k].items[0].text, "?");
+    }
+    reply_destroy(ranges);
+    return is_found;
+}
+
+static void learn_endpoint_type(void *members, size_t i) {
+    const struct member *member = (const struct member *)members + i;
+    struct buffer type = {0};
+    if (!member->node->is_reachable) return;
+    enum query_status status =
+        query_option(member->client, "cluster-preferred-endpoint-type", &type, NULL);
+    member->node->prefers_hostnames =
+        status == QUERY_OK ? bytes_equal_text(buffer_view(&type), "hostname")
+                           : status != QUERY_ABSENT && lists_unknown_hostname(member);
+    buffer_deinit(&type);
+}
+
+void executor_load_endpoint_types(struct executor *executor) {
+    parallel_for(executor->nodes.count, learn_endpoint_type, executor->members);
+}
+
 /* server/forward/fanout/probe.c describes the reply. Dunlin 0.5 answers with an error. */
 static void probe_from(void *context, size_t i) {
     const struct executor *executor = context;
@@ -194,6 +245,12 @@ static void probe_from(void *context, size_t i) {
     if (!node->is_reachable || !bytes_start_with(bytes_of_text(node->facts.version), "dunlin"))
         return;
     struct reply *reply = executor_ask(executor->members[i].client, "FANOUT 1 PROBE");
+    if (reply == NULL)
+        node->unchecked =
+            "its connections to the other nodes are unknown, since it does not answer";
+    else if (executor_is_error(reply, "NOPERM"))
+        node->unchecked =
+            "its connections to the other nodes are unknown, since this user may not run PSYNC";
     for (size_t k = 1;
          !query_has_failed(reply) && k + 1 < reply->count && node->dial_failure == NULL; k += 2) {
         const struct cluster_node *target =
@@ -231,24 +288,18 @@ void executor_load_log(const struct executor *executor, struct log_summary *out)
 }
 
 uint64_t executor_count_evictions(const struct executor *executor) {
-    return executor_sum_field(executor, "INFO stats", "evicted_keys");
+    uint64_t count = 0;
+    (void)!executor_sum_field(executor, "INFO stats", "evicted_keys", &count, NULL);
+    return count;
 }
 
 bool executor_read_evictions(struct executor *executor, uint64_t *out) {
-    struct reply **replies = executor_ask_all(executor, ASK_ALL, "INFO stats");
-    bool is_read = true;
-    *out = 0;
-    for (size_t i = 0; i < executor->nodes.count; i++) {
-        const struct member *member = &executor->members[i];
-        if (!query_has_failed(replies[i])) {
-            *out += info_number(replies[i]->text, "evicted_keys");
-        } else if (member->node->is_reachable && !member->node->is_replica) {
-            is_read =
-                executor_expect_ok(executor, member->node, member->client, replies[i]) && is_read;
-            replies[i] = NULL;
-        }
-    }
-    executor_free_replies(executor, replies);
+    struct buffer why = {0};
+    bool is_read = executor_sum_field(executor, "INFO stats", "evicted_keys", out, &why);
+    if (!is_read)
+        report_error(&executor->report, "[ERR] Can't count the evicted keys: %.*s\n",
+                     BYTES_PRINTED(buffer_view(&why)));
+    buffer_deinit(&why);
     return is_read;
 }
 

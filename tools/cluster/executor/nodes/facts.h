@@ -7,11 +7,15 @@
 /* Loads the `facts` and `process` of all reachable nodes. False when a node replied with an error. */
 MUST_USE bool executor_load_facts(struct executor *executor);
 
-/* Loads the `machine` and `priority` of all reachable nodes. */
-void executor_load_machines(struct executor *executor);
+/* Loads the `machine` and `priority` of all reachable nodes. False when a primary does not
+ * answer, which is reported. */
+MUST_USE bool executor_load_machines(struct executor *executor);
 
 /* Loads `has_open_bus` of all reachable nodes. */
 void executor_load_buses(struct executor *executor);
+
+/* Loads `prefers_hostnames` of all reachable nodes. */
+void executor_load_endpoint_types(struct executor *executor);
 
 /* Has each node of Dunlin dial the others, and sets its `dial_failure`. Needs the nodes' `facts`. */
 void executor_probe_members(struct executor *executor);

@@ -13,6 +13,7 @@
 #include "tools/cluster/executor/nodes/connection.h"
 #include "tools/cluster/executor/nodes/load.h"
 #include "tools/cluster/plan/ensure_plan.h"
+#include "tools/cluster/plan/info_text.h"
 #include "tools/cluster/plan/node_readiness.h"
 
 #define ROUNDS_MAX 8u /* Nodes that know nodes that know nodes... */
@@ -45,17 +46,14 @@ static void add_visit(struct visits *visits, const struct address *address,
 
 /* ---- one node ---- */
 
-static bool says(const struct reply *reply, const char *part) {
-    return reply != NULL && reply->text.data != NULL &&
-           memmem(reply->text.data, reply->text.len, part, strlen(part)) != NULL;
-}
-
 /* What an error of a node that was reached means for the user; NULL: nothing. */
 static const char *explain_refusal(struct bytes error) {
     static const struct {
         const char *part;
         const char *text;
     } causes[] = {
+        {"within the time limit", "does not answer within the time limit"},
+        {"timed out", "does not answer within the time limit"},
         {"NOAUTH", "asks for a password (NOAUTH): pass -a, or set DUNLINCLI_AUTH"},
         {"WRONGPASS", "refuses the password (WRONGPASS): check -a and --user"},
         {"without any password", "has no password: leave -a out, or set requirepass"},
@@ -77,27 +75,34 @@ static const char *explain_refusal(struct bytes error) {
 
 static void read_visited(const struct executor *executor, struct visit *visit) {
     struct reply *info = executor_ask(visit->client, "INFO");
-    bool is_usable = says(info, "cluster_enabled:1") && !says(info, "\nloading:1");
-    visit->is_no_cluster_node = says(info, "cluster_enabled:0");
-    visit->has_keys = says(info, "# Keyspace\r\ndb");
-    if (info != NULL && info->kind == REPLY_ERROR) {
-        buffer_append_format(&visit->error, "Node %s:%d replied with error:\n%s\n",
-                             visit->address.host, visit->address.port,
-                             (const char *)info->text.data);
+    if (query_has_failed(info)) {
+        buffer_append_format(
+            &visit->error,
+            info != NULL ? "Node %s:%d replied with error:\n%s\n" : "Node %s:%d: %s\n",
+            visit->address.host, visit->address.port, query_failure_text(visit->client, info));
+        if (info == NULL && explain_refusal(buffer_view(&visit->error)) == NULL)
+            visit->refusal = "accepts the connection and closes it. If it expects TLS, check "
+                             "--tls, --cacert, --cert and --key";
+        reply_destroy(info);
+        return;
     }
-    if (info == NULL) {
-        buffer_append_format(&visit->error, "Node %s:%d: %s\n", visit->address.host,
-                             visit->address.port, client_error(visit->client));
-        visit->refusal = "accepts the connection and sends no reply. If it expects TLS, check "
-                         "--tls, --cacert, --cert and --key";
-    }
-    if (says(info, "\nloading:1")) visit->refusal = REFUSAL_LOADING;
-    if (is_usable)
+    bool is_loading = info_has_value(info->text, "loading", "1");
+    visit->is_no_cluster_node = info_has_value(info->text, "cluster_enabled", "0");
+    visit->has_keys = info_key_count(info->text) > 0;
+    if (is_loading) visit->refusal = REFUSAL_LOADING;
+    if (!is_loading && info_has_value(info->text, "cluster_enabled", "1"))
         visit->node = executor_read_node(visit->client, visit->address.host, &visit->view);
-    if (info != NULL && visit->node != NULL) node_read_process(visit->node, info->text);
+    if (visit->node != NULL) node_read_process(visit->node, info->text);
     reply_destroy(info);
     if (visit->node == NULL) return;
-    executor_read_machine(visit->client, visit->node);
+    if (query_machine(visit->client, visit->node, &visit->error) != QUERY_OK) {
+        buffer_append_format(&visit->error, " (node %s:%d)\n", visit->address.host,
+                             visit->address.port);
+        cluster_node_destroy(visit->node);
+        visit->node = NULL;
+        node_list_deinit(&visit->view);
+        return;
+    }
     executor_choose_addresses(executor, visit->client, &visit->view);
     snprintf(visit->node->zone, sizeof(visit->node->zone), "%s",
              node_list_find_myself(&visit->view)->zone);

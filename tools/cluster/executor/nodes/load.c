@@ -116,25 +116,24 @@ void executor_read_details(struct client *client, struct node_list *nodes, bool 
     reply_destroy(shards);
 }
 
-void executor_read_machine(struct client *client, struct cluster_node *node) {
-    struct reply *reply =
-        executor_ask(client, "CONFIG GET cluster-announce-machine cluster-replica-priority");
-    if (reply == NULL ||
-        !number_parse_u64(find_text(reply, "cluster-replica-priority"), &node->priority))
-        node->priority = 0;
-    if (reply != NULL)
-        bytes_to_text(find_text(reply, "cluster-announce-machine"), node->machine,
-                      sizeof(node->machine));
-    bool is_refused = reply != NULL && reply->kind == REPLY_ERROR;
+enum query_status query_machine(struct client *client, struct cluster_node *node,
+                                struct buffer *why) {
+    struct reply *reply = NULL;
+    struct bytes machine = BYTES_LITERAL("");
+    enum query_status status = query_list(
+        client, "CONFIG GET cluster-announce-machine cluster-replica-priority", &reply, NULL);
+    if (status == QUERY_OK) {
+        machine = find_text(reply, "cluster-announce-machine");
+        if (!number_parse_u64(find_text(reply, "cluster-replica-priority"), &node->priority))
+            node->priority = 0; // The server lacks the option.
+    } else if ((status = query_text(client, "CLUSTER INFO", &reply, why)) == QUERY_OK) {
+        // CONFIG is renamed or forbidden. It is asked first, since 0.3.0 lacks these fields.
+        node->priority = info_number(reply->text, "cluster_replica_priority");
+        if (!info_find(reply->text, "cluster_machine", &machine)) machine = BYTES_LITERAL("");
+    }
+    if (status == QUERY_OK) bytes_to_text(machine, node->machine, sizeof(node->machine));
     reply_destroy(reply);
-    if (!is_refused) return;
-    // CONFIG is renamed or forbidden. It is asked first, since 0.3.0 lacks this field.
-    reply = executor_ask(client, "CLUSTER INFO");
-    struct bytes machine;
-    if (reply != NULL) node->priority = info_number(reply->text, "cluster_replica_priority");
-    if (reply != NULL && info_find(reply->text, "cluster_machine", &machine))
-        bytes_to_text(machine, node->machine, sizeof(node->machine));
-    reply_destroy(reply);
+    return status;
 }
 
 /* ---- all nodes ---- */

@@ -2,6 +2,7 @@
 #pragma once
 
 #include "tools/cluster/executor/executor.h"
+#include "tools/cluster/executor/nodes/query.h"
 
 /* Loads the cluster that the node at `address` belongs to, from all its nodes at the same time. */
 MUST_USE bool executor_load(struct executor *executor, const struct address *address);
@@ -36,7 +37,8 @@ void executor_add_member(struct executor *executor, struct cluster_node *node,
                          struct client *client, struct node_list view);
 
 /* Asks a node for its `machine` and `priority`. Other servers, and Dunlin by default, do not say. */
-void executor_read_machine(struct client *client, struct cluster_node *node);
+MUST_USE enum query_status query_machine(struct client *client, struct cluster_node *node,
+                                         struct buffer *why);
 
 /* Asks a node for the zones of all nodes, and, with `uses_endpoint`, for their preferred addresses,
  * and writes them into `nodes`. Servers before 7.0 have neither. */

@@ -9,6 +9,7 @@
 #include "tools/cluster/executor/nodes/facts.h"
 #include "tools/cluster/executor/nodes/load.h"
 #include "tools/cluster/plan/findings.h"
+#include "tools/cluster/plan/info_text.h"
 
 #define SYNC_WAIT_MS 30000u
 #define OUTAGE_WAIT_SECONDS 10
@@ -25,13 +26,23 @@ bool executor_is_slotless(const struct member *member) {
 
 /* ---- writes ---- */
 
-static struct write_facts ask_about_writes(const struct member *member) {
-    struct write_facts facts = {0};
-    struct reply *info =
-        member->client == NULL ? NULL : executor_ask(member->client, "CLUSTER INFO");
-    if (info != NULL && info->kind != REPLY_ERROR) facts = executor_read_write_facts(info->text);
+static MUST_USE enum query_status query_writes(const struct member *member, struct write_facts *out,
+                                               struct buffer *why) {
+    struct reply *info = NULL;
+    if (member->client == NULL) {
+        if (why != NULL) buffer_append_text(why, "it is not reachable");
+        return QUERY_NO_REPLY;
+    }
+    enum query_status status = query_text(member->client, "CLUSTER INFO", &info, why);
+    if (status == QUERY_OK) *out = executor_read_write_facts(info->text);
     reply_destroy(info);
-    return facts;
+    return status;
+}
+
+static MUST_USE bool read_writes(struct executor *executor, const struct member *member,
+                                 struct write_facts *out) {
+    struct buffer why = {0};
+    return executor_expect_answer(executor, member->node, query_writes(member, out, &why), &why);
 }
 
 static size_t count_replicas(const struct node_list *nodes, const char *primary_id) {
@@ -45,11 +56,13 @@ static size_t count_replicas(const struct node_list *nodes, const char *primary_
 }
 
 /* The model knows the replicas that this run has added before their primary does. The primary
- * knows those that it has got by a failover. */
+ * knows those that it has got by a failover. False also if it does not answer: waiting can't help then. */
 static bool is_syncing(const struct executor *executor, const struct member *member) {
-    struct write_facts facts = ask_about_writes(member);
+    struct write_facts facts = {0};
     struct node_list view = {0};
-    if (!facts.lacks_replicas || !executor_read_view(member->client, &view)) return false;
+    if (query_writes(member, &facts, NULL) != QUERY_OK || !facts.lacks_replicas ||
+        !executor_read_view(member->client, &view))
+        return false;
     bool has_enough = count_replicas(&view, member->node->id) >= facts.min_replicas ||
                       count_replicas(&executor->nodes, member->node->id) >= facts.min_replicas;
     node_list_deinit(&view);
@@ -57,7 +70,10 @@ static bool is_syncing(const struct executor *executor, const struct member *mem
 }
 
 bool executor_has_syncing_shard(const struct executor *executor) {
-    if (executor_sum_field(executor, "CLUSTER INFO", "cluster_writes_lack_replicas") == 0)
+    uint64_t count = 0;
+    if (executor_sum_field(executor, "CLUSTER INFO", "cluster_writes_lack_replicas", &count,
+                           NULL) &&
+        count == 0)
         return false;
     for (size_t i = 0; i < executor->nodes.count; i++) {
         const struct member *member = &executor->members[i];
@@ -83,9 +99,11 @@ bool executor_expect_writable(struct executor *executor, const struct member *so
     uint64_t end_ms = clock_monotonic_ms() + SYNC_WAIT_MS;
     while (is_syncing(executor, target) && sleep_if_before(end_ms))
         continue;
-    struct write_facts to = ask_about_writes(target);
+    struct write_facts to = {0};
+    struct write_facts from = {0};
+    if (!read_writes(executor, target, &to)) return false;
     if (!write_facts_refuse(&to)) return true;
-    struct write_facts from = ask_about_writes(source);
+    if (!read_writes(executor, source, &from)) return false;
     if (write_facts_refuse(&from)) return true;
     report_error(&executor->report, "[ERR] Node %s:%d gets no slots while it refuses writes: %s.\n",
                  target->node->host, target->node->port,
@@ -119,11 +137,22 @@ bool executor_wait_out_outage(struct executor *executor) {
 
 /* ---- data ---- */
 
-/* Such a primary refuses to count the keys of a slot. One whose cluster is merely down counts. */
+static bool says_cluster_is_up(struct client *client) {
+    struct reply *info = NULL;
+    bool is_up = query_text(client, "CLUSTER INFO", &info, NULL) == QUERY_OK &&
+                 info_has_value(info->text, "cluster_state", "ok");
+    reply_destroy(info);
+    return is_up;
+}
+
+/* Such a primary refuses to count the keys of a slot. One whose cluster is merely down counts. If the
+ * user may not count keys, the node must at least be serving. */
 bool executor_expect_current_data(struct executor *executor, const struct member *member) {
-    if (member->client == NULL) return true;
+    // A server without cluster mode has no node ID.
+    if (member->client == NULL || member->node->id[0] == 0) return true;
     struct reply *reply = executor_ask(member->client, "CLUSTER COUNTKEYSINSLOT 0");
-    if (executor_is_error(reply, "CLUSTERDOWN"))
+    if (query_has_failed(reply) &&
+        (executor_is_error(reply, "CLUSTERDOWN") || !says_cluster_is_up(member->client)))
         return executor_expect_ok(executor, member->node, member->client, reply);
     reply_destroy(reply);
     return true;

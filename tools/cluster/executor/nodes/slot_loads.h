@@ -2,6 +2,7 @@
 #pragma once
 
 #include "tools/cluster/executor/executor.h"
+#include "tools/cluster/executor/nodes/query.h"
 
 #define SLOT_MEASURES "slots, keys, bytes or ops (traffic), or memory"
 
@@ -13,5 +14,8 @@ bool slot_loads_is_measure(const char *word);
 MUST_USE const char *executor_read_loads(struct executor *executor, const char *measure,
                                          uint64_t out[CLUSTER_SLOTS]);
 
-/* The same for memory. Reports nothing if a primary does not tell it. */
-MUST_USE bool executor_try_read_memory(struct executor *executor, uint64_t out[CLUSTER_SLOTS]);
+/* The same for memory. Reports nothing. QUERY_ABSENT: a primary is of a kind that does not measure
+ * it. */
+MUST_USE enum query_status executor_try_read_memory(struct executor *executor,
+                                                    uint64_t out[CLUSTER_SLOTS],
+                                                    struct buffer *why);

@@ -59,8 +59,15 @@ void executor_show_standby(struct executor *executor) {
     struct state state = {0};
     if (!has_dunlin(&executor->nodes)) return;
     struct reply **replies = executor_ask_all(executor, ASK_PRIMARIES, "INFO replication");
-    for (size_t i = 0; i < executor->nodes.count; i++)
-        if (replies[i] != NULL) add_primary(&state, replies[i]->text);
+    for (size_t i = 0; i < executor->nodes.count; i++) {
+        const struct member *member = &executor->members[i];
+        if (!query_has_failed(replies[i]))
+            add_primary(&state, replies[i]->text);
+        else if (member->node->is_reachable && !member->node->is_replica)
+            report_warning(&executor->report, "*** Can't read the standby state of %s:%d: %s\n",
+                           member->node->host, member->node->port,
+                           query_failure_text(member->client, replies[i]));
+    }
     executor_free_replies(executor, replies);
     if (state.role == STANDBY_ACTIVE) return;
     describe(&state, &executor->report);

@@ -17,6 +17,7 @@
 
 #include "server/base/clock.h"
 #include "server/base/mem.h"
+#include "server/base/minmax.h"
 #include "tools/client/interrupt.h"
 #include "tools/cluster/executor/nodes/load.h"
 #include "tools/cluster/executor/plans/run_plan.h"
@@ -91,11 +92,37 @@ static bool read_text(int fd, struct buffer *out) {
     }
 }
 
-/* Opens a journal and says whether its run is still alive. -1 when it cannot be read. */
+/* Opens a journal and says whether its run is still alive. -1 when it cannot be read. The lock is
+ * shared, since NFS refuses an exclusive one on a file that is open for reading. Only a conflict proves
+ * another run: a file system may have no locks at all. */
 static int open_journal(const char *path, bool *out_is_alive) {
     int fd = open(path, O_RDONLY | O_CLOEXEC);
-    if (fd >= 0) *out_is_alive = flock(fd, LOCK_EX | LOCK_NB) != 0;
+    if (fd >= 0) *out_is_alive = flock(fd, LOCK_SH | LOCK_NB) != 0 && errno == EWOULDBLOCK;
     return fd;
+}
+
+bool executor_lock_state_file(struct executor *executor, int fd, const char *path, int kind) {
+    if (flock(fd, kind | LOCK_NB) == 0) return true;
+    if (errno == EWOULDBLOCK) return false;
+    report_warning(&executor->report,
+                   "*** Can't lock %s (%s), so a second run at the same time would not be noticed. "
+                   "See --cluster-state-dir.\n",
+                   path, strerror(errno));
+    return true;
+}
+
+/* The number at the start of a new journal's name. It is the time, but never below that of an existing
+ * journal, so the names keep their order when the clock steps back. */
+static uint64_t next_number(const char *folder) {
+    struct dirent **names;
+    uint64_t number = clock_wall_ms();
+    int count = scandir(folder, &names, is_journal, NULL);
+    for (int i = 0; i < count; i++) {
+        number = max_u64(number, strtoull(names[i]->d_name, NULL, 10) + 1);
+        free(names[i]);
+    }
+    if (count >= 0) free(names);
+    return number;
 }
 
 static bool write_journal(int fd, const struct plan *plan, struct executor *executor) {
@@ -145,10 +172,11 @@ struct journal executor_begin_journal(struct executor *executor, const struct pl
     char path[PATH_TEXT_MAX + 64];
     if (!executor_state_folder(executor, true, folder, sizeof(folder))) return journal;
     snprintf(path, sizeof(path), "%s/%014llu-%s-%d" NAME_END, folder,
-             (unsigned long long)clock_wall_ms(), executor->op, (int)getpid());
+             (unsigned long long)next_number(folder), executor->op, (int)getpid());
     journal.fd = open(path, O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, 0600);
     if (journal.fd < 0) return journal;
-    if (flock(journal.fd, LOCK_EX | LOCK_NB) == 0 && write_journal(journal.fd, plan, executor)) {
+    if (executor_lock_state_file(executor, journal.fd, path, LOCK_EX) &&
+        write_journal(journal.fd, plan, executor)) {
         journal.path = bytes_copy_text(bytes_of_text(path));
         return journal;
     }

@@ -20,3 +20,8 @@ MUST_USE bool executor_find_interrupted_plan(struct executor *executor, struct p
 /* Finishes slots that a killed run of ours has left open, and then loads the cluster at `entry`
  * again. Open slots of others are left to the check. False when another run is moving slots now. */
 MUST_USE bool executor_finish_leftovers(struct executor *executor, const struct address *entry);
+
+/* Takes a lock of this `kind`, LOCK_EX or LOCK_SH, on a file in the state folder. False only when another
+ * process holds it. A file system without locks gets a warning. */
+MUST_USE bool executor_lock_state_file(struct executor *executor, int fd, const char *path,
+                                       int kind);

@@ -15,52 +15,62 @@ static bool is_new_move(const struct step *step) {
             step->node->migrating.count + step->other->importing.count);
 }
 
-/* NULL if the node does not tell. */
-static struct reply *read_info(const struct member *member) {
-    struct reply *info = member->client != NULL ? executor_ask(member->client, "INFO") : NULL;
-    if (info != NULL && info->kind != REPLY_ERROR) return info;
-    reply_destroy(info);
-    return NULL;
+/* NULL after an error, which was reported. */
+static struct reply *read_info(struct executor *executor, const struct member *member) {
+    struct reply *info = NULL;
+    struct buffer why = {0};
+    enum query_status status = QUERY_NO_REPLY;
+    if (member->client != NULL)
+        status = query_text(member->client, "INFO", &info, &why);
+    else
+        buffer_append_text(&why, "it is not reachable");
+    return executor_expect_answer(executor, member->node, status, &why) ? info : NULL;
 }
 
-static struct memory_use read_use(const struct member *member, const struct plan *moves) {
-    struct memory_use use = {0};
+static MUST_USE bool read_use(struct executor *executor, const struct member *member,
+                              const struct plan *moves, struct memory_use *out) {
     size_t given = 0;
     bool receives = false;
     for (size_t i = 0; i < moves->count; i++) {
         if (moves->items[i].node == member->node) given += slot_set_count(&moves->items[i].slots);
         receives |= moves->items[i].other == member->node;
     }
-    struct reply *info = given > 0 || receives ? read_info(member) : NULL;
-    if (info == NULL) return use;
-    use = memory_read_use(info->text);
-    use.is_emptied = !receives && given == slot_set_count(&member->node->slots);
+    if (given == 0 && !receives) return true;
+    struct reply *info = read_info(executor, member);
+    if (info == NULL) return false;
+    *out = memory_read_use(info->text);
+    out->is_emptied = !receives && given == slot_set_count(&member->node->slots);
     reply_destroy(info);
-    return use;
+    return true;
 }
 
 /* What the source does not measure by slot is shared out by the number of keys. */
-static int64_t estimate_bytes(const struct member *source, const struct step *step) {
-    struct reply *info = step->keys != STEP_SIZE_UNKNOWN ? read_info(source) : NULL;
-    if (info == NULL) return 0;
+static MUST_USE bool estimate_bytes(struct executor *executor, const struct member *source,
+                                    const struct step *step, int64_t *out) {
+    struct reply *info = step->keys != STEP_SIZE_UNKNOWN ? read_info(executor, source) : NULL;
+    if (info == NULL) return false;
     bool is_measured = step->bytes != STEP_SIZE_UNKNOWN;
     uint64_t rest =
         info_number(info->text, is_measured ? "used_memory_tables" : "used_memory_dataset");
     uint64_t keys = info_key_count(info->text);
     reply_destroy(info);
     double share = keys > 0 ? (double)step->keys / (double)keys : 0;
-    return (int64_t)(is_measured ? step->bytes : 0) + (int64_t)((double)rest * share);
+    *out = (int64_t)(is_measured ? step->bytes : 0) + (int64_t)((double)rest * share);
+    return true;
 }
 
-static void add_gains(struct executor *executor, struct plan *moves, struct memory_use *uses) {
+static MUST_USE bool add_gains(struct executor *executor, struct plan *moves,
+                               struct memory_use *uses) {
     executor_measure_steps(executor, moves->items, moves->count);
     for (size_t i = 0; i < moves->count; i++) {
         const struct member *source = executor_member(executor, moves->items[i].node);
         const struct member *target = executor_member(executor, moves->items[i].other);
-        int64_t bytes = estimate_bytes(source, &moves->items[i]);
+        int64_t bytes = 0;
+        if (!estimate_bytes(executor, source, &moves->items[i], &bytes)) return false;
         uses[source - executor->members].gain_bytes -= bytes;
         uses[target - executor->members].gain_bytes += bytes;
     }
+    return true;
 }
 
 static void refuse(struct executor *executor, const struct cluster_node *node,
@@ -90,16 +100,21 @@ bool executor_expect_room(struct executor *executor, const struct plan *plan) {
     }
     if (moves.count == 0) return true;
     size_t count = executor->nodes.count;
-    struct memory_use *uses = mem_alloc(count * sizeof(*uses));
+    struct memory_use *uses = mem_alloc_zero(count * sizeof(*uses));
+    bool is_known = true;
     bool has_limit = false;
-    for (size_t i = 0; i < count; i++) {
-        uses[i] = read_use(&executor->members[i], &moves);
+    for (size_t i = 0; i < count && is_known; i++) {
+        is_known = read_use(executor, &executor->members[i], &moves, &uses[i]);
         has_limit |= uses[i].limit_bytes > 0;
     }
-    if (has_limit) add_gains(executor, &moves, uses);
-    size_t full = memory_find_overfull(uses, count);
+    is_known = is_known && (!has_limit || add_gains(executor, &moves, uses));
+    size_t full = is_known ? memory_find_overfull(uses, count) : count;
     if (full < count) refuse(executor, executor->nodes.items[full], &uses[full]);
+    if (!is_known)
+        report_error(&executor->report,
+                     "[ERR] Can't check whether the nodes have enough memory for the slots. "
+                     "--cluster-ignore-memory moves them anyway.\n");
     mem_free(uses);
     plan_deinit(&moves);
-    return full == count;
+    return is_known && full == count;
 }

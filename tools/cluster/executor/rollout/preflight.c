@@ -139,23 +139,32 @@ static size_t place_nodes(const struct executor *executor, const struct address 
     return kept;
 }
 
-static void append_reply(struct reply *reply, struct buffer *out) {
-    if (reply != NULL && reply->kind != REPLY_ERROR) buffer_append_bytes(out, reply->text);
+static MUST_USE enum query_status append_text(struct client *client, const char *command,
+                                              struct buffer *out, struct buffer *why) {
+    struct reply *reply = NULL;
+    enum query_status status = query_text(client, command, &reply, why);
+    if (status == QUERY_OK) buffer_append_bytes(out, reply->text);
     reply_destroy(reply);
+    return status;
 }
 
-/* The result borrows from `text`. */
-static struct rollout_node observe(const struct member *member, struct buffer *text) {
-    struct rollout_node node = {.node = member->node, .position = ROLLOUT_LEAVES};
-    if (member->client == NULL) return node;
-    append_reply(executor_ask(member->client, "INFO"), text);
-    if (node_list_is_cluster(&member->view))
-        append_reply(executor_ask(member->client, "CLUSTER INFO"), text);
+/* `out` borrows from `text`. False when a node that is up does not report its state. CONFIG may be
+ * renamed or forbidden, so that is only a warning. */
+static MUST_USE bool observe(struct executor *executor, const struct member *member,
+                             struct buffer *text, struct rollout_node *out) {
+    *out = (struct rollout_node){.node = member->node, .position = ROLLOUT_LEAVES};
+    if (member->client == NULL) return true;
+    struct buffer why = {0};
+    enum query_status status = append_text(member->client, "INFO", text, &why);
+    if (status == QUERY_OK && node_list_is_cluster(&member->view))
+        status = append_text(member->client, "CLUSTER INFO", text, &why);
     size_t info_len = text->len;
-    executor_read_options(member->client, text);
-    node.info = bytes_of(text->data, info_len);
-    node.options = bytes_from(buffer_view(text), info_len);
-    return node;
+    if (status == QUERY_OK && query_options(member->client, text, &why) != QUERY_OK)
+        report_warning(&executor->report, "*** The options of %s:%d are not compared: %.*s\n",
+                       member->node->host, member->node->port, BYTES_PRINTED(buffer_view(&why)));
+    out->info = bytes_of(text->data, info_len);
+    out->options = bytes_from(buffer_view(text), info_len);
+    return executor_expect_answer(executor, member->node, status, &why);
 }
 
 static bool check_nodes(struct executor *executor, struct rollout rollout,
@@ -168,7 +177,7 @@ static bool check_nodes(struct executor *executor, struct rollout rollout,
     struct rollout_node *nodes = mem_alloc(executor->nodes.count * sizeof(*nodes));
     struct buffer *texts = mem_alloc_zero(executor->nodes.count * sizeof(*texts));
     for (size_t i = 0; i < executor->nodes.count; i++)
-        nodes[i] = observe(&executor->members[i], &texts[i]);
+        is_fine &= observe(executor, &executor->members[i], &texts[i], &nodes[i]);
     rollout.nodes = nodes;
     rollout.count = place_nodes(executor, addresses, count, nodes);
     is_fine &= rollout_check(&rollout, &executor->report);

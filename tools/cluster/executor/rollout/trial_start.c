@@ -68,7 +68,8 @@ static bool wait_for_start(pid_t pid, const char *folder, struct client *client)
 
 static bool may_run(struct client *client, const char *command) {
     struct reply *reply = executor_ask(client, "%s", command);
-    bool may = !executor_is_error(reply, "unknown command") && !executor_is_error(reply, "NOPERM");
+    bool may = reply != NULL && !executor_is_error(reply, "unknown command") &&
+               !executor_is_error(reply, "NOPERM");
     reply_destroy(reply);
     return may;
 }
@@ -79,8 +80,10 @@ static bool examine(struct executor *executor, pid_t pid, const char *folder,
     struct client *client = client_create();
     bool is_fine = false;
     if (!wait_for_start(pid, folder, client)) {
-        report_error(report, "[ERR] The server does not start with the new configuration. Correct "
-                             "what it reports above.\n");
+        if (!interrupt_is_requested())
+            report_error(report,
+                         "[ERR] The server does not start with the new configuration. Correct "
+                         "what it reports above.\n");
     } else if (!executor_log_in(client, config_lines_view(lines, "masteruser"),
                                 config_lines_view(lines, "masterauth"))) {
         report_error(report, "[ERR] Replicas could not log in with the new configuration. Make "
@@ -92,10 +95,12 @@ static bool examine(struct executor *executor, pid_t pid, const char *folder,
     } else {
         // The replicas' user may lack the right to read options.
         is_fine = true;
-        executor_read_options(client, out_options);
-        if (out_options->len == 0 &&
-            executor_log_in(client, BYTES_LITERAL(""), config_lines_view(lines, "requirepass")))
-            executor_read_options(client, out_options);
+        if (query_options(client, out_options, NULL) != QUERY_OK &&
+            (!executor_log_in(client, BYTES_LITERAL(""), config_lines_view(lines, "requirepass")) ||
+             query_options(client, out_options, NULL) != QUERY_OK))
+            report_warning(report,
+                           "*** The new options are not checked: neither masteruser nor the "
+                           "default user may run CONFIG GET with the new configuration.\n");
     }
     client_destroy(client);
     return is_fine;

@@ -39,29 +39,27 @@ static void read_role(struct client *client, struct cluster_node *node) {
 /* ---- the pause between two elections of Redis ---- */
 
 static uint64_t ask_election_pause_seconds(struct client *client) {
-    struct reply *reply = executor_ask(client, "CONFIG GET cluster-node-timeout");
-    bool is_pair = reply != NULL && reply->count == 2 && reply->items[1].text.data != NULL;
-    uint64_t timeout_ms = is_pair ? strtoull((const char *)reply->items[1].text.data, NULL, 10)
-                                  : NODE_TIMEOUT_DEFAULT_MS;
-    reply_destroy(reply);
+    uint64_t timeout_ms = 0;
+    if (query_option_number(client, "cluster-node-timeout", &timeout_ms, NULL) != QUERY_OK)
+        timeout_ms = NODE_TIMEOUT_DEFAULT_MS;
     return max_u64(ELECTION_PAUSE_TIMEOUTS * timeout_ms / 1000, ELECTION_PAUSE_MIN_SECONDS) + 1;
 }
 
-static bool has_held_election(struct client *client) {
-    struct reply *reply = executor_ask(client, "CLUSTER INFO");
-    bool has_held =
-        reply != NULL && info_number(reply->text, "cluster_stats_messages_auth-req_sent") > 0;
-    reply_destroy(reply);
-    return has_held;
+/* True also if the node does not answer. Redis omits the counter while it is 0. */
+static bool may_have_held_election(struct client *client) {
+    uint64_t count = 0;
+    enum query_status status =
+        query_field(client, "CLUSTER INFO", "cluster_stats_messages_auth-req_sent", &count, NULL);
+    return status == QUERY_OK ? count > 0 : status != QUERY_ABSENT;
 }
 
-/* UINT64_MAX: the replica does not tell. */
-static uint64_t ask_link_age_seconds(struct client *client) {
-    struct reply *reply = executor_ask(client, "CLIENT LIST TYPE master");
-    const char *field = reply != NULL && reply->text.data != NULL
+/* A lower bound: if the replica does not report the age, only our own wait counts. */
+static uint64_t ask_link_age_seconds(struct client *client, uint64_t waited_seconds) {
+    struct reply *reply = NULL;
+    const char *field = query_text(client, "CLIENT LIST TYPE master", &reply, NULL) == QUERY_OK
                             ? strstr((const char *)reply->text.data, " age=")
                             : NULL;
-    uint64_t seconds = field != NULL ? strtoull(field + strlen(" age="), NULL, 10) : UINT64_MAX;
+    uint64_t seconds = field != NULL ? strtoull(field + strlen(" age="), NULL, 10) : waited_seconds;
     reply_destroy(reply);
     return seconds;
 }
@@ -69,12 +67,14 @@ static uint64_t ask_link_age_seconds(struct client *client) {
 /* A Redis replica that is asked soon after its last election promotes itself with the old votes, and
  * then loses the role and the writes that it has taken. A little later it only pauses the primary's
  * writes in vain. Redis does not show the time of an election, but the link to the primary is younger. */
-static bool is_in_election_pause(struct client *client, struct bytes info) {
+static bool is_in_election_pause(struct client *client, struct bytes info,
+                                 uint64_t waited_seconds) {
     struct bytes version;
     if (info_find(info, "dunlin_version", &version) ||
-        info_number(info, "valkey_version") >= VALKEY_WITHOUT_PAUSE || !has_held_election(client))
+        info_number(info, "valkey_version") >= VALKEY_WITHOUT_PAUSE ||
+        !may_have_held_election(client))
         return false;
-    return ask_link_age_seconds(client) <= ask_election_pause_seconds(client);
+    return ask_link_age_seconds(client, waited_seconds) <= ask_election_pause_seconds(client);
 }
 
 /* ---- the failover ---- */
@@ -93,8 +93,10 @@ static bool wait_for_replica(struct executor *executor, const struct cluster_nod
             break;
         }
         struct reply *info = executor_ask(client, "INFO");
-        if (info != NULL) node_read_process(&now, info->text);
-        bool is_too_soon = takes_over && info != NULL && is_in_election_pause(client, info->text);
+        if (!query_has_failed(info)) node_read_process(&now, info->text);
+        uint64_t waited_seconds = (clock_monotonic_ms() - waiting.began_ms) / 1000;
+        bool is_too_soon = takes_over && !query_has_failed(info) &&
+                           is_in_election_pause(client, info->text, waited_seconds);
         now.is_reachable = executor_expect_ok(executor, replica, client, info);
         if (!node_is_ready(&now))
             node_describe_unready(&now, &waiting.why);

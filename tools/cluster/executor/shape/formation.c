@@ -22,9 +22,11 @@ bool executor_add_empty_member(struct executor *executor, const struct address *
     if (client == NULL) return false;
     struct cluster_node *node = NULL;
     struct node_list view = {0};
-    bool is_cluster_node = executor_expect_cluster_node(executor, address, client);
-    *out_is_not_empty = is_cluster_node && !executor_is_empty_node(client);
-    if (is_cluster_node && !*out_is_not_empty) {
+    bool is_empty = false;
+    bool has_answered = executor_expect_cluster_node(executor, address, client) &&
+                        executor_read_is_empty(executor, address, client, &is_empty);
+    *out_is_not_empty = has_answered && !is_empty;
+    if (is_empty) {
         node = executor_read_node(client, address->host, &view);
         if (node != NULL) {
             executor_read_details(client, &view, false);

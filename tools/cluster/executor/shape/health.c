@@ -50,12 +50,9 @@ static bool has_current_view(const struct member *member, const struct node_list
 }
 
 bool health_cluster_is_settled(struct executor *executor, struct buffer *why) {
-    if (!has_no_findings(&executor->nodes, why)) return false;
-    const char *obstacle = !executor_is_up(executor) ? "a node says that the cluster is down"
-                           : executor_has_syncing_shard(executor) ? "a shard is still synchronising"
-                                                                  : NULL;
-    if (obstacle != NULL) buffer_append_text(why, obstacle);
-    bool is_settled = obstacle == NULL;
+    if (!has_no_findings(&executor->nodes, why) || !executor_is_up(executor, why)) return false;
+    bool is_settled = !executor_has_syncing_shard(executor);
+    if (!is_settled) buffer_append_text(why, "a shard is still synchronising");
     for (size_t i = 0; i < executor->nodes.count && is_settled; i++)
         is_settled = has_current_view(&executor->members[i], &executor->nodes, why);
     return is_settled;

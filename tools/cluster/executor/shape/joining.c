@@ -13,6 +13,7 @@
 #include "tools/cluster/executor/nodes/load.h"
 #include "tools/cluster/executor/nodes/readiness.h"
 #include "tools/cluster/executor/output/event.h"
+#include "tools/cluster/plan/info_text.h"
 #include "tools/cluster/plan/join.h"
 
 #define JOIN_POLL_US 100000u
@@ -178,14 +179,21 @@ bool executor_wait_for_join(struct executor *executor) {
     return has_joined;
 }
 
-bool executor_is_up(struct executor *executor) {
+bool executor_is_up(struct executor *executor, struct buffer *why) {
     struct reply **replies = executor_ask_all(executor, ASK_ALL, "CLUSTER INFO");
     bool is_up = true;
     for (size_t i = 0; i < executor->nodes.count && is_up; i++) {
-        const struct reply *reply = replies[i];
-        if (executor->members[i].client == NULL) continue;
-        is_up = reply != NULL && reply->text.data != NULL &&
-                memmem(reply->text.data, reply->text.len, "cluster_state:ok", 16) != NULL;
+        const struct member *member = &executor->members[i];
+        if (member->client == NULL) continue;
+        bool has_failed = query_has_failed(replies[i]);
+        is_up = !has_failed && info_has_value(replies[i]->text, "cluster_state", "ok");
+        if (is_up || why == NULL) continue;
+        if (has_failed)
+            buffer_append_format(why, "CLUSTER INFO failed at %s:%d: %s", member->node->host,
+                                 member->node->port,
+                                 query_failure_text(member->client, replies[i]));
+        else
+            buffer_append_text(why, "a node says that the cluster is down");
     }
     executor_free_replies(executor, replies);
     return is_up;
@@ -211,7 +219,7 @@ void executor_settle(struct executor *executor) {
     for (;;) {
         size_t view_count = 0;
         bool is_settled = look_at_all(executor, views, &view_count, NULL) &&
-                          have_replicas_heard(views, view_count) && executor_is_up(executor);
+                          have_replicas_heard(views, view_count) && executor_is_up(executor, NULL);
         if (is_settled || interrupt_is_requested()) break;
         /* Also at the end: a node that stood still meanwhile has given its handshake up. */
         uint64_t now = clock_monotonic_ms();

@@ -7,8 +7,9 @@
  * one for some seconds is told to meet it. */
 MUST_USE bool executor_wait_for_join(struct executor *executor);
 
-/* True when all nodes that answer say that the cluster is up. */
-MUST_USE bool executor_is_up(struct executor *executor);
+/* True when all nodes that answer say that the cluster is up. Otherwise `why` has the reason, unless
+ * it is NULL. */
+MUST_USE bool executor_is_up(struct executor *executor, struct buffer *why);
 
 /* Waits some seconds, silently, until all reachable nodes have the same slot map and say that the
  * cluster is up, so that a next command finds it so. Not an error if it takes longer. */

@@ -10,6 +10,7 @@
 #include "tools/client/interrupt.h"
 #include "tools/cluster/executor/nodes/databases.h"
 #include "tools/cluster/executor/nodes/gather.h"
+#include "tools/cluster/executor/nodes/load.h"
 #include "tools/cluster/executor/nodes/slot_loads.h"
 #include "tools/cluster/executor/output/event.h"
 #include "tools/cluster/executor/output/waiting.h"
@@ -174,17 +175,30 @@ static enum ensure_verdict plan_round(const struct executor *executor, struct co
 
 /* Unequal numbers of slots come from `rebalance --by memory`, or from a growth that was interrupted.
  * The effect of the planned moves tells which. A run measures once, since that delays clients.
- * Returns whether the plan must be made again. */
-static bool weigh_memory(struct executor *executor, struct course *course) {
+ * QUERY_ABSENT: nothing was measured, and the plan stands. After a failure `course->why` has the reason. */
+static MUST_USE enum query_status weigh_memory(struct executor *executor, struct course *course) {
     const struct plan *plan = &course->plan;
     bool moves = plan->count > 0 && plan->items[plan->count - 1].kind == STEP_MOVE_SLOTS;
-    if (!moves || course->slot_bytes != NULL) return false;
+    if (!moves || course->slot_bytes != NULL) return QUERY_ABSENT;
+    struct buffer why = {0};
+    const struct cluster_node *source = plan->items[plan->count - 1].node;
     course->slot_bytes = mem_alloc(CLUSTER_SLOTS * sizeof(*course->slot_bytes));
-    if (!executor_try_read_memory(executor, course->slot_bytes)) return false;
-    course->wish.unsharded = executor_unsharded(executor);
-    course->wish.slot_bytes = course->slot_bytes;
-    course->keeps_balance = memory_is_better_without(plan, &executor->nodes, course->slot_bytes);
-    return true;
+    enum query_status status = executor_try_read_memory(executor, course->slot_bytes, &why);
+    if (status == QUERY_OK)
+        status = query_unsharded(executor_member(executor, source)->client, &course->wish.unsharded,
+                                 &why);
+    if (status == QUERY_OK) {
+        course->wish.slot_bytes = course->slot_bytes;
+        course->keeps_balance =
+            memory_is_better_without(plan, &executor->nodes, course->slot_bytes);
+    } else if (status != QUERY_ABSENT) { // The next round tries again.
+        mem_free(course->slot_bytes);
+        course->slot_bytes = NULL;
+        clear_round(course);
+        buffer_append_bytes(&course->why, buffer_view(&why));
+    }
+    buffer_deinit(&why);
+    return status;
 }
 
 /* One look and what follows from it. Returns the exit status, or -1 to go on. */
@@ -193,7 +207,11 @@ static int take_turn(struct executor *executor, struct course *course) {
     uint64_t idle_ms = clock_monotonic_ms() - course->changed_ms;
     course->wish.finishes_moves = idle_ms > LEFT_OVER_MS;
     enum ensure_verdict verdict = plan_round(executor, course);
-    if (weigh_memory(executor, course)) verdict = plan_round(executor, course);
+    enum query_status weighing = weigh_memory(executor, course);
+    if (weighing == QUERY_OK) verdict = plan_round(executor, course);
+    if (weighing == QUERY_REFUSED || weighing == QUERY_NO_REPLY) verdict = ENSURE_WAITING;
+    if (weighing == QUERY_REFUSED && query_failure_has(&course->why, "NOPERM"))
+        return give_up(executor, course, "Can't measure the slots before moving them");
     if (verdict == ENSURE_REFUSED) return give_up(executor, course, "Nothing was changed");
     if (verdict == ENSURE_DONE && !executor->context->options.only_plans) {
         return finish(executor, course);

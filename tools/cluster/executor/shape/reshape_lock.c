@@ -2,11 +2,15 @@
 
 #include <pthread.h>
 #include <signal.h>
+#include <stdatomic.h>
+#include <stdlib.h>
+#include <string.h>
 #include <unistd.h>
 
 #include "server/base/check.h"
 #include "server/base/clock.h"
 #include "server/base/mem.h"
+#include "server/base/minmax.h"
 #include "server/base/rng.h"
 #include "server/base/thread.h"
 #include "tools/client/interrupt.h"
@@ -15,6 +19,7 @@
 #include "tools/cluster/executor/nodes/connection.h"
 
 #define CHANNEL_PREFIX "__dunlin__:reshape:"
+#define LIST_RUNS "PUBSUB CHANNELS " CHANNEL_PREFIX "*"
 #define POLL_US 250000u
 
 struct reshape_lock {
@@ -29,6 +34,7 @@ struct reshape_lock {
     _Atomic bool sees_other;     /* In this round. */
     _Atomic bool sees_newer;
     _Atomic bool is_ending;
+    _Atomic bool is_denied; /* A node has refused to take part, and the user was warned. */
 };
 
 /* In RESP3, where a subscriber may send other commands. */
@@ -50,13 +56,17 @@ static void ask_node(void *context, size_t i) {
     struct reshape_lock *lock = context;
     if (lock->clients[i] == NULL) lock->clients[i] = subscribe(lock, &lock->addresses[i]);
     if (lock->clients[i] == NULL) return;
-    struct reply *reply = executor_ask(lock->clients[i], "PUBSUB CHANNELS " CHANNEL_PREFIX "*");
+    struct reply *reply = executor_ask(lock->clients[i], LIST_RUNS);
     for (size_t k = 0; reply != NULL && k < reply->count; k++) {
         int order = bytes_compare(reply->items[k].text, bytes_of_text(lock->channel));
         if (order != 0) lock->sees_other = true;
         if (order > 0) lock->sees_newer = true;
     }
-    if (reply == NULL || reply->kind == REPLY_ERROR) {
+    if (executor_is_error(reply, "NOPERM") && !atomic_exchange(&lock->is_denied, true))
+        fprintf(lock->dialler.context->progress,
+                "*** Another run that changes the shape may go unnoticed: %s\n",
+                (const char *)reply->text.data);
+    if (query_has_failed(reply)) {
         client_destroy(lock->clients[i]);
         lock->clients[i] = NULL;
     }
@@ -79,6 +89,44 @@ static void *watch(void *context) {
     return NULL;
 }
 
+struct survey {
+    const struct reshape_lock *lock;
+    uint64_t *highest; /* For each address: the highest number of a run that is subscribed there. */
+};
+
+static void survey_node(void *context, size_t i) {
+    const struct survey *survey = context;
+    const struct executor *dialler = &survey->lock->dialler;
+    struct buffer ignored = {0};
+    struct client *client = executor_try_connect(dialler, &survey->lock->addresses[i], &ignored);
+    struct reply *channels = NULL;
+    buffer_deinit(&ignored);
+    if (client == NULL) return;
+    client_set_io_timeout(client, dialler->context->connect_timeout_ms);
+    // Another run is subscribed at all nodes, so one answer is enough.
+    bool is_listed = query_list(client, LIST_RUNS, &channels, NULL) == QUERY_OK;
+    for (size_t k = 0; is_listed && k < channels->count; k++) {
+        struct bytes name = channels->items[k].text;
+        if (!bytes_start_with(name, CHANNEL_PREFIX)) continue;
+        uint64_t number = strtoull((const char *)name.data + strlen(CHANNEL_PREFIX), NULL, 10);
+        survey->highest[i] = max_u64(survey->highest[i], number);
+    }
+    reply_destroy(channels);
+    client_destroy(client);
+}
+
+/* A run must outrank those that began before it, whatever the clocks of their machines say. The time is
+ * only the default, which runs of release 0.6 use too. */
+static uint64_t choose_number(const struct reshape_lock *lock) {
+    struct survey survey = {lock, mem_alloc_zero(lock->count * sizeof(uint64_t))};
+    uint64_t number = clock_wall_ms();
+    parallel_for(lock->count, survey_node, &survey);
+    for (size_t i = 0; i < lock->count; i++)
+        number = max_u64(number, survey.highest[i] + 1);
+    mem_free(survey.highest);
+    return number;
+}
+
 struct reshape_lock *reshape_lock_create(const struct executor *executor,
                                          const struct address *addresses, size_t count) {
     struct reshape_lock *lock = mem_alloc_zero(sizeof(*lock));
@@ -90,7 +138,7 @@ struct reshape_lock *reshape_lock_create(const struct executor *executor,
     uint32_t tie_breaker;
     rng_fill_from_os(&tie_breaker, sizeof(tie_breaker));
     snprintf(lock->channel, sizeof(lock->channel), CHANNEL_PREFIX "%015llu:%08x",
-             (unsigned long long)clock_wall_ms(), tie_breaker);
+             (unsigned long long)choose_number(lock), tie_breaker);
     int error = thread_try_start(&lock->thread, "reshape-lock", watch, lock);
     ASSERT(error == 0);
     return lock;

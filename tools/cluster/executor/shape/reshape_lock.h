@@ -1,8 +1,8 @@
 /* Lets one run change a cluster's shape at a time. The newest run wins.
  *
- * Each run subscribes, on all its nodes, to a channel that is named after its start time. So the lock
- * needs no working cluster, and ends with its process. A thread renews the subscriptions on nodes
- * that restart. When it sees a newer run, it sends SIGTERM to its own process.
+ * Each run subscribes, on all its nodes, to a channel whose number is above that of every run that it
+ * finds there. So the lock needs no working cluster, and ends with its process. A thread renews the
+ * subscriptions on nodes that restart. When it sees a newer run, it sends SIGTERM to its own process.
  */
 #pragma once
 

@@ -18,8 +18,7 @@
 #define MIGRATION_OPTION "cluster-allow-replica-migration"
 
 static bool load_places(struct executor *executor) {
-    if (!executor_load_facts(executor)) return false;
-    executor_load_machines(executor);
+    if (!executor_load_facts(executor) || !executor_load_machines(executor)) return false;
     for (size_t i = 0; i < executor->nodes.count; i++) {
         const struct cluster_node *node = executor->nodes.items[i];
         if (!node->is_replica || !node->is_reachable || node_is_ready(node)) continue;
@@ -52,12 +51,21 @@ static bool *forbid_migration(struct executor *executor) {
     for (size_t i = 0; i < executor->nodes.count; i++) {
         const struct member *member = &executor->members[i];
         if (!member->node->is_replica || !member->node->is_reachable) continue;
-        struct reply *old = executor_ask(member->client, "CONFIG GET " MIGRATION_OPTION);
-        bool is_on = old != NULL && old->count == 2 && bytes_equal_text(old->items[1].text, "yes");
-        reply_destroy(old);
-        if (!is_on) continue;
-        reply_destroy(executor_ask(member->client, "CONFIG SET " MIGRATION_OPTION " no"));
-        is_changed[i] = true;
+        struct buffer value = {0};
+        struct buffer why = {0};
+        struct reply *reply = NULL;
+        enum query_status status = query_option(member->client, MIGRATION_OPTION, &value, &why);
+        if (status == QUERY_OK && bytes_equal_text(buffer_view(&value), "yes")) {
+            status = query_text(member->client, "CONFIG SET " MIGRATION_OPTION " no", &reply, &why);
+            is_changed[i] = status != QUERY_REFUSED;
+        }
+        if (status == QUERY_REFUSED || status == QUERY_NO_REPLY)
+            report_warning(
+                &executor->report, "*** %s:%d may move to another shard on its own: %.*s\n",
+                member->node->host, member->node->port, BYTES_PRINTED(buffer_view(&why)));
+        reply_destroy(reply);
+        buffer_deinit(&why);
+        buffer_deinit(&value);
     }
     return is_changed;
 }

@@ -14,6 +14,7 @@
 #include "tools/cluster/executor/nodes/connection.h"
 #include "tools/cluster/executor/nodes/load.h"
 #include "tools/cluster/executor/slots/repair.h"
+#include "tools/cluster/executor/slots/slot_mover.h"
 #include "tools/payload/payload.h"
 
 #define BATCH 16u /* How many keys are fetched at a time. */
@@ -80,12 +81,6 @@ static bool read_copies(const struct member *member, const struct reply *keys, s
 
 static bool has_value(const struct copy *copy) {
     return copy->payload != NULL && copy->payload->kind == REPLY_BULK;
-}
-
-/* An error other than a redirection: it is unknown what the node has. */
-static bool is_refused(const struct copy *copy) {
-    return copy->payload->kind == REPLY_ERROR && !executor_is_error(copy->payload, "ASK ") &&
-           !executor_is_error(copy->payload, "MOVED ");
 }
 
 static bool is_same_value(const struct copy *a, const struct copy *b) {
@@ -162,10 +157,11 @@ static bool save_copy(struct rescue *rescue, struct copy_file *file, struct byte
 static bool save_pair(struct rescue *rescue, struct bytes key, const struct copy *copies) {
     for (size_t i = 0; i < 2; i++) {
         const struct member *member = rescue->files[i].member;
-        if (!is_refused(&copies[i])) continue;
+        const struct reply *reply = has_value(&copies[i]) ? copies[i].ttl : copies[i].payload;
+        if (!slot_mover_is_unanswered(reply)) continue;
         report_reason(&rescue->executor->report, "Node %s:%d replied with error:\n%s\n",
                       member->node->host, member->node->port,
-                      (const char *)copies[i].payload->text.data);
+                      query_failure_text(member->client, reply));
         return false;
     }
     if (!has_value(&copies[0]) || !has_value(&copies[1])) return true;

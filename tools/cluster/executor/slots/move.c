@@ -14,7 +14,6 @@
 
 #include "server/base/clock.h"
 #include "server/base/mem.h"
-#include "server/base/number.h"
 #include "server/base/thread.h"
 #include "tools/client/interrupt.h"
 #include "tools/cluster/executor/nodes/connect.h"
@@ -24,6 +23,7 @@
 #include "tools/cluster/executor/output/event.h"
 #include "tools/cluster/executor/slots/slot_export.h"
 #include "tools/cluster/executor/slots/slot_mover.h"
+#include "tools/cluster/plan/info_text.h"
 #include "tools/cluster/plan/throttle.h"
 
 #define JOBS_MAX 32u         /* Threads. */
@@ -102,41 +102,46 @@ static void before_batch(void *context, size_t key_count) {
     book(job->pool, (double)key_count * (double)atomic_load(&job->bytes_per_key));
 }
 
-/* The number after `name` in a text of INFO; 0 when there is none. */
-static uint64_t find_figure(const struct reply *info, const char *name) {
-    const char *at = info == NULL || info->kind == REPLY_ERROR
-                         ? NULL
-                         : strstr((const char *)info->text.data, name);
-    unsigned long long figure = 0;
-    if (at != NULL) sscanf(at + strlen(name), "%llu", &figure);
-    return figure;
+/* Ends the job because a query of one of its nodes has failed. Always false. */
+static bool fail_query(struct job *job, const struct client *client, struct buffer *why) {
+    const struct slot_mover *mover = &job->mover;
+    const struct cluster_node *node =
+        client == mover->source_client ? mover->source : mover->target;
+    buffer_append_format(why, " (node %s:%d)%c", node->host, node->port, '\0');
+    slot_mover_fail(&job->mover, (const char *)why->data);
+    buffer_deinit(why);
+    return false;
 }
 
-/* The average size of a key of the source, since servers don't say how much a MIGRATE has moved. */
-static uint64_t measure_keys(struct client *client) {
-    struct reply *memory = executor_ask(client, "INFO memory");
-    struct reply *size = executor_ask(client, "DBSIZE");
-    uint64_t bytes = find_figure(memory, "used_memory_dataset:");
-    uint64_t keys = size != NULL && size->kind == REPLY_INTEGER ? (uint64_t)size->integer : 0;
-    reply_destroy(memory);
-    reply_destroy(size);
-    return keys > 0 ? bytes / keys : 0;
+/* Sets the average size of the source's keys, since servers don't say how much a MIGRATE has moved. */
+static MUST_USE bool measure_keys(struct job *job) {
+    struct client *client = job->mover.source_client;
+    struct buffer why = {0};
+    struct reply *info = NULL;
+    if (query_text(client, "INFO", &info, &why) != QUERY_OK) return fail_query(job, client, &why);
+    uint64_t keys = info_key_count(info->text);
+    uint64_t bytes = 0;
+    bool is_known = info_read_number(info->text, "used_memory_dataset", &bytes);
+    reply_destroy(info);
+    if (is_known && keys > 0) atomic_store(&job->bytes_per_key, bytes / keys);
+    // Without a rate in bytes, only the progress bar uses the size.
+    if (is_known || !job->pool->throttle.counts_bytes) return true;
+    buffer_append_text(&why,
+                       "INFO does not report used_memory_dataset, which a rate in bytes needs");
+    return fail_query(job, client, &why);
 }
 
 /* How many bytes the node's slowest replica is behind. */
-static uint64_t measure_lag(struct client *client) {
-    struct reply *info = executor_ask(client, "INFO replication");
-    uint64_t offset = find_figure(info, "master_repl_offset:");
-    uint64_t lag = 0;
-    const char *at = info == NULL ? NULL : (const char *)info->text.data;
-    while (at != NULL && (at = strstr(at, ",offset=")) != NULL) {
-        unsigned long long replica_offset;
-        at += strlen(",offset=");
-        if (sscanf(at, "%llu", &replica_offset) != 1) continue;
-        if (replica_offset < offset && offset - replica_offset > lag) lag = offset - replica_offset;
-    }
+static MUST_USE bool measure_lag(struct job *job, struct client *client, uint64_t *out) {
+    struct buffer why = {0};
+    struct reply *info = NULL;
+    if (query_text(client, "INFO replication", &info, &why) != QUERY_OK)
+        return fail_query(job, client, &why);
+    bool is_known = info_read_replica_lag(info->text, out);
     reply_destroy(info);
-    return lag;
+    if (is_known) return true;
+    buffer_append_text(&why, "INFO replication does not report master_repl_offset");
+    return fail_query(job, client, &why);
 }
 
 /* By the local time of the machine that runs the tool. */
@@ -152,15 +157,20 @@ static void wait_for_window(struct pool *pool) {
         nap(pool, NAP_US);
 }
 
-static void wait_for_replicas(const struct job *job) {
+/* Applies --cluster-max-lag. False when the job must end. */
+static MUST_USE bool wait_for_replicas(struct job *job) {
     int64_t lag_max = job->pool->executor->context->options.max_lag;
-    while (lag_max > 0 && !atomic_load(&job->pool->begins_no_group)) {
-        if (measure_lag(job->mover.source_client) <= (uint64_t)lag_max &&
-            measure_lag(job->mover.target_client) <= (uint64_t)lag_max) {
-            return;
-        }
+    while (!atomic_load(&job->pool->begins_no_group)) {
+        uint64_t source_lag = 0;
+        uint64_t target_lag = 0;
+        if (lag_max <= 0) return true;
+        if (!measure_lag(job, job->mover.source_client, &source_lag) ||
+            !measure_lag(job, job->mover.target_client, &target_lag))
+            return false;
+        if (source_lag <= (uint64_t)lag_max && target_lag <= (uint64_t)lag_max) return true;
         nap(job->pool, NAP_US);
     }
+    return false;
 }
 
 /* Reports a finished group of slots to the main thread. */
@@ -215,8 +225,7 @@ static bool move_groups(struct job *job) {
         if (count == 0) return true;
         wait_for_window(pool);
         if (!pool->throttle.counts_bytes) book(pool, (double)count);
-        wait_for_replicas(job);
-        if (atomic_load(&pool->begins_no_group)) return false;
+        if (!wait_for_replicas(job)) return false;
         uint64_t started_ms = clock_monotonic_ms();
         struct slot_set arrived;
         bool is_moved = slot_mover_move(&job->mover, slots, count, &arrived);
@@ -247,8 +256,7 @@ static enum export_state export_slots(struct job *job, bool has_fallback) {
         if (count == 0) return EXPORT_DONE;
         wait_for_window(pool);
         book(pool, (double)count);
-        wait_for_replicas(job);
-        if (atomic_load(&pool->begins_no_group)) return EXPORT_FAILED;
+        if (!wait_for_replicas(job)) return EXPORT_FAILED;
         enum export_state state = slot_export_move(&job->mover, &group, has_fallback);
         if (state != EXPORT_DONE) group = (struct slot_set){0};
         report_group(job, &group);
@@ -268,44 +276,70 @@ static bool has_open_slots(struct client *client) {
     return has_any;
 }
 
+static MUST_USE bool read_is_dunlin(struct job *job, struct client *client, bool *out) {
+    struct buffer why = {0};
+    struct reply *info = NULL;
+    struct bytes version;
+    if (query_text(client, "INFO server", &info, &why) != QUERY_OK)
+        return fail_query(job, client, &why);
+    *out = info_find(info->text, "dunlin_version", &version);
+    reply_destroy(info);
+    return true;
+}
+
 /* Servers that can hand slots over at one moment do so, unless bytes are to be counted: they give
- * no way to slow them down. A move that was begun key by key is ended so. */
-static bool choose_export(struct job *job) {
+ * no way to slow them down. A move that was begun key by key is ended so. Sets `is_export`. False
+ * when a query has failed. */
+static MUST_USE bool choose_export(struct job *job) {
     const struct cluster_options *options = &job->pool->executor->context->options;
     struct slot_mover *mover = &job->mover;
     if (options->avoids_atomic || job->pool->throttle.counts_bytes ||
         !slot_export_is_known(mover->source_client) || !slot_export_is_known(mover->target_client))
+        return true;
+    bool is_from_dunlin = false;
+    bool is_to_dunlin = false;
+    if (!read_is_dunlin(job, mover->source_client, &is_from_dunlin) ||
+        !read_is_dunlin(job, mover->target_client, &is_to_dunlin))
         return false;
-    if (!slot_export_fits(mover->source_client, mover->target_client)) {
+    if (is_from_dunlin != is_to_dunlin) { // Each kind has its own protocol for atomic moves.
         report_plain(&mover->report,
                      "%s:%d and %s:%d are servers of different kinds: slots move between them key "
                      "by key.\n",
                      mover->source->host, mover->source->port, mover->target->host,
                      mover->target->port);
-        return false;
+        return true;
     }
-    return !has_open_slots(mover->source_client) && !has_open_slots(mover->target_client);
+    job->is_export = !has_open_slots(mover->source_client) && !has_open_slots(mover->target_client);
+    return true;
+}
+
+static MUST_USE bool read_epoch(struct job *job, struct client *client, const char *field,
+                                uint64_t *out) {
+    struct buffer why = {0};
+    return query_field(client, "CLUSTER INFO", field, out, &why) == QUERY_OK ||
+           fail_query(job, client, &why);
 }
 
 /* Waits until the target knows the source's epoch. When the target claims a slot, it takes an epoch
  * above all that it knows. If the source's epoch were higher, older claims of the source that still
  * arrive at other nodes would take the slot back, and the target would delete the keys that it has
  * just received. */
-static bool target_outranks_source(struct job *job) {
+static MUST_USE bool target_outranks_source(struct job *job) {
+    struct slot_mover *mover = &job->mover;
     uint64_t end_ms = clock_monotonic_ms() + EPOCH_WAIT_MS;
     for (;;) {
-        struct reply *source = executor_ask(job->mover.source_client, "CLUSTER INFO");
-        struct reply *target = executor_ask(job->mover.target_client, "CLUSTER INFO");
-        uint64_t epoch = find_figure(source, "cluster_my_epoch:");
-        bool is_known = find_figure(target, "cluster_current_epoch:") >= epoch &&
-                        (epoch == 0 || find_figure(target, "cluster_my_epoch:") != epoch);
-        reply_destroy(source);
-        reply_destroy(target);
-        if (is_known) return true;
+        uint64_t source_epoch = 0;
+        uint64_t target_epoch = 0;
+        uint64_t known_epoch = 0;
+        if (!read_epoch(job, mover->source_client, "cluster_my_epoch", &source_epoch) ||
+            !read_epoch(job, mover->target_client, "cluster_current_epoch", &known_epoch) ||
+            !read_epoch(job, mover->target_client, "cluster_my_epoch", &target_epoch))
+            return false;
+        if (known_epoch >= source_epoch && (source_epoch == 0 || target_epoch != source_epoch))
+            return true;
         if (atomic_load(&job->pool->begins_no_group)) return false;
         if (clock_monotonic_ms() >= end_ms) {
-            slot_mover_fail(&job->mover, "the target does not hear of the source's epoch");
-            report_group(job, &(struct slot_set){0});
+            slot_mover_fail(mover, "the target does not hear of the source's epoch");
             return false;
         }
         usleep(EPOCH_POLL_US);
@@ -313,10 +347,9 @@ static bool target_outranks_source(struct job *job) {
 }
 
 /* The nodes would refuse that slot, but only when others of its group are open already. */
-static bool would_split_database(const struct job *job) {
-    const struct unsharded list = executor_ask_unsharded(job->mover.source_client);
-    for (uint32_t db = 0; db < list.end; db++) {
-        if (unsharded_has(&list, db) && slot_set_has(&job->step->slots, slot_of_database(db)))
+static bool would_split_database(const struct job *job, const struct unsharded *list) {
+    for (uint32_t db = 0; db < list->end; db++) {
+        if (unsharded_has(list, db) && slot_set_has(&job->step->slots, slot_of_database(db)))
             return true;
     }
     return false;
@@ -324,8 +357,12 @@ static bool would_split_database(const struct job *job) {
 
 static bool move_all(struct job *job) {
     const struct cluster_options *options = &job->pool->executor->context->options;
-    job->is_export = choose_export(job);
-    bool may_move_keys = !options->needs_atomic && !would_split_database(job);
+    struct client *source = job->mover.source_client;
+    struct buffer why = {0};
+    struct unsharded unsharded;
+    if (query_unsharded(source, &unsharded, &why) != QUERY_OK) return fail_query(job, source, &why);
+    if (!choose_export(job)) return false;
+    bool may_move_keys = !options->needs_atomic && !would_split_database(job, &unsharded);
     if (job->is_export) {
         enum export_state state = export_slots(job, may_move_keys);
         if (state != EXPORT_DENIED) return state == EXPORT_DONE;
@@ -338,11 +375,9 @@ static bool move_all(struct job *job) {
                             : "a key-by-key move would split a database of "
                               "cluster-unsharded-databases. An atomic move needs no open slots, "
                               "no --cluster-legacy-slot-migration and no rate in bytes");
-        report_group(job, &(struct slot_set){0});
         return false;
     }
-    atomic_store(&job->bytes_per_key, measure_keys(job->mover.source_client));
-    return target_outranks_source(job) && move_groups(job);
+    return measure_keys(job) && target_outranks_source(job) && move_groups(job);
 }
 
 static bool connect_mover(struct job *job) {
@@ -357,6 +392,7 @@ static bool connect_mover(struct job *job) {
 static void *run_job(void *arg) {
     struct job *job = arg;
     bool is_complete = connect_mover(job) && move_all(job);
+    if (job->mover.report.text.len > 0) report_group(job, &(struct slot_set){0});
     client_destroy(job->mover.source_client);
     client_destroy(job->mover.target_client);
     pthread_mutex_lock(&job->pool->lock);

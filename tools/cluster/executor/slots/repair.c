@@ -300,8 +300,7 @@ void executor_wait_until_up(struct executor *executor, struct member *member) {
             is_told = true;
         }
         struct reply *reply = executor_ask(member->client, "CLUSTER INFO");
-        bool is_up = !query_has_failed(reply) &&
-                     memmem(reply->text.data, reply->text.len, "cluster_state:ok", 16) != NULL;
+        bool is_up = !query_has_failed(reply) && info_has_value(reply->text, "cluster_state", "ok");
         bool has_answered = reply != NULL;
         reply_destroy(reply);
         member->stays_down = !is_up && clock_monotonic_ms() >= end;

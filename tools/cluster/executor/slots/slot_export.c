@@ -66,23 +66,13 @@ static bool is_list(const struct reply *reply) {
 }
 
 bool slot_export_is_known(struct client *client) {
-    struct reply *reply = executor_ask(client, "COMMAND INFO cluster|migrateslots");
-    bool is_known = reply != NULL && reply->kind == REPLY_ARRAY && reply->count == 1 &&
-                    reply->items[0].count > 0;
+    struct reply *reply = NULL;
+    bool is_known =
+        query_list(client, "COMMAND INFO cluster|migrateslots", &reply, NULL) == QUERY_OK
+            ? reply->count == 1 && reply->items[0].count > 0
+            : query_list(client, "CLUSTER GETSLOTMIGRATIONS", &reply, NULL) == QUERY_OK;
     reply_destroy(reply);
     return is_known;
-}
-
-static bool is_dunlin(struct client *client) {
-    struct reply *reply = executor_ask(client, "INFO server");
-    bool is_one = reply != NULL && reply->text.data != NULL &&
-                  strstr((const char *)reply->text.data, "dunlin_version:") != NULL;
-    reply_destroy(reply);
-    return is_one;
-}
-
-bool slot_export_fits(struct client *source, struct client *target) {
-    return is_dunlin(source) == is_dunlin(target);
 }
 
 void slot_export_find_running(struct client *client, struct slot_set *out) {

@@ -13,8 +13,6 @@
 
 /* True when the server knows the command. One round trip. */
 MUST_USE bool slot_export_is_known(struct client *client);
-/* Whether both, which know it, can do it with each other: the servers of one kind can. */
-MUST_USE bool slot_export_fits(struct client *source, struct client *target);
 
 enum export_state {
     EXPORT_RUNS,

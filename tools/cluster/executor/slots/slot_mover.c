@@ -298,12 +298,17 @@ static struct reply *ask_value(struct client *client, struct bytes key) {
     return client_call(client, ARRAY_COUNT(argv), argv, &reply) == STATUS_OK ? reply : NULL;
 }
 
+bool slot_mover_is_unanswered(const struct reply *reply) {
+    return query_has_failed(reply) && !executor_is_error(reply, "ASK ") &&
+           !executor_is_error(reply, "MOVED ");
+}
+
 enum comparison { VALUES_SAME, VALUES_DIFFER, VALUES_UNKNOWN };
 
 /* When one of the two no longer has the key, there is no conflict. */
 static enum comparison compare_values(const struct reply *source, const struct reply *target) {
     uint64_t digests[2];
-    if (source == NULL || target == NULL) return VALUES_UNKNOWN;
+    if (slot_mover_is_unanswered(source) || slot_mover_is_unanswered(target)) return VALUES_UNKNOWN;
     if (source->kind != REPLY_BULK || target->kind != REPLY_BULK) return VALUES_SAME;
     if (bytes_equal(source->text, target->text)) return VALUES_SAME;
     int64_t now_ms = (int64_t)clock_wall_ms();

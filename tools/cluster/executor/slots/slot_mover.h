@@ -76,3 +76,7 @@ void slot_mover_tell(struct slot_mover *mover, unsigned slot);
 
 /* Moves only the keys of the slots and changes no ownership. The target must own or import them. */
 MUST_USE bool slot_mover_move_keys(struct slot_mover *mover, const uint16_t *slots, size_t count);
+
+/* True when the reply to a command on a key of an open slot leaves unknown what the node has. A
+ * redirection is an answer: the node lacks the key. */
+bool slot_mover_is_unanswered(const struct reply *reply);
