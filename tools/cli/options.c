@@ -404,6 +404,7 @@ static const struct row rows[] = {
     FLAG("--cluster-spread-primaries", CLUSTER(spreads_primaries)),
     LENT("--cluster-exec", CLUSTER(exec)),
     LENT("--cluster-hosts", CLUSTER(hosts)),
+    LENT("--cluster-changed-users", CLUSTER(changed_users)),
     FLAG("--cluster-simulate", CLUSTER(simulates)),
     FLAG("--cluster-drain", CLUSTER(drains)),
     FLAG("--cluster-fix-with-unreachable-masters", CLUSTER(fixes_with_unreachable)),

@@ -15,7 +15,7 @@ cluster_executor_lib = static_library(
   'shape/bootstrap_size.c', 'shape/formation.c', 'shape/joining.c', 'shape/reach.c', 'shape/reshape_lock.c',
   'shape/failover.c', 'shape/health.c', 'shape/spread.c',
   # Restarts nodes by the user's command.
-  'restart/record_file.c', 'restart/user_command.c',
+  'restart/option_changes.c', 'restart/record_file.c', 'restart/user_command.c', 'restart/users.c',
   # Checks a configuration before nodes get it.
   'rollout/config_lines.c', 'rollout/preflight.c', 'rollout/trial_start.c',
   # Puts keys and functions into a cluster.

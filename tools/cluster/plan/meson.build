@@ -42,6 +42,7 @@ cluster_plan_lib = static_library(
   'spread_plan.c',
   'throttle.c',
   'top_table.c',
+  'user_list.c',
   'verb_help.c',
   'zone_map.c',
   c_args: cold_args,

@@ -5,10 +5,18 @@
 
 #include "server/base/mem.h"
 
-#define HEADING "dunlin restart 1\n"
-#define LINE_LEN (2 * (NODE_ID_LEN + 1) + RUN_ID_LEN + 3)
+#define HEADING "dunlin restart 2"
+#define HEADING_WITHOUT_USERS "dunlin restart 1"
+#define USER_MARK "user "
+/* The file is overwritten in place, so a crash may leave the rest of a longer record after this line. */
+#define END_MARK "end"
+#define LINE_LEN (2 * (NODE_ID_LEN + 1) + RUN_ID_LEN + 2) /* Without the line end. */
 
 void restart_record_deinit(struct restart_record *record) {
+    for (size_t i = 0; i < record->count; i++) {
+        user_list_deinit(&record->entries[i].users);
+        buffer_deinit(&record->entries[i].options);
+    }
     mem_free(record->entries);
     *record = (struct restart_record){0};
 }
@@ -43,19 +51,28 @@ struct restart_entry *restart_record_find(const struct restart_record *record, c
 }
 
 void restart_record_write(const struct restart_record *record, struct buffer *out) {
-    buffer_append_text(out, HEADING);
+    buffer_append_text(out, HEADING "\n");
     for (size_t i = 0; i < record->count; i++) {
         const struct restart_entry *entry = &record->entries[i];
         buffer_append_format(out, "%-40s %-40s %-40s %c\n", entry->id, entry->former_primary_id,
                              entry->run_id[0] != 0 ? entry->run_id : "-", (char)entry->state);
     }
+    for (size_t i = 0; i < record->count; i++) {
+        const struct restart_entry *entry = &record->entries[i];
+        for (size_t k = 0; k < entry->users.count; k++) {
+            buffer_append_format(out, USER_MARK "%-40s ", entry->id);
+            user_list_write_digest(&entry->users, k, out);
+            buffer_append_u8(out, '\n');
+        }
+    }
+    buffer_append_text(out, END_MARK "\n");
 }
 
 static bool parse_entry(struct bytes text, struct restart_entry *out) {
     char line[LINE_LEN + 1];
     char state = 0;
-    if (text.len < LINE_LEN) return false;
-    bytes_to_text(bytes_part(text, 0, LINE_LEN), line, sizeof(line));
+    if (text.len != LINE_LEN) return false;
+    bytes_to_text(text, line, sizeof(line));
     if (sscanf(line, "%40s %40s %40s %c", out->id, out->former_primary_id, out->run_id, &state) !=
         4)
         return false;
@@ -63,11 +80,40 @@ static bool parse_entry(struct bytes text, struct restart_entry *out) {
     return state == RESTART_PENDING || state == RESTART_BEGUN || state == RESTART_DONE;
 }
 
+static bool parse_user(struct bytes text, const struct restart_record *record) {
+    char id[NODE_ID_LEN + 1];
+    if (text.len <= NODE_ID_LEN) return false;
+    bytes_to_text(bytes_trim(bytes_part(text, 0, NODE_ID_LEN)), id, sizeof(id));
+    struct restart_entry *entry = restart_record_find(record, id);
+    return entry != NULL && user_list_add_digest(&entry->users, bytes_from(text, NODE_ID_LEN + 1));
+}
+
+static bool take_line(struct bytes *text, struct bytes *out) {
+    const uint8_t *end = text->len > 0 ? memchr(text->data, '\n', text->len) : NULL;
+    if (end == NULL) return false;
+    *out = bytes_of(text->data, (size_t)(end - text->data));
+    *text = bytes_from(*text, out->len + 1);
+    return true;
+}
+
+static bool parse_lines(struct bytes text, struct restart_record *out) {
+    struct bytes line;
+    if (text.len > RESTART_RECORD_MAX_BYTES || !take_line(&text, &line)) return false;
+    bool has_end_mark = bytes_equal_text(line, HEADING);
+    if (!has_end_mark && !bytes_equal_text(line, HEADING_WITHOUT_USERS)) return false;
+    while (take_line(&text, &line)) {
+        if (bytes_equal_text(line, END_MARK)) return true;
+        bool is_valid = bytes_start_with(line, USER_MARK)
+                            ? parse_user(bytes_from(line, strlen(USER_MARK)), out)
+                            : out->count < NODE_LIST_MAX && parse_entry(line, add_entry(out));
+        if (!is_valid) return false;
+    }
+    return !has_end_mark && text.len == 0;
+}
+
 bool restart_record_parse(struct bytes text, struct restart_record *out) {
     *out = (struct restart_record){0};
-    bool is_valid = text.len <= RESTART_RECORD_MAX_BYTES && bytes_start_with(text, HEADING);
-    for (size_t at = strlen(HEADING); is_valid && at < text.len; at += LINE_LEN)
-        is_valid = parse_entry(bytes_from(text, at), add_entry(out));
+    bool is_valid = parse_lines(text, out);
     if (!is_valid) restart_record_deinit(out);
     return is_valid;
 }

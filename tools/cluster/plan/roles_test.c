@@ -85,6 +85,10 @@ Test(primary_spread, plans_the_failovers_that_gain) {
         {"no failover", "aw-. bw-. cxan dxb.", "^d"},
         {"a worse priority", "aw-. bw-. cxa1 dxb1", ""},
         {"the best priority", "aw-5 bw-. cxa2 dya1", "^d"},
+        {"a better priority", "aw-5 bx-5 cya1 dyb1", "^c ^d"},
+        {"a better priority on the same host", "aw-5 bwa1", "^b"},
+        {"the better ones are spread", "aw-5 bw-5 cxa1 dya1 exb1", "^d ^e"},
+        {"the better one is not ready", "aw-5 bxau", ""},
         {"zones", "aw-A bx-A cyaA dzaB", "^d"},
         {"zones before hosts", "aw-A bw-A cx-B dy-B ezaB", ""},
     };
@@ -211,6 +215,64 @@ Test(restart_plan, goes_on_from_its_record_after_any_step) {
         restart_record_deinit(&record);
         node_list_deinit(&nodes);
     }
+}
+
+static struct user_list make_users(const char *line, const char *info) {
+    struct user_list users = {0};
+    cr_assert(user_list_add_rules(&users, bytes_of_text(line)));
+    user_list_set_dialect(&users, bytes_of_text(info));
+    return users;
+}
+
+Test(user_list, compares_rules_across_servers) {
+#define DUNLIN "redis_version:7.2.4\ndunlin_version:0.7.0\n"
+    static const struct {
+        const char *line;
+        const char *info;
+        enum user_change change;
+    } cases[] = {
+        {"user a on #2 #1 ~k* resetchannels alldbs -@all +get (~x -@all +set)", DUNLIN, USER_SAME},
+        {"user b on #1 #2 ~k* -@all +get (~x -@all +set)", DUNLIN, USER_MISSING},
+        {"user a on #1 ~k* -@all +get (~x -@all +set)", DUNLIN, USER_OTHER_LOGIN},
+        {"user a off #1 #2 ~k* -@all +get (~x -@all +set)", DUNLIN, USER_OTHER_LOGIN},
+        {"user a on #1 #2 ~x -@all +get (~k* -@all +set)", DUNLIN, USER_OTHER_RIGHTS},
+        {"user a on #1 #2 ~k* -@all (~x -@all +set)", "dunlin_version:0.6.0", USER_OTHER_RIGHTS},
+        {"user a on #1 #2 ~k* -@all (~x -@all +set)", "redis_version:7.0.15", USER_SAME},
+    };
+    struct user_list before = make_users("user a on #1 #2 ~k* -@all +get (~x -@all +set)", DUNLIN);
+    for (size_t i = 0; i < ARRAY_COUNT(cases); i++) {
+        struct user_list after = make_users(cases[i].line, cases[i].info);
+        cr_expect_eq(user_list_compare(&before, 0, &after), cases[i].change, "%s", cases[i].line);
+        user_list_deinit(&after);
+    }
+    user_list_deinit(&before);
+}
+
+Test(restart_record, keeps_users_and_refuses_a_part_of_itself) {
+    struct node_list nodes = make_nodes("aw-. bxa.");
+    struct restart_record record = {0};
+    struct restart_record read;
+    struct buffer text = {0};
+    restart_record_add_nodes(&record, &nodes);
+    record.entries[1].users = make_users("user app on #1 ~* +@all", "redis_version:7.0.15");
+    restart_record_write(&record, &text);
+    for (size_t len = 0; len < text.len; len++)
+        cr_assert_not(restart_record_parse(bytes_of(text.data, len), &read));
+    buffer_append_text(&text, "the rest of a longer record");
+    cr_assert(restart_record_parse(buffer_view(&text), &read));
+    cr_assert(read.count == 2 && read.entries[0].users.count == 0);
+    cr_assert_eq(read.entries[1].users.dialect, record.entries[1].users.dialect);
+    cr_assert_eq(user_list_compare(&record.entries[1].users, 0, &read.entries[1].users), USER_SAME);
+    restart_record_deinit(&read);
+
+    buffer_clear(&text);
+    buffer_append_format(&text, "dunlin restart 1\n%-40s %-40s %-40s D\n", "a", "a", "-");
+    cr_assert(restart_record_parse(buffer_view(&text), &read));
+    cr_assert(read.count == 1 && read.entries[0].state == RESTART_DONE);
+    restart_record_deinit(&read);
+    restart_record_deinit(&record);
+    buffer_deinit(&text);
+    node_list_deinit(&nodes);
 }
 
 Test(node_readiness, is_read_or_derived_from_info) {

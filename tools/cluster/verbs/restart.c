@@ -12,11 +12,14 @@
 #include "tools/cluster/executor/nodes/entry.h"
 #include "tools/cluster/executor/nodes/facts.h"
 #include "tools/cluster/executor/nodes/load.h"
+#include "tools/cluster/executor/nodes/query.h"
 #include "tools/cluster/executor/output/event.h"
 #include "tools/cluster/executor/output/waiting.h"
 #include "tools/cluster/executor/plans/run_plan.h"
+#include "tools/cluster/executor/restart/option_changes.h"
 #include "tools/cluster/executor/restart/record_file.h"
 #include "tools/cluster/executor/restart/user_command.h"
+#include "tools/cluster/executor/restart/users.h"
 #include "tools/cluster/executor/shape/health.h"
 #include "tools/cluster/executor/shape/joining.h"
 #include "tools/cluster/plan/node_readiness.h"
@@ -40,6 +43,8 @@ struct restart {
     bool is_under_way;
     bool has_run_command;  /* So the nodes that are RESTART_BEGUN must become new processes. */
     bool accepts_disorder; /* The run is forced, and the cluster was not in order. */
+    bool
+        has_lost_users; /* A restarted node lacks users, or they can't be compared. It was reported. */
 };
 
 static struct restart_entry *entry_of(const struct restart *restart,
@@ -87,16 +92,32 @@ static bool look(struct restart *restart, struct buffer *why) {
     return false;
 }
 
-static void note_new_process(struct restart *restart, const struct cluster_node *node) {
+/* Completes the turn of a node that has become a new process. False when it has lost users. It stays
+ * RESTART_BEGUN then, so the next run compares them again. */
+static MUST_USE bool note_new_process(struct restart *restart, const struct ensure_node *at) {
+    struct executor *executor = restart->executor;
+    const struct cluster_node *node = at->node;
     struct restart_entry *entry = entry_of(restart, node);
-    if (entry == NULL || entry->state != RESTART_BEGUN || !node->is_reachable ||
-        strcmp(entry->run_id, node->process.run_id) == 0)
-        return;
+    if (entry == NULL || entry->state != RESTART_BEGUN) return true;
+    if (at->refusal != NULL && strstr(at->refusal, "password") != NULL) {
+        report_error(
+            &executor->report,
+            "[ERR] After its restart %s:%d %s. The user that this tool logs in with may not "
+            "have been saved there.\n",
+            node->host, node->port, at->refusal);
+        return false;
+    }
+    if (!node->is_reachable || strcmp(entry->run_id, node->process.run_id) == 0) return true;
+    restart_list_changed_options(executor, node, buffer_view(&entry->options));
+    if (!restart_expect_same_users(executor, node, &entry->users)) return false;
     entry->state = RESTART_DONE;
-    struct json *json = executor_event(restart->executor, "restarted");
-    if (json == NULL) return;
+    user_list_deinit(&entry->users);
+    buffer_deinit(&entry->options);
+    struct json *json = executor_event(executor, "restarted");
+    if (json == NULL) return true;
     executor_write_node(json, "node", node);
-    executor_event_end(restart->executor);
+    executor_event_end(executor);
+    return true;
 }
 
 static bool is_node_in_order(const struct restart *restart, const struct ensure_node *at,
@@ -119,7 +140,8 @@ static bool is_in_order(struct restart *restart, struct buffer *why) {
     struct executor *executor = restart->executor;
     if (!look(restart, why)) return false;
     for (size_t i = 0; i < executor->nodes.count; i++)
-        note_new_process(restart, executor->nodes.items[i]);
+        restart->has_lost_users |= !note_new_process(restart, &restart->gathering.nodes[i]);
+    if (restart->has_lost_users) return false;
     const struct cluster_node *next = restart_next_node(&restart->request);
     for (size_t i = 0; i < executor->nodes.count; i++) {
         if (!is_node_in_order(restart, &restart->gathering.nodes[i], next, why)) return false;
@@ -128,10 +150,10 @@ static bool is_in_order(struct restart *restart, struct buffer *why) {
     return restart->accepts_disorder || health_cluster_is_settled(executor, why);
 }
 
-/* When it returns false, `waiting` has the reason. */
+/* When it returns false, `waiting` has the reason, or `has_lost_users` is set. */
 static bool wait_for_order(struct restart *restart, struct waiting *waiting) {
     while (!is_in_order(restart, &waiting->why)) {
-        if (!waiting_pause(waiting, restart->executor)) return false;
+        if (restart->has_lost_users || !waiting_pause(waiting, restart->executor)) return false;
     }
     return true;
 }
@@ -219,6 +241,10 @@ static bool expect_order(struct restart *restart) {
     struct waiting waiting =
         is_patient ? waiting_begin(restart->turn_seconds) : begin_short_wait(restart);
     bool is_fine = wait_for_order(restart, &waiting);
+    if (restart->has_lost_users) {
+        waiting_deinit(&waiting);
+        return false;
+    }
     bool goes_on = is_fine || (options->is_forced && executor->nodes.items[0]->is_reachable);
     restart_record_add_nodes(&restart->record, &executor->nodes);
     if (!goes_on) {
@@ -240,13 +266,21 @@ static void warn_of_refused_writes(struct executor *executor) {
         const struct cluster_node *node = executor->nodes.items[i];
         if (node->replica_count == 0 || !node->is_reachable) continue;
         // Only Dunlin has the number among its facts.
-        if (node->facts.writes.min_replicas < node->replica_count &&
-            executor_ask_min_replicas(executor->members[i].client) < node->replica_count)
-            continue;
-        report_warning(&executor->report,
-                       "*** The shard of %s:%d needs all its replicas to write, so it refuses "
-                       "writes while one of its nodes restarts.\n",
-                       node->host, node->port);
+        uint64_t needed = node->facts.writes.min_replicas;
+        struct buffer why = {0};
+        if (!bytes_start_with(bytes_of_text(node->facts.version), "dunlin") &&
+            query_option_number(executor->members[i].client, "min-replicas-to-write", &needed,
+                                &why) != QUERY_OK)
+            report_warning(
+                &executor->report,
+                "*** The shard of %s:%d may refuse writes while one of its nodes restarts: %.*s\n",
+                node->host, node->port, BYTES_PRINTED(buffer_view(&why)));
+        else if (needed >= node->replica_count)
+            report_warning(&executor->report,
+                           "*** The shard of %s:%d needs all its replicas to write, so it refuses "
+                           "writes while one of its nodes restarts.\n",
+                           node->host, node->port);
+        buffer_deinit(&why);
     }
 }
 
@@ -265,7 +299,8 @@ static bool prepare(struct restart *restart) {
     // The earlier run's command has not restarted these nodes, so they get another turn.
     for (size_t i = 0; i < restart->record.count; i++) {
         struct restart_entry *entry = &restart->record.entries[i];
-        if (entry->state == RESTART_BEGUN) entry->state = RESTART_PENDING;
+        // An excused node may still return as a new process, whose users must be compared.
+        if (entry->state == RESTART_BEGUN && !entry->is_excused) entry->state = RESTART_PENDING;
     }
     warn_of_refused_writes(executor);
     return options->hosts == NULL || limit_to_hosts(restart, options->hosts);
@@ -306,6 +341,8 @@ static bool run_turn(struct restart *restart, const struct plan *plan) {
         const struct cluster_node *node = steps[count].node;
         if (!restart_is_same_turn(&restart->request, steps->node, node)) break;
         struct restart_entry *entry = entry_of(restart, node);
+        if (!restart_read_users(executor, node, &entry->users)) return false;
+        restart_read_options(executor, node, &entry->options);
         memcpy(entry->run_id, node->process.run_id, sizeof(entry->run_id));
         entry->state = RESTART_BEGUN;
         entry->is_excused = false;
@@ -319,9 +356,17 @@ static bool run_turn(struct restart *restart, const struct plan *plan) {
     return executor_run_user_command(executor, steps, count, restart->turn_seconds);
 }
 
+/* A failback is not checked: the former primary has the users that it had. */
+static bool keeps_users(struct restart *restart, const struct step *step) {
+    const struct restart_entry *entry = entry_of(restart, step->node);
+    return step->kind != STEP_FAIL_OVER || strcmp(entry->former_primary_id, entry->id) == 0 ||
+           restart_expect_users_at_successor(restart->executor, step);
+}
+
 static bool change_role(struct restart *restart, const struct plan *plan) {
     record_file_save(&restart->file, restart->executor, &restart->record);
-    if (!executor_run_plan(restart->executor, &(struct plan){.items = plan->items, .count = 1}))
+    if (!keeps_users(restart, plan->items) ||
+        !executor_run_plan(restart->executor, &(struct plan){.items = plan->items, .count = 1}))
         return false;
     if (plan->count > 1 && plan->items[1].kind == STEP_RESTART) sleep(REDIRECT_SECONDS);
     return true;
@@ -334,7 +379,7 @@ static bool run_round(struct restart *restart, struct plan *plan) {
     if (!(plan->items->kind == STEP_RESTART ? run_turn : change_role)(restart, plan)) return false;
     struct waiting waiting = waiting_begin(restart->turn_seconds);
     bool is_fine = wait_for_order(restart, &waiting);
-    if (!is_fine && !interrupt_is_requested())
+    if (!is_fine && !restart->has_lost_users && !interrupt_is_requested())
         report_error(&executor->report, "[ERR] The time is over (--cluster-wait): %.*s.\n",
                      BYTES_PRINTED(buffer_view(&waiting.why)));
     waiting_deinit(&waiting);
@@ -386,6 +431,15 @@ static int run_rounds(struct restart *restart, struct plan *plan) {
     return CLUSTER_FAILED;
 }
 
+/* Refuses a plan whose loss of users is visible before its first step. */
+static bool expect_users_kept(struct restart *restart, const struct plan *plan) {
+    if (!restart_expect_saved_users(restart->executor, plan)) return false;
+    // The restart of a successor may bring the users. Each failover is checked again when it is due.
+    for (size_t i = 0; i < plan->count && !restart->request.is_forced; i++)
+        if (!keeps_users(restart, &plan->items[i])) return false;
+    return true;
+}
+
 static bool has_valid_options(struct executor *executor) {
     const struct cluster_options *options = &executor->context->options;
     const char *unit = options->measure;
@@ -421,7 +475,7 @@ int executor_restart(struct executor *executor, size_t count, const struct bytes
     int status = CLUSTER_FAILED;
     if (has_valid_options(executor) &&
         executor_entry_address(executor, count, words, &restart.entry) > 0 && prepare(&restart) &&
-        make_plan(&restart, &plan)) {
+        make_plan(&restart, &plan) && expect_users_kept(&restart, &plan)) {
         enum proposal proposal = executor_propose(executor, &plan, NULL);
         if (proposal == PROPOSAL_SHOWN) status = executor_plan_status(&plan);
         if (proposal == PROPOSAL_RUN) status = run_rounds(&restart, &plan);

@@ -3,6 +3,7 @@
 #include <dirent.h>
 #include <errno.h>
 #include <fcntl.h>
+#include <stdlib.h>
 #include <string.h>
 #include <sys/file.h>
 #include <sys/stat.h>
@@ -17,8 +18,10 @@
 
 static bool read_record(int fd, struct restart_record *out) {
     struct buffer text = {0};
-    ssize_t len =
-        pread(fd, buffer_reserve(&text, RESTART_RECORD_MAX_BYTES), RESTART_RECORD_MAX_BYTES, 0);
+    struct stat status;
+    if (fstat(fd, &status) != 0 || (size_t)status.st_size > RESTART_RECORD_MAX_BYTES) return false;
+    size_t size = (size_t)status.st_size;
+    ssize_t len = pread(fd, buffer_reserve(&text, size + 1), size, 0);
     bool is_read = len > 0 && restart_record_parse(bytes_of(text.data, (size_t)len), out);
     buffer_deinit(&text);
     return is_read;
@@ -62,7 +65,8 @@ static void resume(const struct record_file *file, struct executor *executor,
                    struct restart_record *record) {
     struct stat status;
     if (fstat(file->fd, &status) != 0 || status.st_size == 0) return;
-    bool is_old = (time(NULL) - status.st_mtime) / 3600 >= RESUME_MAX_HOURS;
+    // A date far in the future means that the clock has stepped, and the age is unknown.
+    bool is_old = llabs(time(NULL) - status.st_mtime) / 3600 >= RESUME_MAX_HOURS;
     if (is_old && !executor->context->options.resumes)
         report_warning(&executor->report,
                        "*** A restart was left unfinished more than %d hours ago. Without "
@@ -100,7 +104,7 @@ bool record_file_open(struct record_file *file, struct executor *executor,
         if (writes) warn_of_no_record(executor, strerror(errno));
         return true;
     }
-    if (flock(file->fd, LOCK_EX | LOCK_NB) != 0 && errno == EWOULDBLOCK) {
+    if (!executor_lock_state_file(executor, file->fd, file->path, writes ? LOCK_EX : LOCK_SH)) {
         report_error(&executor->report, "[ERR] Another run is restarting this cluster.\n");
         close(file->fd);
         file->fd = -1;
@@ -110,7 +114,7 @@ bool record_file_open(struct record_file *file, struct executor *executor,
     return true;
 }
 
-/* Lines keep their places, so the file is overwritten in place and keeps its lock. */
+/* The file is overwritten in place, so that it keeps its lock. The nodes' lines keep their places. */
 void record_file_save(struct record_file *file, struct executor *executor,
                       const struct restart_record *record) {
     if (file->fd < 0) return;

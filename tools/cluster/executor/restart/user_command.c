@@ -14,6 +14,8 @@
 #include "tools/client/interrupt.h"
 
 #define POLL_US 20000u
+#define TREE_DEPTH_MAX 16u
+#define CHILDREN_TEXT_MAX 4096u
 
 static bool set_environment(const struct step *steps, size_t count) {
     ASSERT(count > 0);
@@ -45,10 +47,13 @@ static bool set_environment(const struct step *steps, size_t count) {
     return is_set;
 }
 
-/* The command stays in the tool's process group, so ssh and sudo can ask at the terminal. Returns 0 or
- * an errno. */
+/* The command stays in the tool's process group, so ssh and sudo can ask at the terminal. The
+ * terminal sends Ctrl-C to that whole group, so the command starts with SIGINT ignored, which its
+ * children inherit. Returns 0 or an errno. */
 static int spawn_shell(const struct cluster_context *context, pid_t *out) {
-    char *const argv[] = {"sh", "-c", (char *)context->options.exec, NULL};
+    char *const argv[] = {
+        "sh", "-c", "trap '' INT; exec /bin/sh -c \"$1\" sh", "sh", (char *)context->options.exec,
+        NULL};
     posix_spawn_file_actions_t actions;
     posix_spawnattr_t attributes;
     sigset_t defaults;
@@ -69,17 +74,40 @@ static int spawn_shell(const struct cluster_context *context, pid_t *out) {
     return error;
 }
 
+/* Sends SIGTERM to the process and its descendants, which ignore the terminal's SIGINT like it. A daemon
+ * that the command has started is in another process group, and stays. */
+static void terminate_tree(pid_t pid, unsigned depth) {
+    char path[64];
+    char children[CHILDREN_TEXT_MAX] = "";
+    snprintf(path, sizeof(path), "/proc/%d/task/%d/children", (int)pid, (int)pid);
+    int fd = depth < TREE_DEPTH_MAX ? open(path, O_RDONLY | O_CLOEXEC) : -1;
+    if (fd >= 0 && read(fd, children, sizeof(children) - 1) < 0) children[0] = 0;
+    if (fd >= 0) close(fd);
+    kill(pid, SIGTERM); // The parent first, or it would go on with its next step.
+    for (char *at = children, *end; (end = strchr(at, ' ')) != NULL; at = end + 1) {
+        pid_t child = (pid_t)strtol(at, NULL, 10);
+        if (child > 0 && getpgid(child) == getpgrp()) terminate_tree(child, depth + 1);
+    }
+}
+
 /* A first interrupt lets the command finish, since it may have stopped a node and not yet started it. */
-static void wait_for_shell(pid_t pid, int64_t seconds, struct buffer *failure) {
+static void wait_for_shell(const struct cluster_context *context, pid_t pid, int64_t seconds,
+                           struct buffer *failure) {
     uint64_t end_ms = seconds > 0 ? clock_monotonic_ms() + (uint64_t)seconds * 1000 : UINT64_MAX;
     int status = 0;
+    bool is_explained = false;
     while (waitpid(pid, &status, WNOHANG) == 0) {
         if (interrupt_is_urgent() || clock_monotonic_ms() >= end_ms) {
-            kill(pid, SIGTERM);
+            terminate_tree(pid, 0);
             buffer_append_text(failure, interrupt_is_urgent()
                                             ? "was interrupted"
                                             : "has not ended within --cluster-wait");
             return;
+        }
+        if (interrupt_is_requested() && !is_explained) {
+            fprintf(context->progress, "Stopping once the restart command has finished. A second "
+                                       "interrupt ends it at once.\n");
+            is_explained = true;
         }
         usleep(POLL_US);
     }
@@ -96,7 +124,7 @@ bool executor_run_user_command(struct executor *executor, const struct step *ste
     executor_flush(executor);
     int error = set_environment(steps, count) ? spawn_shell(executor->context, &pid) : ENOMEM;
     if (error == 0)
-        wait_for_shell(pid, seconds, &failure);
+        wait_for_shell(executor->context, pid, seconds, &failure);
     else
         buffer_append_format(&failure, "can't be started: %s", strerror(error));
     bool is_done = failure.len == 0;
