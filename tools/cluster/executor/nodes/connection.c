@@ -157,10 +157,10 @@ bool executor_select(struct executor *executor, const struct member *member, uin
 bool executor_expect_cluster_node(struct executor *executor, const struct address *address,
                                   struct client *client) {
     struct reply *reply = executor_ask(client, "INFO");
-    bool is_told = !query_has_failed(reply);
-    bool is_enabled = is_told && info_has_value(reply->text, "cluster_enabled", "1");
+    bool has_answered = !query_has_failed(reply);
+    bool is_enabled = has_answered && info_has_value(reply->text, "cluster_enabled", "1");
     const char *reason = "is not configured as a cluster node.";
-    if (!is_told) reason = query_failure_text(client, reply);
+    if (!has_answered) reason = query_failure_text(client, reply);
     if (!is_enabled) {
         report_error(&executor->report, "[ERR] Node %s:%d %s\n", address->host, address->port,
                      reason);

@@ -61,6 +61,7 @@ static const char *explain_refusal(struct bytes error) {
         {"DENIED", "is in protected mode: give it a password"},
         {"max number of clients", "has reached maxclients"},
         {"LOADING", REFUSAL_LOADING},
+        {"BUSY", "is busy with a script or another long command (BUSY)"},
         {"certificate", "fails the TLS handshake: check --tls, --cacert, --cert and --key"},
         {"TLS: the peer refuses",
          "fails the TLS handshake: check --tls, --cacert, --cert and --key"},

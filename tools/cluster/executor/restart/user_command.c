@@ -83,7 +83,7 @@ static void terminate_tree(pid_t pid, unsigned depth) {
     int fd = depth < TREE_DEPTH_MAX ? open(path, O_RDONLY | O_CLOEXEC) : -1;
     if (fd >= 0 && read(fd, children, sizeof(children) - 1) < 0) children[0] = 0;
     if (fd >= 0) close(fd);
-    kill(pid, SIGTERM); // The parent first, or it would go on with its next step.
+    kill(pid, SIGTERM); // The parent first, or it would start its next step.
     for (char *at = children, *end; (end = strchr(at, ' ')) != NULL; at = end + 1) {
         pid_t child = (pid_t)strtol(at, NULL, 10);
         if (child > 0 && getpgid(child) == getpgrp()) terminate_tree(child, depth + 1);

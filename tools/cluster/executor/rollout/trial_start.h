@@ -6,6 +6,6 @@
 
 /* Starts the dunlin-server in PATH with the file, in an empty temporary folder and without seeds,
  * logs in as a replica would, and ends it. The server listens on the file's ports meanwhile.
- * Appends its options as executor_read_options does. */
+ * Appends its options as query_options does. */
 MUST_USE bool executor_try_config(struct executor *executor, const char *path,
                                   const struct config_lines *lines, struct buffer *out_options);
