@@ -276,7 +276,9 @@ which keys are evicted next. Ctrl-C ends them with what is known so far.
 
 *--cluster restart* _host:port_ --cluster-exec _command_ [--by _node_|_host_] [--cluster-hosts _host_,...]
 	Run the command for one node or host after the other, with *DUNLIN_HOST* and *DUNLIN_PORT* in its environment. Primaries hand
-	over before their turn, and get their roles back. Run again, it goes on where it was interrupted.
+	over before their turn, and get their roles back. Run again, it goes on where it was interrupted. It refuses nodes with
+	unsaved ACL users, and stops when a node returns without a user or with other rules for one, unless *--cluster-changed-users*
+	_user_,... names that user. It lists the options that have changed. A first interrupt lets the command finish.
 
 *--cluster nodes* _host:port_, *--cluster slots* _host:port_, *--cluster diff* _host:port_, *--cluster slot* _key_ ...
 	List the nodes, the slot ranges, the differences between the nodes' views, or the slots of keys.
