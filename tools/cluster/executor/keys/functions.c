@@ -5,7 +5,6 @@
 
 #include "server/resp/request.h"
 #include "tools/cluster/executor/nodes/connection.h"
-#include "tools/cluster/executor/nodes/facts.h"
 #include "tools/cluster/executor/nodes/readiness.h"
 
 #define EMPTY_DUMP_BYTES 10u /* Only a version and a checksum. */
@@ -43,10 +42,13 @@ static struct reply *call_to_load(struct client *client, bool has_slots, size_t 
     struct reply *reply = call(client, argc, argv);
     if (has_slots || !executor_is_error(reply, "NOREPLICAS")) return reply;
     reply_destroy(reply);
-    uint64_t min_replicas = executor_ask_min_replicas(client);
+    // If the option can't be read, it stays in force, and the caller gets NOREPLICAS again.
+    uint64_t min_replicas = 0;
+    bool is_known =
+        query_option_number(client, "min-replicas-to-write", &min_replicas, NULL) == QUERY_OK;
     reply_destroy(executor_ask(client, "CLIENT DURABILITY 0"));
-    reply = min_replicas > 0 ? call_without_minimum(client, min_replicas, argc, argv)
-                             : call(client, argc, argv);
+    reply = is_known && min_replicas > 0 ? call_without_minimum(client, min_replicas, argc, argv)
+                                         : call(client, argc, argv);
     reply_destroy(executor_ask(client, "CLIENT DURABILITY DEFAULT"));
     return reply;
 }

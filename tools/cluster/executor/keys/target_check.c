@@ -93,7 +93,12 @@ static void apply_new_options(struct target_check *check, struct memory_use *mem
 void target_check_add_primaries(struct target_check *check) {
     struct executor *executor = check->executor;
     struct reply **infos = executor_ask_all(executor, ASK_PRIMARIES, "INFO");
-    check->unsharded = executor_unsharded(executor);
+    struct buffer why = {0};
+    if (query_unsharded(executor->members[0].client, &check->unsharded, &why) != QUERY_OK)
+        report_warning(&executor->report,
+                       "*** The check of the target assumes that no database is unsharded: %.*s\n",
+                       BYTES_PRINTED(buffer_view(&why)));
+    buffer_deinit(&why);
     check->compresses = target_compresses(executor->members[0].client);
     check->footprint = footprint_create();
     read_encoding_options(check->footprint, executor->members[0].client);
@@ -550,7 +555,8 @@ bool target_check_run(struct target_check *check) {
         reconnect(check);
     else
         report_reason(&executor->report, "Nothing was changed.\n");
-    if (check->watches_evictions) check->evictions = executor_count_evictions(executor);
+    if (goes_on && check->watches_evictions)
+        goes_on = executor_read_evictions(executor, &check->evictions);
     executor_flush(executor);
     return goes_on;
 }
@@ -560,8 +566,11 @@ bool target_check_watch(struct target_check *check, uint64_t bytes) {
     if (!check->watches_evictions || check->unwatched_bytes < WATCHED_BYTES * check->node_count)
         return true;
     check->unwatched_bytes = 0;
-    uint64_t evictions = executor_count_evictions(check->executor);
-    if (evictions <= check->evictions) return true;
+    // The sender waits for a primary that is away, and a later call counts again.
+    uint64_t evictions = 0;
+    if (!executor_sum_field(check->executor, "INFO stats", "evicted_keys", &evictions, NULL) ||
+        evictions <= check->evictions)
+        return true;
     check->watches_evictions = false;
     report_warning(&check->executor->report,
                    "*** The target has begun to evict: %" PRIu64

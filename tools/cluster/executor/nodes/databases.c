@@ -33,21 +33,6 @@ bool executor_read_unsharded(struct executor *executor, struct unsharded *out) {
     return true;
 }
 
-struct unsharded executor_ask_unsharded(struct client *client) {
-    struct reply *info = executor_ask(client, "CLUSTER INFO");
-    struct unsharded list = info == NULL ? (struct unsharded){0} : info_unsharded(info->text);
-    reply_destroy(info);
-    return list;
-}
-
-struct unsharded executor_unsharded(const struct executor *executor) {
-    for (size_t i = 0; i < executor->nodes.count; i++) {
-        const struct member *member = &executor->members[i];
-        if (member->node->is_reachable) return executor_ask_unsharded(member->client);
-    }
-    return (struct unsharded){0};
-}
-
 /* Replicas count, too: they may have been primaries a moment ago. */
 void executor_warn_of_cross_slot_commands(struct executor *executor) {
     struct buffer why = {0};

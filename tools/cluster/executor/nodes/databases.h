@@ -12,10 +12,5 @@ MUST_USE enum query_status query_unsharded(struct client *client, struct unshard
 /* The same for the loaded cluster, from its first reachable node. Reports a failure. */
 MUST_USE bool executor_read_unsharded(struct executor *executor, struct unsharded *out);
 
-/* The node's cluster-unsharded-databases; empty if it tells none. */
-struct unsharded executor_ask_unsharded(struct client *client);
-/* The same of the cluster. */
-struct unsharded executor_unsharded(const struct executor *executor);
-
 /* Warns if clients use keys of different slots together, which a new shard or a move may part. */
 void executor_warn_of_cross_slot_commands(struct executor *executor);

@@ -88,14 +88,6 @@ struct write_facts executor_read_write_facts(struct bytes cluster_info) {
     };
 }
 
-uint64_t executor_ask_min_replicas(struct client *client) {
-    struct reply *reply = executor_ask(client, "CONFIG GET min-replicas-to-write");
-    bool is_pair = reply != NULL && reply->count == 2 && reply->items[1].text.data != NULL;
-    uint64_t count = is_pair ? strtoull((const char *)reply->items[1].text.data, NULL, 10) : 0;
-    reply_destroy(reply);
-    return count;
-}
-
 static struct log_facts read_log_facts(struct bytes info) {
     struct bytes weight;
     if (!info_has_value(info, "cluster_guarantees", "agreed")) return (struct log_facts){0};
@@ -285,12 +277,6 @@ void executor_load_log(const struct executor *executor, struct log_summary *out)
         reply_destroy(info);
         reply_destroy(shards);
     }
-}
-
-uint64_t executor_count_evictions(const struct executor *executor) {
-    uint64_t count = 0;
-    (void)!executor_sum_field(executor, "INFO stats", "evicted_keys", &count, NULL);
-    return count;
 }
 
 bool executor_read_evictions(struct executor *executor, uint64_t *out) {

@@ -30,13 +30,6 @@ void executor_load_log(const struct executor *executor, struct log_summary *out)
 /* Reads a reply to CLUSTER INFO. */
 struct write_facts executor_read_write_facts(struct bytes cluster_info);
 
-/* The option min-replicas-to-write of any kind of server; 0 also if it forbids CONFIG. */
-uint64_t executor_ask_min_replicas(struct client *client);
-
-/* The sum of evicted_keys over all nodes that answer. While it stays the same, every key that the
- * cluster has confirmed is still there. */
-uint64_t executor_count_evictions(const struct executor *executor);
-
 /* The sum of evicted_keys over all reachable nodes. While it stays the same, no confirmed key has been
  * evicted. False when a primary does not answer, which is reported. */
 MUST_USE bool executor_read_evictions(struct executor *executor, uint64_t *out);
