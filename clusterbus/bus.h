@@ -195,6 +195,8 @@ struct bus_options {
     struct bytes nodes_conf;
     /* The file of BUS_EFFECT_WRITE_LOG. One that is missing, damaged or outdated is no error. */
     struct bytes log_file;
+    /* For tests: checks all invariants of README.md after each step, at a cost of O(nodes). */
+    bool checks_invariants;
 };
 
 /* Creates the bus of a node.

@@ -4,21 +4,21 @@ subdir('topology')
 bus_sources = files(
   'wire/wire.c',
   'core/effects.c', 'core/result.c', 'core/slot_map.c',
-  'gossip/cluster_id.c', 'gossip/failure.c', 'gossip/gossip.c', 'gossip/handshake.c', 'gossip/links.c', 'gossip/message.c',
-  'gossip/data_status.c', 'gossip/myself.c', 'gossip/node_table.c', 'gossip/open_runs.c', 'gossip/seeds.c', 'gossip/watch.c',
-  'gossip/census.c', 'gossip/news.c',
+  'gossip/census.c', 'gossip/cluster_id.c', 'gossip/data_status.c', 'gossip/detector.c', 'gossip/failure_lists.c', 'gossip/gossip.c',
+  'gossip/handshake.c', 'gossip/health.c', 'gossip/links.c', 'gossip/message.c', 'gossip/myself.c', 'gossip/node_table.c',
+  'gossip/open_runs.c', 'gossip/pings.c', 'gossip/reports.c', 'gossip/seeds.c',
   'slots/crossing.c', 'slots/epochs.c', 'slots/open_slots.c', 'slots/owners.c', 'slots/strays.c',
-  'election/failover.c', 'election/manual_failover.c', 'election/replica_migration.c', 'election/roles.c',
-  'election/restart_rule.c', 'election/successor.c', 'election/reservation.c', 'election/vote_record.c',
+  'election/candidate.c', 'election/eligibility.c', 'election/failover.c', 'election/manual_failover.c',
+  'election/replica_migration.c', 'election/restart.c', 'election/restart_rule.c', 'election/roles.c', 'election/voter.c',
   'claims/claims.c', 'claims/forget.c',
   'bootstrap/bootstrap.c', 'bootstrap/pairing.c',
   'commands/command.c',
   'agreement/agreement.c', 'agreement/candidacy.c', 'agreement/demand.c', 'agreement/ending.c',
   'agreement/founding.c', 'agreement/held_elections.c', 'agreement/in_sync.c',
-  'agreement/lease.c', 'agreement/log.c', 'agreement/members.c', 'agreement/position.c', 'agreement/projection.c',
+  'agreement/lease.c', 'agreement/log.c', 'agreement/membership.c', 'agreement/position.c', 'agreement/projection.c',
   'agreement/request_entries.c', 'agreement/requests.c', 'agreement/sharing.c', 'agreement/view.c',
   'agreement/last_copy.c', 'agreement/voting.c',
-  'bus.c', 'cron.c', 'messages.c', 'nodes_conf.c', 'receive.c', 'view.c')
+  'bus.c', 'consensus.c', 'invariants.c', 'nodes_conf.c', 'receive.c', 'view.c')
 clusterbus_sources = raft_sources + topology_sources + bus_sources
 clusterbus_lib = static_library('clusterbus', bus_sources, c_args: warm_args, dependencies: [raft_dep, topology_dep])
 clusterbus_dep = declare_dependency(link_with: clusterbus_lib, dependencies: base_dep)

@@ -196,9 +196,8 @@ void nodes_conf_write(const struct bus *bus, struct buffer *out) {
         buffer_append_format(out, " clusterId %llu", (unsigned long long)bus->gossip->cluster.id);
     else if (bus->gossip->cluster.id != 0)
         buffer_append_format(out, " proposedId %llu", (unsigned long long)bus->gossip->cluster.id);
-    if (bus->gossip->plan.is_forming)
-        buffer_append_format(out, " forming %d",
-                             bus->gossip->plan.shares ? FORMING_SHARES : FORMING);
+    if (bus->plan.is_forming)
+        buffer_append_format(out, " forming %d", bus->plan.shares ? FORMING_SHARES : FORMING);
     FOR_EACH_OTHER_NODE (node, bus) {
         if (node->is_awaited && !node_is(node, BUS_NODE_HANDSHAKE))
             buffer_append_format(out, " meeting %llu", (unsigned long long)node_id_hash(&node->id));
@@ -305,7 +304,8 @@ static bool load_address(struct bus *bus, struct node *node, struct bytes field,
     return true;
 }
 
-static bool load_flags(struct bus *bus, struct node *node, struct bytes field) {
+static bool load_flags(struct bus *bus, struct node *node, struct bytes field,
+                       unsigned *out_flags) {
     while (field.len > 0) {
         struct bytes token = conf_take_until(&field, ',');
         uint16_t flag = 0;
@@ -315,11 +315,7 @@ static bool load_flags(struct bus *bus, struct node *node, struct bytes field) {
         if (bytes_equal_text(token, "replica")) flag = BUS_NODE_REPLICA;
         if (flag == 0 && !bytes_equal_text(token, "noflags")) return false;
         if (flag == BUS_NODE_MYSELF && node != bus->myself) return false;
-        if (flag == BUS_NODE_FAILED) {
-            node->failed_ms = bus->now_ms;
-            node->is_soon_well = true;
-        }
-        node_add_flags(node, flag);
+        *out_flags |= flag;
     }
     return true;
 }
@@ -372,17 +368,19 @@ static bool load_node_line(struct bus *bus, struct bytes line) {
     struct bytes epoch_text = conf_take_word(&line);
     struct bytes link_state = conf_take_word(&line);
     uint64_t epoch;
+    unsigned bits = 0;
     struct line_facts facts = {0};
     struct node *node = find_or_create(bus, id);
     if (link_state.len == 0 || node == NULL) return false;
-    if (!load_address(bus, node, address, &facts) || !load_flags(bus, node, flags)) return false;
+    if (!load_address(bus, node, address, &facts) || !load_flags(bus, node, flags, &bits))
+        return false;
+    node_add_flags(node, bits & ~(unsigned)(BUS_NODE_SUSPECTED | BUS_NODE_FAILED));
     if (!bytes_equal_text(primary, "-")) {
         struct node *named = find_or_create(bus, primary);
         if (named == NULL || named == node) return false;
         node_set_primary(node, named);
     }
-    if (!bytes_equal_text(ping, "0")) node->ping_sent_ms = bus->now_ms;
-    if (!bytes_equal_text(pong, "0")) node->pong_received_ms = bus->now_ms;
+    detector_restore(bus, node, bits, !bytes_equal_text(ping, "0"), !bytes_equal_text(pong, "0"));
     if (!number_parse_u64(epoch_text, &epoch)) return false;
     node_set_epoch(bus, node, node_is(node, BUS_NODE_REPLICA) ? 0 : epoch);
     return load_slots(bus, node, line);
@@ -433,8 +431,8 @@ static bool load_vars(struct bus *bus, struct bytes line) {
         else if (bytes_equal_text(name, "proposedId"))
             bus->gossip->cluster.id = number;
         else if (bytes_equal_text(name, "forming"))
-            bus->gossip->plan =
-                (struct plan){.is_forming = true, .shares = number == FORMING_SHARES};
+            bus->plan =
+                (struct bootstrap_summary){.is_forming = true, .shares = number == FORMING_SHARES};
         else if (bytes_equal_text(name, "meeting"))
             load_meeting(bus, number);
         else if (bytes_start_with(name, SETTLED_VAR))
@@ -450,16 +448,14 @@ static bool load_vars(struct bus *bus, struct bytes line) {
  * above the current one. */
 static void settle(struct bus *bus) {
     struct node *me = bus->myself;
-    me->ping_sent_ms = me->pong_received_ms = 0;
     bus->gossip->has_old_ip = true;
     node_drop_flags(me, BUS_NODE_HANDSHAKE); /* Such nodes are not saved. */
-    node_drop_flags(me, BUS_NODE_PRIMARY | BUS_NODE_SUSPECTED | BUS_NODE_FAILED);
+    node_drop_flags(me, BUS_NODE_PRIMARY);
     if (!node_is(me, BUS_NODE_REPLICA)) {
         node_add_flags(me, BUS_NODE_PRIMARY);
         node_set_primary(me, NULL);
     }
     FOR_EACH_NODE (node, bus) {
-        if (node_is(node, BUS_NODE_FAILED)) node_drop_flags(node, BUS_NODE_SUSPECTED);
         if (node->primary != NULL) node->shard_id = node_top_primary(node)->shard_id;
         if (node->config_epoch > bus->gossip->current_epoch)
             bus->gossip->current_epoch = node->config_epoch;

@@ -10,7 +10,7 @@
 #define B40 "bbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbb"
 
 static enum status load(const char *text, struct buffer *out_written) {
-    struct bus_options options = {.nodes_conf = bytes_of_text(text)};
+    struct bus_options options = {.nodes_conf = bytes_of_text(text), .checks_invariants = true};
     struct bus_effects effects;
     struct rng rng;
     struct bus *bus = NULL;
@@ -138,7 +138,7 @@ Test(nodes_conf, contradictory_flags_load_as_one_role_and_one_state) {
 }
 
 Test(nodes_conf, an_empty_file_makes_a_new_node_that_is_saved_at_once) {
-    struct bus_options options = {.nodes_conf = {NULL, 0}};
+    struct bus_options options = {.nodes_conf = {NULL, 0}, .checks_invariants = true};
     struct bus_effects effects;
     struct rng rng;
     struct bus *bus;

@@ -36,12 +36,12 @@ struct node_id fixture_id(char letter) {
     return id;
 }
 
-static uint64_t slot_key_count(void *context, uint16_t slot) {
+static uint64_t count_slot_keys(void *context, uint16_t slot) {
     const struct fixture *fixture = context;
     return slot >= fixture->first_slot_with_keys ? fixture->key_count : 0;
 }
 
-static uint64_t key_count(void *context) {
+static uint64_t count_keys(void *context) {
     return ((const struct fixture *)context)->key_count;
 }
 
@@ -79,8 +79,9 @@ void fixture_start_silent(struct fixture *fixture, const char *nodes_conf) {
     fixture->next_inbound = 1;
     struct bus_options options = {
         .config = fixture->config,
-        .host = {fixture, slot_key_count, key_count},
+        .host = {fixture, count_slot_keys, count_keys},
         .nodes_conf = bytes_of_text(nodes_conf),
+        .checks_invariants = true,
     };
     enum status status =
         bus_create(&options, fixture->now, &fixture->rng, &fixture->effects, &fixture->bus);

@@ -1,29 +1,23 @@
 #include <string.h>
 
 #include "clusterbus/bus_internal.h"
-#include "server/base/check.h"
 
 size_t bus_node_count(const struct bus *bus) {
     return bus->table->count;
 }
 
 uint32_t bus_live_replica_count(const struct bus *bus) {
-    uint32_t count = 0;
-    for (uint32_t i = 0; i < bus->myself->replica_count; i++)
-        count += !node_is(bus->myself->replicas[i], BUS_NODE_FAILED);
-    return count;
+    return node_working_replicas(bus->myself);
+}
+
+uint64_t bus_primary_offset(const struct bus *bus) {
+    return bus->myself->primary != NULL ? bus->myself->primary->repl_offset : 0;
 }
 
 bool bus_has_foreign_replica(const struct bus *bus) {
     for (uint32_t i = 0; i < bus->myself->replica_count; i++)
         if (bus->myself->replicas[i]->own_flags == 0) return true;
     return false;
-}
-
-static uint64_t wall_of(const struct bus *bus, uint64_t moment_ms) {
-    if (moment_ms == 0) return 0;
-    uint64_t ago_ms = bus->now_ms - moment_ms;
-    return ago_ms < bus->now.wall_ms ? bus->now.wall_ms - ago_ms : 0;
 }
 
 static const char *name_or_empty(const struct node *node, enum node_name which) {
@@ -38,13 +32,12 @@ static void view_node(const struct bus *bus, const struct node *node, struct bus
         .id = node->id,
         .shard_id = node->shard_id,
         .has_primary = node->primary != NULL,
-        .flags = node->flags,
+        .flags = node_wire_flags(node),
         .config_epoch = node->primary != NULL ? node->primary->config_epoch : node->config_epoch,
         .repl_offset = node == bus->myself ? my_offset(bus) : node->repl_offset,
-        .ping_sent_wall_ms = wall_of(bus, node->ping_sent_ms),
-        .pong_received_wall_ms = wall_of(bus, node->pong_received_ms),
-        .answered_mono_ms =
-            node->answered_ms > BUS_TIME_BASE ? node->answered_ms - BUS_TIME_BASE : 0,
+        .ping_sent_wall_ms = wall_of(bus, node->liveness.ping_sent_ms),
+        .pong_received_wall_ms = wall_of(bus, node->liveness.pong_ms),
+        .answered_mono_ms = mono_of(node_answered_ms(node)),
         .out_link = node->out_link != NULL ? node->out_link->id : BUS_LINK_NONE,
         .in_link = node->in_link != NULL ? node->in_link->id : BUS_LINK_NONE,
         .ip = node->ip,
@@ -78,12 +71,13 @@ uint64_t bus_node_digest_at(const struct bus *bus, size_t index) {
     const uint64_t parts[] = {
         node->version,
         bus->myself->version, /* The options decide which port is which. */
-        (uint64_t)node->flags << 32 | (uint64_t)primary->member << 1 | (node->out_link != NULL),
+        (uint64_t)node_wire_flags(node) << 32 | (uint64_t)primary->member << 1 |
+            (node->out_link != NULL),
         primary->config_epoch,
         slot_map_version(bus->slots, node->member),
         node == bus->myself ? my_offset(bus) : node->repl_offset,
-        node->ping_sent_ms,
-        node->pong_received_ms,
+        node->liveness.ping_sent_ms,
+        node->liveness.pong_ms,
     };
     uint64_t digest = 0;
     for (size_t i = 0; i < ARRAY_COUNT(parts); i++)
@@ -140,8 +134,7 @@ uint64_t bus_primary_proven_mono_ms(const struct bus *bus) {
     const struct node *primary = bus->myself->primary;
     /* The server may still be connected to a former primary. */
     if (primary == NULL || bus->facts.follow_number != bus->gossip->data.follow_number) return 0;
-    uint64_t proven_ms = log_is_held(bus) ? primary->log.released_ms : primary->answered_ms;
-    return proven_ms > BUS_TIME_BASE ? proven_ms - BUS_TIME_BASE : 0;
+    return mono_of(consensus_of(bus)->proven_ms(primary));
 }
 
 bool bus_primary_is_gone(const struct bus *bus) {
@@ -158,10 +151,7 @@ struct bus_epochs bus_epochs_view(const struct bus *bus) {
 }
 
 void bus_reset_traffic(struct bus *bus) {
-    memset(bus->gossip->traffic.sent, 0, sizeof(bus->gossip->traffic.sent));
-    memset(bus->gossip->traffic.received, 0, sizeof(bus->gossip->traffic.received));
-    memset(bus->gossip->traffic.sent_bytes, 0, sizeof(bus->gossip->traffic.sent_bytes));
-    memset(bus->gossip->traffic.received_bytes, 0, sizeof(bus->gossip->traffic.received_bytes));
+    message_reset_counts(bus);
     agreement_reset_traffic(bus);
 }
 
@@ -177,17 +167,17 @@ void bus_status_view(const struct bus *bus, struct bus_status *out) {
         .size = bus->gossip->health.size,
         .known_nodes = bus->table->count,
         .slots_assigned = slot_map_assigned_count(bus->slots),
-        .manual_failover_runs = bus->elections->manual.end_ms != 0,
+        .manual_failover_runs = bus->election.runs_manual_failover,
         .version = bus->version,
     };
     FOR_EACH_NODE (node, bus) {
         uint32_t slots = node_slot_count(bus, node);
         bool is_voting = node_is_voting(bus, node);
-        if (node_is(node, BUS_NODE_FAILED)) {
+        if (node_state(node) == NODE_FAILED) {
             out->slots_failed += slots;
             out->nodes_failed++;
             out->voting_failed += is_voting;
-        } else if (node_is(node, BUS_NODE_SUSPECTED)) {
+        } else if (node_state(node) == NODE_SUSPECTED) {
             out->slots_suspected += slots;
             out->nodes_suspected++;
             out->voting_suspected += is_voting;
@@ -203,18 +193,4 @@ void bus_traffic_view(const struct bus *bus, struct bus_status *out) {
     memcpy(out->sent_bytes, bus->gossip->traffic.sent_bytes, sizeof(out->sent_bytes));
     memcpy(out->received_bytes, bus->gossip->traffic.received_bytes, sizeof(out->received_bytes));
     memcpy(out->received, bus->gossip->traffic.received, sizeof(out->received));
-}
-
-bool bus_failure_report_count(const struct bus *bus, struct bytes id, struct bus_now now,
-                              uint32_t *out_count) {
-    struct node_id parsed;
-    if (!node_id_parse(id, &parsed)) return false;
-    const struct node *node = node_find(bus, &parsed);
-    if (node == NULL) return false;
-    uint64_t oldest_ms = now.mono_ms + BUS_TIME_BASE - bus->config.node_timeout_ms * 2;
-    uint32_t count = 0;
-    for (uint32_t i = 0; i < node->report_count; i++)
-        count += node->reports[i].time_ms >= oldest_ms && !report_is_withdrawn(&node->reports[i]);
-    *out_count = count;
-    return true;
 }

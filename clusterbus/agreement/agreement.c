@@ -13,7 +13,8 @@ void agreement_create(struct bus *bus, struct bytes log_file) {
     if (bus->log.status.generation >= CODEC_COUNTER_MAX) bus->log.status.generation = 0;
     if (bus->log.status.ended >= CODEC_COUNTER_MAX) bus->log.status.ended = 0;
     agreement->founding.obstacle = "members-are-settling";
-    agreement->is_joining = bus->log.may_lead = !log_is_held(bus);
+    bus->log.may_lead = !log_is_held(bus);
+    if (log_is_held(bus)) membership_become_recovering(bus);
     agreement->started_epoch = bus->gossip->current_epoch;
     bus->log.is_needed = !bus->config.log_is_auto;
     log_open(bus, log_file);
@@ -81,7 +82,7 @@ void agreement_note_header(struct bus *bus, struct node *sender, const struct wi
 /* Whether this node may discard its data for the sender's. A forgotten replica is in no set, and
  * goes on replicating as in Redis. */
 static bool releases_me(const struct bus *bus, const struct wire_log_status *reported) {
-    if (bus->agreement->is_current) return (reported->flags & WIRE_LOG_RELEASES) != 0;
+    if (is_current(bus)) return (reported->flags & WIRE_LOG_RELEASES) != 0;
     return bus->log.forgotten_index != 0 && reported->nonce == bus->log.status.nonce &&
            reported->applied_index >= bus->log.forgotten_index &&
            reported->flags & WIRE_LOG_LEADS && reported->flags & WIRE_LOG_NOT_A_MEMBER;
@@ -104,12 +105,12 @@ void agreement_note_status(struct bus *bus, struct node *sender,
     if (releases_me(bus, &reported) && bus->answered_ping_ms != 0)
         its->released_ms = bus->answered_ping_ms;
     ending_note_status(bus, sender);
-    members_note_status(bus, sender);
+    membership_note_status(bus, sender);
     if (!(reported.flags & WIRE_LOG_HAS_LEADER)) log_serve(bus, sender);
     bus->wants_log_run |= (reported.consent != 0 && founds_at_once(bus)) ||
                           node_same_shard(sender, bus->myself) ||
-                          (agreement->candidate_ms != 0 && its->vote_weight > 0) ||
-                          (agreement->is_current && !its->is_member);
+                          (agreement->candidacy.state != CANDIDACY_IDLE && its->vote_weight > 0) ||
+                          (is_current(bus) && !its->is_member);
 }
 
 void agreement_receive(struct bus *bus, struct node *sender, struct bytes message) {
@@ -123,7 +124,7 @@ void agreement_receive(struct bus *bus, struct node *sender, struct bytes messag
         bus->wants_log_run |= voting_awaits(bus, sender);
         break;
     case LOG_MESSAGE_RELAY:
-        if (bus->agreement->is_current && sender->log.reported.nonce == bus->log.status.nonce)
+        if (is_current(bus) && sender->log.reported.nonce == bus->log.status.nonce)
             log_relay(bus, body);
         break;
     case LOG_MESSAGE_LAST_STATE:
@@ -184,24 +185,6 @@ static void update_raft_members(struct bus *bus) {
     mem_free(ids);
 }
 
-/* It chooses voters among the nodes that say that they hold the log and can write it. */
-static void send_status_to_leader(struct bus *bus) {
-    const struct node *leader = node_find(bus, &bus->agreement->log.leader);
-    if (leader != NULL && node_is_connected(leader))
-        message_send_gossip(bus, leader->out_link, WIRE_PONG);
-}
-
-static void become_current(struct bus *bus) {
-    struct agreement *agreement = bus->agreement;
-    if (agreement->is_joining)
-        bus_log(bus, LOG_LEVEL_NOTICE, "The metadata log is in force, generation %llu.",
-                (unsigned long long)bus->log.status.generation);
-    agreement->is_current = true;
-    agreement->is_joining = agreement->serves_alone = false;
-    agreement->admitted_ms = bus->log.forgotten_index = 0;
-    send_status_to_leader(bus);
-}
-
 /* As if the process had restarted: its RESTART entry leaves the shard without a primary, and the
  * former one is still in the set. */
 static void decline_election(struct bus *bus) {
@@ -209,18 +192,18 @@ static void decline_election(struct bus *bus) {
             bus->facts.data_are_incomplete ? "a full synchronisation had deleted its data"
                                            : "the manual failover had timed out");
     bus->log.status.incarnation = 1 + rng_below(bus->rng, UINT64_MAX);
-    bus->agreement->is_current = bus->agreement->needs_pause = false;
+    bus->agreement->candidacy.needs_pause = false;
+    membership_become_recovering(bus);
 }
 
 /* False while the view is not shown: this process has no place in it yet, or has been elected and
  * waits for its last grant to run out. */
 static bool show_view(struct bus *bus) {
     struct agreement *agreement = bus->agreement;
-    if (agreement->is_current && !agreement->log.is_changed &&
-        agreement->node_count == bus->table->count)
+    if (is_current(bus) && !agreement->log.is_changed && agreement->node_count == bus->table->count)
         return true;
-    if (agreement->is_current && candidacy_must_decline(bus)) decline_election(bus);
-    if (!members_take_place(bus)) return false;
+    if (is_current(bus) && candidacy_must_decline(bus)) decline_election(bus);
+    if (!membership_advance(bus)) return false;
     const struct topology_shard *shard = my_shard(bus);
     if (node_id_equal(&shard->primary, &bus->myself->id) && shard->term != agreement->led_term &&
         bus->now_ms < lease_free_ms(bus)) {
@@ -229,40 +212,12 @@ static bool show_view(struct bus *bus) {
     }
     projection_run(bus);
     in_sync_list_peers(bus);
-    if (!agreement->is_current) become_current(bus);
+    if (!is_current(bus)) membership_become_current(bus);
     if (!slot_set_is_empty(&bus->slot_state->moving) || agreement->had_moves)
         effects_add(bus->out, BUS_EFFECT_MOVE_ENDED);
     agreement->had_moves = agreement->log.view->move_count > 0;
     position_update(bus);
     return true;
-}
-
-/* Another member has data of a later term, and this node's view has yet to show why. */
-static bool is_superseded(const struct bus *bus) {
-    const struct in_sync *set = &bus->agreement->in_sync;
-    FOR_EACH_SHARD_PEER (peer, bus) {
-        const struct node *node = node_find(bus, &peer->id);
-        if (node != NULL && node->log.reported.nonce == bus->log.status.nonce &&
-            node->log.reported.applied_index > bus->agreement->log.applied_index &&
-            node->log.reported.term > set->term && node->log.reported.flags & WIRE_LOG_LEADS &&
-            node_id_equal(&node->log.reported_shard, &bus->myself->shard_id))
-            return true;
-    }
-    return false;
-}
-
-static void update_may_lead(struct bus *bus) {
-    struct agreement *agreement = bus->agreement;
-    bool was_alone = agreement->serves_alone;
-    agreement->serves_alone = !agreement->is_current && members_may_serve_alone(bus);
-    if (agreement->serves_alone && !was_alone)
-        bus_log(bus, LOG_LEVEL_WARNING,
-                "Most voters of the metadata log are down: this primary serves without it.");
-    bool may_lead = agreement->is_current   ? i_lead(bus) && !is_superseded(bus)
-                    : agreement->is_joining ? !bus->gossip->data.awaits_successor
-                                            : agreement->serves_alone;
-    bus->wants_health_check |= may_lead != bus->log.may_lead;
-    bus->log.may_lead = may_lead;
 }
 
 /* A primary waits a moment, so that a cluster that is stopped as a whole keeps its roles. */
@@ -279,14 +234,14 @@ static void update_flags(struct bus *bus, bool is_shown) {
     if (leaderless_ms != 0 && bus->now_ms - leaderless_ms > log_election_ms(bus))
         flags |= WIRE_LOG_NEEDS_RELAY;
     if (ending_is_stuck(bus)) flags |= WIRE_LOG_IS_STUCK;
-    if (agreement->is_joining) flags |= WIRE_LOG_IS_JOINING;
+    if (is_joining(bus)) flags |= WIRE_LOG_IS_JOINING;
     if (bus->facts.awaits_proof_mono_ms != 0) flags |= WIRE_LOG_NEEDS_SNAPSHOT;
     if (is_shown && announces_stop(bus)) flags |= WIRE_LOG_IS_STOPPING;
     if (bus->facts.stopping_mono_ms != 0 && log_is_held(bus)) flags |= WIRE_LOG_RESIGNS;
     if (!log_can_write(bus)) flags |= WIRE_LOG_CANNOT_WRITE;
     if (i_lead(bus))
         flags |= WIRE_LOG_LEADS;
-    else if (is_shown && candidacy_may_stand(bus))
+    else if (is_shown && candidacy_is_eligible(bus))
         flags |= WIRE_LOG_IS_ELIGIBLE;
     bool begins_to_lead = (flags & ~bus->log.status.flags & WIRE_LOG_LEADS) != 0;
     bool has_stop_changed =
@@ -296,8 +251,8 @@ static void update_flags(struct bus *bus, bool is_shown) {
     bus->log.status.flags = flags;
     bus->log.status.applied_index = agreement->log.applied_index;
     bus->log.knows_all_members = is_shown && !agreement->lacks_nodes;
-    if (has_disk_changed) send_status_to_leader(bus);
-    if (begins_to_lead) message_broadcast_pong(bus, true); /* See has_reached_term. */
+    if (has_disk_changed) log_send_status_to_leader(bus);
+    if (begins_to_lead) message_broadcast_pong(bus, true); /* See has_reached_goal. */
     if (has_stop_changed) message_broadcast_pong(bus, false);
 }
 
@@ -322,7 +277,7 @@ void agreement_end_step(struct bus *bus) {
     if (!log_is_held(bus)) founding_run(bus);
     bool is_shown = log_is_held(bus) && run_log(bus);
     if (log_is_held(bus)) log_show_voters(bus);
-    update_may_lead(bus);
+    membership_update_may_lead(bus);
     update_flags(bus, is_shown);
     if (is_shown) {
         lease_run(bus);
@@ -332,13 +287,13 @@ void agreement_end_step(struct bus *bus) {
         } else {
             candidacy_run(bus);
         }
-        members_admit(bus);
+        membership_admit_others(bus);
     }
     requests_run(bus);
     demand_answer(bus);
     in_sync_publish(bus);
     bus->log.is_confirming = bus->agreement->in_sync.confirmation.is_confirming;
     bus->wants_log_run = false;
-    if (log_is_leader(bus) && bus->agreement->is_current) voting_run(bus);
+    if (log_is_leader(bus) && is_current(bus)) voting_run(bus);
     if (bus->wants_log_run) bus_tick_at(bus, bus->now_ms + 1);
 }

@@ -35,6 +35,8 @@ void agreement_receive(struct bus *bus, struct node *sender, struct bytes messag
 void agreement_note_closed(struct bus *bus, struct node *node, bool was_answered);
 void agreement_note_written(struct bus *bus, bool has_failed);
 void agreement_renew_lease(struct bus *bus);
+uint64_t agreement_applied_index(const struct bus *bus);
+void agreement_check_invariants(const struct bus *bus);
 void agreement_reset_traffic(struct bus *bus);
 void agreement_share(struct bus *bus, struct bytes change);
 void agreement_send_note(struct bus *bus, const struct node_id *to, struct bytes note);

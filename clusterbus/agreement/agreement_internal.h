@@ -1,4 +1,4 @@
-/* Shared by the files of this folder. Each calls only those above it here. */
+/* Shared by the files of this directory. The *view* is the state after all applied entries. */
 #pragma once
 
 #include "clusterbus/agreement/agreement.h"
@@ -82,7 +82,7 @@ struct founding {
     bool has_consented;
     bool is_ready;
     uint64_t preparing_ms;    /* Since when the view is in that phase. */
-    uint64_t deadlocked_ms;   /* See is_deadlocked in ending.c; 0: it is not. */
+    uint64_t deadlocked_ms;   /* Since when are_all_leaderless (ending.c) holds; 0: it does not. */
     uint64_t reported_end;    /* Another node says that this generation has ended, */
     uint64_t reported_end_ms; /* since then. */
 };
@@ -127,7 +127,7 @@ struct shard_peer {
     /* It is to reach this offset, which was the primary's at that time; 0: none is set. */
     uint64_t goal_offset, goal_ms;
     bool was_asked;           /* For an acknowledgement of the goal. */
-    bool is_joining;          /* It is awaited, and outside the set. */
+    bool is_entering;         /* It is awaited, and outside the set. */
     uint64_t offered_version; /* The shard's version when its addition was proposed. */
     bool is_offered;
     uint64_t grant_end_ms;
@@ -182,7 +182,35 @@ struct shard_survey {
     } * shards;
 };
 
+/* See membership.c. */
+enum membership {
+    MEMBERSHIP_NONE,       /* This node holds no log, and agrees by gossip. */
+    MEMBERSHIP_JOINING,    /* It holds a log that has yet to give it its role and slots. */
+    MEMBERSHIP_FORGOTTEN,  /* The log has removed it. It joins again after CLUSTER MEET. */
+    MEMBERSHIP_RECOVERING, /* It is a member, but this process has yet to commit its RESTART. */
+    MEMBERSHIP_ALONE,      /* The same, but this primary serves because most voters are down. */
+    MEMBERSHIP_CURRENT,    /* The log is in force, and gossip's tables show its view. */
+};
+
+/* See candidacy.c. */
+enum candidacy_state {
+    CANDIDACY_IDLE,       /* The shard has a primary. */
+    CANDIDACY_INELIGIBLE, /* It needs one, but this node must not be it. */
+    CANDIDACY_WAITING,    /* For the voters' answers, and for nodes with better data. */
+    CANDIDACY_PROPOSING,  /* An ELECT entry is proposed until the view shows a primary. */
+};
+
+struct candidacy {
+    enum candidacy_state state; /* It is not updated while this node leads. */
+    uint64_t since_ms;          /* When the state last left CANDIDACY_IDLE. */
+    uint64_t blocked_ms;        /* When this node last was ineligible, or the log had no leader. */
+    uint64_t warned_ms;         /* When it last logged that it waits for confirmed writes. */
+    bool needs_pause;           /* Its last ELECT relied on a primary that had paused writes. */
+};
+
 struct agreement {
+    enum membership membership;
+    struct candidacy candidacy;
     struct shard_survey survey;
     struct log_driver log;
     struct held_elections held;
@@ -193,22 +221,14 @@ struct agreement {
     struct in_sync in_sync;
     struct lease lease;
     struct requests requests;
-    /* This process has its place in a log that is in force, and gossip's tables show the view. */
-    bool is_current;
-    /* It has been free, or forgotten, since it last was current. Its own tables count for now. */
-    bool is_joining;
-    uint64_t admitted_ms;   /* When a joining node first saw itself in the view. */
-    bool serves_alone;      /* It has restarted as a primary, and most voters are gone. */
-    uint64_t owes_epoch_ms; /* Since when; 0: it does not. See ending_defend_slots. */
-    bool wants_new_shard;   /* REPLICATE NO ONE was proposed. */
-    bool had_moves;         /* In the view that was shown last. */
-    bool lacks_nodes;       /* Gossip did not know all members when it last showed the view. */
-    uint32_t node_count;    /* Of gossip's table at that time. */
-    uint64_t led_term;      /* The last term in which this process was the primary. */
-    uint64_t candidate_ms;  /* Since when its shard needs a primary; 0: it does not. */
-    uint64_t blocked_ms;    /* When no election could last have committed. */
-    uint64_t warned_ms;     /* When it last logged that it waits for confirmed writes. */
-    bool needs_pause;       /* Its last ELECT counted on a primary that had paused its writes. */
+    uint64_t admitted_ms; /* When a joining node first saw itself in the view. */
+    uint64_t
+        owes_epoch_ms; /* Since when it needs a new epoch; 0: it does not. See ending_defend_slots. */
+    bool wants_new_shard; /* REPLICATE NO ONE was proposed. */
+    bool had_moves;       /* In the view that was shown last. */
+    bool lacks_nodes;     /* Gossip did not know all members when it last showed the view. */
+    uint32_t node_count;  /* Of gossip's table at that time. */
+    uint64_t led_term;    /* The last term in which this process was the primary. */
     uint64_t started_ms, started_epoch;
     uint64_t awake_ms; /* When the process last went on after a standstill. */
     uint64_t ticked_ms;
@@ -218,6 +238,24 @@ struct agreement {
 
 /* The position of data that is taken to have all of its term. */
 #define OFFSET_COMPLETE CODEC_COUNTER_MAX
+
+/* This node holds a log, or has held one that has not ended. */
+static inline bool log_is_held(const struct bus *bus) {
+    return bus->log.status.generation != 0;
+}
+
+static inline bool is_current(const struct bus *bus) {
+    return bus->agreement->membership == MEMBERSHIP_CURRENT;
+}
+
+/* In NONE, JOINING and FORGOTTEN, this node's own tables decide its role and slots. */
+static inline bool is_joining(const struct bus *bus) {
+    return bus->agreement->membership <= MEMBERSHIP_FORGOTTEN;
+}
+
+static inline bool serves_alone(const struct bus *bus) {
+    return bus->agreement->membership == MEMBERSHIP_ALONE;
+}
 
 static inline const struct topology_member *member_of(const struct bus *bus,
                                                       const struct node_id *id) {
@@ -236,7 +274,7 @@ static inline const struct topology_shard *my_shard(const struct bus *bus) {
 
 /* The log names this process as its shard's primary, and it acts as that. */
 static inline bool i_lead(const struct bus *bus) {
-    return bus->agreement->is_current && my_shard(bus)->term == bus->agreement->led_term &&
+    return is_current(bus) && my_shard(bus)->term == bus->agreement->led_term &&
            node_id_equal(&my_shard(bus)->primary, &bus->myself->id);
 }
 
@@ -253,23 +291,6 @@ static inline struct topology_entry entry_of(const struct bus *bus, enum topolog
 
 static inline uint64_t file_of(const struct bus *bus, const struct node *node) {
     return node == bus->myself ? bus->log.status.file_id : node->log.reported.file_id;
-}
-
-/* NULL counts as gone. */
-static inline bool node_is_gone(const struct node *node) {
-    return node == NULL || node_refuses(node) ||
-           node_is(node, BUS_NODE_SUSPECTED | BUS_NODE_FAILED | BUS_NODE_NOADDR);
-}
-
-static inline uint64_t later_of(uint64_t a, uint64_t b) {
-    return a > b ? a : b;
-}
-
-/* A primary is marked as failed while it waits after its start, and for a while after its return. */
-static inline bool node_is_absent(const struct bus *bus, const struct node *node) {
-    uint64_t alive_ms = later_of(node->data_received_ms, node->log.restarted_ms);
-    return node_is_gone(node) &&
-           (node_refuses(node) || bus->now_ms - alive_ms > bus->config.node_timeout_ms);
 }
 
 /* The word of an earlier process does not count. */
@@ -314,7 +335,8 @@ uint32_t log_election_ms(const struct bus *bus);
 bool log_is_leader(const struct bus *bus);
 bool log_has_leader(const struct bus *bus); /* Also one that only other nodes can reach. */
 void log_watch_leader(struct bus *bus);
-void log_note_forgotten(struct bus *bus, uint64_t index);
+/* The leader chooses voters among the nodes that report that they hold the log and can write it. */
+void log_send_status_to_leader(struct bus *bus);
 void log_show_voters(struct bus *bus);
 /* Helps a node that has no leader. */
 void log_serve(struct bus *bus, const struct node *node);
@@ -369,13 +391,19 @@ void ending_run(struct bus *bus);
 void ending_force(struct bus *bus, uint64_t generation);
 void ending_defend_slots(struct bus *bus);
 
-/* ---- members.c ---- */
+/* ---- membership.c ---- */
 
-/* Proposes what this process needs for its place in the log. True when it has that. */
-bool members_take_place(struct bus *bus);
-bool members_may_serve_alone(const struct bus *bus);
-void members_admit(struct bus *bus);
-void members_note_status(struct bus *bus, const struct node *sender);
+void membership_become_none(struct bus *bus);
+void membership_become_joining(struct bus *bus);
+void membership_become_forgotten(struct bus *bus, uint64_t index);
+void membership_become_recovering(struct bus *bus);
+void membership_become_current(struct bus *bus);
+void membership_note_view(struct bus *bus, uint64_t index);
+void membership_note_status(struct bus *bus, const struct node *sender);
+/* Proposes what this process needs to be current. Returns true when nothing is missing. */
+bool membership_advance(struct bus *bus);
+void membership_update_may_lead(struct bus *bus);
+void membership_admit_others(struct bus *bus);
 
 /* ---- in_sync.c ---- */
 
@@ -398,7 +426,7 @@ void lease_on_grant(struct bus *bus, const struct node *sender, struct bytes mes
 
 /* ---- candidacy.c ---- */
 
-bool candidacy_may_stand(const struct bus *bus);
+bool candidacy_is_eligible(const struct bus *bus);
 /* The view names this replica as the primary, but the reason for which it stood no longer holds. */
 bool candidacy_must_decline(const struct bus *bus);
 void candidacy_run(struct bus *bus); /* On a node that is current and does not lead. */

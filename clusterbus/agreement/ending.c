@@ -14,7 +14,7 @@ static bool is_of_this_cluster(const struct bus *bus, const struct node *node) {
  * can't tell them apart. But they name another incarnation. */
 static bool leads_in_other_copy(const struct bus *bus, const struct node *sender) {
     const struct wire_log_status *theirs = &sender->log.reported;
-    if (!bus->agreement->is_current || !(theirs->flags & WIRE_LOG_LEADS) ||
+    if (!is_current(bus) || !(theirs->flags & WIRE_LOG_LEADS) ||
         theirs->nonce != bus->log.status.nonce ||
         theirs->applied_index != bus->agreement->log.applied_index)
         return false;
@@ -49,7 +49,7 @@ void ending_note_status(struct bus *bus, const struct node *sender) {
 static void finish(struct bus *bus, uint64_t generation, const char *why) {
     struct agreement *agreement = bus->agreement;
     const struct topology *view = agreement->log.view;
-    if (agreement->is_current && agreement->log.is_changed && !candidacy_must_decline(bus) &&
+    if (is_current(bus) && agreement->log.is_changed && !candidacy_must_decline(bus) &&
         last_copy_way_back(bus) == NULL)
         projection_run(bus);
     bool is_forced = view != NULL && bus->gossip->current_epoch >= view->epoch + EPOCH_LEAP / 2;
@@ -68,7 +68,7 @@ void ending_force(struct bus *bus, uint64_t generation) {
 
 static bool have_replicas_answered(const struct bus *bus, uint64_t since_ms) {
     for (uint32_t i = 0; i < bus->myself->replica_count; i++)
-        if (bus->myself->replicas[i]->answered_ms < since_ms) return false;
+        if (node_answered_ms(bus->myself->replicas[i]) < since_ms) return false;
     return true;
 }
 
@@ -113,8 +113,7 @@ void ending_on_last_state(struct bus *bus, struct bytes message) {
 static bool is_lost(const struct bus *bus, const struct raft_id *voter) {
     const struct node *node = node_find(bus, &voter->node);
     /* After a restart the view is the log's snapshot, which lacks the members that came later. */
-    bool may_be_new =
-        node != NULL && bus->agreement->log.view != NULL && !bus->agreement->is_current;
+    bool may_be_new = node != NULL && bus->agreement->log.view != NULL && !is_current(bus);
     if (member_of(bus, &voter->node) == NULL && !may_be_new) return true;
     if (node == bus->myself) return voter->file_id != bus->log.status.file_id;
     return node != NULL &&
@@ -130,8 +129,8 @@ bool ending_is_stuck(const struct bus *bus) {
     return !raft_voters_is_majority(voters, left);
 }
 
-static bool is_silent(const struct node *node) {
-    return node_is(node, BUS_NODE_SUSPECTED | BUS_NODE_FAILED) && node->log.reported_ms == 0;
+static bool has_never_reported(const struct node *node) {
+    return node_state(node) != NODE_ALIVE && node->log.reported_ms == 0;
 }
 
 static bool has_confirming_shard(const struct topology *view) {
@@ -149,7 +148,7 @@ static bool is_restored(const struct bus *bus) {
     uint32_t primaries = 0;
     for (uint32_t i = 0; i < bus->table->count; i++) {
         const struct node *node = bus->table->nodes[i];
-        if (is_silent(node) || node_is(node, BUS_NODE_HANDSHAKE)) continue;
+        if (has_never_reported(node) || node_is(node, BUS_NODE_HANDSHAKE)) continue;
         bool has_log = (i == 0 ? bus->log.status.nonce : node->log.reported.nonce) != 0;
         if (has_log && confirms) return false;
         nodes++;
@@ -159,41 +158,49 @@ static bool is_restored(const struct bus *bus) {
            (nodes * 2 >= bus->table->count || (nodes > 1 && !confirms));
 }
 
-/* Each member has said so while this node had no leader. A restored cluster may lack some. */
-static bool are_all_stuck(struct bus *bus) {
-    const struct log_driver *log = &bus->agreement->log;
-    uint64_t since_ms = later_of(log->leaderless_ms, bus->agreement->started_ms);
-    if (!node_id_is_zero(&log->leader) || !ending_is_stuck(bus)) return false;
+/* A member that has not reported being stuck since this node lost its leader; NULL: all have. A
+ * restored cluster may lack some members. */
+static const struct node *find_unstuck_member(const struct bus *bus) {
+    uint64_t since_ms = later_of(bus->agreement->log.leaderless_ms, bus->agreement->started_ms);
     bool may_lack_nodes = is_restored(bus);
     FOR_EACH_OTHER_NODE (node, bus) {
         if (node->kind == NODE_OTHER_KIND || node_is(node, BUS_NODE_HANDSHAKE)) continue;
-        if (may_lack_nodes && is_silent(node)) continue;
-        if (node->log.reported_ms >= since_ms && node->log.reported.flags & WIRE_LOG_IS_STUCK)
-            continue;
-        if (bus->now_ms - node->log.reported_ms >= BUS_TICK_MS) message_ping_if_idle(bus, node);
-        return false;
+        if (may_lack_nodes && has_never_reported(node)) continue;
+        if (node->log.reported_ms < since_ms || !(node->log.reported.flags & WIRE_LOG_IS_STUCK))
+            return node;
     }
-    /* A joining node may know only some of the members. */
-    return !bus->agreement->is_joining || bus->agreement->founding.has_consented;
+    return NULL;
 }
 
 /* In the middle of a change of the voters, members hold different sets. One set may have kept its
- * majority and still elect nobody, because a voter with a longer log holds the set that has lost it.
- * That shows only in time: all members answer, and none gets a leader. */
-static bool is_deadlocked(struct bus *bus) {
-    const struct log_driver *log = &bus->agreement->log;
-    struct founding *founding = &bus->agreement->founding;
-    bool is_so = log->view != NULL && node_id_is_zero(&log->leader) && ending_is_stuck(bus) &&
-                 !bus->agreement->is_joining;
-    for (uint32_t i = 1; i < bus->table->count && is_so; i++) {
-        const struct node *node = bus->table->nodes[i];
+ * majority and still elect no leader, because a voter with a longer log holds the set that has lost
+ * it. That shows only over time: all members answer, and none gets a leader. */
+static bool are_all_leaderless(const struct bus *bus) {
+    FOR_EACH_OTHER_NODE (node, bus) {
         if (node->kind == NODE_OTHER_KIND || node_is(node, BUS_NODE_HANDSHAKE)) continue;
-        is_so = !node_is_absent(bus, node) && node->log.reported_ms != 0 &&
-                !(node->log.reported.flags & WIRE_LOG_HAS_LEADER);
+        if (node_contact(bus, node) == CONTACT_LOST || node->log.reported_ms == 0 ||
+            node->log.reported.flags & WIRE_LOG_HAS_LEADER)
+            return false;
     }
-    if (!is_so || founding->deadlocked_ms == 0) founding->deadlocked_ms = is_so ? bus->now_ms : 0;
-    return is_so && watched_ms(bus, founding->deadlocked_ms) >
-                        2 * bus->config.node_timeout_ms + 10 * (uint64_t)log_election_ms(bus);
+    return bus->agreement->log.view != NULL && !is_joining(bus);
+}
+
+/* Ends the log if it can never commit again. */
+static void end_if_stuck(struct bus *bus) {
+    struct founding *founding = &bus->agreement->founding;
+    bool is_stuck = node_id_is_zero(&bus->agreement->log.leader) && ending_is_stuck(bus);
+    bool may_be_deadlocked = is_stuck && are_all_leaderless(bus);
+    if (!may_be_deadlocked || founding->deadlocked_ms == 0)
+        founding->deadlocked_ms = may_be_deadlocked ? bus->now_ms : 0;
+    if (!is_stuck) return;
+    uint64_t limit_ms = 2 * bus->config.node_timeout_ms + 10 * (uint64_t)log_election_ms(bus);
+    bool is_deadlocked = may_be_deadlocked && watched_ms(bus, founding->deadlocked_ms) > limit_ms;
+    const struct node *unstuck = find_unstuck_member(bus);
+    /* A joining node may know only some of the members. */
+    if (is_deadlocked || (unstuck == NULL && (!is_joining(bus) || founding->has_consented)))
+        finish(bus, bus->log.status.generation, "most of its voters are forgotten or have lost it");
+    else if (unstuck != NULL && bus->now_ms - unstuck->log.reported_ms >= BUS_TICK_MS)
+        message_ping_if_idle(bus, unstuck);
 }
 
 static bool has_other_kind(const struct bus *bus) {
@@ -221,9 +228,9 @@ void ending_run(struct bus *bus) {
         finish(bus, founding->reported_end, "another node says so");
     } else if (view != NULL && view->member_count == 1 && bus->table->count == 1) {
         finish(bus, generation, "this is the only node");
-    } else if (is_deadlocked(bus) || are_all_stuck(bus)) {
-        finish(bus, generation, "most of its voters are forgotten or have lost it");
-    } else if (view != NULL && has_other_kind(bus)) {
+    } else {
+        end_if_stuck(bus);
+        if (agreement->log.view == NULL || !has_other_kind(bus)) return;
         struct topology_entry end = entry_of(bus, TOPOLOGY_END);
         log_propose(bus, PROPOSER_MEMBERS, &end);
     }

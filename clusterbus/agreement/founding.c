@@ -21,19 +21,11 @@ const char *founding_lasting_obstacle(const struct bus *bus) {
         return "switched-off";
     FOR_EACH_OTHER_NODE (node, bus) {
         if (node->kind == NODE_OTHER_KIND) return "a-member-does-not-speak-it";
-        has_silent |= node_is_gone(node);
+        has_silent |= node_is_down(bus, node);
     }
     if (bus->table->count == 1) return "single-node";
     if (has_silent) return "a-member-is-silent";
     return slot_map_assigned_count(bus->slots) < BUS_SLOT_COUNT ? "slots-without-owner" : NULL;
-}
-
-static const char *find_obstacle(struct bus *bus) {
-    struct founding *founding = &bus->agreement->founding;
-    const char *obstacle = founding_lasting_obstacle(bus);
-    if (has_moving_slots(bus)) founding->moved_ms = bus->now_ms;
-    if (obstacle != NULL) return obstacle;
-    return bus->now_ms - founding->moved_ms < PAUSE_MS ? "slots-are-moving" : NULL;
 }
 
 static bool knows_all_members(const struct bus *bus) {
@@ -54,13 +46,13 @@ static void ping_stalest_peer(struct bus *bus) {
     if (bus->now_ms - founding->asked_ms < BUS_TICK_MS) return;
     const struct node *oldest = NULL;
     FOR_EACH_OTHER_NODE (node, bus) {
-        if (node_is_connected(node) && node->ping_sent_ms == 0 &&
-            (oldest == NULL || node->answered_ms < oldest->answered_ms))
+        if (node_is_connected(node) && !node_has_open_ping(node) &&
+            (oldest == NULL || node_answered_ms(node) < node_answered_ms(oldest)))
             oldest = node;
     }
     founding->asked_ms = bus->now_ms;
     if (oldest != NULL && (bus->now_ms - founding->changed_ms <= bus->config.node_timeout_ms ||
-                           bus->now_ms - oldest->answered_ms > bus->config.node_timeout_ms))
+                           bus->now_ms - node_answered_ms(oldest) > bus->config.node_timeout_ms))
         message_ping_if_idle(bus, oldest);
 }
 
@@ -148,7 +140,7 @@ static void leave_shared_shard(struct bus *bus) {
         if (!node_is_voting(bus, node) || !node_same_shard(node, me) ||
             node->config_epoch <= me->config_epoch)
             continue;
-        rng_hex(bus->rng, me->shard_id.text, NODE_ID_LENGTH);
+        myself_begin_shard(bus);
         node_changed(bus, me);
         bus_save_durably(bus);
     }
@@ -157,11 +149,14 @@ static void leave_shared_shard(struct bus *bus) {
 void founding_run(struct bus *bus) {
     struct founding *founding = &bus->agreement->founding;
     uint64_t consent = bus->log.status.consent;
-    const char *obstacle = find_obstacle(bus);
+    const char *obstacle = founding_lasting_obstacle(bus);
+    if (has_moving_slots(bus)) founding->moved_ms = bus->now_ms;
+    if (obstacle == NULL && bus->now_ms - founding->moved_ms < PAUSE_MS)
+        obstacle = "slots-are-moving";
     founding->obstacle = obstacle != NULL ? obstacle : "members-are-settling";
     if (obstacle == NULL) ping_stalest_peer(bus);
-    if (obstacle != NULL || !knows_all_members(bus) || bus->gossip->data.awaits_successor ||
-        bus->elections->manual.end_ms != 0 || bus->agreement->demand.level != DEMAND_NOW) {
+    if (obstacle != NULL || !knows_all_members(bus) || bus->election.is_undecided ||
+        bus->election.runs_manual_failover || bus->agreement->demand.level != DEMAND_NOW) {
         bus->log.status.consent = 0;
         founding->version = bus->version;
         founding->has_digest = false;
@@ -185,8 +180,8 @@ void founding_run(struct bus *bus) {
     founding->has_consented |= consent != 0;
     if (founder == bus->myself && do_all_consent)
         found(bus);
-    else if (has_changed && node_is_connected(founder))
-        message_send_gossip(bus, founder->out_link, WIRE_PONG);
+    else if (has_changed)
+        message_send_pong(bus, founder);
 }
 
 /* Nothing that concerns this node has changed since it consented. */

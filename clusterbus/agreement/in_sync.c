@@ -31,7 +31,7 @@ void in_sync_list_peers(struct bus *bus) {
         bool may_be_back = old != NULL ? old->incarnation != member->incarnation
                                        : node_id_is_zero(&shard->primary);
         if (may_be_back && node != NULL) {
-            node->is_refused = false;
+            detector_note_restart(node);
             node->log.restarted_ms = bus->now_ms;
         }
         if (set->term != shard->term) old = NULL;
@@ -42,7 +42,7 @@ void in_sync_list_peers(struct bus *bus) {
         if (old != NULL && old->incarnation == member->incarnation) peer = *old;
         if (peer.standing != member->standing) {
             peer.standing = member->standing;
-            peer.is_joining = false;
+            peer.is_entering = false;
             peer.goal_ms = 0;
         }
         peer.is_offered &= peer.offered_version == shard->version;
@@ -57,7 +57,7 @@ void in_sync_list_peers(struct bus *bus) {
 }
 
 bool peer_is_awaited(const struct shard_peer *peer) {
-    return peer->standing != TOPOLOGY_OUTSIDE || peer->is_joining;
+    return peer->standing != TOPOLOGY_OUTSIDE || peer->is_entering;
 }
 
 /* The node's latest link; NULL: it has none. */
@@ -70,21 +70,11 @@ static const struct bus_replica_link *find_link(const struct bus *bus, const str
     return found;
 }
 
-/* A replica whose file still names an older term would lose an election against a file with fewer
- * writes. It takes the new term when its primary sends something, so this asks for an acknowledgement. */
-static bool has_reported_term(struct bus *bus, const struct shard_peer *peer) {
-    const struct node *node = node_find(bus, &peer->id);
-    if (!bus->facts.confirms_some) return true;
-    if (node == NULL) return false;
-    const struct wire_log_status *reported = &node->log.reported;
-    if (reported->incarnation == peer->incarnation &&
-        reported->term >= bus->agreement->in_sync.term)
-        return true;
-    if (bus->now_ms == bus->agreement->ticked_ms) {
-        effects_add(bus->out, BUS_EFFECT_ASK_ACKS);
-        message_ping_if_idle(bus, node);
-    }
-    return false;
+/* A replica whose file still names an older term would lose an election to a file with fewer writes. */
+static bool has_reported_term(const struct bus *bus, const struct shard_peer *peer,
+                              const struct node *node) {
+    return node != NULL && node->log.reported.incarnation == peer->incarnation &&
+           node->log.reported.term >= bus->agreement->in_sync.term;
 }
 
 /* The log has a restarted member's position, so what it acknowledges since must not count. */
@@ -92,8 +82,16 @@ static void read_link(struct bus *bus, struct shard_peer *peer) {
     const struct bus_replica_link *link = find_link(bus, &peer->id);
     peer->link = 0;
     if (link == NULL || link->incarnation != peer->incarnation ||
-        peer->standing == TOPOLOGY_RESTARTED || !has_reported_term(bus, peer))
+        peer->standing == TOPOLOGY_RESTARTED)
         return;
+    const struct node *node = node_find(bus, &peer->id);
+    if (bus->facts.confirms_some && !has_reported_term(bus, peer, node)) {
+        if (node == NULL || bus->now_ms != bus->agreement->ticked_ms) return;
+        /* The replica takes the new term when its primary sends it something. */
+        effects_add(bus->out, BUS_EFFECT_ASK_ACKS);
+        message_ping_if_idle(bus, node);
+        return;
+    }
     peer->link = link->id;
     peer->linked_ms = bus->now_ms;
     peer->acked_offset = link->ack_offset;
@@ -103,8 +101,8 @@ static void read_link(struct bus *bus, struct shard_peer *peer) {
 /* Only a confirming shard has heartbeats, and only there silence shows so early. */
 static bool is_unavailable(const struct bus *bus, const struct shard_peer *peer) {
     const struct node *node = node_find(bus, &peer->id);
-    if (node_is_gone(node) || node_is_stopping(bus, node)) return true;
-    uint64_t seen_ms = later_of(node->data_received_ms, bus->agreement->lease.began_ms);
+    if (node_is_down(bus, node) || node_is_stopping(bus, node)) return true;
+    uint64_t seen_ms = later_of(node_packet_ms(node), bus->agreement->lease.began_ms);
     return my_shard(bus)->is_confirming && watched_ms(bus, seen_ms) > bus->config.node_timeout_ms;
 }
 
@@ -150,18 +148,18 @@ static void watch_member(struct bus *bus, struct shard_peer *peer) {
  * longer confirms anything without it. */
 static void watch_outsider(struct bus *bus, struct shard_peer *peer) {
     if (peer->link == 0 || is_unavailable(bus, peer) || is_never_candidate(bus, peer) ||
-        (peer->is_joining && is_lagging(bus, peer))) {
+        (peer->is_entering && is_lagging(bus, peer))) {
         if (peer->is_offered) return;
-        peer->is_joining = false;
+        peer->is_entering = false;
         peer->goal_ms = 0;
         return;
     }
-    if (peer->goal_ms == 0 || (!peer->is_joining && bus->now_ms - peer->goal_ms > CATCH_UP_MS)) {
+    if (peer->goal_ms == 0 || (!peer->is_entering && bus->now_ms - peer->goal_ms > CATCH_UP_MS)) {
         set_goal(bus, peer);
-        if (peer->is_joining || !has_goal(peer)) ask_for_ack(bus, peer);
+        if (peer->is_entering || !has_goal(peer)) ask_for_ack(bus, peer);
     }
-    if (peer->is_joining || !has_goal(peer)) return;
-    peer->is_joining = true;
+    if (peer->is_entering || !has_goal(peer)) return;
+    peer->is_entering = true;
     peer->goal_ms = 0;
     bus_tick_at(bus, bus->now_ms + 1);
 }
@@ -183,7 +181,7 @@ static bool must_leave(const struct bus *bus, const struct shard_peer *peer,
 
 /* An old acknowledgement may be from a link that the replica has left for a full synchronisation. */
 static bool may_enter(const struct shard_peer *peer) {
-    return peer->is_joining && has_goal(peer) && peer->acked_ms >= peer->goal_ms;
+    return peer->is_entering && has_goal(peer) && peer->acked_ms >= peer->goal_ms;
 }
 
 static bool propose_change(struct bus *bus, uint32_t in_sync_count) {
@@ -268,7 +266,7 @@ bool in_sync_have(const struct bus *bus, uint64_t offset) {
 /* ---- What replies wait for ---- */
 
 bool bus_is_awaited(const struct bus *bus) {
-    return bus->agreement->is_current && !node_is_gone(bus->myself->primary) &&
+    return is_current(bus) && !node_is_down(bus, bus->myself->primary) &&
            my_shard(bus)->is_confirming &&
            member_of(bus, &bus->myself->id)->standing == TOPOLOGY_IN_SYNC;
 }
@@ -290,7 +288,7 @@ static void await_set(struct bus *bus) {
             await_link(set, peer->link);
         else if (peer->acked_offset < out->limit_offset)
             out->limit_offset = peer->acked_offset;
-        uint64_t end_ms = later_of(peer->grant_end_ms, BUS_TIME_BASE) - BUS_TIME_BASE;
+        uint64_t end_ms = mono_of(peer->grant_end_ms);
         if (end_ms < out->lease_end_mono_ms) out->lease_end_mono_ms = end_ms;
     }
 }
@@ -299,7 +297,7 @@ static void await_set(struct bus *bus) {
 static void await_living(struct bus *bus) {
     for (uint32_t i = 0; i < bus->facts.replica_count; i++) {
         const struct node *node = node_find(bus, &bus->facts.replicas[i].node);
-        if (node == NULL || !node_is_gone(node))
+        if (node == NULL || !node_is_down(bus, node))
             await_link(&bus->agreement->in_sync, bus->facts.replicas[i].id);
     }
 }
@@ -315,11 +313,11 @@ void in_sync_publish(struct bus *bus) {
                                                   .wants_acks = agreement->requests.wants_acks};
     for (uint32_t i = 0; i < bus->myself->replica_count; i++)
         bus->myself->replicas[i]->log.is_released = false;
-    set->confirmation.is_confirming = agreement->is_current && my_shard(bus)->is_confirming;
+    set->confirmation.is_confirming = is_current(bus) && my_shard(bus)->is_confirming;
     if (i_lead(bus)) await_set(bus);
     /* After its READY a node can't know whether the log is in force. */
     if (!log_is_held(bus) ||
-        (agreement->is_joining && agreement->led_term == 0 && !agreement->founding.is_ready))
+        (is_joining(bus) && agreement->led_term == 0 && !agreement->founding.is_ready))
         await_living(bus);
     else if (!i_lead(bus) || !set->is_open)
         set->confirmation.limit_offset = set->confirmation.lease_end_mono_ms = 0;

@@ -7,7 +7,7 @@
 
 bool last_copy_forbids(const struct bus *bus, const struct request *request) {
     const struct node *primary = bus->myself->primary;
-    return request->had_primary && primary != NULL && node_is_gone(primary) &&
+    return request->had_primary && primary != NULL && node_is_down(bus, primary) &&
            node_is_voting(bus, primary) && bus->gossip->data.origin != DATA_OF_OTHERS;
 }
 
@@ -21,9 +21,9 @@ static bool is_still_ordered(const struct bus *bus) {
 const struct topology_member *last_copy_way_back(const struct bus *bus) {
     const struct topology *view = bus->agreement->log.view;
     const struct node_id *shard = &bus->myself->shard_id;
-    if (i_am_primary(bus) || bus->agreement->is_joining ||
-        member_of(bus, &bus->myself->id) == NULL || node_id_equal(&my_shard(bus)->id, shard) ||
-        bus->gossip->data.origin == DATA_OF_OTHERS || is_still_ordered(bus))
+    if (i_am_primary(bus) || is_joining(bus) || member_of(bus, &bus->myself->id) == NULL ||
+        node_id_equal(&my_shard(bus)->id, shard) || bus->gossip->data.origin == DATA_OF_OTHERS ||
+        is_still_ordered(bus))
         return NULL;
     for (uint32_t i = 0; i < view->member_count; i++)
         if (node_id_equal(&view->shards[view->members[i].shard].id, shard))

@@ -16,7 +16,7 @@ uint64_t lease_free_ms(const struct bus *bus) {
         agreement->lease.returned_term == agreement->in_sync.term)
         return 0;
     /* The process before this one may have granted a lease. */
-    bool may_have_granted = !agreement->is_joining && my_shard(bus)->is_confirming;
+    bool may_have_granted = !is_joining(bus) && my_shard(bus)->is_confirming;
     return later_of(agreement->lease.granted_until_ms,
                     may_have_granted ? agreement->started_ms + with_drift(LEASE_MAX_MS) : 0);
 }
@@ -94,7 +94,7 @@ void lease_on_ask(struct bus *bus, const struct node *sender, struct bytes messa
     uint64_t term = codec_read_counter(&reader);
     uint64_t asked_ms = codec_read_counter(&reader);
     uint64_t length_ms = codec_read(&reader, 8, LEASE_MAX_MS);
-    if (!codec_is_done(&reader) || !bus->agreement->is_current || my_shard(bus)->term != term ||
+    if (!codec_is_done(&reader) || !is_current(bus) || my_shard(bus)->term != term ||
         !node_id_equal(&my_shard(bus)->primary, &sender->id))
         return;
     lease->granted_term = term;

@@ -159,27 +159,16 @@ static void note_leader(struct bus *bus, const struct node_id *leader) {
 static void adopt_generation(struct bus *bus, uint64_t generation) {
     bus->log.status.generation = generation;
     bus->log.status.consent = 0;
-    failover_cancel(bus);
+    if (bus->agreement->membership == MEMBERSHIP_NONE) membership_become_joining(bus);
+    election_become_idle(bus);
     bus->version++;
     bus_save_durably(bus);
 }
 
-void log_note_forgotten(struct bus *bus, uint64_t index) {
-    bus_log(bus, LOG_LEVEL_WARNING,
-            "The cluster has forgotten this node. CLUSTER MEET brings it back.");
-    bus->log.forgotten_index = index;
-    bus->agreement->is_joining = true;
-    bus->agreement->is_current = false;
-    bus->wants_log_run = bus->wants_health_check = true;
-}
-
 static void note_view(struct bus *bus, uint64_t index) {
-    struct agreement *agreement = bus->agreement;
-    const struct topology *view = agreement->log.view;
-    const struct topology_member *me = member_of(bus, &bus->myself->id);
+    const struct topology *view = bus->agreement->log.view;
     if (view != NULL) current_epoch_raise(bus, view->epoch);
-    if (agreement->is_current && me == NULL) log_note_forgotten(bus, index);
-    if (me == NULL || me->incarnation != bus->log.status.incarnation) agreement->is_current = false;
+    membership_note_view(bus, index);
     bus->wants_log_run = true;
 }
 
@@ -242,6 +231,10 @@ bool log_is_leader(const struct bus *bus) {
     return node_id_equal(&bus->agreement->log.leader, &bus->myself->id);
 }
 
+void log_send_status_to_leader(struct bus *bus) {
+    message_send_pong(bus, node_find(bus, &bus->agreement->log.leader));
+}
+
 static const struct node *find_relay(const struct bus *bus) {
     const struct node *relay = NULL;
     FOR_EACH_OTHER_NODE (node, bus) {
@@ -300,12 +293,12 @@ enum topology_verdict log_propose(struct bus *bus, enum proposer proposer,
     if (last->sent_ms != 0 && last->kind == entry->kind && leader != NULL &&
         node_is_connected(leader))
         message_send_gossip(bus, leader->out_link,
-                            leader->ping_sent_ms == 0 ? WIRE_PING : WIRE_PONG);
+                            !node_has_open_ping(leader) ? WIRE_PING : WIRE_PONG);
     struct buffer bytes = {0};
     entry->request_id = rng_next(bus->rng);
     topology_entry_encode(entry, &bytes);
     bool is_planned = entry->kind == TOPOLOGY_ELECT &&
-                      (proposer == PROPOSER_REQUEST || bus->elections->manual.can_start);
+                      (proposer == PROPOSER_REQUEST || manual_failover_is_electing(bus));
     if (is_planned ? send_planned_election(bus, buffer_view(&bytes))
                    : send_proposal(bus, buffer_view(&bytes)))
         *last = (struct proposal){entry->request_id, bus->now_ms, entry->kind};
@@ -378,7 +371,7 @@ void log_serve(struct bus *bus, const struct node *node) {
     const struct wire_log_status *reported = &node->log.reported;
     if (log_is_leader(bus)) {
         log_step(bus, (struct raft_input){.type = RAFT_INPUT_LINK_UP, .node = node->id});
-    } else if (bus->agreement->is_current && !node_id_is_zero(&log->leader) &&
+    } else if (is_current(bus) && !node_id_is_zero(&log->leader) &&
                reported->flags & WIRE_LOG_NEEDS_RELAY && node->log.is_member &&
                reported->applied_index < log->applied_index) {
         compact(bus);
@@ -421,9 +414,8 @@ static void set_free(struct bus *bus, uint64_t ended) {
     *status = (struct wire_log_status){
         .file_id = status->file_id, .incarnation = status->incarnation, .ended = ended};
     agreement->founding = (struct founding){.obstacle = ""};
-    agreement->is_current = agreement->serves_alone = false;
-    agreement->is_joining = true;
-    agreement->admitted_ms = agreement->led_term = agreement->in_sync.term = 0;
+    membership_become_none(bus);
+    agreement->led_term = agreement->in_sync.term = 0;
     for (uint32_t i = 0; i < bus->table->count; i++) {
         struct node_log *its = &bus->table->nodes[i]->log;
         *its = (struct node_log){.reported = its->reported,
@@ -432,7 +424,6 @@ static void set_free(struct bus *bus, uint64_t ended) {
     }
     log_step(bus, (struct raft_input){.type = RAFT_INPUT_END, .generation = ended});
     bus->log.voter_count = bus->log.total_weight = 0;
-    bus->log.forgotten_index = 0;
     log->is_unreadable = bus->log.knows_all_members = false;
     bus->wants_log_run = bus->wants_health_check = true;
     bus->version++;
@@ -447,8 +438,7 @@ static void remember_in_sync_state(struct bus *bus) {
     /* A view without this replica's restart may lack its removal from the set, too. */
     bool is_stale = !i_am_primary(bus) && me->incarnation != bus->log.status.incarnation;
     if (my_shard(bus)->is_confirming || (is_stale && bus->facts.confirms_some))
-        bus->gossip->data.out_of_sync_ms =
-            me->standing == TOPOLOGY_IN_SYNC && !is_stale ? 0 : bus->now_ms;
+        data_set_out_of_sync(bus, me->standing != TOPOLOGY_IN_SYNC || is_stale);
 }
 
 void log_end(struct bus *bus, uint64_t generation, const char *why) {

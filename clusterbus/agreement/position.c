@@ -51,31 +51,16 @@ void position_load(struct bus *bus, enum bus_loaded loaded, struct bus_position 
                                        .term = at.term};
 }
 
-static bool has_data(const struct bus *bus) {
-    return bus->gossip->data.origin != DATA_OF_OTHERS && !bus->facts.data_are_incomplete;
-}
-
 struct topology_position position_now(const struct bus *bus) {
     const struct data_position *position = &bus->agreement->position;
-    if (!has_data(bus)) return (struct topology_position){0};
+    if (!data_is_of_shard(bus)) return (struct topology_position){0};
     if (position->is_as_loaded) return position->loaded;
     return (struct topology_position){position->term, later_of(bus->facts.repl_offset, 1)};
 }
 
-/* True if the link to the primary is up, or carried more writes before it ended. */
-static bool was_linked(struct bus *bus) {
-    struct data_position *position = &bus->agreement->position;
-    if (my_primary_link(bus) != BUS_PRIMARY_LINKED)
-        return bus->facts.stream_number == position->linked_stream_number &&
-               bus->facts.repl_offset > position->linked_offset;
-    position->linked_stream_number = bus->facts.stream_number;
-    position->linked_offset = bus->facts.repl_offset;
-    return true;
-}
-
-/* A replica's data is of the term when it has all that the primary began with. The link must have
- * carried something since, or it may lead to an earlier process. */
-static bool has_reached_term(struct bus *bus) {
+/* Sets the goal that this replica must reach in a new term, and tracks the link. Returns false while
+ * there is no goal. */
+static bool track_goal(struct bus *bus) {
     struct data_position *position = &bus->agreement->position;
     const struct node *primary = bus->myself->primary;
     const struct topology_shard *shard = my_shard(bus);
@@ -88,13 +73,26 @@ static bool has_reached_term(struct bus *bus) {
         position->goal_follow_number = bus->gossip->data.follow_number;
         position->linked_offset = UINT64_MAX;
     }
-    return was_linked(bus) && later_of(bus->facts.repl_offset, 1) >= position->goal.offset &&
+    if (my_primary_link(bus) != BUS_PRIMARY_LINKED) return true;
+    position->linked_stream_number = bus->facts.stream_number;
+    position->linked_offset = bus->facts.repl_offset;
+    return true;
+}
+
+/* A replica's data is of the term when it has all that the primary began with. The link must have
+ * carried something since, or it may lead to an earlier process. It may have ended after that. */
+static bool has_reached_goal(const struct bus *bus) {
+    const struct data_position *position = &bus->agreement->position;
+    bool was_linked = my_primary_link(bus) == BUS_PRIMARY_LINKED ||
+                      (bus->facts.stream_number == position->linked_stream_number &&
+                       bus->facts.repl_offset > position->linked_offset);
+    return was_linked && later_of(bus->facts.repl_offset, 1) >= position->goal.offset &&
            bus->facts.stream_received_mono_ms + BUS_TIME_BASE >= position->goal_ms;
 }
 
 /* Without a log the config epoch stands in for the term. Both come from one counter. A new
  * node's epoch does not: it may be above the term with which a log admits the node. */
-static uint64_t reached_term(struct bus *bus, bool serves) {
+static uint64_t track_term(struct bus *bus, bool serves) {
     const struct node *primary = my_primary(bus);
     if (!log_is_held(bus)) {
         bool is_fed = serves || my_primary_link(bus) == BUS_PRIMARY_LINKED;
@@ -103,35 +101,33 @@ static uint64_t reached_term(struct bus *bus, bool serves) {
                    ? primary->config_epoch
                    : 0;
     }
-    if (!bus->agreement->is_current || bus->agreement->log.is_changed) return 0;
-    return i_lead(bus) || has_reached_term(bus) ? my_shard(bus)->term : 0;
+    if (!is_current(bus) || bus->agreement->log.is_changed) return 0;
+    return i_lead(bus) || (track_goal(bus) && has_reached_goal(bus)) ? my_shard(bus)->term : 0;
 }
 
 void position_update(struct bus *bus) {
     struct agreement *agreement = bus->agreement;
     struct data_position *position = &agreement->position;
-    bool serves = i_am_primary(bus) && !bus_awaits_successor(bus) && !agreement->serves_alone;
+    bool serves = i_am_primary(bus) && !bus_awaits_successor(bus) && !serves_alone(bus);
     if (serves || bus->facts.stream_number > 0) position->is_as_loaded = false;
     position->term = bus->gossip->data.origin == DATA_OF_OTHERS
                          ? 0
-                         : later_of(position->term, reached_term(bus, serves));
+                         : later_of(position->term, track_term(bus, serves));
 
     struct topology_position at = position_now(bus);
     bool is_new_term = at.term > bus->log.status.term && log_is_held(bus);
     bus->log.status.term = at.term;
-    bus->log.status.offset = agreement->serves_alone ? OFFSET_COMPLETE : at.offset;
+    bus->log.status.offset = serves_alone(bus) ? OFFSET_COMPLETE : at.offset;
     if (!is_new_term) return;
     bus_save_durably(bus);
     /* The primary counts no acknowledgement before it knows. */
-    const struct node *primary = bus->myself->primary;
-    if (primary != NULL && node_is_connected(primary))
-        message_send_gossip(bus, primary->out_link, WIRE_PONG);
+    message_send_pong(bus, bus->myself->primary);
 }
 
 struct bus_position bus_position_view(const struct bus *bus) {
     const struct data_position *position = &bus->agreement->position;
-    if (!bus->has_loaded || !has_data(bus)) return (struct bus_position){0};
-    if (position->is_as_loaded && !bus->agreement->serves_alone) return position->stored;
+    if (!bus->has_loaded || !data_is_of_shard(bus)) return (struct bus_position){0};
+    if (position->is_as_loaded && !serves_alone(bus)) return position->stored;
     uint64_t id = term_id(bus, position->term);
     return (struct bus_position){id, id != 0 ? BUS_OFFSET_OF_SERVER : 0};
 }

@@ -4,7 +4,7 @@
 
 /* Nodes that were forgotten while this one was down are only in its nodes.conf. */
 static bool is_left_over(const struct bus *bus, const struct node *node) {
-    return node->created_ms == bus->myself->created_ms && !bus->agreement->is_joining;
+    return node_is_from_file(bus, node) && !is_joining(bus);
 }
 
 static void show_members(struct bus *bus) {
@@ -57,7 +57,7 @@ static void show_role(struct bus *bus, struct node *node, const struct topology_
     node_drop_flags(node, BUS_NODE_PRIMARY | BUS_NODE_REPLICA);
     node_add_flags(node, role | (is_promoted ? BUS_NODE_MIGRATE_TO : 0));
     if (node != primary) node_drop_flags(node, BUS_NODE_MIGRATE_TO);
-    node->shard_id = shard->id;
+    node_set_shard(node, &shard->id);
     node_changed(bus, node);
 }
 
@@ -68,9 +68,7 @@ static void show_term(struct bus *bus, struct node *node, const struct topology_
     node->log.term = shard->term;
     if (!has_won) return;
     node->log.elected_ms = bus->now_ms;
-    if (!node_is(node, BUS_NODE_FAILED)) return;
-    node_drop_flags(node, BUS_NODE_FAILED);
-    node_changed(bus, node);
+    detector_note_elected(bus, node);
 }
 
 static void show_others(struct bus *bus, struct node *const *primaries) {
@@ -111,7 +109,7 @@ static bool show_word(struct bus *bus, struct node *owner, uint32_t first, bool 
     if (owner == NULL || memcmp(owners, owners + 1, 63 * sizeof(*owners)) != 0) return false;
     uint16_t before = slot_map_owner(bus->slots, (uint16_t)first);
     if (before == owner->member)
-        return bus->agreement->is_current && slot_map_is_uniform(bus->slots, (uint16_t)first);
+        return is_current(bus) && slot_map_is_uniform(bus->slots, (uint16_t)first);
     return !(stays_primary && before == bus->myself->member) &&
            slot_assign_word(bus, (uint16_t)first, owner);
 }
@@ -167,23 +165,23 @@ static bool lead(struct bus *bus, bool is_same_shard) {
     const struct topology_shard *shard = my_shard(bus);
     bool is_promoted = !i_am_primary(bus);
     if (!node_id_equal(&bus->myself->shard_id, &shard->id)) {
-        bus->myself->shard_id = shard->id;
+        node_set_shard(bus->myself, &shard->id);
         node_changed(bus, bus->myself);
     }
     if (node_id_is_zero(&shard->primary) || agreement->led_term == shard->term) return false;
     /* A primary that was cut off may learn of its replacement and its re-election together. */
     if (!is_promoted && agreement->led_term != 0) effects_add(bus->out, BUS_EFFECT_REFUSE_HELD);
     agreement->led_term = shard->term;
-    agreement->needs_pause = false;
+    agreement->candidacy.needs_pause = false;
     if (is_promoted && !is_same_shard && agreement->wants_new_shard)
         effects_add(bus->out, BUS_EFFECT_FLUSH_DATASET);
     else if (is_promoted)
         bus_log(bus, LOG_LEVEL_NOTICE, "Failover election won: I'm the new primary.");
-    successor_end_wait(bus);
+    restart_end_wait(bus);
     role_become_primary(bus);
-    role_set_data_origin(bus, DATA_OF_PRIMARY);
-    if (is_promoted) manual_failover_reset(bus);
-    bus->gossip->health.minority_ms = 0; /* The election has shown that nobody else leads. */
+    data_set_origin(bus, DATA_OF_PRIMARY);
+    if (is_promoted) manual_failover_become_none(bus);
+    health_note_committed_election(bus);
     bus_save_durably(bus);
     return is_promoted;
 }
@@ -192,7 +190,7 @@ static void follow(struct bus *bus, struct node *primary, bool is_same_shard) {
     bus->agreement->led_term = 0;
     if (bus->myself->primary == primary && is_same_shard) {
         if (!node_same_shard(bus->myself, primary)) node_changed(bus, bus->myself);
-        bus->myself->shard_id = primary->shard_id;
+        node_set_shard(bus->myself, &primary->shard_id);
         return;
     }
     bus_log(bus, LOG_LEVEL_NOTICE,
@@ -208,7 +206,7 @@ static bool is_in_same_shard(const struct bus *bus) {
     const struct node *primary = bus->myself->primary;
     const struct topology_member *its = primary != NULL ? member_of(bus, &primary->id) : NULL;
     return node_id_equal(&bus->myself->shard_id, &my_shard(bus)->id) ||
-           (bus->agreement->is_joining && its != NULL && its->shard == my_shard_number(bus));
+           (is_joining(bus) && its != NULL && its->shard == my_shard_number(bus));
 }
 
 void projection_run(struct bus *bus) {

@@ -22,7 +22,7 @@ enum bus_move_state bus_move_state(const struct bus *bus, uint64_t id) {
         return is_to_come ? BUS_MOVE_OPEN : BUS_MOVE_UNKNOWN;
     }
     if (id != move_id_of(bus, index)) return BUS_MOVE_UNKNOWN;
-    bool is_shown = bus->agreement->is_current && !log->is_changed && log->applied_index >= index;
+    bool is_shown = is_current(bus) && !log->is_changed && log->applied_index >= index;
     return is_shown && topology_find_move(log->view, index) == NULL ? BUS_MOVE_ENDED
                                                                     : BUS_MOVE_OPEN;
 }
@@ -117,8 +117,8 @@ static enum bus_result forget(struct bus *bus, struct request *request) {
     enum bus_result result = node != NULL ? check(bus, request) : BUS_OK;
     if (result != BUS_OK) return result;
     /* One node's FORGET counts for all, and would depose a primary that still takes writes. */
-    if (!request->is_proposed && !node_is_gone(node) && node_is_voting(bus, node)) {
-        if (node->answered_ms >= request->since_ms) return refuse(bus, TOPOLOGY_STILL_NEEDED);
+    if (!request->is_proposed && !node_is_down(bus, node) && node_is_voting(bus, node)) {
+        if (node_answered_ms(node) >= request->since_ms) return refuse(bus, TOPOLOGY_STILL_NEEDED);
         message_ping_if_idle(bus, node);
         if (watched_ms(bus, request->since_ms) < BARRIER_MAX_MS) return BUS_PENDING;
     }
@@ -157,7 +157,7 @@ static enum bus_result take_over(struct bus *bus, struct request *request) {
         if (request->is_proposed) return BUS_OK;
         return log_has_leader(bus) ? command_run(bus, &request->command) : BUS_PENDING;
     }
-    if (!failover_has_data(bus)) return BUS_FAILOVER_NO_DATA;
+    if (!replica_has_data(bus)) return BUS_FAILOVER_NO_DATA;
     if (!request->is_proposed)
         bus_log(bus, LOG_LEVEL_NOTICE, "Taking over the primary (user request).");
     struct topology_entry entry = entry_of(bus, TOPOLOGY_ELECT);
@@ -225,21 +225,22 @@ static enum bus_result flush_slots(struct bus *bus, struct request *request) {
 }
 
 /* A replica that takes over must have the keys of the slots that come now. */
-static bool awaits_replicas(struct bus *bus, struct request *request) {
-    if (request->is_proposed) return false;
+static enum bus_result await_replicas(struct bus *bus, struct request *request) {
+    if (request->is_proposed) return BUS_OK;
     if (!request->has_asked) request->needed_offset = bus->facts.full_offset;
     request->awaits_replicas = !in_sync_have(bus, request->needed_offset);
     if (request->awaits_replicas && !request->has_asked) effects_add(bus->out, BUS_EFFECT_ASK_ACKS);
     request->has_asked = true;
-    return request->awaits_replicas;
+    return request->awaits_replicas ? BUS_PENDING : BUS_OK;
 }
 
-/* Whether this node may still lack an entry that was committed before the request came. */
-static bool may_lag(struct bus *bus, struct request *request) {
+/* Pending while this node may lack an entry that was committed before the request came. */
+static enum bus_result await_barrier(struct bus *bus, struct request *request) {
     if (!request->has_sent_barrier) log_send_barrier(bus);
     request->has_sent_barrier = true;
-    return bus->agreement->log.barrier_id != 0 &&
-           watched_ms(bus, request->since_ms) < BARRIER_MAX_MS;
+    bool may_lag =
+        bus->agreement->log.barrier_id != 0 && watched_ms(bus, request->since_ms) < BARRIER_MAX_MS;
+    return may_lag ? BUS_PENDING : BUS_OK;
 }
 
 /* Tools tell all primaries. The word of a third one may come after the slot's next move. */
@@ -252,19 +253,18 @@ static enum bus_result set_slot_node(struct bus *bus, struct request *request) {
     enum bus_result result = check(bus, request);
     if (result != BUS_OK) return result;
     if (!is_mine && !is_for_me && owner != MEMBER_NONE &&
-        !node_is(node_of_member(bus, owner), BUS_NODE_FAILED)) {
+        node_state(node_of_member(bus, owner)) != NODE_FAILED) {
         bool is_other_owner = !node_id_equal(&node_of_member(bus, owner)->id, &request->node);
-        if (is_other_owner && may_lag(bus, request)) return BUS_PENDING;
+        if (is_other_owner && await_barrier(bus, request) == BUS_PENDING) return BUS_PENDING;
         entry.kind = TOPOLOGY_SET_STABLE;
         return slot_map_migrating(bus->slots, request->command.slot) == MEMBER_NONE
                    ? BUS_OK
                    : propose(bus, request, &entry);
     }
-    if (is_for_me && !is_mine && awaits_replicas(bus, request)) return BUS_PENDING;
+    if (is_for_me && !is_mine && await_replicas(bus, request) == BUS_PENDING) return BUS_PENDING;
     /* Keys are kept if they are written meanwhile, or if a second tool gives the slot to another. */
-    if (is_mine ||
-        (is_for_me && bus->host.slot_key_count(bus->host.context, request->command.slot) > 0))
-        bus->slot_state->adopted_ms = bus->now_ms;
+    if (is_mine || (is_for_me && slot_key_count(bus, request->command.slot) > 0))
+        slots_note_adoption(bus);
     return propose(bus, request, &entry);
 }
 
@@ -308,7 +308,7 @@ static enum bus_result commit_move(struct bus *bus, struct request *request) {
     if (!i_lead(bus)) return refuse(bus, TOPOLOGY_NOT_PRIMARY);
     if (memcmp(&move->slots, &request->slots, sizeof(move->slots)) != 0)
         return refuse(bus, TOPOLOGY_UNKNOWN_MOVE);
-    if (awaits_replicas(bus, request)) return BUS_PENDING;
+    if (await_replicas(bus, request) == BUS_PENDING) return BUS_PENDING;
     struct topology_entry entry = entry_of(bus, TOPOLOGY_COMMIT_MOVE);
     entry.move_id = move->id;
     return propose(bus, request, &entry);

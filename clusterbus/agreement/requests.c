@@ -16,7 +16,7 @@ static bool is_for_log(enum bus_command_type type) {
 }
 
 static bool holds_log(const struct bus *bus, const struct node *node) {
-    return node->log.reported.generation > bus->log.status.ended && !node_is_gone(node);
+    return node->log.reported.generation > bus->log.status.ended && !node_is_down(bus, node);
 }
 
 bool requests_use_log(const struct bus *bus) {
@@ -59,7 +59,7 @@ static struct request *request_create(struct bus *bus, const struct bus_command 
     *request = (struct request){.command = *command,
                                 .slots = slots_of(command),
                                 .since_ms = bus->now_ms,
-                                .had_primary = !node_is_gone(bus->myself->primary),
+                                .had_primary = !node_is_down(bus, bus->myself->primary),
                                 .step = bus->agreement->step_count};
     if (range_bytes > 0) memcpy(ranges, command->ranges, range_bytes);
     if (command->node.len > 0) memcpy(text, command->node.data, command->node.len);
@@ -70,8 +70,8 @@ static struct request *request_create(struct bus *bus, const struct bus_command 
     return request;
 }
 
-static bool is_silent(const struct node *node) {
-    return node != NULL && node_is(node, BUS_NODE_SUSPECTED | BUS_NODE_FAILED);
+static bool is_suspected_or_failed(const struct node *node) {
+    return node != NULL && node_state(node) != NODE_ALIVE;
 }
 
 /* The operator says that a silent node is gone for good. A slow election is no reason for that. */
@@ -81,11 +81,11 @@ static bool gives_node_up(const struct bus *bus, const struct request *request) 
     if (type == BUS_COMMAND_FAILOVER_TAKEOVER || request->ticket == 0) return request->ticket != 0;
     if (watched_ms(bus, bus->agreement->log.leaderless_ms) < bus->config.node_timeout_ms)
         return false;
-    if (type == BUS_COMMAND_FORGET) return is_silent(node_find(bus, &request->node));
+    if (type == BUS_COMMAND_FORGET) return is_suspected_or_failed(node_find(bus, &request->node));
     /* SETSLOT NODE does not count: a tool that moves slots sends it to a minority, too. */
     if (type != BUS_COMMAND_ADDSLOTS) return false;
     SLOT_SET_FOR_EACH (slot, &request->slots) {
-        if (is_silent(slot_owner(bus, slot))) return true;
+        if (is_suspected_or_failed(slot_owner(bus, slot))) return true;
     }
     return false;
 }
@@ -98,7 +98,8 @@ static bool may_have_missed_election(const struct bus *bus, const struct bus_com
     bool leaves =
         command->type == BUS_COMMAND_REPLICATE || command->type == BUS_COMMAND_REPLICATE_NO_ONE;
     return leaves && bus->log.status.ended != 0 && bus->facts.stream_number == 0 &&
-           primary != NULL && node_slot_count(bus, primary) > 0 && !is_silent(primary) &&
+           primary != NULL && node_slot_count(bus, primary) > 0 &&
+           !is_suspected_or_failed(primary) &&
            (!primary->claims_primary || primary->log.reported.generation != 0);
 }
 
@@ -134,7 +135,7 @@ static enum bus_result decide(struct bus *bus, struct request *request) {
         return may_have_missed_election(bus, &request->command)
                    ? time_out(bus, request)
                    : command_run(bus, &request->command);
-    if (agreement->is_current && !agreement->log.is_changed && !must_stay(bus, request)) {
+    if (is_current(bus) && !agreement->log.is_changed && !must_stay(bus, request)) {
         enum bus_result result = request_advance(bus, request);
         if (result != BUS_PENDING) return result;
     }
@@ -154,11 +155,7 @@ enum bus_result requests_submit(struct bus *bus, const struct bus_command *comma
     struct requests *requests = &agreement->requests;
     if (command->type == BUS_COMMAND_BEGIN_MOVE || command->type == BUS_COMMAND_END_MOVE) {
         struct slot_set slots = slots_of(command);
-        if (command->type == BUS_COMMAND_BEGIN_MOVE)
-            slot_set_add_all(&bus->slot_state->moving, &slots);
-        else
-            slot_set_remove_all(&bus->slot_state->moving, &slots);
-        bus->gossip->hands_slots_over = !slot_set_is_empty(&bus->slot_state->moving);
+        slots_note_move(bus, &slots, command->type == BUS_COMMAND_BEGIN_MOVE);
     }
     if (!is_for_log(command->type) || command->only_checks ||
         (requests->first == NULL && !requests_use_log(bus) &&
@@ -197,7 +194,7 @@ static void answer(struct bus *bus, const struct request *request, enum bus_resu
 
 static bool has_released_dead_slots(const struct bus *bus) {
     uint32_t slot = slot_bits_next(bus->released_slots, 0, true);
-    return slot < BUS_SLOT_COUNT && is_silent(slot_owner(bus, slot));
+    return slot < BUS_SLOT_COUNT && is_suspected_or_failed(slot_owner(bus, slot));
 }
 
 /* Without a leader, DELSLOTS gives a silent owner up as FORGET does, and then acts as in Redis. */
@@ -210,7 +207,8 @@ static void free_dead_slots(struct bus *bus) {
         ending_force(bus, bus->log.status.generation);
     }
     for (uint16_t slot = 0; slot < BUS_SLOT_COUNT; slot++)
-        if (slot_bits_has(bus->released_slots, slot) && is_silent(slot_owner(bus, slot)))
+        if (slot_bits_has(bus->released_slots, slot) &&
+            is_suspected_or_failed(slot_owner(bus, slot)))
             slot_assign(bus, slot, NULL);
     bus->wants_health_check = true;
     bus_save(bus);

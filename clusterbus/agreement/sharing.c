@@ -4,7 +4,7 @@
 #include "clusterbus/agreement/agreement_internal.h"
 
 void agreement_share(struct bus *bus, struct bytes change) {
-    if (!bus->agreement->is_current) return;
+    if (!is_current(bus)) return;
     struct topology_entry entry = entry_of(bus, TOPOLOGY_SHARE);
     entry.change = change;
     bus->agreement->log.proposals[PROPOSER_SHARING].sent_ms = 0; /* The server sets the pace. */
@@ -15,13 +15,13 @@ void agreement_send_note(struct bus *bus, const struct node_id *to, struct bytes
     const struct node *node = node_find(bus, to);
     /* A note names no sender. The receiver learns whose the link is from a ping, and in a large
      * cluster gossip replaces most pings. */
-    if (node != NULL && bus->now_ms - node->answered_ms > bus->config.node_timeout_ms)
+    if (node != NULL && bus->now_ms - node_answered_ms(node) > bus->config.node_timeout_ms)
         message_ping_if_idle(bus, node);
     log_send(bus, node, LOG_MESSAGE_NOTE, note);
 }
 
 struct bus_sharing_view bus_sharing_view(const struct bus *bus) {
-    const struct topology *view = bus->agreement->is_current ? bus->agreement->log.view : NULL;
+    const struct topology *view = is_current(bus) ? bus->agreement->log.view : NULL;
     return (struct bus_sharing_view){
         .bus_version = bus->version,
         .generation = bus->log.status.generation,
@@ -35,5 +35,5 @@ struct bus_sharing_view bus_sharing_view(const struct bus *bus) {
 struct bus_peer_view bus_peer_view_at(const struct bus *bus, size_t index) {
     const struct node *node = bus->table->nodes[index];
     return (struct bus_peer_view){.is_other_kind = node->kind == NODE_OTHER_KIND,
-                                  .is_gone = node_is_gone(node)};
+                                  .is_gone = node_is_down(bus, node)};
 }

@@ -16,8 +16,8 @@ bool bus_has_log(const struct bus *bus) {
 
 bool bus_is_taking_over(const struct bus *bus) {
     if (i_am_primary(bus)) return health_awaits_pongs(bus);
-    if (!bus->agreement->is_current) return false;
-    if (bus->elections->manual.end_ms != 0 && bus->elections->manual.can_start) return true;
+    if (!is_current(bus)) return false;
+    if (manual_failover_is_electing(bus)) return true;
     return member_of(bus, &bus->myself->id) != NULL &&
            node_id_equal(&my_shard(bus)->primary, &bus->myself->id);
 }
@@ -30,8 +30,8 @@ void agreement_reset_traffic(struct bus *bus) {
 static const char *state_of(const struct bus *bus) {
     const struct agreement *agreement = bus->agreement;
     if (!log_is_held(bus)) return "off";
-    if (agreement->is_current) return "on";
-    return agreement->is_joining && agreement->founding.has_consented ? "preparing" : "catching-up";
+    if (is_current(bus)) return "on";
+    return is_joining(bus) && agreement->founding.has_consented ? "preparing" : "catching-up";
 }
 
 void bus_log_traffic_view(const struct bus *bus, struct bus_log_view *out) {
@@ -59,7 +59,7 @@ void bus_log_view(const struct bus *bus, struct bus_log_view *out) {
     bus_log_traffic_view(bus, out);
     for (uint32_t i = 0; i < bus->table->count && bus->log.voter_count > 0; i++) {
         const struct node *node = bus->table->nodes[i];
-        if (node_is_gone(node)) continue;
+        if (node_is_down(bus, node)) continue;
         out->reachable_voter_count += node->log.vote_weight > 0;
         out->reachable_weight += node->log.vote_weight;
     }
@@ -74,7 +74,7 @@ static const struct shard_survey *survey_shards(const struct bus *bus) {
                                     mem_alloc_zero(view->shard_count * sizeof(*survey->shards))};
     for (uint32_t i = 0; i < view->member_count; i++) {
         struct shard_health *health = &survey->shards[view->members[i].shard];
-        bool is_down = node_is_gone(node_find(bus, &view->members[i].id));
+        bool is_down = node_is_down(bus, node_find(bus, &view->members[i].id));
         bool is_in_sync = view->members[i].standing == TOPOLOGY_IN_SYNC;
         health->has_living |= !is_down;
         health->has_living_in_sync |= is_in_sync && !is_down;
@@ -86,7 +86,7 @@ static const struct shard_survey *survey_shards(const struct bus *bus) {
 static const char *problem_of(const struct bus *bus, uint16_t number) {
     const struct topology *view = bus->agreement->log.view;
     const struct topology_shard *shard = &view->shards[number];
-    bool has_primary = !node_is_gone(node_find(bus, &shard->primary));
+    bool has_primary = !node_is_down(bus, node_find(bus, &shard->primary));
     if (has_primary && (!shard->is_confirming || !node_id_is_zero(&bus->agreement->log.leader)))
         return "";
     const struct shard_survey *survey = survey_shards(bus);
@@ -104,7 +104,7 @@ bool bus_member_view(const struct bus *bus, const struct node_id *id, struct bus
     static const char *const standings[] = {[TOPOLOGY_OUTSIDE] = "outside",
                                             [TOPOLOGY_IN_SYNC] = "in-sync",
                                             [TOPOLOGY_RESTARTED] = "restarted"};
-    const struct topology_member *member = bus->agreement->is_current ? member_of(bus, id) : NULL;
+    const struct topology_member *member = is_current(bus) ? member_of(bus, id) : NULL;
     if (member == NULL) return false;
     const struct topology_shard *shard = &bus->agreement->log.view->shards[member->shard];
     const struct node *node = node_find(bus, id);
@@ -114,4 +114,8 @@ bool bus_member_view(const struct bus *bus, const struct node_id *id, struct bus
                                     .is_confirming = shard->is_confirming,
                                     .problem = problem_of(bus, member->shard)};
     return true;
+}
+
+uint64_t agreement_applied_index(const struct bus *bus) {
+    return bus->agreement->log.applied_index;
 }

@@ -37,7 +37,7 @@ static struct raft_candidate candidate_of(const struct bus *bus, const struct no
                     [RAFT_DOMAIN_ADDRESS] = name_digest(node->ip)},
         .shard = node_id_hash(&node->shard_id),
         .is_primary = has_slots && held_elections_winner(bus, primary) == node,
-        .is_down = node_is_gone(node),
+        .is_down = node_is_down(bus, node),
         .has_resigned = has_resigned(bus, node),
         .is_leader = node_id_equal(&node->id, &bus->agreement->log.leader),
         .fitness = has_slots ? RAFT_FIT : RAFT_WITHOUT_SLOTS,
@@ -67,10 +67,10 @@ static bool can_vote(const struct bus *bus, const struct node *node, bool is_vot
     const struct wire_log_status *reported = status_of(bus, node);
     if (!node->log.is_member || reported->flags & (WIRE_LOG_CANNOT_WRITE | WIRE_LOG_RESIGNS))
         return false;
-    if (!is_voter) return !node_is_gone(node) && reported->nonce == bus->log.status.nonce;
-    return !node_is_gone(node) ||
-           (!node_is(node, BUS_NODE_SUSPECTED | BUS_NODE_FAILED | BUS_NODE_NOADDR) &&
-            watched_ms(bus, node->data_received_ms) < RETURN_MS);
+    if (!is_voter) return !node_is_down(bus, node) && reported->nonce == bus->log.status.nonce;
+    return !node_is_down(bus, node) ||
+           (node_state(node) == NODE_ALIVE && !node_is(node, BUS_NODE_NOADDR) &&
+            watched_ms(bus, node_packet_ms(node)) < RETURN_MS);
 }
 
 /* After a start the leader knows too little of the others to choose among them. */
@@ -185,7 +185,7 @@ static void drop_ended_elections(struct bus *bus) {
     for (uint32_t i = held->count; i-- > 0;) {
         const struct node *node = node_find(bus, &held->items[i].entry.node);
         uint64_t index = held->items[i].index;
-        if (node == NULL || node_refuses(node) || has_resigned(bus, node) ||
+        if (node == NULL || node_shows(bus, node, SIGN_REFUSAL) || has_resigned(bus, node) ||
             (index != 0 && index <= bus->agreement->log.applied_index))
             held->items[i] = held->items[--held->count];
     }

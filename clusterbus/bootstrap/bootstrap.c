@@ -54,14 +54,14 @@ static uint64_t name_of(const struct node *node) {
 
 static bool is_spare(const struct bus *bus) {
     return bus->config.bootstrap_expect > 0 && !bus->boot->has_left && i_am_primary(bus) &&
-           node_slot_count(bus, bus->myself) == 0 && bus->host.key_count(bus->host.context) == 0;
+           node_slot_count(bus, bus->myself) == 0 && key_count(bus) == 0;
 }
 
 /* Well, as far as can be seen from here, and a spare. */
 static bool is_fellow(const struct node *node) {
     return node_is_connected(node) && node->own_flags & WIRE_IS_SPARE &&
-           node_is(node, BUS_NODE_PRIMARY) &&
-           !node_is(node, BUS_NODE_SUSPECTED | BUS_NODE_FAILED | BUS_NODE_HANDSHAKE);
+           node_is(node, BUS_NODE_PRIMARY) && node_state(node) == NODE_ALIVE &&
+           !node_is(node, BUS_NODE_HANDSHAKE);
 }
 
 bool bootstrap_is_free(const struct bus *bus, const struct node *node) {
@@ -76,15 +76,16 @@ bool bootstrap_wants(const struct bus *bus, const struct wire_header *header) {
 
 void bootstrap_leave(struct bus *bus) {
     *bus->boot = (struct bootstrap){.has_left = true};
-    bus->gossip->plan = (struct plan){0};
+    bus->plan = (struct bootstrap_summary){0};
 }
 
 /* There is another cluster already, in spite of all care. */
-void bootstrap_yield(struct bus *bus) {
-    if (!bus->gossip->plan.is_forming) return;
+void bootstrap_note_header(struct bus *bus, struct node *sender, const struct wire_header *header) {
+    sender->planner = header->planner;
+    if (!bus->plan.is_forming || !cluster_id_is_overruled(bus, header)) return;
     bus_log(bus, LOG_LEVEL_WARNING, "Another cluster was there first: this node gives its plan up");
     *bus->boot = (struct bootstrap){0};
-    bus->gossip->plan = (struct plan){0};
+    bus->plan = (struct bootstrap_summary){0};
     slot_assign_all(bus, bus->myself, NULL);
 }
 
@@ -105,8 +106,8 @@ static void take_all(struct bus *bus) {
     epoch_bump(bus);
     for (uint32_t i = 1; i < bus->table->count; i++)
         bus->table->nodes[i]->order = (struct slot_order){0};
-    bus->gossip->plan.is_spare = false;
-    bus->gossip->plan.is_forming = bus->gossip->plan.shares = true;
+    bus->plan.is_spare = false;
+    bus->plan.is_forming = bus->plan.shares = true;
     bus_save_durably(bus);
     message_broadcast_pong(bus, false);
 }
@@ -117,18 +118,17 @@ static bool is_still_good(const struct bus *bus, uint64_t planner) {
     FOR_EACH_OTHER_NODE (node, bus) {
         if (name_of(node) != planner) continue;
         return node->own_flags & WIRE_IS_SPARE && node->planner == planner &&
-               !node_is(node, BUS_NODE_SUSPECTED | BUS_NODE_FAILED | BUS_NODE_NOADDR);
+               node_state(node) == NODE_ALIVE && !node_is(node, BUS_NODE_NOADDR);
     }
     return false;
 }
 
 static void support(struct bus *bus, uint64_t planner) {
-    if (bus->gossip->plan.planner == planner) return;
+    if (bus->plan.planner == planner) return;
     /* Who supported me may do so no more when it hears of this. */
-    for (uint32_t i = 1; i < bus->table->count && bus->gossip->plan.planner == name_of(bus->myself);
-         i++)
+    for (uint32_t i = 1; i < bus->table->count && bus->plan.planner == name_of(bus->myself); i++)
         bus->table->nodes[i]->planner = 0;
-    bus->gossip->plan.planner = planner;
+    bus->plan.planner = planner;
     message_broadcast_pong(bus, false);
 }
 
@@ -143,7 +143,7 @@ static void choose_planner(struct bus *bus) {
         supporters += node->planner == me;
         if (node_id_compare(&node->id, &first->id) < 0) first = node;
     }
-    if (!is_still_good(bus, bus->gossip->plan.planner))
+    if (!is_still_good(bus, bus->plan.planner))
         support(bus, present >= bus->config.bootstrap_expect ? name_of(first) : 0);
     if (present < bus->config.bootstrap_expect) {
         log_now_and_then(
@@ -151,11 +151,12 @@ static void choose_planner(struct bus *bus) {
                                 bus->config.bootstrap_expect, present));
         return;
     }
-    if (bus->gossip->plan.planner != me || supporters < bus->config.bootstrap_expect) return;
+    if (bus->plan.planner != me || supporters < bus->config.bootstrap_expect) return;
     if (bus->config.seeds[0] != '\0' && bus->gossip->seeds.count == 0) {
         log_now_and_then(bus, "Before a cluster is formed, cluster-seeds must have an address");
         return;
     }
+    seeds_drop_expired(bus);
     const struct seed_address *silent = seeds_silent(bus);
     if (silent == NULL)
         take_all(bus);
@@ -246,7 +247,7 @@ static void share_out(struct bus *bus) {
                                         open_count, shard_count(bus)));
         return;
     }
-    bus->gossip->plan.shares = false;
+    bus->plan.shares = false;
     bus_log(bus, LOG_LEVEL_NOTICE, "The new cluster's slots are shared out");
     bus_save_durably(bus);
     message_broadcast_pong(bus, false);
@@ -265,8 +266,8 @@ void bootstrap_take_slots(struct bus *bus, const struct node *sender,
     /* It may have a higher one already, from a collision among new nodes. */
     if (bus->myself->config_epoch < header->given_epoch)
         node_set_epoch(bus, bus->myself, header->given_epoch);
-    bus->gossip->plan.is_spare = false;
-    bus->gossip->plan.is_forming = true;
+    bus->plan.is_spare = false;
+    bus->plan.is_forming = true;
     bus_log(bus, LOG_LEVEL_NOTICE, "In the new cluster this node has slots %u to %u",
             header->given.first, header->given.last);
     bus_save_durably(bus);
@@ -278,8 +279,8 @@ void bootstrap_take_slots(struct bus *bus, const struct node *sender,
 /* Whose replica a node is, it says itself; it counts when that primary is known, too. */
 static bool knows_all_nodes(const struct bus *bus) {
     FOR_EACH_OTHER_NODE (node, bus) {
-        if (node_is(node, BUS_NODE_FAILED)) continue;
-        if (node->data_received_ms == 0) return false;
+        if (node_state(node) == NODE_FAILED) continue;
+        if (node_packet_ms(node) == 0) return false;
         /* Its zone and machine arrive with its shard's id, which the handshake does not bring. */
         if (is_fellow(node) && !node->has_shard_id) return false;
         if (node_is(node, BUS_NODE_REPLICA) && node->primary == NULL) return false;
@@ -319,7 +320,7 @@ static struct node *choose_primary(struct bus *bus) {
 
 static void find_place(struct bus *bus) {
     struct bootstrap *boot = bus->boot;
-    struct plan *plan = &bus->gossip->plan;
+    struct bootstrap_summary *plan = &bus->plan;
     if (boot->known_nodes != bus->table->count || !knows_all_nodes(bus)) boot->settled_ms = 0;
     boot->known_nodes = bus->table->count;
     if (boot->settled_ms == 0) {
@@ -328,9 +329,7 @@ static void find_place(struct bus *bus) {
         return;
     }
     struct node *primary = choose_primary(bus);
-    if (primary == NULL || !node_is_connected(primary) ||
-        node_is(primary, BUS_NODE_SUSPECTED | BUS_NODE_FAILED))
-        return;
+    if (primary == NULL || !node_is_connected(primary) || node_state(primary) != NODE_ALIVE) return;
     bus_log(bus, LOG_LEVEL_NOTICE, "This node becomes a replica of " ID_FORMAT ", which lacks one",
             primary->id.text);
     bus_command_self(bus, BUS_COMMAND_REPLICATE, primary);
@@ -342,7 +341,7 @@ static void find_place(struct bus *bus) {
 static const struct node *find_replacement(const struct bus *bus, const struct node *gone) {
     FOR_EACH_NODE (node, bus) {
         bool is_there =
-            node == bus->myself || (node_is_connected(node) && !node_is(node, BUS_NODE_FAILED));
+            node == bus->myself || (node_is_connected(node) && node_state(node) != NODE_FAILED);
         if (node != gone && is_there && node->names[NAME_HOST] != NULL &&
             strcmp(node->names[NAME_HOST], gone->names[NAME_HOST]) == 0 && node->port == gone->port)
             return node;
@@ -353,7 +352,7 @@ static const struct node *find_replacement(const struct bus *bus, const struct n
 /* Without one, members have only exchanged their addresses. */
 static bool has_newcomer_since(const struct bus *bus, const struct node *gone) {
     FOR_EACH_OTHER_NODE (node, bus) {
-        if (node != gone && node->created_ms > gone->data_received_ms &&
+        if (node != gone && node->created_ms > node_packet_ms(gone) &&
             !node_is(node, BUS_NODE_HANDSHAKE))
             return true;
     }
@@ -364,7 +363,7 @@ static bool has_newcomer_since(const struct bus *bus, const struct node *gone) {
  * again, had the same host name and port. If it was lost before it told its name, somebody else
  * answers at its address, and it had no place in the cluster yet. */
 static bool is_replaced(const struct bus *bus, const struct node *node) {
-    if (!node_is(node, BUS_NODE_FAILED) || node == bus->myself->primary) return false;
+    if (node_state(node) != NODE_FAILED || node == bus->myself->primary) return false;
     if (node_slot_count(bus, node) > 0 || node->replica_count > 0) return false;
     if (node->names[NAME_HOST] != NULL) return find_replacement(bus, node) != NULL;
     return node_is(node, BUS_NODE_NOADDR) && node->own_flags & WIRE_IS_SPARE &&
@@ -393,7 +392,7 @@ static void start_anew_if_lost(struct bus *bus) {
     uint64_t patience_ms = bus->config.node_timeout_ms * 4 + RETURN_MAX_MS;
     /* This node may have restarted meanwhile. */
     uint64_t last_ms =
-        owner->data_received_ms > owner->created_ms ? owner->data_received_ms : owner->created_ms;
+        node_packet_ms(owner) > owner->created_ms ? node_packet_ms(owner) : owner->created_ms;
     if (bus->now_ms - last_ms < patience_ms) return;
     bus_log(bus, LOG_LEVEL_WARNING,
             "The planner of the new cluster is lost: the others start anew");
@@ -405,7 +404,7 @@ static void start_anew_if_lost(struct bus *bus) {
 
 void bootstrap_run(struct bus *bus) {
     struct bootstrap *boot = bus->boot;
-    struct plan *plan = &bus->gossip->plan;
+    struct bootstrap_summary *plan = &bus->plan;
     if (bus->log.is_busy) return;
     if (bus->config.bootstrap_expect > 0) forget_replaced(bus);
     if (plan->is_forming && bus->gossip->cluster.is_agreed && !plan->shares) {

@@ -1,4 +1,4 @@
-/* New nodes form a cluster, or find their place in one. What others are told is in `struct plan`. */
+/* New nodes form a cluster, or find their place in one. What others are told is in `struct bootstrap_summary`. */
 #pragma once
 
 #include "clusterbus/claims/claims.h"
@@ -28,7 +28,8 @@ void bootstrap_run(struct bus *bus); /* At each tick. */
 bool bootstrap_wants(const struct bus *bus, const struct wire_header *header);
 bool bootstrap_is_free(const struct bus *bus, const struct node *node); /* Another healthy spare. */
 void bootstrap_leave(struct bus *bus);
-void bootstrap_yield(struct bus *bus);
+/* Call it before cluster_id_note. The plan is given up if another cluster was there first. */
+void bootstrap_note_header(struct bus *bus, struct node *sender, const struct wire_header *header);
 /* Takes the slots that a planner gives to this node. */
 void bootstrap_take_slots(struct bus *bus, const struct node *sender,
                           const struct wire_header *header);

@@ -139,7 +139,7 @@ static uint64_t score_seat(const struct seating *seating, uint32_t at) {
     if (primary == NULL) return 0;
     uint64_t score = (uint64_t)pairing_closeness(spare, primary) * BESIDE_PRIMARY;
     for (uint32_t i = 0; i < primary->replica_count; i++) {
-        if (!node_is(primary->replicas[i], BUS_NODE_FAILED))
+        if (node_state(primary->replicas[i]) != NODE_FAILED)
             score += pairing_closeness(spare, primary->replicas[i]);
     }
     for (uint32_t i = at; i > 0 && seats[i - 1].primary == primary; i--)

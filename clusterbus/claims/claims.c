@@ -5,9 +5,8 @@
 static void resolve_collision(struct bus *bus, const struct node *sender, uint64_t epoch) {
     struct node *me = bus->myself;
     if (!i_am_primary(bus) || !node_is(sender, BUS_NODE_PRIMARY)) return;
-    if (bus->gossip->plan.shares)
-        return; /* A new epoch would outrank the ranges that it gives away. */
-    if (bus->gossip->hands_slots_over) return; /* Or the target's claim. */
+    if (bus->plan.shares) return; /* A new epoch would outrank the ranges that it gives away. */
+    if (bus->slot_summary.is_handing_over) return; /* Or the target's claim. */
     if (epoch != me->config_epoch || sender->config_epoch != me->config_epoch) return;
     if (node_id_compare(&sender->id, &me->id) <= 0) return;
     epoch_take(bus, current_epoch_increment(bus));
@@ -28,9 +27,7 @@ struct claim {
     uint32_t took_from_served;
     /* The claimant is a new primary: settled epochs decide against its predecessor. */
     bool may_succeed;
-    bool needs_epoch; /* I take or keep a slot that I have imported from it. */
-    bool has_dirty;
-    bool has_unmoved;
+    bool needs_epoch;        /* I take or keep a slot that I have imported from it. */
     struct slot_set dirty;   /* Slots with keys that I have lost. */
     struct slot_set unmoved; /* The same, where the claimant has not got the keys. */
 };
@@ -50,13 +47,10 @@ static void note_lost_keys(struct bus *bus, struct claim *claim, uint16_t slot) 
     const struct node *target = slot_target(bus, slot);
     bool is_repair = (claim->node->own_flags & WIRE_HAS_STRAYS) != 0 && !claim->same_shard;
     if (is_repair || may_cross_adoption(bus) ||
-        (target != NULL && node_same_shard(target, claim->node))) {
+        (target != NULL && node_same_shard(target, claim->node)))
         slot_set_add(&claim->unmoved, slot);
-        claim->has_unmoved = true;
-    } else {
+    else
         slot_set_add(&claim->dirty, slot);
-        claim->has_dirty = true;
-    }
 }
 
 static bool outranks_owner(const struct bus *bus, const struct claim *claim, uint16_t slot) {
@@ -74,14 +68,13 @@ static void take_slot(struct bus *bus, struct claim *claim, uint16_t slot) {
     enum crossing crossing = crossing_judge(bus, slot, claim->node);
     if (crossing == CROSSING_MAY_BE_OLD) message_ping_if_idle(bus, claim->node);
     /* A new epoch would outrank the claim for the slots that I am handing over. */
-    claim->needs_epoch |= crossing == CROSSING_UNRELEASED && !bus->gossip->hands_slots_over;
+    claim->needs_epoch |= crossing == CROSSING_UNRELEASED && !bus->slot_summary.is_handing_over;
     if (crossing == CROSSING_MAY_BE_OLD || crossing == CROSSING_UNRELEASED) return;
 
     struct node *owner = slot_owner(bus, slot);
-    if (owner == bus->myself && bus->host.slot_key_count(bus->host.context, slot) > 0)
-        note_lost_keys(bus, claim, slot);
+    if (owner == bus->myself && slot_key_count(bus, slot) > 0) note_lost_keys(bus, claim, slot);
     if (owner != NULL && claim->may_succeed && epoch_succeeds(claim->node, owner))
-        owner->is_replaced = true;
+        epoch_set_replaced(owner, true);
     if (owner != NULL && owner == claim->served) claim->took_from_served++;
 
     if (slot_map_migrating(bus->slots, slot) != MEMBER_NONE && !claim->same_shard)
@@ -92,8 +85,8 @@ static void take_slot(struct bus *bus, struct claim *claim, uint16_t slot) {
     if (crossing == CROSSING_UNFINISHED) slot_set_importing(bus, slot, claim->node);
     slot_assign(bus, slot, claim->node);
     bool is_new = owner == NULL && claim->node == bus->myself->primary;
-    if (is_new) slot_bits_add(bus->slot_state->linked, slot); /* It has no keys yet. */
-    if (owner != NULL && node_slot_count(bus, owner) == 0) owner->voted_ms = 0;
+    if (is_new) slots_note_linked_slot(bus, slot); /* It has no keys yet. */
+    if (owner != NULL && node_slot_count(bus, owner) == 0) voter_note_replaced(owner);
     bus_save_durably(bus);
 }
 
@@ -103,8 +96,9 @@ static void take_slot(struct bus *bus, struct claim *claim, uint16_t slot) {
 static bool nobody_else_claims(const struct bus *bus, const struct node *source) {
     FOR_EACH_NODE (node, bus) {
         bool is_other = node != bus->myself && node != source && !node_is(node, BUS_NODE_REPLICA);
-        bool may_own = !node_is(node, BUS_NODE_FAILED) || node_slot_count(bus, node) > 0;
-        if (is_other && may_own && node->answered_ms <= bus->slot_state->given_up_ms) return false;
+        bool may_own = node_state(node) != NODE_FAILED || node_slot_count(bus, node) > 0;
+        if (is_other && may_own && node_answered_ms(node) <= bus->slot_state->given_up_ms)
+            return false;
     }
     return true;
 }
@@ -129,12 +123,12 @@ static void follow_open_slot(struct bus *bus, struct claim *claim, uint16_t slot
     /* My mark may be from a move that was aborted, and the slot may have moved elsewhere since. */
     if (owner != bus->myself->member && !nobody_else_claims(bus, node)) return;
     /* A new epoch would outrank the claim for the slots that I am handing over. */
-    if (owner != bus->myself->member && bus->gossip->hands_slots_over) return;
+    if (owner != bus->myself->member && bus->slot_summary.is_handing_over) return;
     slot_set_importing(bus, slot, NULL);
     bus_save_durably(bus);
     if (owner == bus->myself->member) return;
     slot_assign(bus, slot, bus->myself);
-    bus->slot_state->adopted_ms = bus->now_ms;
+    slots_note_adoption(bus);
     crossing_note_command(bus, slot, NULL);
     claim->needs_epoch = true;
     bus_log(bus, LOG_LEVEL_NOTICE, "Took slot %u over: its source has given it up", slot);
@@ -147,7 +141,7 @@ static void note_claimed(struct bus *bus, const struct claim *claim, uint16_t sl
     if (claim->epoch < claim->node->config_epoch) return;
     bool is_change = !is_claimed && !slot_map_is_unclaimed(bus->slots, slot);
     if (is_change && slot_map_importing(bus->slots, slot) == claim->node->member)
-        bus->slot_state->given_up_ms = bus->now_ms;
+        slots_note_given_up(bus);
     slot_map_mark_unclaimed(bus->slots, slot, !is_claimed);
 }
 
@@ -166,13 +160,6 @@ static void note_unclaimed(struct bus *bus, struct node *node, const struct wire
 static void raise_epoch(struct bus *bus, struct node *node, const struct wire_header *header) {
     epoch_learn(bus, node, header->config_epoch, header->epoch_span);
     note_unclaimed(bus, node, header);
-}
-
-void claims_on_new_epoch(struct bus *bus, struct node *sender, const struct wire_header *header) {
-    raise_epoch(bus, sender, header);
-    /* The voters take a candidate that knows its primary's epoch to know its slots. */
-    if (sender == bus->myself->primary && node_is_voting(bus, sender))
-        claims_apply(bus, sender, header->config_epoch, header->slots);
 }
 
 static void walk_claimed_slots(struct bus *bus, struct claim *claim, const uint8_t *claimed) {
@@ -209,23 +196,15 @@ static bool is_successor(const struct claim *claim, const uint8_t *claimed) {
                                  claim->took_from_served == count_slots(claimed));
 }
 
-static bool is_empty_bitmap(const uint8_t *bitmap) {
-    for (uint32_t i = 0; i < SLOT_WORDS; i++)
-        if (slot_bits_word(bitmap, i) != 0) return false;
-    return true;
-}
-
 /* True when there are keys that no other node may have, apart from those of the slots that were
  * lost just now: another shard's data would replace them. Slots that were lost while this node was
  * down count like slots that it never had: their new owner has taken them without the keys. */
 static bool keeps_strays(const struct bus *bus, const struct claim *claim) {
     if (!i_am_primary(bus)) return false;
     uint64_t lost = 0;
-    for (uint16_t slot = 0;
-         slot < BUS_SLOT_COUNT && claim->has_dirty && bus->gossip->health.has_served; slot++)
-        if (slot_set_has(&claim->dirty, slot))
-            lost += bus->host.slot_key_count(bus->host.context, slot);
-    return bus->host.key_count(bus->host.context) > lost;
+    SLOT_SET_FOR_EACH (slot, &claim->dirty)
+        lost += bus->gossip->health.has_served ? slot_key_count(bus, slot) : 0;
+    return key_count(bus) > lost;
 }
 
 static void keep_as_strays(struct bus *bus, const struct claim *claim, const struct slot_set *slots,
@@ -239,9 +218,10 @@ static void keep_as_strays(struct bus *bus, const struct claim *claim, const str
 }
 
 static void settle_lost_keys(struct bus *bus, const struct claim *claim) {
-    if (claim->has_unmoved) keep_as_strays(bus, claim, &claim->unmoved, "slots were moving");
-    if (!claim->has_dirty) return;
-    slot_set_add_all(&bus->slot_state->lost, &claim->dirty);
+    if (!slot_set_is_empty(&claim->unmoved))
+        keep_as_strays(bus, claim, &claim->unmoved, "slots were moving");
+    if (slot_set_is_empty(&claim->dirty)) return;
+    slots_note_lost(bus, &claim->dirty);
     if (!bus->gossip->health.has_served) {
         keep_as_strays(bus, claim, &claim->dirty, "this node was down");
         return;
@@ -254,13 +234,12 @@ static void settle_lost_keys(struct bus *bus, const struct claim *claim) {
 void claims_hand_over(struct bus *bus, const uint8_t *slots, struct node *owner) {
     struct claim claim = {.node = owner};
     FOR_EACH_SLOT_IN (slot, slots) {
-        if (bus->host.slot_key_count(bus->host.context, slot) > 0)
-            note_lost_keys(bus, &claim, slot);
+        if (slot_key_count(bus, slot) > 0) note_lost_keys(bus, &claim, slot);
         slot_assign(bus, slot, owner);
     }
     settle_lost_keys(bus, &claim);
     if (node_slot_count(bus, bus->myself) == 0 && bus->config.allow_replica_migration &&
-        !claim.has_unmoved && !keeps_strays(bus, &claim)) {
+        slot_set_is_empty(&claim.unmoved) && !keeps_strays(bus, &claim)) {
         bus_log(bus, LOG_LEVEL_NOTICE,
                 "My last slot has left. Reconfiguring myself as a replica of " ID_FORMAT,
                 owner->id.text);
@@ -281,10 +260,11 @@ static struct node *find_successor(const struct bus *bus) {
 
 /* This node has only heard of that one from others, so it knows neither its slots nor its shard. */
 static bool is_known_by_gossip_only(const struct bus *bus, const struct node *node) {
-    return node->data_received_ms == 0 && node->created_ms > bus->myself->created_ms;
+    return node_packet_ms(node) == 0 && node->created_ms > bus->myself->created_ms;
 }
 
-void claims_apply(struct bus *bus, struct node *node, uint64_t epoch, const uint8_t *claimed) {
+static void apply_claim(struct bus *bus, struct node *node, uint64_t epoch,
+                        const uint8_t *claimed) {
     struct node *me = bus->myself;
     if (node == me) {
         bus_log(bus, LOG_LEVEL_NOTICE, "Discarding a claim about myself.");
@@ -296,7 +276,7 @@ void claims_apply(struct bus *bus, struct node *node, uint64_t epoch, const uint
                           .same_shard = node_same_shard(node, me),
                           .had_slots = node_slot_count(bus, node) > 0};
     claim.may_succeed = !claim.had_slots && epoch >= node->settled_epoch && epoch_all_settle(bus);
-    node->is_replaced = epoch_find_successor(bus, node) != NULL;
+    epoch_set_replaced(node, epoch_find_successor(bus, node) != NULL);
     walk_claimed_slots(bus, &claim, claimed);
     if (claim.needs_epoch) {
         epoch_bump(bus);
@@ -306,7 +286,7 @@ void claims_apply(struct bus *bus, struct node *node, uint64_t epoch, const uint
     bool follows = claim.took_from_served > 0;
     /* A shard without slots also gets a new primary. A late packet from before a sibling's REPLICATE
      * looks the same while their primary is unknown, and the two would follow each other. */
-    if (!follows && me->primary != node && is_empty_bitmap(claimed) &&
+    if (!follows && me->primary != node && count_slots(claimed) == 0 &&
         node_slot_count(bus, me) == 0 && claim.same_shard && claim.served != NULL &&
         claim.served->config_epoch < epoch && !is_known_by_gossip_only(bus, claim.served))
         follows = true;
@@ -314,7 +294,7 @@ void claims_apply(struct bus *bus, struct node *node, uint64_t epoch, const uint
     if (follows && claim.served != NULL && node_slot_count(bus, claim.served) == 0) {
         struct node *successor = claim.same_shard ? NULL : find_successor(bus);
         /* In a new cluster the node is a spare again, and pairing.c finds its place. */
-        bool may_migrate = bus->config.allow_replica_migration && !bus->gossip->plan.is_forming;
+        bool may_migrate = bus->config.allow_replica_migration && !bus->plan.is_forming;
         bool may_follow = is_successor(&claim, claimed) || successor != NULL ||
                           (may_migrate && !keeps_strays(bus, &claim));
         if (may_follow) {
@@ -343,30 +323,23 @@ void claims_apply(struct bus *bus, struct node *node, uint64_t epoch, const uint
 static void correct_stale_claim(struct bus *bus, struct node *sender, uint64_t epoch,
                                 const uint8_t *claimed) {
     if (!node_is_connected(sender)) return;
-    const uint8_t *owned = slot_map_bitmap_view(bus->slots, sender->member);
-    for (uint32_t i = 0; i < SLOT_WORDS; i++) {
-        uint64_t word = slot_bits_word(claimed, i) & ~slot_bits_word(owned, i);
-        for (; word != 0; word &= word - 1) {
-            uint16_t slot = (uint16_t)(i * 64 + (uint32_t)__builtin_ctzll(word));
-            if (slot_map_is_unclaimed(bus->slots, slot)) continue;
-            const struct node *owner = slot_owner(bus, slot);
-            bool has_replaced_it = sender->is_replaced && epoch_succeeds(owner, sender);
-            if (owner == sender || (owner->config_epoch <= epoch && !has_replaced_it)) continue;
-            message_send_update(bus, sender->out_link, owner);
-            return;
-        }
+    FOR_EACH_SLOT_IN (slot, claimed) {
+        if (slot_map_is_unclaimed(bus->slots, slot)) continue;
+        const struct node *owner = slot_owner(bus, slot);
+        bool has_replaced_it = sender->is_replaced && epoch_succeeds(owner, sender);
+        if (owner == sender || (owner->config_epoch <= epoch && !has_replaced_it)) continue;
+        message_send_update(bus, sender->out_link, owner);
+        return;
     }
 }
 
 void claims_name_successor(struct bus *bus, struct link *link, const struct node *sender,
                            const struct wire_header *header) {
-    if (!node_id_is_zero(&header->replica_of) || header->epoch_span == 0) return;
+    if (!header_is_primary(header) || header->epoch_span == 0) return;
     const struct node *successor = epoch_find_successor(bus, sender);
     if (successor == NULL) return;
-    const uint8_t *owned = slot_map_bitmap_view(bus->slots, successor->member);
-    for (uint32_t i = 0; i < SLOT_WORDS; i++)
-        if (slot_bits_word(header->slots, i) & slot_bits_word(owned, i))
-            return message_send_update(bus, link, successor);
+    if (slot_bits_overlap(header->slots, slot_map_bitmap_view(bus->slots, successor->member)))
+        message_send_update(bus, link, successor);
 }
 
 /* A replica that was away when its primary got a new epoch can't learn it when that primary has
@@ -422,7 +395,9 @@ static void leave_sub_replica(struct bus *bus) {
     struct node *top = node_top_primary(primary);
     if (top == bus->myself || top == primary) return;
     /* It has been replaced, and my primary is about to hear of that. */
-    if (node_is(top, BUS_NODE_FAILED | BUS_NODE_NOADDR) && node_slot_count(bus, top) == 0) return;
+    if ((node_state(top) == NODE_FAILED || node_is(top, BUS_NODE_NOADDR)) &&
+        node_slot_count(bus, top) == 0)
+        return;
     struct replicate_options options = {.closes_slots = true,
                                         .full_resync = !node_same_shard(top, bus->myself)};
     bus_log(bus, LOG_LEVEL_NOTICE,
@@ -441,7 +416,7 @@ static bool is_from_before(const struct bus *bus, const struct node *sender,
 }
 
 void claims_on_role(struct bus *bus, struct node *sender, const struct wire_header *header) {
-    if (node_id_is_zero(&header->replica_of)) {
+    if (header_is_primary(header)) {
         sender_became_primary(bus, sender);
         return;
     }
@@ -461,7 +436,7 @@ void claims_on_role(struct bus *bus, struct node *sender, const struct wire_head
     if (node_slot_count(bus, sender) > 0) note_unclaimed(bus, sender, header);
     if (claimed == NULL || claimed == sender->primary) return;
     node_set_primary(sender, claimed);
-    sender->shard_id = claimed->shard_id;
+    node_set_shard(sender, &claimed->shard_id);
     node_changed(bus, sender);
     /* After a restart without data this node has to know which replicas to wait for. */
     if (claimed == bus->myself)
@@ -500,15 +475,15 @@ static void take_missed_entry(struct bus *bus, uint64_t epoch, const uint8_t *sl
     struct node *me = bus->myself;
     struct node *former = me->primary;
     bool was_replica = !i_am_primary(bus);
-    bool has_data = failover_has_data(bus);
+    bool has_data = replica_has_data(bus);
     if (bus->log.status.ended == 0 || epoch <= me->config_epoch) return;
-    if (was_replica && ((former != NULL && former->config_epoch >= epoch) ||
-                        (!has_data && bus->host.key_count(bus->host.context) > 0)))
+    if (was_replica &&
+        ((former != NULL && former->config_epoch >= epoch) || (!has_data && key_count(bus) > 0)))
         return;
     bus_log(bus, LOG_LEVEL_NOTICE, "The metadata log had made me a primary with configEpoch %llu.",
             (unsigned long long)epoch);
     role_become_primary(bus);
-    if (was_replica) manual_failover_reset(bus);
+    if (was_replica) manual_failover_become_none(bus);
     for (uint16_t slot = 0; slot < BUS_SLOT_COUNT; slot++) {
         const struct node *owner = slot_owner(bus, slot);
         if (!slot_bits_has(slots, slot)) {
@@ -524,16 +499,17 @@ static void take_missed_entry(struct bus *bus, uint64_t epoch, const uint8_t *sl
         mark_as_replica(bus, former);
     }
     if (was_replica) {
-        bool is_empty = bus->host.key_count(bus->host.context) == 0;
+        bool is_empty = key_count(bus) == 0;
         /* As a snapshot, an append-only file would count as offset 0 and yield to a shorter one. */
         enum bus_loaded file = bus->gossip->data.is_from_log ? BUS_LOADED_LOG : BUS_LOADED_SNAPSHOT;
-        successor_await(bus, is_empty ? BUS_LOADED_NOTHING : file, false);
+        restart_begin(bus, is_empty ? BUS_LOADED_NOTHING : file, false);
     }
     bus_save_durably(bus);
     message_broadcast_pong(bus, false);
 }
 
-void claims_on_gossip(struct bus *bus, struct node *sender, const struct wire_message *message) {
+static void apply_heartbeat(struct bus *bus, struct node *sender,
+                            const struct wire_message *message) {
     const struct wire_header *header = &message->header;
     bool was_replica = node_is(sender, BUS_NODE_REPLICA);
     claims_on_role(bus, sender, header);
@@ -542,9 +518,9 @@ void claims_on_gossip(struct bus *bus, struct node *sender, const struct wire_me
     static const uint8_t no_slots[BUS_SLOT_BYTES];
     crossing_note_claims(bus, sender, sender->claims_primary ? header->slots : no_slots);
 
-    if (node_id_is_zero(&header->replica_of)) {
+    if (header_is_primary(header)) {
         if (was_replica || !slot_map_has_claim(bus->slots, sender->member, header->slots)) {
-            claims_apply(bus, sender, header->config_epoch, header->slots);
+            apply_claim(bus, sender, header->config_epoch, header->slots);
             correct_stale_claim(bus, sender, header->config_epoch, header->slots);
         }
         follow_successor(bus, sender);
@@ -554,11 +530,29 @@ void claims_on_gossip(struct bus *bus, struct node *sender, const struct wire_me
     resolve_collision(bus, sender, header->config_epoch);
 }
 
+void claims_on_header(struct bus *bus, struct node *sender, const struct wire_header *header) {
+    if (header_lacks_spans(header) || !header_is_primary(header) ||
+        header->config_epoch <= sender->config_epoch)
+        return;
+    raise_epoch(bus, sender, header);
+    /* Voters assume that a candidate that knows its primary's epoch also knows its slots. */
+    if (sender == bus->myself->primary && node_is_voting(bus, sender))
+        apply_claim(bus, sender, header->config_epoch, header->slots);
+    bus_save_durably(bus);
+}
+
+/* What a primary's claims mean depends on its shard, whereas a replica's shard is its primary's. */
+void claims_on_heartbeat(struct bus *bus, struct node *sender, const struct wire_message *message) {
+    if (header_is_primary(&message->header)) gossip_apply_shard(bus, sender, message);
+    apply_heartbeat(bus, sender, message);
+    if (!header_is_primary(&message->header)) gossip_apply_shard(bus, sender, message);
+}
+
 void claims_on_update(struct bus *bus, const struct node *sender,
                       const struct wire_message *message) {
     struct node *node = node_find(bus, &message->update.node);
     uint64_t epoch = message->update.config_epoch;
-    if (node == NULL || node_is(node, BUS_NODE_HANDSHAKE) ||
+    if (node == NULL || node_is(node, BUS_NODE_HANDSHAKE) || header_lacks_spans(&message->header) ||
         epoch_is_outdated(bus, node, epoch, message->header.update_epoch_span))
         return;
     /* I may have heard of the epoch from its replica, and of none of its slots. */
@@ -575,7 +569,7 @@ void claims_on_update(struct bus *bus, const struct node *sender,
     if (node_is(node, BUS_NODE_REPLICA)) sender_became_primary(bus, node);
     current_epoch_raise(bus, epoch);
     bus_save_durably(bus);
-    claims_apply(bus, node, epoch, message->update.slots);
+    apply_claim(bus, node, epoch, message->update.slots);
     /* Other nodes refused their votes because this node did not know the new epoch. */
-    if (bus->elections->current.is_sent) failover_cancel(bus);
+    if (bus->elections->current.state == ELECTION_CANDIDATE) election_become_idle(bus);
 }

@@ -8,13 +8,12 @@
 
 /* ---- claims.c ---- */
 
-void claims_apply(struct bus *bus, struct node *node, uint64_t epoch, const uint8_t *claimed);
-void claims_on_gossip(struct bus *bus, struct node *sender, const struct wire_message *message);
+void claims_on_heartbeat(struct bus *bus, struct node *sender, const struct wire_message *message);
 void claims_on_update(struct bus *bus, const struct node *sender,
                       const struct wire_message *message);
 /* Takes a primary's higher epoch from a header of any type. Slots that the header does not claim
  * become unclaimed: under the new epoch they would outrank their real owner. */
-void claims_on_new_epoch(struct bus *bus, struct node *sender, const struct wire_header *header);
+void claims_on_header(struct bus *bus, struct node *sender, const struct wire_header *header);
 /* Tells a replaced primary of its successor on the link of its ping, ahead of the pong, which would
  * otherwise settle its epoch. */
 void claims_name_successor(struct bus *bus, struct link *link, const struct node *sender,

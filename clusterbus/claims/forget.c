@@ -2,7 +2,6 @@
 #include <string.h>
 
 #include "clusterbus/claims/claims.h"
-#include "server/base/check.h"
 
 #define FORGET_ROUNDING_MS 2000u
 
@@ -19,8 +18,8 @@ void node_delete(struct bus *bus, struct node *node) {
     ASSERT(node != bus->myself);
     node_changed(bus, node);
     if (bus->elections->manual.replica == node ||
-        (bus->elections->manual.end_ms != 0 && bus->myself->primary == node))
-        manual_failover_reset(bus);
+        (bus->election.runs_manual_failover && bus->myself->primary == node))
+        manual_failover_become_none(bus);
     slot_assign_all(bus, node, NULL);
     leave_open_slots(bus, node);
     node_remove(bus, node);

@@ -66,10 +66,6 @@ static enum bus_result forget(struct bus *bus, const struct bus_command *command
     return BUS_OK;
 }
 
-static uint64_t key_count(const struct bus *bus) {
-    return bus->host.key_count(bus->host.context);
-}
-
 static enum bus_result replicate(struct bus *bus, const struct bus_command *command) {
     struct node *me = bus->myself;
     struct node *node = find_named(bus, command);
@@ -89,9 +85,9 @@ static enum bus_result replicate(struct bus *bus, const struct bus_command *comm
 static enum bus_result replicate_no_one(struct bus *bus) {
     if (i_am_primary(bus)) return BUS_OK;
     effects_add(bus->out, BUS_EFFECT_FLUSH_DATASET);
-    manual_failover_reset(bus);
+    manual_failover_become_none(bus);
     role_become_primary(bus);
-    rng_hex(bus->rng, bus->myself->shard_id.text, NODE_ID_LENGTH);
+    myself_begin_shard(bus);
     node_changed(bus, bus->myself);
     message_broadcast_pong(bus, false);
     bus_save_durably(bus);
@@ -105,9 +101,10 @@ static enum bus_result replicate_no_one(struct bus *bus) {
 static bool is_released(const struct bus *bus, uint16_t slot) {
     const struct node *owner = slot_owner(bus, slot);
     if (slot_bits_has(bus->released_slots, slot)) return true;
-    return log_is_held(bus) && owner != NULL && owner->created_ms > bus->myself->created_ms &&
-           owner->data_received_ms == 0 && !failure_has_candidate(owner) &&
-           (node_is(owner, BUS_NODE_SUSPECTED | BUS_NODE_FAILED) || node_refuses(owner));
+    return consensus_of(bus)->commits_topology && owner != NULL &&
+           owner->created_ms > bus->myself->created_ms && node_packet_ms(owner) == 0 &&
+           !node_has_candidate(owner) &&
+           (node_state(owner) != NODE_ALIVE || node_shows(bus, owner, SIGN_REFUSAL));
 }
 
 /* Checks whether every slot of the ranges can be assigned, or unassigned. Records the first that
@@ -127,7 +124,7 @@ static enum bus_result check_ranges(struct bus *bus, const struct bus_command *c
             bool is_assigned = slot_map_owner(bus->slots, number) != MEMBER_NONE;
             if (!wants_assigned && is_released(bus, number)) is_assigned = false;
             /* Tools send DELSLOTS to each node, and the log has told the later ones already. */
-            if (wants_assigned && log_is_held(bus)) is_assigned = true;
+            if (wants_assigned && consensus_of(bus)->commits_topology) is_assigned = true;
             if (is_assigned != wants_assigned)
                 return wants_assigned ? BUS_SLOT_UNASSIGNED : BUS_SLOT_BUSY;
             if (slot_bits_has(seen, number)) return BUS_SLOT_REPEATED;
@@ -140,7 +137,7 @@ static enum bus_result check_ranges(struct bus *bus, const struct bus_command *c
 static bool has_keys_in_ranges(const struct bus *bus, const struct bus_command *command) {
     for (size_t i = 0; i < command->range_count; i++)
         for (uint32_t slot = command->ranges[i].first; slot <= command->ranges[i].last; slot++)
-            if (bus->host.slot_key_count(bus->host.context, (uint16_t)slot) > 0) return true;
+            if (slot_key_count(bus, slot) > 0) return true;
     return false;
 }
 
@@ -152,7 +149,7 @@ static enum bus_result change_ranges(struct bus *bus, const struct bus_command *
     bool adopts_keys = is_adding && has_keys_in_ranges(bus, command);
     if (adopts_keys) strays_announce(bus); /* Also ahead of the log's entry. */
     if (command->only_checks) return BUS_OK;
-    if (adopts_keys) bus->slot_state->adopted_ms = bus->now_ms;
+    if (adopts_keys) slots_note_adoption(bus);
     for (size_t i = 0; i < command->range_count; i++)
         for (uint32_t slot = command->ranges[i].first; slot <= command->ranges[i].last; slot++) {
             if (is_adding && slot_map_importing(bus->slots, (uint16_t)slot) != MEMBER_NONE)
@@ -197,15 +194,6 @@ static enum bus_result take_slots(struct bus *bus, const struct bus_command *com
     return BUS_OK;
 }
 
-/* A replica repeats what its primary has agreed to, so it need not wait for the disk. */
-static void save_slot(struct bus *bus, const struct bus_command *command) {
-    if (command->from_primary_link) {
-        bus_save(bus);
-    } else {
-        bus_save_durably(bus);
-    }
-}
-
 static enum bus_result set_slot_peer(struct bus *bus, const struct bus_command *command) {
     bool is_migrating = command->type == BUS_COMMAND_SETSLOT_MIGRATING;
     bool is_mine = slot_map_owner(bus->slots, command->slot) == my_primary(bus)->member;
@@ -220,8 +208,7 @@ static enum bus_result set_slot_peer(struct bus *bus, const struct bus_command *
         slot_set_migrating(bus, command->slot, peer);
     } else {
         slot_set_importing(bus, command->slot, peer);
-        bus->slot_state->imported_ms = bus->now_ms;
-        crossing_note_command(bus, command->slot, NULL);
+        slots_note_import(bus, command->slot);
     }
     return BUS_OK;
 }
@@ -234,20 +221,19 @@ static enum bus_result set_slot_node(struct bus *bus, const struct bus_command *
     if (target == NULL) return BUS_UNKNOWN_NODE;
     if (node_is(target, BUS_NODE_REPLICA)) return BUS_TARGET_IS_REPLICA;
     struct node *owner = slot_owner(bus, slot);
-    bool has_keys = bus->host.slot_key_count(bus->host.context, slot) > 0;
+    bool has_keys = slot_key_count(bus, slot) > 0;
     bool was_importing = slot_source(bus, slot) != NULL;
     if (owner == me && target != me && has_keys) return BUS_SLOT_HAS_KEYS;
     if (command->only_checks) return BUS_OK;
 
     if (!has_keys && slot_map_migrating(bus->slots, slot) != MEMBER_NONE)
         slot_set_migrating(bus, slot, NULL);
-    if (target == me && owner != me && has_keys) bus->slot_state->adopted_ms = bus->now_ms;
+    if (target == me && owner != me && has_keys) slots_note_adoption(bus);
     const struct node *source = node_of_member(bus, slot_map_importing(bus->slots, slot));
     /* A replica's mark comes and goes with its primary's packets, which may be late. */
     if (source == NULL && served != me && owner != served) source = owner;
     crossing_note_command(bus, slot, target == served ? source : NULL);
     slot_assign(bus, slot, target);
-    save_slot(bus, command);
     /* A replica keeps its link: the primary waits for its confirmation. Then it follows the new
      * one. */
     if (owner == me && target != me && node_slot_count(bus, me) == 0 &&
@@ -289,7 +275,8 @@ static enum bus_result set_slot(struct bus *bus, const struct bus_command *comma
     }
     if (result != BUS_OK || command->only_checks) return result;
     bus->wants_health_check = true;
-    save_slot(bus, command);
+    /* A replica repeats what its primary has agreed to, so it need not wait for the disk. */
+    effects_persist(bus->out, !command->from_primary_link);
     /* Replicas know of the open slot before keys move. */
     if (i_am_primary(bus)) message_broadcast_pong(bus, true);
     return BUS_OK;
@@ -317,31 +304,18 @@ static enum bus_result bump_epoch(struct bus *bus) {
 }
 
 static enum bus_result reset(struct bus *bus, bool is_hard) {
-    struct node *me = bus->myself;
     if (i_am_primary(bus) && key_count(bus) > 0) return BUS_RESET_NOT_EMPTY;
     if (!i_am_primary(bus)) effects_add(bus->out, BUS_EFFECT_FLUSH_DATASET);
-    manual_failover_reset(bus);
+    manual_failover_become_none(bus);
     role_become_primary(bus);
     slots_close_all(bus);
     for (uint32_t i = 0; i < bus->table->count; i++)
         slot_assign_all(bus, bus->table->nodes[i], NULL);
     while (bus->table->count > 1)
         node_delete(bus, bus->table->nodes[bus->table->count - 1]);
-    bus->table->blacklist_count = 0;
-    bus->gossip->data.standby_epoch = 0;
-    cluster_id_forget(bus);
     bootstrap_leave(bus);
-    /* The node leaves its shard together with the cluster. When it comes back, it is not the
-     * shard's old primary. */
-    rng_hex(bus->rng, me->shard_id.text, NODE_ID_LENGTH);
-    if (is_hard) {
-        bus->gossip->current_epoch = bus->elections->last_vote_epoch = 0;
-        node_set_epoch(bus, me, 0);
-        struct node_id id;
-        rng_hex(bus->rng, id.text, NODE_ID_LENGTH);
-        node_rename(bus, me, &id);
-        bus_log(bus, LOG_LEVEL_NOTICE, "Node hard reset, now I'm " ID_FORMAT, me->id.text);
-    }
+    myself_reset(bus, is_hard);
+    if (is_hard) voter_reset(bus);
     bus->wants_health_check = true;
     bus_save_durably(bus);
     return BUS_OK;

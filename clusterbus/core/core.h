@@ -1,9 +1,10 @@
-/* What all rooms of the bus share: the configuration, the running step, and its effects.
+/* What all submodules of the bus share: the configuration, the running step and its effects.
  *
- * The rooms are layers, and each calls only those below it (docs/internals/architecture.md). A
- * room's state is declared in its header, so a lower room can't reach it.
+ * Submodules are layers, and each calls only those below it (README.md). Only a submodule writes its
+ * own state. A struct belongs to the directory that declares it, except where an "Owner:" comment
+ * names another one for the fields that follow. scripts/tidy.py checks both rules.
  *
- * Times are milliseconds of a clock that never goes back and is far from zero: bus->now_ms =
+ * Times are milliseconds of a monotonic clock that starts far from zero: bus->now_ms is
  * mono_ms + BUS_TIME_BASE. So 0 can mean "never", and intervals cannot underflow.
  */
 #pragma once
@@ -11,25 +12,53 @@
 #include "clusterbus/bus.h"
 #include "clusterbus/core/slot_map.h"
 #include "clusterbus/wire/wire.h"
+#include "server/base/check.h"
 
 #define BUS_TIME_BASE (UINT64_C(1) << 41)
 
-/* What the other rooms need to know of the metadata log. agreement/ writes it. */
+/* Asserts one of the numbered invariants of README.md. No packet or file may be able to break it. */
+#define INVARIANT(number, condition)                                                               \
+    ((condition) ? (void)0                                                                         \
+                 : check_failed("bus invariant " #number ": " #condition, __FILE__, __LINE__))
+
+/* A higher layer publishes a summary of its state, which lower layers read and gossip advertises. */
+
 struct log_summary {
-    /* As it is told to others. `generation`, `ended` and `term` are in nodes.conf. */
-    struct wire_log_status status;
-    uint32_t voter_count;   /* 0: the voters are unknown. */
-    uint32_t total_weight;  /* Of the voters. */
-    bool knows_all_members; /* Gossip's table marks each member of the view that `status` tells. */
-    /* The log had forgotten this node by that entry; 0: not, or it is a member again. */
-    uint64_t forgotten_index;
-    bool may_lead;      /* As a primary this node may serve, and synchronise replicas. */
-    bool is_confirming; /* The log has that mark for this node's shard. */
-    bool is_needed;     /* This node has a reason of its own to have a log. */
-    bool is_busy;       /* Commands wait for the log. */
+    /* Owner: agreement/ */
+    struct wire_log_status status; /* `generation`, `ended` and `term` are in nodes.conf. */
+    uint32_t voter_count;          /* 0: the voters are unknown. */
+    uint32_t total_weight;         /* Of the voters. */
+    bool knows_all_members; /* node->log.is_member is complete as of `status.applied_index`. */
+    uint64_t
+        forgotten_index; /* The entry by which the log had forgotten this node; 0: it has not. */
+    bool may_lead;       /* As a primary, this node may serve and synchronise replicas. */
+    bool is_confirming;  /* The log says that this node's shard confirms writes. */
+    bool is_needed;      /* This node has a reason of its own to have a log. */
+    bool is_busy;        /* Commands are waiting for the log. */
 };
 
-/* A command that this node gives itself, at the end of the step. */
+struct bootstrap_summary {
+    /* Owner: bootstrap/ */
+    bool is_spare;    /* As of the last tick. */
+    bool is_forming;  /* This node owns slots of a cluster that is not complete. In nodes.conf. */
+    bool shares;      /* This node is the planner, and is giving slots away. In nodes.conf. */
+    uint64_t planner; /* node_id_hash of the node that this one supports; 0: none. */
+};
+
+struct election_summary {
+    /* Owner: election/ */
+    bool runs_manual_failover;
+    bool is_undecided;     /* This primary has restarted, and a replica may have newer data. */
+    struct node_id chosen; /* The replica that is to take over from it; zero: none. */
+};
+
+struct slot_summary {
+    /* Owner: slots/ */
+    uint64_t has_strays_until_ms; /* See WIRE_HAS_STRAYS. */
+    bool is_handing_over;         /* Between BUS_COMMAND_BEGIN_MOVE and END_MOVE. */
+};
+
+/* A command that this node gives itself, and that runs at the end of the step. */
 struct own_command {
     bool is_given;
     enum bus_command_type type;
@@ -41,18 +70,23 @@ struct bus {
     struct bus_host host;
     struct bus_facts facts;
     bool has_loaded; /* BUS_INPUT_DATASET_LOADED has come. */
-    uint64_t version;
-    /* The rooms' state, from the lowest room up. */
+    bool checks_invariants;
+    uint64_t version; /* See struct bus_status. */
     struct slot_map *slots;
-    uint8_t released_slots[BUS_SLOT_BYTES]; /* Slots after DELSLOTS that still have their owner. */
-    struct log_summary log;
+    uint8_t released_slots[BUS_SLOT_BYTES]; /* Slots that still have their owner after DELSLOTS. */
+    const struct consensus *consensuses;    /* Use consensus_of. */
+    /* The submodules, from the lowest layer up. */
     struct node *myself;
     struct node_table *table;
     struct gossip *gossip;
     struct slot_state *slot_state;
+    struct slot_summary slot_summary;
     struct elections *elections;
+    struct election_summary election;
     struct bootstrap *boot;
+    struct bootstrap_summary plan;
     struct agreement *agreement;
+    struct log_summary log;
     /* Ticks. */
     uint64_t tick_count;
     uint64_t ticked_ms; /* The last tick, or the start. */
@@ -63,6 +97,7 @@ struct bus {
     struct rng *rng;
     struct bus_effects *out;
     uint64_t answered_ping_ms; /* When the ping was sent that this packet answers; 0: none. */
+    /* Work that any layer may request for the end of the step. */
     struct own_command own_command;
     bool wants_health_check;
     bool wants_log_run;
@@ -71,20 +106,20 @@ struct bus {
 /* ---- effects.c ---- */
 
 void effects_persist(struct bus_effects *out, bool must_fsync);
-/* Takes a reference. */
+/* Takes a reference to the packet. */
 void effects_send(struct bus_effects *out, uint64_t link, struct bus_packet *packet);
 void effects_link(struct bus_effects *out, enum bus_effect_type type, uint64_t link);
 struct bus_effect *effects_add(struct bus_effects *out, enum bus_effect_type type);
 const char *effects_copy_text(struct bus_effects *out, const char *text);
 struct bytes effects_copy_bytes(struct bus_effects *out, struct bytes bytes);
-/* A text that lives as long as the effects; cut at 511 bytes. */
+/* Returns a text that lives as long as the effects. It is cut at 511 bytes. */
 const char *effects_format(struct bus_effects *out, const char *format, ...) PRINTF_LIKE(2, 3);
-/* The bitmap of a bitmap effect, which is added if it was not there. */
+/* Returns the bitmap of an effect that has one, and adds the effect if it is missing. */
 uint8_t *effects_slots(struct bus_effects *out, enum bus_effect_type type);
 void effects_log(struct bus_effects *out, enum log_level level, const char *format, ...)
     PRINTF_LIKE(3, 4);
 void effects_finish(struct bus_effects *out);
-struct bus_packet *packet_create(uint32_t len); /* With one reference. */
+struct bus_packet *packet_create(uint32_t len); /* The caller has the only reference. */
 
 #define bus_log(bus, level, ...) effects_log((bus)->out, level, __VA_ARGS__)
 #define ID_FORMAT "%.40s"
@@ -94,16 +129,39 @@ static inline uint64_t digest_mix(uint64_t digest, uint64_t value) {
     return digest ^ digest >> 32;
 }
 
+static inline uint64_t later_of(uint64_t a, uint64_t b) {
+    return a > b ? a : b;
+}
+
+static inline int compare_numbers(uint64_t a, uint64_t b) {
+    return (a > b) - (a < b);
+}
+
+/* Converts a time of the bus to the server's monotonic clock, or to Unix time. 0 stays 0. */
+static inline uint64_t mono_of(uint64_t moment_ms) {
+    return later_of(moment_ms, BUS_TIME_BASE) - BUS_TIME_BASE;
+}
+
+static inline uint64_t wall_of(const struct bus *bus, uint64_t moment_ms) {
+    uint64_t ago_ms = bus->now_ms - moment_ms;
+    return moment_ms != 0 && ago_ms < bus->now.wall_ms ? bus->now.wall_ms - ago_ms : 0;
+}
+
+static inline uint64_t key_count(const struct bus *bus) {
+    return bus->host.key_count(bus->host.context);
+}
+
+static inline uint64_t slot_key_count(const struct bus *bus, uint32_t slot) {
+    return bus->host.slot_key_count(bus->host.context, (uint16_t)slot);
+}
+
 static inline void bus_save(struct bus *bus) {
     effects_persist(bus->out, false);
 }
 
+/* Has nodes.conf written and fsynced before any other effect of this step, even an earlier one. */
 static inline void bus_save_durably(struct bus *bus) {
     effects_persist(bus->out, true);
-}
-
-static inline bool log_is_held(const struct bus *bus) {
-    return bus->log.status.generation != 0;
 }
 
 /* Asks for a tick at this moment, unless a regular one comes first. */

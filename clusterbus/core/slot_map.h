@@ -92,5 +92,11 @@ uint32_t slot_map_next_open(const struct slot_map *map, uint32_t slot);
     for (uint16_t slot = (uint16_t)slot_bits_next(bitmap, 0, true); (slot) < BUS_SLOT_COUNT;       \
          (slot) = (uint16_t)slot_bits_next(bitmap, (slot) + 1u, true))
 
+static inline bool slot_bits_overlap(const uint8_t *a, const uint8_t *b) {
+    for (uint32_t i = 0; i < SLOT_WORDS; i++)
+        if (slot_bits_word(a, i) & slot_bits_word(b, i)) return true;
+    return false;
+}
+
 /* Frees the member's number. The caller has unassigned its slots and closed its open ones. */
 void slot_map_release(struct slot_map *map, uint16_t member);

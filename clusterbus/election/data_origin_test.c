@@ -581,8 +581,10 @@ Test(data_origin, a_primary_without_data_remembers_that_it_has_none) {
     fixture_load(&f, BUS_LOADED_NOTHING);
     nodes_conf_write(f.bus, &conf);
     bus_destroy(f.bus);
-    struct bus_options options = {
-        .config = f.config, .host = {NULL, no_keys, no_key}, .nodes_conf = buffer_view(&conf)};
+    struct bus_options options = {.config = f.config,
+                                  .host = {NULL, no_keys, no_key},
+                                  .nodes_conf = buffer_view(&conf),
+                                  .checks_invariants = true};
     cr_assert_eq(bus_create(&options, f.now, &f.rng, &f.effects, &f.bus), STATUS_OK);
     fixture_load(&f, BUS_LOADED_LOG); /* Its shutdown has left an empty file. */
     cr_assert(bus_awaits_successor(f.bus));

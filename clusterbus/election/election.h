@@ -1,88 +1,182 @@
-/* This node's role, Redis's elections and manual failovers: docs/internals/failover.md.
+/* This node's role, and the state machines that change it: an election by gossip, a manual failover
+ * and a restarted primary. README.md has their diagrams.
  *
- * With a metadata log nobody is asked for votes. agreement/ then uses the roles, the checks of the
- * data, and the manual failover up to the point at which it can start.
+ * With a metadata log no votes are requested. agreement/candidacy.c then proposes the election, and
+ * uses everything else here.
  */
 #pragma once
 
 #include "clusterbus/election/restart_rule.h"
 #include "clusterbus/slots/slots.h"
 
-#define OFFSET_UNKNOWN UINT64_MAX
-
-struct election {
-    bool is_scheduled;
-    bool is_sent;
-    bool is_explained; /* The log says why there is none. */
-    uint64_t at_ms;
-    uint64_t turn_ms;  /* The part of the delay that lets others go first, */
-    uint64_t news_ms;  /* and the part in which siblings tell how much they have. */
-    uint64_t since_ms; /* When the election was scheduled. */
-    bool is_quick;     /* The failure is evident: nobody needs time to hear of it. */
-    uint64_t retry_ms; /* How long to wait for votes before they are asked for again. */
-    uint64_t epoch;
-    uint32_t votes;
-    uint32_t quorum;    /* When they were asked for. Voters that lose their slots don't lower it. */
-    bool is_concurrent; /* Specification 6.10. */
-    struct reservation {
-        uint64_t asked_ms; /* 0: none is wanted. */
-        uint64_t above;    /* The current epoch at that time. */
-        uint64_t epoch;    /* 0: no answer yet. */
-    } reservation;
+/* See candidate.c. */
+enum election_state {
+    ELECTION_IDLE,
+    ELECTION_DELAYED,   /* The primary has failed. Better replicas get time to go first. */
+    ELECTION_RESERVING, /* The delay is over, and a collector has been asked for an epoch. */
+    ELECTION_CANDIDATE, /* Votes have been requested. */
 };
 
-/* See vote_record.c. */
-struct past_votes {
-    uint64_t floor;             /* The record has all votes above this epoch. */
-    struct vote_record *record; /* NULL: there were none. */
-    bool was_voter;             /* After the last step. */
+struct election {
+    enum election_state state;
+    bool is_explained; /* The log file says why this replica is not a candidate. */
+    bool is_quick;     /* The failure is evident, so FAIL needs little time to spread. */
+    uint64_t since_ms; /* When the election was scheduled. */
+    /* When votes are to be requested. A candidate has the time of its request here; in a manual
+     * failover, the time of its next request. */
+    uint64_t at_ms;
+    uint64_t rank_ms;   /* The part of the delay that lets other replicas go first. */
+    uint64_t spread_ms; /* The part in which FAIL spreads and siblings report their offsets. */
+    uint64_t retry_ms;  /* How long to wait for votes before they are requested again. */
+    struct reservation {
+        uint64_t asked_ms;
+        uint64_t above; /* The current epoch at that time. */
+        uint64_t epoch; /* 0: no answer yet. */
+    } reservation;
+    uint64_t epoch;
+    uint32_t votes;
+    uint32_t quorum; /* At the time of the request. Voters that lose their slots don't lower it. */
+    bool is_concurrent; /* Specification 6.10. */
+};
+
+/* See manual_failover.c. */
+enum manual_state {
+    MANUAL_NONE,
+    MANUAL_PAUSED, /* On the primary, which has paused writes. The other states are a replica's. */
+    MANUAL_AWAITING_LINK, /* Replication must be running before the primary is asked to pause. */
+    MANUAL_REQUESTED,     /* MFSTART has been sent. */
+    MANUAL_CATCHING_UP,   /* The primary has paused at `offset`. */
+    MANUAL_READY,         /* This replica has reached that offset, and is a candidate. */
+    MANUAL_FORCED,        /* FORCE or TAKEOVER: it is a candidate without its primary's help. */
 };
 
 struct manual_failover {
-    uint64_t end_ms; /* When the manual failover ends; 0: none runs. */
-    bool can_start;  /* Replica: the offsets agree, or the failover is forced. */
-    bool is_forced;
-    uint64_t asked_ms;    /* Replica: when the primary was asked to stop writes; 0: not yet. */
-    uint64_t offset;      /* Replica: the offset at which the primary stopped; or OFFSET_UNKNOWN. */
-    struct node *replica; /* Primary: the replica that asked. */
+    enum manual_state state;
+    uint64_t end_ms;   /* When it times out. */
+    uint64_t asked_ms; /* When MFSTART was last sent. */
+    uint64_t offset;
+    struct node *replica; /* In MANUAL_PAUSED the replica that asked, and NULL otherwise. */
 };
 
-/* See successor.c. */
-struct successor_wait {
+/* See restart.c. */
+enum restart_state {
+    RESTART_NONE,      /* This node serves, or is a replica. */
+    RESTART_SURVEYING, /* It is waiting for its replicas to report their data. */
+    RESTART_YIELDING,  /* A replica has newer data, and has been chosen to take over. */
+    RESTART_CLEARED,   /* No replica has newer data, but the log has yet to elect this node. */
+};
+
+struct restart {
+    enum restart_state state;
     struct restart_facts facts;
-    enum restart_outcome outcome;
-    uint64_t run_ms;      /* When the outcome was decided. */
-    uint64_t reported_ms; /* When this node last said that it has failed. */
+    uint64_t run_ms;      /* The last restart_run. */
+    uint64_t reported_ms; /* When this node last sent FAIL about itself. */
+};
+
+/* See voter.c. */
+struct past_votes {
+    uint64_t floor;             /* The record has all votes above this epoch. */
+    struct vote_record *record; /* NULL: there were none. */
+    bool was_voter;             /* At the end of the last step. */
 };
 
 struct elections {
     struct election current;
     struct manual_failover manual;
-    struct successor_wait successor;
-    uint64_t last_vote_epoch;
+    struct restart restart;
+    uint64_t last_vote_epoch; /* In nodes.conf. */
     struct past_votes votes;
+    uint64_t primary_failure_count; /* Gossip's count, as far as it has been acted on. */
     /* The follow number to which the slots' `linked` belongs; 0: not linked since the start. */
     uint64_t linked_follow_number;
     /* The primary that has all of this replica's data; zero: unknown. This node's own id if it had
      * no keys when it became a replica. */
     struct node_id copied_from;
-    enum bus_command_type order; /* An order to take over as soon as this node is a replica, */
-    uint64_t order_end_ms;       /* valid until this time; 0: there is none. */
-    bool wants_failover, wants_manual_failover; /* At the end of this step. */
+    /* A CLUSTER FAILOVER that runs if this node becomes a replica by that time; 0: there is none. */
+    uint64_t deferred_end_ms;
+    enum bus_command_type deferred;
+    bool wants_election_run, wants_manual_run; /* At the end of this step. */
 };
 
-static inline void failover_cancel(struct bus *bus) {
-    bus->elections->current = (struct election){0};
-}
+/* ---- failover.c: when the state machines run ---- */
 
-static inline int compare_numbers(uint64_t a, uint64_t b) {
-    return (a > b) - (a < b);
-}
+void failover_tick(struct bus *bus); /* On a replica. */
+void failover_end_step(struct bus *bus);
+void failover_note_link_closed(struct bus *bus, const struct node *node);
 
+/* ---- eligibility.c: whether this replica may be a candidate, and its rank ---- */
+
+void replica_note_link(struct bus *bus); /* At each tick. */
+/* The data is complete and of this shard. */
+bool replica_has_data(const struct bus *bus);
+/* The data is recent enough for an automatic failover, and lacks no confirmed write. */
+bool replica_has_recent_data(const struct bus *bus);
 /* The operator prefers any replica to an outage, even one without its shard's data. */
-static inline bool failover_accepts_any_data(const struct bus *bus) {
-    return bus->config.allow_data_loss || (bus->config.replica_validity_factor == 0 &&
-                                           !bus->facts.confirms_some && !bus->log.is_confirming);
+bool replica_accepts_any_data(const struct bus *bus);
+bool replica_is_eligible(const struct bus *bus); /* For an election by gossip. */
+/* Whether `a` goes before `b` if their data is equal. */
+bool replica_is_preferred(const struct bus *bus, const struct node *a, const struct node *b);
+/* Whether the sibling has more data than this replica, or as much and is preferred. */
+bool replica_is_outranked_by(const struct bus *bus, const struct node *sibling);
+#define NOT_A_CANDIDATE "This replica does not stand for election: "
+/* Logs why the shard has no new primary, and the command that ends the wait. Once for each failure. */
+void replica_explain_wait(struct bus *bus, const char *finding);
+void replica_explain_ineligible(struct bus *bus);
+
+/* ---- candidate.c ---- */
+
+void election_become_idle(struct bus *bus);
+void election_run(struct bus *bus); /* On a replica with a known primary. */
+void election_on_header(struct bus *bus, const struct node *sender,
+                        const struct wire_header *header);
+void election_on_vote(struct bus *bus, struct node *sender, uint64_t epoch);
+void election_on_rival_request(struct bus *bus, const struct node *sender);
+/* Handles the extensions by which concurrent candidates get different epochs. */
+void reservation_on_extensions(struct bus *bus, struct node *sender, struct bytes extensions);
+
+/* ---- voter.c ---- */
+
+void voter_on_request(struct bus *bus, struct node *sender, const struct wire_header *header);
+void voter_end_step(struct bus *bus, bool is_voter);
+void voter_note_replaced(struct node *primary); /* It has lost its last slot. */
+void voter_reset(struct bus *bus);              /* CLUSTER RESET HARD. */
+
+/* ---- manual_failover.c ---- */
+
+enum bus_result manual_failover_start(struct bus *bus, enum bus_command_type type);
+void manual_failover_take_over(struct bus *bus); /* Promotes this replica without a vote. */
+void manual_failover_on_request(struct bus *bus, struct link *link, struct node *sender);
+void manual_failover_on_header(struct bus *bus, const struct node *sender,
+                               const struct wire_header *header);
+void manual_failover_run(struct bus *bus);
+void manual_failover_run_deferred(struct bus *bus);
+void manual_failover_expire(struct bus *bus);
+void manual_failover_become_none(struct bus *bus); /* Also ends the election. */
+
+/* This replica is a candidate at an operator's request. */
+static inline bool manual_failover_is_electing(const struct bus *bus) {
+    return bus->elections->manual.state == MANUAL_READY ||
+           bus->elections->manual.state == MANUAL_FORCED;
+}
+
+/* ---- restart.c ---- */
+
+void restart_begin(struct bus *bus, enum bus_loaded loaded, bool has_stopped_cleanly);
+void restart_run(struct bus *bus); /* At each tick. */
+void restart_report_outage(struct bus *bus);
+void restart_end_wait(struct bus *bus); /* This primary serves from now on. */
+void restart_become_none(struct bus *bus);
+
+/* No replica is known or expected to have newer data than this primary. */
+static inline bool restart_has_best_data(const struct bus *bus) {
+    return bus->elections->restart.state == RESTART_NONE ||
+           bus->elections->restart.state == RESTART_CLEARED;
+}
+
+/* That primary has restarted and is in contact, so it decides which of its replicas is a candidate. */
+static inline bool node_chooses_successor(const struct bus *bus, const struct node *primary) {
+    return primary->data.flags & WIRE_DATA_IS_UNDECIDED &&
+           bus->now_ms - node_packet_ms(primary) <= bus->config.node_timeout_ms;
 }
 
 /* ---- roles.c ---- */
@@ -93,67 +187,10 @@ struct replicate_options {
 };
 void role_become_replica(struct bus *bus, struct node *primary, struct replicate_options options);
 void role_become_primary(struct bus *bus);
+/* Becomes a primary with the slots of this replica's primary, and announces that. */
+void role_replace_primary(struct bus *bus);
 
-/* ---- vote_record.c ---- */
+/* ---- replica_migration.c ---- */
 
-void vote_record_update(struct bus *bus); /* At the end of each step. */
-/* Whether a vote for these slots in this epoch is consistent with all earlier votes. */
-bool vote_record_allows(const struct bus *bus, uint64_t epoch, const uint8_t *slots);
-void vote_record_add(struct bus *bus, uint64_t epoch, const uint8_t *slots);
-
-/* ---- reservation.c ---- */
-
-/* The epoch for this candidate's next request. 0: it waits for a reservation. */
-uint64_t reservation_take_epoch(struct bus *bus);
-void reservation_tell_spent(struct bus *bus, const struct node *candidate, uint64_t epoch);
-/* Whether this candidate needs a new epoch, since voters have spent its present one. */
-bool reservation_is_spent(const struct bus *bus);
-/* Ignores extensions that are not about epochs. */
-void reservation_on_news(struct bus *bus, struct node *sender, const struct wire_extension *news);
-
-/* ---- failover.c, manual_failover.c, successor.c, replica_migration.c ---- */
-
-void failover_note_failure(struct bus *bus); /* Acts on gossip's `primary_has_failed`. */
-/* A link of the node has ended. */
-void failover_note_end(struct bus *bus, const struct node *node);
-void failover_run(struct bus *bus);
-void failover_note_link(struct bus *bus); /* Called at each tick of a replica. */
-/* True when the data is complete and of this shard. */
-bool failover_has_data(const struct bus *bus);
-/* The data of this replica is recent enough for it to take over by itself. */
-bool failover_has_recent_data(const struct bus *bus);
-/* Whether `a` goes before `b` if their data is equal. */
-bool failover_is_preferred(const struct bus *bus, const struct node *a, const struct node *b);
-/* Logs the finding, with the command that ends this replica's wait. Once for each failure. */
-void failover_explain_wait(struct bus *bus, const char *finding);
-void failover_explain_not_standing(struct bus *bus);
-void failover_on_vote_request(struct bus *bus, struct node *sender,
-                              const struct wire_message *message);
-void failover_on_vote(struct bus *bus, struct node *sender, const struct wire_message *message);
-void failover_replace_primary(struct bus *bus);
-void failover_observe_epoch(struct bus *bus, const struct node *sender, uint64_t config_epoch);
-
-enum bus_result manual_failover_start(struct bus *bus, enum bus_command_type type);
-void manual_failover_obey(struct bus *bus); /* Keeps an order that came too early. */
-void manual_failover_run(struct bus *bus);
-void manual_failover_expire(struct bus *bus);
-void manual_failover_reset(struct bus *bus);
-void manual_failover_on_request(struct bus *bus, struct link *link, struct node *sender);
-
-void successor_await(struct bus *bus, enum bus_loaded loaded, bool has_stopped_cleanly);
-void successor_run(struct bus *bus); /* At each tick. */
-void successor_tell_outage(struct bus *bus);
-void successor_end_wait(struct bus *bus); /* This primary serves from now on. */
-
-static inline enum restart_outcome successor_outcome(const struct bus *bus) {
-    return bus->gossip->data.awaits_successor ? bus->elections->successor.outcome : RESTART_SERVE;
-}
-
-/* A restarted primary that answers decides which of its replicas may stand. */
-static inline bool successor_is_chosen_by(const struct bus *bus, const struct node *primary) {
-    return primary->data.flags & WIRE_DATA_IS_UNDECIDED &&
-           bus->now_ms - primary->data_received_ms <= bus->config.node_timeout_ms;
-}
-
-void replica_migration_note(struct bus *bus, struct node *node);
-void replica_migration_run(struct bus *bus, uint32_t max_replicas);
+void replica_migration_note(struct bus *bus, struct node *node); /* For each node at each tick. */
+void replica_migration_run(struct bus *bus);

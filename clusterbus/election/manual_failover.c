@@ -1,123 +1,177 @@
-/* Manual failover: an operator makes a replica the primary, and no write is lost (specification
- * 6.7). */
+/* CLUSTER FAILOVER: a replica becomes the primary at an operator's request (specification 6.7).
+ *
+ *     replica:  NONE --> AWAITING_LINK --> REQUESTED --> CATCHING_UP --> READY --> election
+ *                 |                   MFSTART |            ^ the primary's offset
+ *                 |                           v            |
+ *     primary:    |                NONE --> PAUSED --------+
+ *                 |
+ *                 +--- FORCE or TAKEOVER --> FORCED --> election, or promotion without one
+ *
+ * Every state ends in NONE at the timeout, and when the node's role changes. No write is lost on the
+ * upper path, because the primary pauses for twice as long as the replica may take.
+ */
 #include "clusterbus/election/election.h"
 
 #define ASK_AGAIN_MS 1000u
 #define CATCH_UP_POLL_MS 10u
 
-static uint64_t mono_of(uint64_t moment_ms) {
-    return moment_ms - BUS_TIME_BASE;
+/* ---- Transitions ---- */
+
+void manual_failover_become_none(struct bus *bus) {
+    if (bus->elections->manual.state == MANUAL_PAUSED)
+        effects_add(bus->out, BUS_EFFECT_UNPAUSE_WRITES);
+    bus->elections->manual = (struct manual_failover){.state = MANUAL_NONE};
+    bus->election.runs_manual_failover = false;
+    election_become_idle(bus);
 }
 
-static void start_timeout(struct bus *bus) {
-    bus->elections->manual.end_ms = bus->now_ms + bus->config.manual_failover_timeout_ms;
-    bus->gossip->runs_manual_failover = true;
+static void begin(struct bus *bus, enum manual_state state) {
+    INVARIANT(6, i_am_primary(bus) == (state == MANUAL_PAUSED));
+    bus->elections->manual = (struct manual_failover){
+        .state = state, .end_ms = bus->now_ms + bus->config.manual_failover_timeout_ms};
+    bus->election.runs_manual_failover = true;
 }
 
-void manual_failover_reset(struct bus *bus) {
-    if (bus->elections->manual.replica != NULL) effects_add(bus->out, BUS_EFFECT_UNPAUSE_WRITES);
-    bus->elections->manual = (struct manual_failover){.offset = OFFSET_UNKNOWN};
-    bus->gossip->runs_manual_failover = false;
-    failover_cancel(bus);
-}
-
-/* The primary stops its clients' writes for us, so don't ask before we can receive all its data. A
- * lost request is sent again. */
-static void ask_primary(struct bus *bus) {
-    struct manual_failover *manual = &bus->elections->manual;
-    struct node *primary = bus->myself->primary;
-    if (my_primary_link(bus) != BUS_PRIMARY_LINKED || !node_is_connected(primary)) return;
-    if (manual->asked_ms != 0 && bus->now_ms - manual->asked_ms < ASK_AGAIN_MS) return;
-    manual->asked_ms = bus->now_ms;
-    message_send_mfstart(bus, primary);
-}
-
-/* My replica may have won, and its client may know that, before I do. So an order to take the shard
- * back is kept for a moment. */
-static enum bus_result keep_order(struct bus *bus, enum bus_command_type type) {
-    if (bus->elections->manual.replica == NULL) return BUS_FAILOVER_PRIMARY;
-    bus->elections->order = type;
-    bus->elections->order_end_ms = bus->elections->manual.end_ms;
-    return BUS_OK;
-}
-
-void manual_failover_obey(struct bus *bus) {
-    if (bus->elections->order_end_ms == 0 ||
-        (i_am_primary(bus) && bus->now_ms <= bus->elections->order_end_ms))
-        return;
-    bool is_in_time = bus->now_ms <= bus->elections->order_end_ms;
-    bus->elections->order_end_ms = 0;
-    if (is_in_time) manual_failover_start(bus, bus->elections->order);
-}
-
-enum bus_result manual_failover_start(struct bus *bus, enum bus_command_type type) {
-    struct node *primary = bus->myself->primary;
-    if (i_am_primary(bus)) return keep_order(bus, type);
-    if (primary == NULL) return BUS_FAILOVER_NO_PRIMARY;
-    if (type == BUS_COMMAND_FAILOVER &&
-        (node_is(primary, BUS_NODE_FAILED) || !node_is_connected(primary)))
-        return BUS_FAILOVER_PRIMARY_DOWN;
-    if (type != BUS_COMMAND_FAILOVER && !failover_accepts_any_data(bus) && !failover_has_data(bus))
-        return BUS_FAILOVER_NO_DATA;
-
-    manual_failover_reset(bus);
-    start_timeout(bus);
-    if (type == BUS_COMMAND_FAILOVER_TAKEOVER && !log_is_held(bus)) {
-        bus_log(bus, LOG_LEVEL_NOTICE, "Taking over the primary (user request).");
-        /* The majority that is out of reach could elect a sibling. */
-        if (primary->replica_count > 1 && !bus->gossip->health.is_ok && health_had_minority(bus))
-            epoch_leap(bus);
-        epoch_bump(bus);
-        failover_replace_primary(bus);
-    } else if (type != BUS_COMMAND_FAILOVER) {
-        bus_log(bus, LOG_LEVEL_NOTICE, "Forced failover user request accepted.");
-        bus->elections->manual.can_start = bus->elections->manual.is_forced = true;
-        bus->elections->wants_failover = bus->wants_log_run = true;
-    } else {
-        bus_log(bus, LOG_LEVEL_NOTICE, "Manual failover user request accepted.");
-        ask_primary(bus);
-    }
-    return BUS_OK;
-}
-
-/* My replica asks: clients' writes stop, so that it can reach my offset. */
-void manual_failover_on_request(struct bus *bus, struct link *link, struct node *sender) {
-    if (!i_am_primary(bus) || sender->primary != bus->myself) return;
-    start_timeout(bus);
-    bus->elections->manual.replica = sender;
+static void become_paused(struct bus *bus, struct node *replica) {
+    begin(bus, MANUAL_PAUSED);
+    bus->elections->manual.replica = replica;
     effects_add(bus->out, BUS_EFFECT_PAUSE_WRITES)->until_mono_ms =
         mono_of(bus->now_ms + bus->config.manual_failover_timeout_ms * 2);
-    bus_log(bus, LOG_LEVEL_NOTICE, "Manual failover requested by replica " ID_FORMAT ".",
-            sender->id.text);
-    message_send_gossip(bus, link, WIRE_PING);
 }
 
-void manual_failover_run(struct bus *bus) {
-    bus->elections->wants_manual_failover = false;
+static void become_awaiting_link(struct bus *bus) {
+    begin(bus, MANUAL_AWAITING_LINK);
+    bus_log(bus, LOG_LEVEL_NOTICE, "Manual failover user request accepted.");
+}
+
+static void become_requested(struct bus *bus) {
+    bus->elections->manual.state = MANUAL_REQUESTED;
+    bus->elections->manual.asked_ms = bus->now_ms;
+    message_send_mfstart(bus, bus->myself->primary);
+}
+
+static void become_catching_up(struct bus *bus, uint64_t offset) {
+    INVARIANT(6, bus->elections->manual.state == MANUAL_REQUESTED);
+    bus->elections->manual.state = MANUAL_CATCHING_UP;
+    bus->elections->manual.offset = offset;
+    bus->elections->wants_manual_run = true;
+    bus_log(bus, LOG_LEVEL_NOTICE,
+            "Received replication offset for paused primary manual failover: %llu",
+            (unsigned long long)offset);
+}
+
+static void become_ready(struct bus *bus) {
     struct manual_failover *manual = &bus->elections->manual;
-    if (manual->end_ms == 0 || manual->can_start || i_am_primary(bus)) return;
-    if (manual->offset == OFFSET_UNKNOWN) {
-        ask_primary(bus);
-        return;
-    }
-    if (bus->facts.repl_offset < manual->offset) {
-        bus_tick_at(bus, bus->now_ms + CATCH_UP_POLL_MS); /* The primary's clients are waiting. */
-        return;
-    }
-    /* A paused primary may still tell of moving slots. Without a link the offset may be of another history. */
-    if (bus->facts.repl_offset > manual->offset && my_primary_link(bus) != BUS_PRIMARY_LINKED)
-        return;
-    manual->can_start = true;
-    failover_cancel(bus);
-    bus->elections->wants_failover = bus->wants_log_run = true;
+    INVARIANT(6, manual->state == MANUAL_CATCHING_UP && bus->facts.repl_offset >= manual->offset);
+    manual->state = MANUAL_READY;
+    election_become_idle(bus);
+    bus->elections->wants_election_run = bus->wants_log_run = true;
     bus_log(bus, LOG_LEVEL_NOTICE,
             "All primary replication stream processed, manual failover can start.");
 }
 
+static void become_forced(struct bus *bus) {
+    begin(bus, MANUAL_FORCED);
+    bus->elections->wants_election_run = bus->wants_log_run = true;
+}
+
 void manual_failover_expire(struct bus *bus) {
-    if (bus->elections->manual.end_ms == 0 || bus->now_ms <= bus->elections->manual.end_ms) return;
+    if (bus->elections->manual.state == MANUAL_NONE || bus->now_ms <= bus->elections->manual.end_ms)
+        return;
     bus_log(bus, LOG_LEVEL_WARNING, "Manual failover timed out.");
-    manual_failover_reset(bus);
+    manual_failover_become_none(bus);
+}
+
+/* ---- The replica ---- */
+
+/* The primary's clients will wait, so the request is sent only while replication runs. It is repeated
+ * in case it was lost. */
+static void ask_primary(struct bus *bus) {
+    const struct manual_failover *manual = &bus->elections->manual;
+    if (my_primary_link(bus) != BUS_PRIMARY_LINKED || !node_is_connected(bus->myself->primary))
+        return;
+    if (manual->state == MANUAL_AWAITING_LINK || bus->now_ms - manual->asked_ms >= ASK_AGAIN_MS)
+        become_requested(bus);
+}
+
+/* A client may learn that the replica has won before this old primary does, and order the failover
+ * back at once. That order is kept until this node is a replica. */
+static enum bus_result defer(struct bus *bus, enum bus_command_type type) {
+    if (bus->elections->manual.state != MANUAL_PAUSED) return BUS_FAILOVER_PRIMARY;
+    bus->elections->deferred = type;
+    bus->elections->deferred_end_ms = bus->elections->manual.end_ms;
+    return BUS_OK;
+}
+
+void manual_failover_run_deferred(struct bus *bus) {
+    if (i_am_primary(bus) || bus->now_ms > bus->elections->deferred_end_ms) return;
+    bus->elections->deferred_end_ms = 0;
+    manual_failover_start(bus, bus->elections->deferred);
+}
+
+enum bus_result manual_failover_start(struct bus *bus, enum bus_command_type type) {
+    const struct node *primary = bus->myself->primary;
+    if (i_am_primary(bus)) return defer(bus, type);
+    if (primary == NULL) return BUS_FAILOVER_NO_PRIMARY;
+    if (type == BUS_COMMAND_FAILOVER &&
+        (node_state(primary) == NODE_FAILED || !node_is_connected(primary)))
+        return BUS_FAILOVER_PRIMARY_DOWN;
+    if (type != BUS_COMMAND_FAILOVER && !replica_accepts_any_data(bus) && !replica_has_data(bus))
+        return BUS_FAILOVER_NO_DATA;
+
+    manual_failover_become_none(bus);
+    if (type == BUS_COMMAND_FAILOVER) {
+        become_awaiting_link(bus);
+        ask_primary(bus);
+        return BUS_OK;
+    }
+    become_forced(bus);
+    if (type == BUS_COMMAND_FAILOVER_TAKEOVER)
+        consensus_of(bus)->run(bus, CONSENSUS_TAKE_OVER);
+    else
+        bus_log(bus, LOG_LEVEL_NOTICE, "Forced failover user request accepted.");
+    return BUS_OK;
+}
+
+void manual_failover_take_over(struct bus *bus) {
+    bus_log(bus, LOG_LEVEL_NOTICE, "Taking over the primary (user request).");
+    /* The majority that is out of reach could elect a sibling. */
+    if (bus->myself->primary->replica_count > 1 && !bus->gossip->health.is_ok &&
+        health_had_minority(bus))
+        epoch_leap(bus);
+    epoch_bump(bus);
+    role_replace_primary(bus);
+}
+
+void manual_failover_on_header(struct bus *bus, const struct node *sender,
+                               const struct wire_header *header) {
+    if (bus->elections->manual.state == MANUAL_REQUESTED && sender == bus->myself->primary &&
+        header->message_flags[0] & WIRE_PAUSED)
+        become_catching_up(bus, header->repl_offset);
+}
+
+void manual_failover_run(struct bus *bus) {
+    const struct manual_failover *manual = &bus->elections->manual;
+    bus->elections->wants_manual_run = false;
+    if (manual->state == MANUAL_AWAITING_LINK || manual->state == MANUAL_REQUESTED)
+        ask_primary(bus);
+    if (manual->state != MANUAL_CATCHING_UP) return;
+    /* The offset can pass the primary's, which still replicates the state of moving slots. Without a
+     * link, a higher offset may be of another history. */
+    if (bus->facts.repl_offset < manual->offset)
+        bus_tick_at(bus, bus->now_ms + CATCH_UP_POLL_MS);
+    else if (bus->facts.repl_offset == manual->offset || my_primary_link(bus) == BUS_PRIMARY_LINKED)
+        become_ready(bus);
+}
+
+/* ---- The primary ---- */
+
+void manual_failover_on_request(struct bus *bus, struct link *link, struct node *sender) {
+    if (!i_am_primary(bus) || sender->primary != bus->myself) return;
+    become_paused(bus, sender);
+    bus_log(bus, LOG_LEVEL_NOTICE, "Manual failover requested by replica " ID_FORMAT ".",
+            sender->id.text);
+    message_send_gossip(bus, link, WIRE_PING); /* Its header has WIRE_PAUSED and the offset. */
 }
 
 bool bus_hand_over_target(const struct bus *bus, uint64_t offset, bool is_ordered,
@@ -130,7 +184,7 @@ bool bus_hand_over_target(const struct bus *bus, uint64_t offset, bool is_ordere
             continue;
         if (node_is(node, BUS_NODE_NOFAILOVER) && (!is_ordered || best != NULL)) continue;
         if (best == NULL || node_is(best, BUS_NODE_NOFAILOVER) ||
-            failover_is_preferred(bus, node, best))
+            replica_is_preferred(bus, node, best))
             best = node;
     }
     if (best != NULL) *out = best->id;

@@ -1,57 +1,46 @@
 /* Changes this node's role, which ends its elections. */
-#include <string.h>
-
 #include "clusterbus/election/election.h"
-#include "server/base/check.h"
 
 /* A primary that loses its slots in several steps deletes the keys of all but the last. */
 static bool has_deleted_keys_of(const struct bus *bus, const struct node *primary) {
-    SLOT_SET_FOR_EACH (slot, &bus->slot_state->lost) {
-        if (slot_map_owner(bus->slots, (uint16_t)slot) == primary->member &&
+    SLOT_SET_FOR_EACH (slot, &bus->slot_state->lost)
+        if (slot_owner(bus, slot) == primary &&
             !slot_bits_has(bus->slot_state->strays, (uint16_t)slot))
             return true;
-    }
     return false;
 }
 
 void role_become_replica(struct bus *bus, struct node *primary, struct replicate_options options) {
     struct node *me = bus->myself;
-    ASSERT(primary != me && node_slot_count(bus, me) == 0);
+    INVARIANT(8, primary != me && node_slot_count(bus, me) == 0);
     if (i_am_primary(bus))
-        bus->elections->copied_from =
-            bus->host.key_count(bus->host.context) == 0 ? me->id : (struct node_id){0};
+        bus->elections->copied_from = key_count(bus) == 0 ? me->id : (struct node_id){0};
     node_drop_flags(me, BUS_NODE_PRIMARY | BUS_NODE_MIGRATE_TO);
     node_add_flags(me, BUS_NODE_REPLICA);
-    bus->gossip->data.awaits_successor = false;
+    restart_become_none(bus);
     options.full_resync |= has_deleted_keys_of(bus, primary);
-    bus->slot_state->lost = (struct slot_set){0};
-    if (options.closes_slots) slots_close_all(bus);
-    /* Its data will be its primary's. A promotion looks for strays again. */
-    for (uint16_t slot = 0; slot < BUS_SLOT_COUNT && bus->slot_state->stray_count > 0; slot++)
-        slot_set_stray(bus, slot, false);
+    slots_note_demotion(bus, options.closes_slots);
     node_set_primary(me, primary);
-    me->shard_id = primary->shard_id;
+    node_set_shard(me, &primary->shard_id);
     node_changed(bus, me);
     if (options.full_resync)
-        role_set_data_origin(bus, DATA_OF_OTHERS);
+        data_set_origin(bus, DATA_OF_OTHERS);
     else if (bus->gossip->data.origin == DATA_OF_PRIMARY)
-        role_set_data_origin(bus, DATA_OF_SHARD);
-    role_follow_again(bus, options.full_resync);
+        data_set_origin(bus, DATA_OF_SHARD);
+    myself_follow_primary(bus, options.full_resync);
 
     uint8_t *dropped = effects_slots(bus->out, BUS_EFFECT_DROP_CHANNELS);
     const uint8_t *kept = slot_map_bitmap_view(bus->slots, primary->member);
     for (uint32_t i = 0; i < BUS_SLOT_BYTES; i++)
         dropped[i] = (uint8_t)(dropped[i] | ~kept[i]);
-    manual_failover_reset(bus);
-    failover_cancel(bus);
+    manual_failover_become_none(bus);
     bus->wants_health_check = true;
 }
 
 /* A replica that has missed an election is chosen by the winner, which it does not follow yet. */
 static bool is_chosen_by_a_primary(const struct bus *bus) {
-    FOR_EACH_OTHER_NODE (node, bus) {
+    FOR_EACH_OTHER_NODE (node, bus)
         if (node->data.flags & WIRE_DATA_CHOOSES_YOU && node_is_in_my_shard(bus, node)) return true;
-    }
     return false;
 }
 
@@ -63,15 +52,25 @@ void role_become_primary(struct bus *bus) {
     node_drop_flags(me, BUS_NODE_REPLICA);
     node_add_flags(me, BUS_NODE_PRIMARY);
     node_changed(bus, me);
-    failover_cancel(bus);
-    bus->gossip->health.is_new_primary = true;
-    bus->gossip->health.reported_ms = 0;
-    bus->gossip->health.has_served |=
-        bus->gossip->health.is_ok; /* In a manual failover the cluster's state does not change. */
-    bus->gossip->data.out_of_sync_ms = 0;
-    role_set_data_origin(bus, DATA_OF_PRIMARY);
+    election_become_idle(bus);
+    health_note_promotion(bus);
+    data_set_out_of_sync(bus, false);
+    data_set_origin(bus, DATA_OF_PRIMARY);
     effects_add(bus->out, BUS_EFFECT_BECOME_PRIMARY)->is_chosen = is_chosen;
     bus->wants_health_check = true;
+}
+
+void role_replace_primary(struct bus *bus) {
+    struct node *old_primary = bus->myself->primary;
+    INVARIANT(8, !i_am_primary(bus) && old_primary != NULL);
+    role_become_primary(bus);
+    /* This includes slots that it had stopped claiming: a voter that knew a new owner would have refused. */
+    slot_assign_all(bus, old_primary, bus->myself);
+    strays_find(bus); /* The old primary had such keys, or had not deleted them yet. */
+    health_update(bus);
+    bus_save_durably(bus);
+    message_broadcast_pong(bus, false);
+    manual_failover_become_none(bus);
 }
 
 static bool is_contained(const struct bus *bus) {
@@ -85,10 +84,10 @@ static bool is_contained(const struct bus *bus) {
 struct bus_copy_view bus_copy_view(const struct bus *bus) {
     const struct node *source =
         i_am_primary(bus) ? NULL : node_find(bus, &bus->elections->copied_from);
-    /* A primary that forgets this node closes the bus's links, but goes on replicating. */
+    /* A primary that forgets this node closes the bus's links, but continues to replicate. */
     bool is_linked = source == bus->myself->primary && my_primary_link(bus) == BUS_PRIMARY_LINKED;
     bool answers = source != NULL && (is_linked || node_is_connected(source)) &&
-                   !node_refuses(source) && !node_is(source, BUS_NODE_SUSPECTED | BUS_NODE_FAILED);
+                   !node_shows(bus, source, SIGN_REFUSAL) && node_state(source) == NODE_ALIVE;
     return (struct bus_copy_view){.has_left_shard = bus->gossip->data.origin == DATA_OF_OTHERS,
                                   .has_other_copy = answers || source == bus->myself,
                                   .is_contained = is_contained(bus)};

@@ -1,14 +1,5 @@
 /* Caches what would otherwise cost a walk over all nodes for each packet. */
 #include "clusterbus/gossip/gossip.h"
-#include "server/base/mem.h"
-
-static void add_peer(struct census *census, struct node *node) {
-    if (census->peer_count == census->peer_cap) {
-        census->peer_cap = census->peer_cap == 0 ? 4 : census->peer_cap * 2;
-        census->peers = mem_realloc(census->peers, census->peer_cap * sizeof(struct node *));
-    }
-    census->peers[census->peer_count++] = node;
-}
 
 const struct census *census_view(const struct bus *bus) {
     struct census *census = &bus->gossip->census;
@@ -20,8 +11,11 @@ const struct census *census_view(const struct bus *bus) {
     FOR_EACH_OTHER_NODE (node, bus) {
         if (node_is(node, BUS_NODE_HANDSHAKE)) continue;
         if (node->dialect == DIALECT_PLAIN) census->uses_lists = false;
-        if (node_is(node, BUS_NODE_SUSPECTED)) news_list_add(&census->suspects, node);
-        if (node_same_shard(node, bus->myself)) add_peer(census, node);
+        if (node_state(node) == NODE_SUSPECTED) node_list_add(&census->suspects, node);
+        if (!node_same_shard(node, bus->myself)) continue;
+        census->peers = array_reserve(census->peers, census->peer_count, &census->peer_cap,
+                                      sizeof(struct node *));
+        census->peers[census->peer_count++] = node;
     }
     return census;
 }

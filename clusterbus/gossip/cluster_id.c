@@ -71,13 +71,12 @@ bool cluster_id_is_overruled(const struct bus *bus, const struct wire_header *he
 void cluster_id_note(struct bus *bus, struct node *sender, const struct wire_header *header) {
     sender->cluster_id = header->cluster_id;
     sender->own_flags = header->message_flags[2];
-    sender->planner = header->planner;
     if (bus->gossip->cluster.is_agreed || !knows_ids(header) || header->cluster_id == 0) return;
     if (names_agreed_id(header)) {
         agree(bus, header->cluster_id);
         return;
     }
-    bool is_owner = node_id_is_zero(&header->replica_of) && has_any_slot(header->slots);
+    bool is_owner = header_is_primary(header) && has_any_slot(header->slots);
     if (!is_owner || !node_is_voting(bus, bus->myself)) return;
     if (bus->gossip->cluster.id != 0 && bus->gossip->cluster.id <= header->cluster_id) return;
     propose(bus, header->cluster_id);
@@ -92,11 +91,11 @@ static bool knows_all_owners(const struct bus *bus) {
 
 /* True when every other owner has named this id, or is of a kind that has none. */
 static bool all_owners_name_it(const struct bus *bus) {
-    if (bus->gossip->plan.shares) return false;
+    if (bus->plan.shares) return false;
     FOR_EACH_OTHER_NODE (node, bus) {
         if (!node_is_voting(bus, node)) continue;
         if (node->own_flags & WIRE_SHARES_SLOTS) return false;
-        if (node->data_received_ms == 0) return false;
+        if (node_packet_ms(node) == 0) return false;
         if (node->own_flags & WIRE_HAS_CLUSTER_ID && node->cluster_id != bus->gossip->cluster.id)
             return false;
     }
@@ -170,10 +169,10 @@ bool cluster_id_differs(const struct bus *bus, const struct wire_header *header)
            header->cluster_id != bus->gossip->cluster.id;
 }
 
-void cluster_id_log(struct bus *bus, enum bus_result why, const struct wire_header *header,
-                    const char *ip) {
+void cluster_id_log(struct bus *bus, enum bus_result why, const struct link *link,
+                    const struct wire_header *header) {
     bus_log(bus, LOG_LEVEL_WARNING, "Node " ID_FORMAT " at %s:%u is turned away: %s",
-            header->sender.text, ip, header->port,
+            header->sender.text, address_of_sender(link, header), header->port,
             why == BUS_MEET_OTHER_CLUSTER ? "it belongs to another cluster"
             : why == BUS_MEET_OTHER_DATABASES
                 ? "it has another list of cluster-unsharded-databases, or does not know that option"

@@ -1,16 +1,89 @@
-/* What nodes tell each other about their data: docs/internals/whose-data-wins.md. */
+/* Which history this node's data belongs to, and what it advertises about that (specification 10). */
 #include "clusterbus/gossip/gossip.h"
+
+void data_set_origin(struct bus *bus, enum data_origin origin) {
+    if (bus->gossip->data.origin == origin) return;
+    bus->gossip->data.origin = origin;
+    bus_save_durably(bus);
+}
+
+void data_set_out_of_sync(struct bus *bus, bool is_out_of_sync) {
+    bus->gossip->data.out_of_sync_ms = is_out_of_sync ? bus->now_ms : 0;
+}
+
+uint64_t my_offset(const struct bus *bus) {
+    bool counts = bus->gossip->data.origin == DATA_OF_PRIMARY && !bus->facts.data_are_incomplete;
+    return counts ? bus->facts.repl_offset : 0;
+}
+
+uint64_t my_advertised_offset(const struct bus *bus) {
+    if (my_offset(bus) > 0 || i_am_primary(bus)) return my_offset(bus);
+    bool has_keys =
+        bus->facts.stream_number == 0 ? bus->gossip->data.has_loaded_keys : key_count(bus) > 0;
+    return data_is_of_shard(bus) && (bus->facts.repl_offset > 0 || has_keys);
+}
+
+struct bus_history data_history(const struct bus *bus) {
+    const struct own_data *data = &bus->gossip->data;
+    if (!data_is_of_shard(bus) || data->is_leftover) return (struct bus_history){0};
+    /* An append-only file that names no offset has an unknown part of the last history. */
+    if (data->is_from_log && bus->facts.history.offset == 0)
+        return (struct bus_history){.id = data->served.id, .offset = later_of(data->log_offset, 1)};
+    return bus->facts.history;
+}
+
+/* ---- Start and stop ---- */
+
+bool bus_note_no_data(struct bus *bus) {
+    ASSERT(!bus->has_loaded);
+    bool is_change = bus->table->count > 1 && bus->gossip->data.origin != DATA_OF_OTHERS;
+    if (is_change) bus->gossip->data.origin = DATA_OF_OTHERS;
+    return is_change;
+}
+
+void data_note_loaded(struct bus *bus, const struct bus_input *input, bool has_position) {
+    struct own_data *data = &bus->gossip->data;
+    data->has_loaded_keys = key_count(bus) > 0;
+    data->is_leftover = input->is_volatile;
+    data->is_from_log = input->loaded == BUS_LOADED_LOG;
+    if (input->log_history.id == data->served.id) data->log_offset = input->log_history.offset;
+    if (!has_position && data->log_offset == 0) return;
+    /* A dump may be from several histories ago, which no other node remembers. But the history that
+     * this node served last continues it, and offsets carry over from one history to the next. */
+    uint64_t offset = has_position ? input->position.offset : data->log_offset;
+    uint64_t idle_bytes = has_position && data->is_from_log ? 0 : bus->facts.idle_bytes;
+    data->loaded = data->served;
+    data->loaded.offset = offset > idle_bytes ? offset - idle_bytes : 1;
+}
+
+void data_note_primary_start(struct bus *bus, bool is_lost, bool is_complete) {
+    struct own_data *data = &bus->gossip->data;
+    data_set_origin(bus, is_lost ? DATA_OF_OTHERS : DATA_OF_PRIMARY);
+    /* The nodes.conf of another server or of an old release names no history. */
+    if (data->served.id == 0 && !is_lost) data->served.id = bus->facts.history.parent_id;
+    if (!is_complete) return;
+    data->served = bus->facts.history; /* It holds even if this process ends before it serves. */
+    bus_save_durably(bus);
+}
+
+void data_announce_stop(struct bus *bus) {
+    bus->gossip->data.has_stopped = i_am_primary(bus) && !bus_awaits_successor(bus);
+    message_broadcast_pong(bus, false);
+}
 
 bool bus_is_stop_unnoted(const struct bus *bus) {
     const struct node *primary = bus->myself->primary;
     const struct own_data *data = &bus->gossip->data;
-    return bus->facts.stopping_mono_ms != 0 && primary != NULL && node_answers(primary) &&
+    return bus->facts.stopping_mono_ms != 0 && primary != NULL &&
+           node_contact(bus, primary) <= CONTACT_SLOW &&
            my_primary_link(bus) == BUS_PRIMARY_LINKED &&
            primary->data.history.id == data->served.id && data->ended_id != data->served.id &&
            data->stored_offset < bus->facts.history.offset;
 }
 
-void data_note_history(struct bus *bus) {
+/* ---- Changes while the node runs ---- */
+
+static void note_history(struct bus *bus) {
     struct own_data *data = &bus->gossip->data;
     if (bus_is_stop_unnoted(bus)) message_ping_if_idle(bus, bus->myself->primary);
     bool is_fed =
@@ -24,14 +97,11 @@ void data_note_history(struct bus *bus) {
     if (i_am_primary(bus)) message_broadcast_pong(bus, true);
 }
 
-void data_note_indexes(struct bus *bus) {
+void data_end_step(struct bus *bus) {
+    if (bus->has_loaded) note_history(bus);
     if (bus->gossip->data.lacks_indexes == bus->facts.lacks_indexes) return;
     bus->gossip->data.lacks_indexes = bus->facts.lacks_indexes;
     if (!i_am_primary(bus)) message_broadcast_pong(bus, false);
-}
-
-uint64_t bus_primary_offset(const struct bus *bus) {
-    return bus->myself->primary != NULL ? bus->myself->primary->repl_offset : 0;
 }
 
 void data_note_failure(struct bus *bus, const struct node *node) {
@@ -41,42 +111,32 @@ void data_note_failure(struct bus *bus, const struct node *node) {
         bus->log.is_confirming ? bus->facts.history.offset - bus->facts.idle_bytes : 0;
 }
 
-struct bus_history data_history(const struct bus *bus) {
-    const struct own_data *data = &bus->gossip->data;
-    if (data->origin == DATA_OF_OTHERS || data->is_leftover || bus->facts.data_are_incomplete)
-        return (struct bus_history){0};
-    /* An append-only file that names no offset has an unknown part of the last history. */
-    if (data->is_from_log && bus->facts.history.offset == 0)
-        return (struct bus_history){.id = data->served.id,
-                                    .offset = data->log_offset > 0 ? data->log_offset : 1};
-    return bus->facts.history;
-}
+/* ---- The extension of heartbeats ---- */
 
 static void describe_to_primary(const struct bus *bus, struct wire_data_status *out) {
     const struct own_data *data = &bus->gossip->data;
-    if (my_primary_link(bus) != BUS_PRIMARY_LINKED && bus->host.key_count(bus->host.context) == 0)
+    if (my_primary_link(bus) != BUS_PRIMARY_LINKED && key_count(bus) == 0)
         out->flags |= WIRE_DATA_IS_EMPTY;
     if (data->out_of_sync_ms != 0) out->flags |= WIRE_DATA_IS_OUT_OF_SYNC;
     if (bus_is_stop_unnoted(bus)) out->flags |= WIRE_DATA_IS_STOPPING;
     if (out->history.id == data->served.id) out->stored_offset = data->stored_offset;
-    /* Pings are no continuation. */
+    /* The pings at the end of the replication stream are not newer data. */
     if (out->history.offset > bus->facts.idle_bytes) out->history.offset -= bus->facts.idle_bytes;
-    /* The primary's own record of its stop is gone if its whole folder was restored. */
+    /* The primary's own record of its clean stop is lost if its whole directory was restored. */
     if (out->history.id == data->ended_id) out->history = (struct bus_history){0};
 }
 
 bool data_status_for(const struct bus *bus, const struct node *to, struct wire_data_status *out) {
     const struct own_data *data = &bus->gossip->data;
     *out = (struct wire_data_status){
-        .flags = data->awaits_successor ? WIRE_DATA_IS_UNDECIDED : 0,
+        .flags = bus->election.is_undecided ? WIRE_DATA_IS_UNDECIDED : 0,
         .priority = bus->config.replica_priority,
         .history = i_am_primary(bus) ? data->served : data_history(bus),
     };
     if (to == bus->myself->primary) describe_to_primary(bus, out);
     if (data->lacks_indexes) out->flags |= WIRE_DATA_LACKS_INDEXES;
     if (data->has_stopped) out->flags |= WIRE_DATA_HAS_STOPPED;
-    if (data->awaits_successor && node_id_equal(&data->chosen, &to->id))
-        out->flags |= WIRE_DATA_CHOOSES_YOU;
+    if (node_id_equal(&bus->election.chosen, &to->id)) out->flags |= WIRE_DATA_CHOOSES_YOU;
     return node_is_in_my_shard(bus, to) || out->flags != 0;
 }
 
@@ -85,8 +145,8 @@ static void remember(struct bus *bus, uint64_t *field, uint64_t value) {
     *field = value;
 }
 
-/* Whichever of the two stops first, the replica can later tell an older copy of its primary's folder
- * from the folder after a crash. */
+/* Whether the primary or the replica stops first, the replica can later distinguish an older copy of
+ * its primary's directory from that directory after a crash. */
 static void note_stop(struct bus *bus, const struct node *sender) {
     struct own_data *data = &bus->gossip->data;
     bool is_same_history = sender->data.history.id == data->served.id;
@@ -105,14 +165,11 @@ void data_status_note(struct bus *bus, struct node *sender, const struct wire_me
     sender->data = (struct wire_data_status){0};
     sender->has_data_status = wire_find_data_status(message, &sender->data);
     note_stop(bus, sender);
-    /* A crash can come between the dump of a synchronisation and its note in nodes.conf. */
+    /* A crash can come after the dump of a synchronisation, and before nodes.conf records it. */
     if (sender == bus->myself->primary && bus->facts.stream_number == 0 &&
         bus->gossip->data.origin == DATA_OF_OTHERS && sender->data.history.id != 0 &&
         sender->data.history.id == bus->facts.history.id)
-        role_set_data_origin(bus, DATA_OF_PRIMARY);
-    if (!was_undecided || sender->data.flags & WIRE_DATA_IS_UNDECIDED || !sender->claims_primary)
-        return;
-    /* The primary serves, and no replica needs time for an election. */
-    sender->gave_up_ms = sender->failed_ms = 0;
-    failure_clear_if_possible(bus, sender);
+        data_set_origin(bus, DATA_OF_PRIMARY);
+    if (was_undecided && !(sender->data.flags & WIRE_DATA_IS_UNDECIDED) && sender->claims_primary)
+        detector_note_serving(bus, sender, true);
 }

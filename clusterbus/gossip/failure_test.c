@@ -209,7 +209,8 @@ Test(failure, a_restarted_primary_stays_in_fail_for_two_seconds) {
     fixture_start(&f, fixture_three_primaries);
     bus_effects_init(&effects);
     struct bus_options options = {.config = f.config,
-                                  .nodes_conf = bytes_of_text(fixture_three_primaries)};
+                                  .nodes_conf = bytes_of_text(fixture_three_primaries),
+                                  .checks_invariants = true};
     cr_assert_eq(bus_create(&options, f.now, &f.rng, &effects, &bus), STATUS_OK);
     struct bus_now now = f.now;
     for (int i = 0; i <= 19; i++, now.mono_ms += 100)

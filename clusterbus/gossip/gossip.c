@@ -5,11 +5,9 @@
 #include <stdio.h>
 #include <string.h>
 
-/* Clocks differ: a pong that another node received may be this far in our future. */
-#define CLOCK_SKEW_MS 500u
-
 /* Flags that describe the sender's own table, not the node. */
 #define FLAGS_NOT_COPIED (BUS_NODE_MYSELF | BUS_NODE_HANDSHAKE | BUS_NODE_MEET)
+#define STATE_FLAGS (BUS_NODE_SUSPECTED | BUS_NODE_FAILED)
 
 const char *address_clean(const char *ip) {
     for (const char *at = ip; *at != '\0'; at++) {
@@ -21,59 +19,40 @@ const char *address_clean(const char *ip) {
     return ip;
 }
 
-static void on_reachability(struct bus *bus, struct node *sender, struct node *node,
-                            const struct wire_gossip *entry) {
-    bool is_bad = (entry->flags & (BUS_NODE_SUSPECTED | BUS_NODE_FAILED)) != 0;
-    if (sender != NULL && is_bad)
-        failure_add_report(bus, node, sender, (entry->flags & BUS_NODE_FAILED) != 0);
-    else if (sender != NULL && failure_may_report(bus, sender) && node_remove_report(node, sender))
-        bus_log(bus, LOG_LEVEL_VERBOSE,
-                "Node " ID_FORMAT " reported node " ID_FORMAT " is back online.", sender->id.text,
-                node->id.text);
-
-    /* Recent news of a node postpones our own ping to it. */
-    if (is_bad || node->ping_sent_ms != 0 || entry->pong_received_s == 0) return;
-    uint64_t oldest = bus->now_ms - bus->config.node_timeout_ms * 2;
-    if (node->report_count > 0 && node_count_reports(node, oldest) > 0) return;
-    uint64_t pong_wall_ms = (uint64_t)entry->pong_received_s * 1000;
-    if (pong_wall_ms > bus->now.wall_ms + CLOCK_SKEW_MS) return;
-    uint64_t pong_ms = bus->now_ms + pong_wall_ms - bus->now.wall_ms;
-    if (pong_ms > node->pong_received_ms) node->pong_received_ms = pong_ms;
+void gossip_note_sender(struct bus *bus, struct node *sender, const struct wire_header *header) {
+    node_copy_flags(sender, header->flags, BUS_NODE_LIGHT_PUBLISH | BUS_NODE_LIGHT_MODULE);
+    if (header->message_flags[0] & WIRE_HAS_EXTENSIONS) node_add_flags(sender, BUS_NODE_EXTENSIONS);
+    detector_note_packet(bus, sender);
+    census_note_header(bus, sender, header);
 }
 
-/* We can't reach the node, but the sender can, at another address: use that one. */
+void gossip_note_sender_state(struct bus *bus, struct node *sender,
+                              const struct wire_message *message) {
+    sender->repl_offset = message->header.repl_offset;
+    sender->claims_primary = header_is_primary(&message->header);
+    sender->claims_ok = message->header.state == 0;
+    if (message->header.type <= WIRE_MEET) data_status_note(bus, sender, message);
+    if (sender->claims_primary && sender->claims_ok) detector_note_serving(bus, sender, false);
+}
+
+/* This node can't reach that one, but the sender can, at another address. */
 static void on_new_address(struct bus *bus, struct node *node, const struct wire_gossip *entry) {
-    if (!node_is(node, BUS_NODE_SUSPECTED | BUS_NODE_FAILED)) return;
-    if (entry->flags & (BUS_NODE_SUSPECTED | BUS_NODE_FAILED | BUS_NODE_NOADDR)) return;
-    const char *ip = address_clean(entry->ip);
-    if (ip[0] == '\0') return;
-    if (strcmp(node->ip, ip) == 0 && node->port == entry->port &&
-        node->other_port == entry->other_port && node->bus_port == entry->bus_port)
-        return;
-    if (node->out_link != NULL) link_end(bus, node->out_link, false);
-    memcpy(node->ip, entry->ip, BUS_IP_CAP);
-    node->port = entry->port;
-    node->other_port = entry->other_port;
-    node->bus_port = entry->bus_port;
-    node_drop_flags(node, BUS_NODE_NOADDR);
-    node_changed(bus, node);
-    if (node == bus->myself->primary) role_follow_again(bus, false);
-    bus_save(bus);
+    if (node_state(node) == NODE_ALIVE || entry->flags & (STATE_FLAGS | BUS_NODE_NOADDR)) return;
+    bool has_moved = address_change(bus, node, NULL, address_clean(entry->ip), entry->port,
+                                    entry->other_port, entry->bus_port);
+    if (has_moved && node == bus->myself->primary) myself_follow_primary(bus, false);
 }
 
 static void add_node(struct bus *bus, const struct wire_gossip *entry) {
     const char *ip = address_clean(entry->ip);
     if (ip[0] == '\0' || entry->bus_port == 0) return;
-    struct node *node = node_create(bus, &entry->id, (uint16_t)(entry->flags & ~FLAGS_NOT_COPIED));
+    struct node *node =
+        node_create(bus, &entry->id, (uint16_t)(entry->flags & ~(FLAGS_NOT_COPIED | STATE_FLAGS)));
     if (node == NULL) return;
     /* A node is a primary or a replica, or neither while its role is unknown. */
     if (node_is(node, BUS_NODE_PRIMARY)) node_drop_flags(node, BUS_NODE_REPLICA);
-    if (node_is(node, BUS_NODE_FAILED)) node_drop_flags(node, BUS_NODE_SUSPECTED);
-    if (node_is(node, BUS_NODE_FAILED)) node->failed_ms = bus->now_ms;
-    memcpy(node->ip, entry->ip, BUS_IP_CAP);
-    node->port = entry->port;
-    node->other_port = entry->other_port;
-    node->bus_port = entry->bus_port;
+    detector_adopt_flags(bus, node, entry->flags);
+    node_set_address(node, ip, entry->port, entry->other_port, entry->bus_port);
     bus_save(bus);
 }
 
@@ -85,16 +64,16 @@ void gossip_apply(struct bus *bus, struct node *sender, const struct wire_messag
         bus_log(bus, LOG_LEVEL_WARNING, "Ignored a gossip section with a malformed node id");
         return;
     }
-    if (sender != NULL && message->header.gossip_count > 0) sender->gossip_ms = bus->now_ms;
+    if (sender != NULL && message->header.gossip_count > 0) detector_note_gossip(bus, sender);
     for (uint16_t i = 0; i < message->header.gossip_count; i++) {
         wire_gossip_at(message, i, &entry);
         struct node *node = node_find(bus, &entry.id);
         if (node == bus->myself) continue;
         if (node != NULL) {
-            on_reachability(bus, sender, node, &entry);
+            detector_on_gossip(bus, sender, node, &entry);
             on_new_address(bus, node, &entry);
             if (sender != NULL && sender->primary == node && entry.ping_sent_s != 0)
-                watch_on_alert(bus, node);
+                pings_on_alert(bus, node);
         } else if (sender != NULL && !(entry.flags & BUS_NODE_NOADDR) &&
                    !blacklist_has(bus, &entry.id)) {
             add_node(bus, &entry);

@@ -1,7 +1,6 @@
 #include <string.h>
 
 #include "clusterbus/gossip/gossip.h"
-#include "server/base/check.h"
 #include "server/base/mem.h"
 
 static uint64_t link_hash(uint64_t id) {
@@ -39,10 +38,7 @@ void link_dial(struct bus *bus, struct node *node) {
     link->node = node;
     copy_ip(link->peer_ip, node->ip);
     node->out_link = link;
-    node->dialled_ms = bus->now_ms;
-    /* Without a link there are no pings, and without an unanswered ping a node is never suspected.
-     * So a failed or hanging connection counts as an unanswered ping. */
-    if (node->ping_sent_ms == 0) node->ping_sent_ms = bus->now_ms;
+    detector_note_dial(bus, node);
     const char *ip = effects_copy_text(bus->out, node->ip);
     struct bus_effect *effect = effects_add(bus->out, BUS_EFFECT_CONNECT);
     effect->link = link->id;
@@ -82,34 +78,46 @@ void link_accept(struct bus *bus, uint64_t id, const char *peer_ip, const char *
 }
 
 /* A new connection does not reset the time of an unanswered ping. */
+static void send_first_ping(struct bus *bus, struct link *link) {
+    struct node *node = link->node;
+    uint64_t ping_sent_ms = node->liveness.ping_sent_ms;
+    /* A lost node may have left its address to a node of another cluster. */
+    bool meets = node_is(node, BUS_NODE_MEET) && node_state(node) == NODE_ALIVE;
+    /* After a start or a partition all links come up at once, and their nodes know the members. */
+    if (!meets && (node_answered_ms(node) != 0 || node_is_from_file(bus, node)))
+        message_send_brief(bus, link, WIRE_PING);
+    else
+        message_send_gossip(bus, link, meets ? WIRE_MEET : WIRE_PING);
+    if (ping_sent_ms != 0) detector_note_ping(node, ping_sent_ms);
+}
+
 void link_connected(struct bus *bus, struct link *link, const char *local_ip) {
     if (!link->is_outbound || link->is_connected) return;
     link->is_connected = true;
     copy_ip(link->local_ip, address_clean(local_ip == NULL ? "" : local_ip));
-    struct node *node = link->node;
-    if (node->is_refused) bus->wants_health_check = true;
-    node->is_refused = false;
-    link_send_first_ping(bus, link);
+    detector_note_connected(bus, link->node);
+    send_first_ping(bus, link);
 }
 
-void link_send_first_ping(struct bus *bus, struct link *link) {
-    struct node *node = link->node;
-    uint64_t ping_sent_ms = node->ping_sent_ms;
-    /* Who was lost may have left its address to a node of another cluster. */
-    bool meets =
-        node_is(node, BUS_NODE_MEET) && !node_is(node, BUS_NODE_SUSPECTED | BUS_NODE_FAILED);
-    /* After a start or a partition all links come up at once, and their nodes know the members. */
-    bool is_old_member = node->answered_ms != 0 || node->created_ms == bus->myself->created_ms;
-    if (is_old_member && !meets)
-        message_send_brief(bus, link, WIRE_PING);
-    else
-        message_send_gossip(bus, link, meets ? WIRE_MEET : WIRE_PING);
-    if (ping_sent_ms != 0) node->ping_sent_ms = ping_sent_ms;
+/* A link's first packet lacks the cluster id, since the peer may be another server. Between Dunlin's
+ * nodes that packet and its answer only show that both are Dunlin, and the first ping is repeated. */
+bool link_negotiate(struct bus *bus, struct link *link, const struct wire_header *header) {
+    link->peer_is_dunlin = header->message_flags[2] != 0;
+    if (header->message_flags[0] & WIRE_HAS_EXTENSIONS) link->peer_has_extensions = true;
+    if (!link->peer_is_dunlin || header->type > WIRE_MEET) return false;
+    if (link->is_outbound && link->has_withheld_ids && !link->has_received) {
+        link->has_withheld_ids = false;
+        send_first_ping(bus, link);
+        return true;
+    }
+    if (!(header->message_flags[1] & WIRE_WITHHOLDS_IDS)) return false;
+    if (header->type != WIRE_PONG) message_answer_ping(bus, link, header);
+    return true;
 }
 
 void link_progress(struct bus *bus, struct link *link, bool is_received) {
     link->progress_ms = bus->now_ms;
-    if (is_received && link->node != NULL) link->node->data_received_ms = bus->now_ms;
+    if (is_received && link->node != NULL) detector_note_packet(bus, link->node);
 }
 
 void link_end(struct bus *bus, struct link *link, bool is_closed_already) {
@@ -125,23 +133,19 @@ void link_end(struct bus *bus, struct link *link, bool is_closed_already) {
     link->node = NULL;
     link->is_closed = true;
     /* The code that handles a packet of this link may still use it. */
-    if (bus->gossip->links.closed_count == bus->gossip->links.closed_cap) {
-        bus->gossip->links.closed_cap =
-            bus->gossip->links.closed_cap == 0 ? 8 : bus->gossip->links.closed_cap * 2;
-        bus->gossip->links.closed = mem_realloc(
-            bus->gossip->links.closed, bus->gossip->links.closed_cap * sizeof(struct link *));
-    }
-    bus->gossip->links.closed[bus->gossip->links.closed_count++] = link;
+    struct link_table *links = &bus->gossip->links;
+    links->closed = array_reserve(links->closed, links->closed_count, &links->closed_cap,
+                                  sizeof(struct link *));
+    links->closed[links->closed_count++] = link;
     if (!is_closed_already) effects_link(bus->out, BUS_EFFECT_CLOSE, link->id);
 }
 
 void link_closed(struct bus *bus, struct link *link, bool is_refused) {
     struct node *node = link->node;
-    if (link->is_outbound) node->is_refused = is_refused;
     /* Nobody is there yet. It is tried again, but the operator need not wait. */
     if (link->is_outbound && node_is(node, BUS_NODE_HANDSHAKE)) handshake_report(bus, node, BUS_OK);
     link_end(bus, link, true);
-    if (node != NULL) failure_note_end(bus, node);
+    if (node != NULL) detector_note_closed(bus, node, link->is_outbound, is_refused);
 }
 
 void link_set_inbound(struct bus *bus, struct link *link, struct node *node) {

@@ -2,28 +2,20 @@
 #include <string.h>
 
 #include "clusterbus/gossip/gossip.h"
-#include "server/base/check.h"
 
 /* How many forgotten nodes one packet reports. */
 #define FORGOTTEN_PER_PACKET 1024u
 #define WHOLE_PINGS_PER_TICK 8u
 #define GOSSIP_MIN 3u /* Random entries in a packet. */
 
-static uint64_t wall_of(const struct bus *bus, uint64_t moment_ms) {
-    if (moment_ms == 0) return 0;
-    uint64_t ago_ms = bus->now_ms - moment_ms;
-    return ago_ms < bus->now.wall_ms ? bus->now.wall_ms - ago_ms : 0;
-}
-
 static void fill_plan(const struct bus *bus, struct wire_header *header) {
-    if (bus->gossip->plan.is_spare) header->message_flags[2] |= WIRE_IS_SPARE;
-    if (bus->gossip->plan.shares) header->message_flags[2] |= WIRE_SHARES_SLOTS;
-    header->planner = bus->gossip->plan.planner;
+    if (bus->plan.is_spare) header->message_flags[2] |= WIRE_IS_SPARE;
+    if (bus->plan.shares) header->message_flags[2] |= WIRE_SHARES_SLOTS;
+    header->planner = bus->plan.planner;
 }
 
 static void fill_order(const struct bus *bus, const struct node *to, struct wire_header *header) {
-    const struct plan *plan = &bus->gossip->plan;
-    if (to == NULL || !plan->shares || to->order.epoch == 0) return;
+    if (to == NULL || !bus->plan.shares || to->order.epoch == 0) return;
     header->message_flags[2] |= WIRE_GIVES_SLOTS;
     header->given = to->order.range;
     header->given_epoch = to->order.epoch;
@@ -55,14 +47,18 @@ static void fill_header(const struct bus *bus, enum wire_type type, struct wire_
     cluster_id_fill(bus, out);
     fill_plan(bus, out);
     out->epoch_span = epoch_span_of(primary);
-    if (bus->now_ms < bus->gossip->has_strays_until_ms) out->message_flags[2] |= WIRE_HAS_STRAYS;
+    if (bus->now_ms < bus->slot_summary.has_strays_until_ms)
+        out->message_flags[2] |= WIRE_HAS_STRAYS;
     if (bus->config.speaks_log) out->message_flags[1] |= WIRE_SPEAKS_LOG;
     if (bus->config.speaks_lists) out->message_flags[1] |= WIRE_SPEAKS_LISTS;
     out->state = bus->gossip->health.is_ok ? 0 : 1;
     /* By gossip, a replica that won during a hand-over would serve slots that the target has too. */
-    bool may_lose_slots = bus->gossip->hands_slots_over && !log_is_held(bus);
-    if (i_am_primary(bus) && bus->gossip->runs_manual_failover && !may_lose_slots)
+    if (i_am_primary(bus) && bus->election.runs_manual_failover && !is_handing_over_by_claim(bus))
         out->message_flags[0] |= WIRE_PAUSED;
+}
+
+static bool is_connected_member(const struct node *node) {
+    return node_is_connected(node) && !node_is(node, BUS_NODE_HANDSHAKE);
 }
 
 static bool leads_to_dunlin(const struct link *link) {
@@ -99,23 +95,22 @@ static void send_once(struct bus *bus, struct link *link, struct bus_packet *pac
 
 static void describe(const struct bus *bus, const struct node *node, struct wire_gossip *out) {
     out->id = node->id;
-    out->ping_sent_s = (uint32_t)(wall_of(bus, node->ping_sent_ms) / 1000);
-    out->pong_received_s = (uint32_t)(wall_of(bus, node->pong_received_ms) / 1000);
+    out->ping_sent_s = (uint32_t)(wall_of(bus, node->liveness.ping_sent_ms) / 1000);
+    out->pong_received_s = (uint32_t)(wall_of(bus, node->liveness.pong_ms) / 1000);
     memcpy(out->ip, node->ip, BUS_IP_CAP);
     out->port = node->port;
     out->bus_port = node->bus_port;
-    out->flags = node->flags;
+    out->flags = node_wire_flags(node);
     out->other_port = node->other_port;
 }
 
 /* Whether each packet for the receiver speaks of the node. */
 static bool is_always_included(const struct bus *bus, const struct node *node,
                                const struct node *receiver) {
-    if (node == bus->myself->primary && node != receiver &&
-        bus->gossip->news.alerted_ms == bus->now_ms)
+    if (node == bus->myself->primary && node != receiver && bus->gossip->alerted_ms == bus->now_ms)
         return true;
     return node != receiver &&
-           ((node_is(node, BUS_NODE_SUSPECTED) && !node_takes_lists(bus, receiver)) ||
+           ((node_state(node) == NODE_SUSPECTED && !node_takes_lists(bus, receiver)) ||
             node->is_newcomer);
 }
 
@@ -131,7 +126,7 @@ static uint8_t *put_gossip(struct bus *bus, uint8_t *at, const struct node *rece
         if (node == bus->myself || node == receiver || is_always_included(bus, node, receiver))
             continue;
         /* A lost node must still be mentioned, since its replicas need the others' votes. */
-        bool is_nowhere = node_is(node, BUS_NODE_NOADDR) && !node_is(node, BUS_NODE_FAILED);
+        bool is_nowhere = node_is(node, BUS_NODE_NOADDR) && node_state(node) != NODE_FAILED;
         if (node_is(node, BUS_NODE_HANDSHAKE) || is_nowhere ||
             (node->out_link == NULL && node_slot_count(bus, node) == 0)) {
             fresh--;
@@ -230,7 +225,7 @@ static uint8_t *put_log_status(const struct bus *bus, const struct node *to, uin
     status.flags |= WIRE_LOG_KNOWS_WEIGHTS | WIRE_LOG_KNOWS_MANY_VOTERS; /* 0.6 reads them. */
     if (to != NULL && to->primary == bus->myself && to->log.is_released)
         status.flags |= WIRE_LOG_RELEASES;
-    if (to != NULL && to->primary != NULL && failure_is_refuted(bus, to->primary))
+    if (to != NULL && to->primary != NULL && node_is_serving(bus, to->primary))
         status.flags |= WIRE_LOG_PRIMARY_SERVES;
     if (bus->log.knows_all_members &&
         (to == NULL || !(to->log.is_member || node_is(to, BUS_NODE_HANDSHAKE))))
@@ -255,13 +250,14 @@ static void send_gossip(struct bus *bus, struct link *link, enum wire_type type,
     if (is_brief || wanted < GOSSIP_MIN) wanted = GOSSIP_MIN;
     uint32_t fresh = bus->table->count > 2 ? bus->table->count - 2 : 0;
     if (wanted > fresh) wanted = fresh;
-    uint32_t urgent = (takes_lists ? 0 : bus->gossip->news.urgent_count) +
-                      bus->gossip->newcomer_count + (bus->gossip->news.alerted_ms == bus->now_ms);
+    uint32_t urgent = (takes_lists ? 0 : bus->gossip->lists.suspect_count) +
+                      bus->gossip->newcomer_count + (bus->gossip->alerted_ms == bus->now_ms);
     bool sends_extensions =
         link->peer_has_extensions || (node != NULL && node_is(node, BUS_NODE_EXTENSIONS));
     /* On one link only: what comes later there is newer. */
     bool sends_open_slots = sends_extensions && node != NULL && node->primary == bus->myself &&
-                            i_am_primary(bus) && link->is_outbound && !log_is_held(bus);
+                            i_am_primary(bus) && link->is_outbound &&
+                            !consensus_of(bus)->commits_topology;
     bool sends_log_status = sends_extensions && (link->peer_speaks_log ||
                                                  (node != NULL && node->kind == NODE_SPEAKS_LOG));
     struct wire_data_status data;
@@ -296,7 +292,7 @@ static void send_gossip(struct bus *bus, struct link *link, enum wire_type type,
     if (link->peer_speaks_log) packet->len = (uint32_t)wire_pack(packet->data, packet->len);
 
     if (node != NULL && link->is_outbound) {
-        if (type == WIRE_PING) node->ping_sent_ms = bus->now_ms;
+        if (type == WIRE_PING) detector_note_ping(node, bus->now_ms);
         if (type == WIRE_MEET) node->meet_sent_ms = bus->now_ms;
     }
     send_once(bus, link, packet, type);
@@ -313,13 +309,28 @@ void message_send_brief(struct bus *bus, struct link *link, enum wire_type type)
     send_gossip(bus, link, type, census_view(bus)->uses_lists, (struct wire_extension){0});
 }
 
+void message_answer_ping(struct bus *bus, struct link *link, const struct wire_header *header) {
+    bool is_brief = header->message_flags[1] & WIRE_IS_BRIEF && census_view(bus)->uses_lists;
+    send_gossip(bus, link, WIRE_PONG, is_brief, (struct wire_extension){0});
+}
+
+void message_send_pong(struct bus *bus, const struct node *to) {
+    if (to != NULL && node_is_connected(to)) message_send_gossip(bus, to->out_link, WIRE_PONG);
+}
+
 void message_send_extension(struct bus *bus, const struct node *to, struct wire_extension extra) {
     if (node_is_connected(to) && to->dialect == DIALECT_LISTS)
         send_gossip(bus, to->out_link, WIRE_PONG, true, extra);
 }
 
+void message_send_epoch(struct bus *bus, const struct node *to, uint16_t type, uint64_t epoch) {
+    uint8_t data[8];
+    wire_put_u64(data, epoch);
+    message_send_extension(bus, to, (struct wire_extension){type, bytes_of(data, sizeof(data))});
+}
+
 void message_ping_if_idle(struct bus *bus, const struct node *node) {
-    if (node_is_connected(node) && node->ping_sent_ms == 0)
+    if (node_is_connected(node) && !node_has_open_ping(node))
         message_send_gossip(bus, node->out_link, WIRE_PING);
 }
 
@@ -329,9 +340,7 @@ void message_broadcast_pong(struct bus *bus, bool only_my_shard) {
     struct node *const *nodes = only_my_shard ? primary->replicas : bus->table->nodes;
     uint32_t count = only_my_shard ? primary->replica_count : bus->table->count;
     for (uint32_t i = 0; i < count; i++)
-        if (nodes[i] != bus->myself && !node_is(nodes[i], BUS_NODE_HANDSHAKE) &&
-            node_is_connected(nodes[i]))
-            message_send_brief(bus, nodes[i]->out_link, WIRE_PONG);
+        if (is_connected_member(nodes[i])) message_send_brief(bus, nodes[i]->out_link, WIRE_PONG);
 }
 
 void message_add_newcomer(struct bus *bus, struct node *node) {
@@ -349,7 +358,7 @@ void message_introduce_newcomers(struct bus *bus) {
 
 void message_pong_voters(struct bus *bus) {
     FOR_EACH_NODE (node, bus) {
-        if (node != bus->myself && failure_may_report(bus, node) && node_is_connected(node))
+        if (node_may_report(bus, node) && node_is_connected(node))
             message_send_brief(bus, node->out_link, WIRE_PONG);
     }
 }
@@ -366,19 +375,12 @@ static struct bus_packet *start_packet(struct bus *bus, enum wire_type type, uin
     return packet;
 }
 
-static void broadcast(struct bus *bus, struct bus_packet *packet, enum wire_type type) {
-    FOR_EACH_NODE (node, bus) {
-        if (node == bus->myself || node_is(node, BUS_NODE_HANDSHAKE) || !node_is_connected(node))
-            continue;
-        send_packet(bus, node->out_link, packet, type);
-    }
-    bus_packet_unref(packet);
-}
-
 void message_broadcast_fail(struct bus *bus, const struct node *failed) {
     struct bus_packet *packet = start_packet(bus, WIRE_FAIL, NODE_ID_LENGTH);
     wire_put_fail(packet->data + WIRE_HEADER_SIZE, &failed->id);
-    broadcast(bus, packet, WIRE_FAIL);
+    FOR_EACH_OTHER_NODE (node, bus)
+        if (is_connected_member(node)) send_packet(bus, node->out_link, packet, WIRE_FAIL);
+    bus_packet_unref(packet);
 }
 
 /* A request or a vote names the election's epoch, which may be below the current one. */
@@ -386,7 +388,7 @@ static struct bus_packet *election_packet(struct bus *bus, enum wire_type type, 
     struct wire_header header;
     fill_header(bus, type, &header);
     header.current_epoch = epoch;
-    if (type == WIRE_VOTE_REQUEST && bus->gossip->runs_manual_failover)
+    if (type == WIRE_VOTE_REQUEST && bus->election.runs_manual_failover)
         header.message_flags[0] |= WIRE_FORCE_VOTE;
     struct bus_packet *packet = packet_create(WIRE_HEADER_SIZE);
     wire_finish(packet->data, wire_put_header(packet->data, &header));
@@ -398,7 +400,7 @@ void message_request_votes(struct bus *bus, uint64_t epoch, bool is_selective) {
     FOR_EACH_OTHER_NODE (node, bus) {
         bool is_asked = !is_selective || node->primary == bus->myself->primary ||
                         (node_is_voting(bus, node) && node->vote_epoch != epoch);
-        if (is_asked && !node_is(node, BUS_NODE_HANDSHAKE) && node_is_connected(node))
+        if (is_asked && is_connected_member(node))
             send_packet(bus, node->out_link, packet, WIRE_VOTE_REQUEST);
     }
     bus_packet_unref(packet);
@@ -444,8 +446,7 @@ uint32_t message_send_log(struct bus *bus, const struct node *to, uint8_t kind, 
 
 void message_introduce_successor(struct bus *bus, const struct node *successor) {
     FOR_EACH_NODE (node, bus) {
-        if (node == bus->myself || node == successor || node->own_flags != 0) continue;
-        if (!node_is(node, BUS_NODE_HANDSHAKE) && node_is_connected(node))
+        if (node != successor && node->own_flags == 0 && is_connected_member(node))
             message_send_update(bus, node->out_link, successor);
     }
 }
@@ -481,8 +482,7 @@ void message_publish(struct bus *bus, struct bytes channel, struct bytes message
     uint32_t count = is_shard ? census_view(bus)->peer_count : bus->table->count;
     for (uint32_t i = 0; i < count; i++) {
         struct node *node = nodes[i];
-        if (node == bus->myself || node_is(node, BUS_NODE_HANDSHAKE) || !node_is_connected(node))
-            continue;
+        if (!is_connected_member(node)) continue;
         bool is_light = node_is(node, BUS_NODE_LIGHT_PUBLISH);
         if (forms[is_light] == NULL)
             forms[is_light] = publish_packet(bus, type, is_light, channel, message);
@@ -490,4 +490,14 @@ void message_publish(struct bus *bus, struct bytes channel, struct bytes message
     }
     bus_packet_unref(forms[0]);
     bus_packet_unref(forms[1]);
+}
+
+void message_count_received(struct bus *bus, uint16_t type, size_t len) {
+    if (type >= BUS_MESSAGE_TYPE_COUNT) return;
+    bus->gossip->traffic.received[type]++;
+    bus->gossip->traffic.received_bytes[type] += len;
+}
+
+void message_reset_counts(struct bus *bus) {
+    bus->gossip->traffic = (struct bus_traffic){0};
 }

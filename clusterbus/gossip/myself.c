@@ -1,8 +1,25 @@
-/* This node's own address and names, and which history its data belongs to. */
+/* This node's own address, names and current epoch. */
 #include <stdio.h>
 #include <string.h>
 
 #include "clusterbus/gossip/gossip.h"
+#include "server/base/mem.h"
+
+void gossip_create(struct bus *bus) {
+    bus->table = mem_alloc_zero(sizeof(*bus->table));
+    bus->gossip = mem_alloc_zero(sizeof(*bus->gossip));
+    bus->gossip->links.next_id = BUS_LINK_OUTBOUND;
+}
+
+void gossip_destroy(struct bus *bus) {
+    links_destroy_all(bus);
+    node_destroy_all(bus);
+    mem_free(bus->gossip->seeds.addresses);
+    buffer_deinit(&bus->gossip->census.suspects);
+    mem_free(bus->gossip->census.peers);
+    mem_free(bus->gossip);
+    mem_free(bus->table);
+}
 
 uint16_t node_tcp_port(const struct bus *bus, const struct node *node) {
     return bus->config.tls_cluster ? node->other_port : node->port;
@@ -12,15 +29,10 @@ uint16_t node_tls_port(const struct bus *bus, const struct node *node) {
     return bus->config.tls_cluster ? node->port : node->other_port;
 }
 
-uint16_t node_replication_port(const struct bus *bus, const struct node *node) {
-    return bus->config.tls_replication ? node_tls_port(bus, node) : node_tcp_port(bus, node);
-}
-
 void myself_set_ip(struct bus *bus, const char *ip) {
     struct node *me = bus->myself;
     if (strcmp(me->ip, ip) == 0) return;
-    memset(me->ip, 0, BUS_IP_CAP);
-    memcpy(me->ip, ip, strnlen(ip, BUS_IP_CAP - 1));
+    node_set_address(me, ip, me->port, me->other_port, me->bus_port);
     node_changed(bus, me);
     bus_save(bus);
     if (ip[0] != '\0') bus_log(bus, LOG_LEVEL_NOTICE, "IP address for this node updated to %s", ip);
@@ -52,8 +64,7 @@ void myself_configure(struct bus *bus) {
     me->bus_port = config->announce_bus_port != 0 ? config->announce_bus_port : config->bus_port;
     if (config->announce_ip[0] != '\0') myself_set_ip(bus, config->announce_ip);
     node_add_flags(me, BUS_NODE_MYSELF | BUS_NODE_LIGHT_PUBLISH | BUS_NODE_LIGHT_MODULE);
-    node_drop_flags(me, BUS_NODE_NOFAILOVER);
-    if (config->replica_no_failover) node_add_flags(me, BUS_NODE_NOFAILOVER);
+    node_copy_flags(me, config->replica_no_failover ? BUS_NODE_NOFAILOVER : 0, BUS_NODE_NOFAILOVER);
     char client_port[8];
     char client_tls_port[8];
     write_port(config->announce_client_port, client_port, sizeof(client_port));
@@ -76,13 +87,25 @@ void myself_configure(struct bus *bus) {
     bus->wants_health_check = true;
 }
 
-void role_set_data_origin(struct bus *bus, enum data_origin origin) {
-    if (bus->gossip->data.origin == origin) return;
-    bus->gossip->data.origin = origin;
-    bus_save_durably(bus);
+void myself_begin_shard(struct bus *bus) {
+    rng_hex(bus->rng, bus->myself->shard_id.text, NODE_ID_LENGTH);
 }
 
-void role_follow_again(struct bus *bus, bool full_resync) {
+void myself_reset(struct bus *bus, bool is_hard) {
+    bus->table->blacklist_count = 0;
+    bus->gossip->data.standby_epoch = 0;
+    cluster_id_forget(bus);
+    myself_begin_shard(bus); /* If the node comes back, it is not its old shard's primary. */
+    if (!is_hard) return;
+    bus->gossip->current_epoch = 0;
+    node_set_epoch(bus, bus->myself, 0);
+    struct node_id id;
+    rng_hex(bus->rng, id.text, NODE_ID_LENGTH);
+    node_rename(bus, bus->myself, &id);
+    bus_log(bus, LOG_LEVEL_NOTICE, "Node hard reset, now I'm " ID_FORMAT, id.text);
+}
+
+void myself_follow_primary(struct bus *bus, bool full_resync) {
     const struct node *primary = bus->myself->primary;
     /* Also when the address is unknown: the existing link belongs to another node. */
     bus->gossip->data.follow_number++;
@@ -91,12 +114,12 @@ void role_follow_again(struct bus *bus, bool full_resync) {
     struct bus_effect *effect = effects_add(bus->out, BUS_EFFECT_BECOME_REPLICA);
     effect->node = primary->id;
     effect->primary_ip = ip;
-    effect->primary_port = node_replication_port(bus, primary);
+    effect->primary_port =
+        bus->config.tls_replication ? node_tls_port(bus, primary) : node_tcp_port(bus, primary);
     effect->full_resync = full_resync;
     effect->follow_number = bus->gossip->data.follow_number;
 }
 
 bool bus_awaits_successor(const struct bus *bus) {
-    return i_am_primary(bus) &&
-           (log_is_held(bus) ? !bus->log.may_lead : bus->gossip->data.awaits_successor);
+    return i_am_primary(bus) && !consensus_of(bus)->may_serve(bus, !bus->election.is_undecided);
 }

@@ -3,9 +3,14 @@
 #include <string.h>
 
 #include "clusterbus/gossip/gossip.h"
-#include "server/base/check.h"
 #include "server/base/mem.h"
 #include "server/base/number.h"
+
+void *array_reserve(void *array, uint32_t count, uint32_t *cap, size_t item_size) {
+    if (count < *cap) return array;
+    *cap = *cap == 0 ? 4 : *cap * 2;
+    return mem_realloc(array, *cap * item_size);
+}
 
 /* ---- Pointers by hash ---- */
 
@@ -122,10 +127,8 @@ static uint16_t take_member_number(struct bus *bus, struct node *node) {
 
 struct node *node_create(struct bus *bus, const struct node_id *id, uint16_t flags) {
     if (bus->table->count == BUS_NODES_MAX) return NULL;
-    if (bus->table->count == bus->table->cap) {
-        bus->table->cap = bus->table->cap == 0 ? 16 : bus->table->cap * 2;
-        bus->table->nodes = mem_realloc(bus->table->nodes, bus->table->cap * sizeof(struct node *));
-    }
+    bus->table->nodes = array_reserve(bus->table->nodes, bus->table->count, &bus->table->cap,
+                                      sizeof(struct node *));
     struct node *node = mem_alloc_zero(sizeof(*node));
     if (id != NULL)
         node->id = *id;
@@ -155,12 +158,13 @@ void node_destroy_all(struct bus *bus) {
         node_free(bus->table->nodes[i]);
     mem_free(bus->table->nodes);
     mem_free(bus->table->by_member);
+    mem_free(bus->table->blacklist);
     pointer_table_deinit(&bus->table->by_id);
 }
 
 void node_remove(struct bus *bus, struct node *node) {
     for (uint32_t i = 0; i < bus->table->count; i++)
-        node_remove_report(bus->table->nodes[i], node);
+        reports_remove(bus->table->nodes[i], node);
     while (node->replica_count > 0)
         node_set_primary(node->replicas[0], NULL);
     node_set_primary(node, NULL);
@@ -203,11 +207,8 @@ static void remove_replica(struct node *primary, const struct node *replica) {
 }
 
 static void add_replica(struct node *primary, struct node *replica) {
-    if (primary->replica_count == primary->replica_cap) {
-        primary->replica_cap = primary->replica_cap == 0 ? 4 : primary->replica_cap * 2;
-        primary->replicas =
-            mem_realloc(primary->replicas, primary->replica_cap * sizeof(struct node *));
-    }
+    primary->replicas = array_reserve(primary->replicas, primary->replica_count,
+                                      &primary->replica_cap, sizeof(struct node *));
     uint32_t i = primary->replica_count++;
     for (; i > 0 && node_id_compare(&primary->replicas[i - 1]->id, &replica->id) > 0; i--)
         primary->replicas[i] = primary->replicas[i - 1];
@@ -224,6 +225,15 @@ void node_set_primary(struct node *node, struct node *primary) {
     if (primary == NULL) return;
     add_replica(primary, node);
     node_add_flags(primary, BUS_NODE_MIGRATE_TO);
+}
+
+void node_set_address(struct node *node, const char *ip, uint16_t port, uint16_t other_port,
+                      uint16_t bus_port) {
+    memset(node->ip, 0, BUS_IP_CAP);
+    memcpy(node->ip, ip, strnlen(ip, BUS_IP_CAP - 1));
+    node->port = port;
+    node->other_port = other_port;
+    node->bus_port = bus_port;
 }
 
 uint16_t node_client_port(const struct node *node, enum node_name which) {
@@ -249,7 +259,7 @@ void node_changed(struct bus *bus, const struct node *node) {
 uint32_t node_working_replicas(const struct node *node) {
     uint32_t count = 0;
     for (uint32_t i = 0; i < node->replica_count; i++)
-        count += !node_is(node->replicas[i], BUS_NODE_FAILED);
+        count += node_state(node->replicas[i]) != NODE_FAILED;
     return count;
 }
 
@@ -258,63 +268,6 @@ struct node *node_top_primary(struct node *node) {
     for (int depth = 0; node->primary != NULL && depth < 8; depth++)
         node = node->primary;
     return node;
-}
-
-/* ---- Failure reports ---- */
-
-/* `*out_at` is where the report is, or belongs. */
-static bool find_report(const struct node *node, const struct node *reporter, uint32_t *out_at) {
-    uint32_t low = 0;
-    for (uint32_t high = node->report_count; low < high;) {
-        uint32_t middle = (low + high) / 2;
-        if (node->reports[middle].member < reporter->member)
-            low = middle + 1;
-        else
-            high = middle;
-    }
-    *out_at = low;
-    return low < node->report_count && node->reports[low].reporter == reporter;
-}
-
-bool node_add_report(struct bus *bus, struct node *node, struct node *reporter, bool is_failure) {
-    uint32_t at;
-    bool is_new = !find_report(node, reporter, &at);
-    if (is_new && node->report_count == node->report_cap) {
-        node->report_cap = node->report_cap == 0 ? 4 : node->report_cap * 2;
-        node->reports = mem_realloc(node->reports, node->report_cap * sizeof(*node->reports));
-    }
-    if (is_new)
-        memmove(node->reports + at + 1, node->reports + at,
-                (node->report_count++ - at) * sizeof(*node->reports));
-    node->reports[at] =
-        (struct failure_report){reporter, bus->now_ms, reporter->member, is_failure};
-    return is_new;
-}
-
-static void truncate_reports(struct node *node, uint32_t count) {
-    node->report_count = count;
-    if (count > 0) return;
-    mem_free(node->reports);
-    node->reports = NULL;
-    node->report_cap = 0;
-}
-
-bool node_remove_report(struct node *node, const struct node *reporter) {
-    uint32_t at;
-    if (!find_report(node, reporter, &at)) return false;
-    memmove(node->reports + at, node->reports + at + 1,
-            (node->report_count - at - 1) * sizeof(*node->reports));
-    truncate_reports(node, node->report_count - 1);
-    return true;
-}
-
-uint32_t node_count_reports(struct node *node, uint64_t not_before_ms) {
-    uint32_t count = 0;
-    for (uint32_t i = 0; i < node->report_count; i++)
-        if (node->reports[i].time_ms >= not_before_ms && !report_is_withdrawn(&node->reports[i]))
-            node->reports[count++] = node->reports[i];
-    truncate_reports(node, count);
-    return count;
 }
 
 /* ---- Black list ---- */
@@ -336,10 +289,10 @@ void blacklist_remove(struct bus *bus, const struct node_id *id) {
     }
 }
 
-bool blacklist_has(struct bus *bus, const struct node_id *id) {
-    blacklist_purge(bus);
+bool blacklist_has(const struct bus *bus, const struct node_id *id) {
     for (uint32_t i = 0; i < bus->table->blacklist_count; i++)
-        if (node_id_equal(&bus->table->blacklist[i].id, id)) return true;
+        if (node_id_equal(&bus->table->blacklist[i].id, id))
+            return bus->table->blacklist[i].until_ms > bus->now_ms;
     return false;
 }
 

@@ -14,7 +14,6 @@
 
 #include "clusterbus/core/conf_words.h"
 #include "clusterbus/gossip/gossip.h"
-#include "server/base/mem.h"
 #include "server/base/number.h"
 
 #define FIRST_MS 300u /* A link that has just ended, or has not begun, may come up by itself. */
@@ -119,7 +118,7 @@ static struct seed_address *find_address(struct bus *bus, const char *ip, uint16
     return NULL;
 }
 
-static void drop_old(struct bus *bus) {
+void seeds_drop_expired(struct bus *bus) {
     struct seeds *seeds = &bus->gossip->seeds;
     for (uint32_t i = 0; i < seeds->count;) {
         if (bus->now_ms - seeds->addresses[i].found_ms > ADDRESS_TTL_MS)
@@ -133,12 +132,10 @@ static struct seed_address *note_address(struct bus *bus, const char *ip, uint16
     struct seeds *seeds = &bus->gossip->seeds;
     struct seed_address *address = find_address(bus, ip, bus_port);
     if (address == NULL) {
-        drop_old(bus);
+        seeds_drop_expired(bus);
         if (seeds->count == ADDRESSES_MAX) return NULL;
-        if (seeds->count == seeds->cap) {
-            seeds->cap = seeds->cap == 0 ? 16 : seeds->cap * 2;
-            seeds->addresses = mem_realloc(seeds->addresses, seeds->cap * sizeof(*address));
-        }
+        seeds->addresses =
+            array_reserve(seeds->addresses, seeds->count, &seeds->cap, sizeof(*address));
         address = &seeds->addresses[seeds->count++];
         *address = (struct seed_address){.bus_port = bus_port};
         memcpy(address->ip, ip, strnlen(ip, BUS_IP_CAP - 1));
@@ -192,8 +189,7 @@ void seeds_answered(struct bus *bus, const struct node *probe) {
     if (address != NULL) address->has_answered = true;
 }
 
-const struct seed_address *seeds_silent(struct bus *bus) {
-    drop_old(bus);
+const struct seed_address *seeds_silent(const struct bus *bus) {
     bool uses_ipv6 = !family_answers(bus, false) && family_answers(bus, true);
     for (uint32_t i = 0; i < bus->gossip->seeds.count; i++) {
         const struct seed_address *address = &bus->gossip->seeds.addresses[i];

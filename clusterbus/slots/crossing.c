@@ -31,7 +31,7 @@ bool crossing_may_be_old(const struct bus *bus, uint16_t slot) {
 static const struct node *find_source(const struct bus *bus, uint16_t slot) {
     const struct slot_state *state = bus->slot_state;
     const struct node *served = my_primary(bus);
-    if (!slot_set_has(&state->unreleased, slot) || log_is_held(bus) || served == NULL ||
+    if (!slot_set_has(&state->unreleased, slot) || served == NULL ||
         slot_map_owner(bus->slots, slot) != served->member)
         return NULL;
     return node_of_member(bus, state->came_from[slot]);
@@ -53,7 +53,7 @@ enum crossing crossing_judge(struct bus *bus, uint16_t slot, const struct node *
     /* A replica can't outbid the source, nor know that its primary has run the command. */
     if (!i_am_primary(bus)) return CROSSING_UNFINISHED;
     /* Otherwise two nodes that were each given the other's slot would outbid each other forever. */
-    if (!is_recent(bus, slot) && !bus->gossip->hands_slots_over)
+    if (!is_recent(bus, slot) && !bus->slot_summary.is_handing_over)
         slot_set_remove(&bus->slot_state->unreleased, slot);
     return CROSSING_UNRELEASED;
 }
@@ -76,4 +76,8 @@ void crossing_tick(struct bus *bus) {
         else
             message_ping_if_idle(bus, source);
     }
+}
+
+void crossing_forget_sources(struct bus *bus) {
+    bus->slot_state->unreleased = (struct slot_set){0};
 }

@@ -12,7 +12,7 @@
 
 static void raise_settled(struct bus *bus, struct node *node, uint64_t epoch) {
     if (epoch <= node->settled_epoch || epoch > node->config_epoch) return;
-    node->settled_epoch = epoch;
+    node_set_settled_epoch(node, epoch);
     node->is_replaced = false;
     bus_save(bus);
 }
@@ -20,7 +20,7 @@ static void raise_settled(struct bus *bus, struct node *node, uint64_t epoch) {
 static void set_unsettled(struct bus *bus, struct node *node, uint64_t epoch) {
     uint64_t settled = node->settled_epoch;
     node_set_epoch(bus, node, epoch);
-    if (settled < epoch) node->settled_epoch = settled;
+    if (settled < epoch) node_set_settled_epoch(node, settled);
 }
 
 void epoch_settle(struct bus *bus) {
@@ -85,6 +85,21 @@ static uint64_t settled_from_span(uint64_t epoch, uint32_t span) {
 void epoch_learn(struct bus *bus, struct node *node, uint64_t epoch, uint32_t span) {
     if (epoch > node->config_epoch) set_unsettled(bus, node, epoch);
     raise_settled(bus, node, settled_from_span(epoch, span));
+}
+
+void epoch_note_header(struct bus *bus, struct node *sender, const struct wire_header *header) {
+    if (header_lacks_spans(header)) return;
+    sender->lacks_settled_epochs = header->epoch_span == 0;
+    if (header_is_primary(header) && header->config_epoch == sender->config_epoch)
+        epoch_learn(bus, sender, header->config_epoch, header->epoch_span);
+}
+
+void epoch_note_pong(struct node *node, const struct wire_header *header) {
+    if (header->epoch_span != 0) node->answered_epoch = header->current_epoch;
+}
+
+void epoch_set_replaced(struct node *node, bool is_replaced) {
+    node->is_replaced = is_replaced;
 }
 
 void epoch_tick(struct bus *bus) {

@@ -70,11 +70,8 @@ void open_slots_take(struct bus *bus, const struct node *sender,
     if (has_any) read_runs(bus, extension.data, table);
     FOR_EACH_OPEN_SLOT (slot, bus->slots)
         add_slot(table, slot); /* Closes those that the sender does not mention. */
-    for (uint32_t i = 0; i < SLOT_WORDS; i++)
-        for (uint64_t word = slot_bits_word(table->slots, i); word != 0; word &= word - 1) {
-            uint16_t slot = (uint16_t)(i * 64 + (uint32_t)__builtin_ctzll(word));
-            set_peers(bus, slot, table->peers[OPEN_MIGRATING][slot],
-                      table->peers[OPEN_IMPORTING][slot]);
-        }
+    FOR_EACH_SLOT_IN (slot, table->slots)
+        set_peers(bus, slot, table->peers[OPEN_MIGRATING][slot],
+                  table->peers[OPEN_IMPORTING][slot]);
     mem_free(table);
 }

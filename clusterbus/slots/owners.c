@@ -88,12 +88,48 @@ void slot_set_importing(struct bus *bus, uint16_t slot, struct node *source) {
 }
 
 void slots_close_all(struct bus *bus) {
-    for (uint16_t slot = 0; slot < BUS_SLOT_COUNT && bus->slot_state->stray_count > 0; slot++)
-        slot_set_stray(bus, slot, false);
+    strays_clear(bus);
     FOR_EACH_OPEN_SLOT (slot, bus->slots) {
         if (slot_map_migrating(bus->slots, slot) != MEMBER_NONE)
             slot_set_migrating(bus, slot, NULL);
         if (slot_map_importing(bus->slots, slot) != MEMBER_NONE)
             slot_set_importing(bus, slot, NULL);
     }
+}
+
+void slots_note_import(struct bus *bus, uint16_t slot) {
+    bus->slot_state->imported_ms = bus->now_ms;
+    crossing_note_command(bus, slot, NULL);
+}
+
+void slots_note_adoption(struct bus *bus) {
+    bus->slot_state->adopted_ms = bus->now_ms;
+}
+
+void slots_note_given_up(struct bus *bus) {
+    bus->slot_state->given_up_ms = bus->now_ms;
+}
+
+void slots_note_lost(struct bus *bus, const struct slot_set *slots) {
+    slot_set_add_all(&bus->slot_state->lost, slots);
+}
+
+void slots_note_link(struct bus *bus) {
+    memcpy(bus->slot_state->linked, slot_map_bitmap_view(bus->slots, bus->myself->primary->member),
+           BUS_SLOT_BYTES);
+}
+
+void slots_note_linked_slot(struct bus *bus, uint16_t slot) {
+    slot_bits_add(bus->slot_state->linked, slot);
+}
+
+void slots_note_move(struct bus *bus, const struct slot_set *slots, bool is_moving) {
+    (is_moving ? slot_set_add_all : slot_set_remove_all)(&bus->slot_state->moving, slots);
+    bus->slot_summary.is_handing_over = !slot_set_is_empty(&bus->slot_state->moving);
+}
+
+void slots_note_demotion(struct bus *bus, bool closes_slots) {
+    bus->slot_state->lost = (struct slot_set){0};
+    if (closes_slots) slots_close_all(bus);
+    strays_clear(bus); /* The data will be the primary's. A promotion looks for strays again. */
 }

@@ -49,6 +49,7 @@ bool crossing_may_be_old(const struct bus *bus, uint16_t slot);
 enum crossing crossing_judge(struct bus *bus, uint16_t slot, const struct node *claimant);
 void crossing_note_claims(struct bus *bus, const struct node *sender, const uint8_t *claimed);
 void crossing_tick(struct bus *bus);
+void crossing_forget_sources(struct bus *bus);
 
 /* ---- epochs.c ---- */
 
@@ -63,6 +64,9 @@ void epoch_take(struct bus *bus, uint64_t epoch);
 void epoch_settle(struct bus *bus); /* My config epoch counts like that of a promotion. */
 /* Applies a packet's config epoch of another node. `span`: see struct wire_header. */
 void epoch_learn(struct bus *bus, struct node *node, uint64_t epoch, uint32_t span);
+void epoch_note_header(struct bus *bus, struct node *sender, const struct wire_header *header);
+void epoch_note_pong(struct node *node, const struct wire_header *header);
+void epoch_set_replaced(struct node *node, bool is_replaced);
 void epoch_tick(struct bus *bus);
 /* Whether all members go by settled epochs. Otherwise none may: two rivals with different rules
  * could each yield to the other. O(nodes). */
@@ -73,6 +77,11 @@ const struct node *epoch_find_successor(const struct bus *bus, const struct node
 /* Whether a claim that a third node passes on is older than what is known of its claimant. */
 bool epoch_is_outdated(const struct bus *bus, const struct node *node, uint64_t epoch,
                        uint32_t span);
+
+/* A Dunlin node leaves out the settled epochs until it knows that the receiver is Dunlin too. */
+static inline bool header_lacks_spans(const struct wire_header *header) {
+    return header->message_flags[1] & WIRE_WITHHOLDS_IDS && header->message_flags[2] != 0;
+}
 
 /* ---- owners.c ---- */
 
@@ -88,6 +97,16 @@ void slot_set_importing(struct bus *bus, uint16_t slot, struct node *source);
 void slots_close_all(struct bus *bus);
 void slot_route_changed(struct bus *bus, uint16_t slot);
 
+/* These record events in the fields of struct slot_state. */
+void slots_note_import(struct bus *bus, uint16_t slot);
+void slots_note_adoption(struct bus *bus);
+void slots_note_given_up(struct bus *bus);
+void slots_note_lost(struct bus *bus, const struct slot_set *slots);
+void slots_note_link(struct bus *bus); /* To this replica's primary, with all its slots. */
+void slots_note_linked_slot(struct bus *bus, uint16_t slot);
+void slots_note_move(struct bus *bus, const struct slot_set *slots, bool is_moving);
+void slots_note_demotion(struct bus *bus, bool closes_slots);
+
 /* ---- strays.c ---- */
 
 void slot_set_stray(struct bus *bus, uint16_t slot, bool is_stray);
@@ -97,8 +116,8 @@ void strays_announce(struct bus *bus);
 void strays_adopt_unowned(struct bus *bus);
 /* Marks exactly the slots that have keys here although another node owns them. */
 void strays_find(struct bus *bus);
-/* Clears the mark after the slot's keys were fetched. */
-void strays_forget_empty(struct bus *bus);
+void strays_clear(struct bus *bus);
+void strays_tick(struct bus *bus);
 bool strays_have_others(const struct bus *bus); /* True when there are keys of another shard. */
 
 /* ---- open_slots.c ---- */

@@ -8,9 +8,11 @@
  */
 #include "clusterbus/slots/slots.h"
 
+#define CHECK_EVERY_TICKS 10u
+
 void strays_announce(struct bus *bus) {
-    bool is_first = bus->now_ms >= bus->gossip->has_strays_until_ms;
-    bus->gossip->has_strays_until_ms = bus->now_ms + bus->config.node_timeout_ms;
+    bool is_first = bus->now_ms >= bus->slot_summary.has_strays_until_ms;
+    bus->slot_summary.has_strays_until_ms = bus->now_ms + bus->config.node_timeout_ms;
     if (is_first) message_broadcast_pong(bus, false);
 }
 
@@ -26,13 +28,10 @@ void slot_set_stray(struct bus *bus, uint16_t slot, bool is_stray) {
     slot_route_changed(bus, slot);
 }
 
-static uint64_t keys_in(const struct bus *bus, uint16_t slot) {
-    return bus->host.slot_key_count(bus->host.context, slot);
-}
-
 void strays_adopt_unowned(struct bus *bus) {
     for (uint16_t slot = 0; slot < BUS_SLOT_COUNT; slot++) {
-        if (slot_map_owner(bus->slots, slot) != MEMBER_NONE || keys_in(bus, slot) == 0) continue;
+        if (slot_map_owner(bus->slots, slot) != MEMBER_NONE || slot_key_count(bus, slot) == 0)
+            continue;
         if (slot_map_importing(bus->slots, slot) != MEMBER_NONE) continue;
         slot_assign(bus, slot, bus->myself);
         bus_save_durably(bus);
@@ -45,7 +44,7 @@ void strays_find(struct bus *bus) {
         uint16_t owner = slot_map_owner(bus->slots, slot);
         bool is_mine_to_have = owner == MEMBER_NONE || owner == bus->myself->member ||
                                slot_map_importing(bus->slots, slot) != MEMBER_NONE;
-        uint64_t keys = is_mine_to_have ? 0 : keys_in(bus, slot);
+        uint64_t keys = is_mine_to_have ? 0 : slot_key_count(bus, slot);
         slot_set_stray(bus, slot, keys > 0);
         stray_keys += keys;
     }
@@ -56,21 +55,26 @@ void strays_find(struct bus *bus) {
             (unsigned long long)stray_keys, bus->slot_state->stray_count);
 }
 
-void strays_forget_empty(struct bus *bus) {
-    for (uint16_t slot = 0; slot < BUS_SLOT_COUNT && bus->slot_state->stray_count > 0; slot++)
-        if (slot_bits_has(bus->slot_state->strays, slot) && keys_in(bus, slot) == 0)
+void strays_clear(struct bus *bus) {
+    FOR_EACH_SLOT_IN (slot, bus->slot_state->strays)
+        slot_set_stray(bus, slot, false);
+}
+
+/* A slot's mark goes when a tool has fetched its keys. */
+void strays_tick(struct bus *bus) {
+    if (bus->slot_state->stray_count == 0) return;
+    FOR_EACH_SLOT_IN (slot, bus->slot_state->strays)
+        if (bus->tick_count % CHECK_EVERY_TICKS == 0 && slot_key_count(bus, slot) == 0)
             slot_set_stray(bus, slot, false);
+    if (bus->slot_state->stray_count > 0) strays_announce(bus);
 }
 
 /* Keys in slots that my own shard serves are no strays: the owner has the shard's data, and these
  * are an older copy. A claim without the claimant's shard id (UPDATE) marks them before that is
  * known. */
 bool strays_have_others(const struct bus *bus) {
-    if (bus->slot_state->stray_count == 0) return false;
-    for (uint16_t slot = 0; slot < BUS_SLOT_COUNT; slot++) {
-        if (!slot_bits_has(bus->slot_state->strays, slot) ||
-            slot_set_has(&bus->slot_state->lost, slot))
-            continue;
+    FOR_EACH_SLOT_IN (slot, bus->slot_state->strays) {
+        if (slot_set_has(&bus->slot_state->lost, slot)) continue;
         const struct node *owner = slot_owner(bus, slot);
         if (owner == NULL || !node_same_shard(owner, bus->myself)) return true;
     }

@@ -40,7 +40,8 @@ static void check_codec(struct bytes packet) {
 static void check_bus(const struct fixture *fixture) {
     struct buffer conf = {0};
     nodes_conf_write(fixture->bus, &conf);
-    struct bus_options options = {.config = fixture->config, .nodes_conf = buffer_view(&conf)};
+    struct bus_options options = {
+        .config = fixture->config, .nodes_conf = buffer_view(&conf), .checks_invariants = true};
     struct bus_effects effects;
     struct rng rng;
     struct bus *bus;

@@ -21,7 +21,8 @@ static uint64_t no_keys_in_slot(void *context, uint16_t slot) {
 
 /* Starts a bus from the text, and appends what it saves after a tick. False: the text is refused. */
 static bool run(struct bytes text, struct buffer *out) {
-    struct bus_options options = {.host = {NULL, no_keys_in_slot, no_keys}, .nodes_conf = text};
+    struct bus_options options = {
+        .host = {NULL, no_keys_in_slot, no_keys}, .nodes_conf = text, .checks_invariants = true};
     const struct bus_now now = {.mono_ms = 5000, .wall_ms = 1700000000000};
     const struct bus_input inputs[] = {{.type = BUS_INPUT_DATASET_LOADED},
                                        {.type = BUS_INPUT_TICK}};

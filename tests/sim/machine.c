@@ -308,7 +308,8 @@ void sim_start(struct sim *sim, uint32_t node) {
     struct bus_options options = {.config = sim->config,
                                   .host = {machine, slot_key_count, key_count},
                                   .nodes_conf = buffer_view(&machine->disk.durable),
-                                  .log_file = buffer_view(&machine->disk.log)};
+                                  .log_file = buffer_view(&machine->disk.log),
+                                  .checks_invariants = true};
     options.config.tcp_port = (uint16_t)(FIRST_PORT + machine->place);
     options.config.bus_port = (uint16_t)(FIRST_PORT + BUS_PORT_OFFSET + machine->place);
     options.config.speaks_log = machine->speaks_log;
