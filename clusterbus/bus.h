@@ -1,22 +1,22 @@
 /* The Redis Cluster bus as a pure state machine: membership, gossip, failure detection, epochs,
- * slot ownership, elections, and the metadata log (docs/internals/spec/agreed-topology.md).
+ * slot ownership, elections, and the metadata log. README.md is the introduction.
  *
  * A bus has no clock, no socket, no file and no global. `bus_step` takes one input (a packet's
  * bytes, an event of a link, the tick, an administrator's command) with the time and a random
  * source. It changes the state and returns *effects* for the adapter to carry out in their order.
  * Equal state, input, time and randomness give equal effects.
  *
- * Words
+ * Terms
  *   node       a member, named by a 40-byte id; *myself* is the local one.
- *   link       a TCP connection, named by a number. We send pings on outbound links, which we
+ *   link       a TCP connection, named by a number. Pings go on outbound links, which this node
  *              opened; an answer uses the link of its question. The bus numbers outbound links
  *              (BUS_LINK_OUTBOUND and up), the adapter numbers inbound ones below that. A number is
  *              never used twice.
  *   suspected  a node that has not answered in time (wire and text: PFAIL, "fail?").
  *   failed     a node that most primaries with slots, or most of the log's voters, suspect (wire:
  *              FAIL).
- *   bound      this node holds a metadata log, or has held one that has not ended. Roles and
- *              slots then change by the log's entries only.
+ *   has a log  this node holds a metadata log, or has held one that has not ended. Roles and
+ *              slots then change only by the log's entries.
  *
  * Order of effects: at most one PERSIST in a step, and it is the first effect. So whatever must be
  * durable (a vote, an epoch, a slot) is on disk before a packet or a reply reveals it. An adapter
@@ -55,7 +55,7 @@
 #define BUS_FRAME_MAX (1u << 30) /* A longer packet closes its link. */
 /* The same for an unknown sender: as much as a cluster of BUS_NODES_MAX nodes gossips. */
 #define BUS_STRANGER_FRAME_MAX (2u << 20)
-/* Inbound links whose peers have not said who they are. One more closes the oldest of them. */
+/* Inbound links whose peers have not identified themselves. One more closes the oldest of them. */
 #define BUS_STRANGERS_MAX 512u
 /* Handshakes that other nodes have begun, at a time. Further ones are ignored. */
 #define BUS_MEETINGS_MAX 256u
@@ -109,7 +109,7 @@ struct bus_config {
     char announce_ip[BUS_IP_CAP];
     char announce_client_ipv4[BUS_IP_CAP];
     char announce_client_ipv6[BUS_IP_CAP];
-    uint16_t announce_client_port; /* 0: clients are told the port that nodes are told. */
+    uint16_t announce_client_port; /* 0: clients get the same port as nodes. */
     uint16_t announce_client_tls_port;
     char announce_hostname[BUS_NAME_CAP];
     char announce_human_nodename[BUS_NAME_CAP];
@@ -132,13 +132,13 @@ enum bus_primary_link {
 /* A connection over which this server sends its stream to a replica. */
 struct bus_replica_link {
     uint64_t id;          /* Never 0. A later connection has a higher one. */
-    struct node_id node;  /* All zero: the replica has not said who it is. */
+    struct node_id node;  /* All zero: the replica has not identified itself. */
     uint64_t incarnation; /* As its last acknowledgement says; 0: that named none. */
     uint64_t ack_offset;
     uint64_t ack_mono_ms; /* When that acknowledgement came. */
 };
 
-/* A data set's place in replication, as PSYNC names it. An id stands for a replication id; 0: none. */
+/* A data set's place in replication, as PSYNC names it. An id represents a replication id; 0: none. */
 struct bus_history {
     uint64_t id, offset;
     uint64_t parent_id, parent_offset; /* The history from which `id` branched off, and where. */
@@ -148,7 +148,7 @@ struct bus_history {
 struct bus_facts {
     uint64_t repl_offset; /* Produced by a primary, or applied by a replica. */
     struct bus_history history;
-    uint64_t idle_bytes; /* The history ends with so many bytes that change no data. */
+    uint64_t idle_bytes; /* The history ends with this many bytes that change no data. */
     /* On a primary: what a replica with all writes acknowledges. It lacks a GETACK at the end. */
     uint64_t full_offset;
     /* The links that have acknowledged something since their synchronisation. The array must stay
@@ -254,7 +254,7 @@ bool bus_receive_message(struct bus *bus, uint64_t link, struct bytes packet,
 enum bus_input_type {
     BUS_INPUT_TICK,           /* Every BUS_TICK_MS. */
     BUS_INPUT_LINK_CONNECTED, /* An outbound link (CONNECT effect) is established. */
-    BUS_INPUT_LINK_ACCEPTED,  /* A peer dialled us. */
+    BUS_INPUT_LINK_ACCEPTED,  /* A peer dialled this node. */
     BUS_INPUT_LINK_CLOSED,    /* EOF, error, failed dial (is_refused: nobody listens there), or
                                * over cluster-link-sendbuf-limit. Not given for links that a CLOSE
                                * effect ended. */
@@ -293,7 +293,7 @@ enum bus_loaded {
 
 /* Where the data of a file ends in the history of a shard. */
 struct bus_position {
-    uint64_t term_id; /* Names the shard and its term. 0: the file tells none. */
+    uint64_t term_id; /* Names the shard and its term. 0: the file has none. */
     uint64_t offset;
 };
 #define BUS_OFFSET_OF_SERVER UINT64_MAX /* Writes come in: the server knows the offset of each. */
@@ -331,7 +331,7 @@ enum bus_command_type {
      * it has written so far. After an error the same holds as after END_MOVE. */
     BUS_COMMAND_COMMIT_MOVE,
     /* Without a log: myself owns `ranges` from now on, with a new config epoch of at least `epoch`.
-     * It is made durable, then sent to all nodes. A bound node refuses it. */
+     * It is made durable, then sent to all nodes. A node with a log refuses it. */
     BUS_COMMAND_TAKE_SLOTS,
     BUS_COMMAND_STANDBY_EPOCH, /* Raises it to `epoch`. */
 };
@@ -362,14 +362,14 @@ struct bus_input {
     const char *peer_ip;             /* LINK_ACCEPTED, ADDRESS: numeric address of the peer. */
     uint16_t port;                   /* ADDRESS: as in the effect. */
     bool is_dual_stack;              /* ADDRESS: the name has IPv4 and IPv6 addresses. */
-    const char *local_ip;            /* LINK_ACCEPTED, LINK_CONNECTED: our end's address. */
+    const char *local_ip;            /* LINK_ACCEPTED, LINK_CONNECTED: the local address. */
     struct bytes packet;             /* PACKET */
     struct bytes channel;            /* PUBLISH */
     struct bytes message;            /* PUBLISH */
     bool is_shard;                   /* PUBLISH: SPUBLISH */
     const struct bus_config *config; /* CONFIG */
     enum bus_loaded loaded;          /* DATASET_LOADED */
-    struct bus_position position;    /* DATASET_LOADED: as the file tells it. */
+    struct bus_position position;    /* DATASET_LOADED: as the file states it. */
     struct bus_history log_history;  /* DATASET_LOADED: where an append-only file ends, if known. */
     bool has_stopped_cleanly;        /* DATASET_LOADED: as a replica, or a primary that served. */
     bool is_volatile;                /* DATASET_LOADED: no option makes the server keep its data. */
@@ -509,7 +509,7 @@ enum bus_effect_type {
     /* Another node has led since this primary's last term: replies that wait must never pass. */
     BUS_EFFECT_REFUSE_HELD,
     BUS_EFFECT_FLUSH_DATASET, /* CLUSTER RESET or REPLICATE NO ONE on a replica. */
-    BUS_EFFECT_PAUSE_WRITES,  /* until_mono_ms: a manual failover, and I am the old primary. */
+    BUS_EFFECT_PAUSE_WRITES,  /* until_mono_ms: on the old primary of a manual failover. */
     BUS_EFFECT_UNPAUSE_WRITES,
     BUS_EFFECT_NODE_CHANGED, /* node: appeared, left, or its address, names, role changed. */
     /* ticket, answer, answer_args: the result of a pending command. The client gets it when the
@@ -597,7 +597,7 @@ void bus_effects_clear(struct bus_effects *effects); /* Drops the packets and ke
 /* ---- The step ---- */
 
 /* Handles one input. Clears `effects` first. Returns a command's result, and BUS_OK for all other
- * inputs. A refused command changes nothing. Cost: O(1) amortised for packets without news,
+ * inputs. A refused command changes nothing. Cost: O(1) amortised for packets that change nothing,
  * O(nodes) for a tick. */
 enum bus_result bus_step(struct bus *bus, const struct bus_input *input, struct bus_now now,
                          struct rng *rng, struct bus_effects *effects);
@@ -637,7 +637,7 @@ struct bus_node_view {
     uint64_t in_link;
     const char *ip; /* Empty when unknown. */
     uint16_t tcp_port;
-    uint16_t client_port; /* What clients are told: announced, or tcp_port. */
+    uint16_t client_port; /* For clients: announced, or tcp_port. */
     uint16_t tls_port;
     uint16_t client_tls_port; /* Announced, or tls_port. */
     uint16_t bus_port;
@@ -654,9 +654,9 @@ struct bus_node_view {
 };
 
 size_t bus_node_count(const struct bus *bus);           /* Myself and handshakes included. */
-uint32_t bus_live_replica_count(const struct bus *bus); /* My replicas that have not failed. */
-uint64_t bus_primary_offset(const struct bus *bus);     /* As my primary last announced it, or 0. */
-bool bus_has_foreign_replica(const struct bus *bus);    /* One of my replicas may be no Dunlin. */
+uint32_t bus_live_replica_count(const struct bus *bus); /* Its replicas that have not failed. */
+uint64_t bus_primary_offset(const struct bus *bus);     /* As the primary last sent it, or 0. */
+bool bus_has_foreign_replica(const struct bus *bus);    /* A replica may run another server. */
 
 /* `index` is below bus_node_count; myself is 0. The order changes only when a node is removed. */
 void bus_node_view_at(const struct bus *bus, size_t index, struct bus_node_view *out);
@@ -676,7 +676,7 @@ struct bus_slot_view {
 };
 void bus_slot_view(const struct bus *bus, uint16_t slot, struct bus_slot_view *out);
 
-/* The node that a link belongs to. False for an inbound link whose peer has not said who it is. */
+/* The node that a link belongs to. False for an inbound link whose peer is not identified yet. */
 bool bus_link_node(const struct bus *bus, uint64_t link, struct node_id *out_node);
 /* True when that node is a member, so its handshake is complete. */
 bool bus_link_is_members(const struct bus *bus, uint64_t link);
@@ -715,9 +715,9 @@ void bus_reset_traffic(struct bus *bus);
 /* The few of these that callers check after each step. O(1). */
 struct bus_epochs {
     uint64_t current;
-    uint64_t mine; /* My own config epoch, also on a replica. */
+    uint64_t mine; /* This node's own config epoch, also on a replica. */
     uint64_t last_vote;
-    uint64_t standby; /* The highest that any member has told; the server gives it its meaning. */
+    uint64_t standby; /* The highest that any member has sent; the server gives it its meaning. */
     bool is_primary;
 };
 struct bus_epochs bus_epochs_view(const struct bus *bus);
@@ -730,18 +730,18 @@ uint64_t bus_due_mono_ms(const struct bus *bus);
  * clients' commands before it learns that its replica has taken over. Writes that it acknowledged
  * then would be lost. */
 uint64_t bus_certain_until_mono_ms(const struct bus *bus);
-/* When the last ping was sent that my primary has answered; 0 = none yet. A connection to the
+/* When the last ping was sent that the primary has answered; 0 = none yet. A connection to the
  * primary's address that was opened before that time leads to the primary. Without this check,
- * another node that has taken the address could replace our data by its own. On a
- * bound node the answer must also say that I am outside the in-sync set. */
+ * another node that has taken the address could replace this replica's data by its own. With a
+ * log, the answer must also say that this replica is outside the in-sync set. */
 uint64_t bus_primary_proven_mono_ms(const struct bus *bus);
-/* There is no primary to replicate: I have none, or another node is at its address and the new one
- * is unknown. */
+/* There is no primary to replicate: it is unknown, or another node is at its address and its new
+ * address is unknown. */
 bool bus_primary_is_gone(const struct bus *bus);
 
-/* I am a primary whose replicas may have newer data than I found at my start. Until one of them has
- * taken over, or none can, no replica may synchronise with me, no client may read here, and I may
- * not rely on the owners of slots. */
+/* This primary's replicas may have newer data than it found at its start. Until one of them has
+ * taken over, or none can, no replica may synchronise with it, no client may read here, and the
+ * owners of slots may be out of date. */
 bool bus_awaits_successor(const struct bus *bus);
 
 /* The replica that is to take over at this primary's shutdown, of those that have acknowledged
@@ -782,7 +782,7 @@ struct bus_confirmation {
 };
 struct bus_confirmation bus_confirmation_view(const struct bus *bus); /* O(1). */
 
-/* True on a replica without which a living primary confirms no write. */
+/* True if a living primary waits for this replica's acknowledgements. */
 bool bus_is_awaited(const struct bus *bus);
 
 /* True while a stopping replica waits for its primary to store their offset in nodes.conf. */
@@ -792,8 +792,8 @@ bool bus_is_stop_unnoted(const struct bus *bus);
  * the log's voters needs its vote. That lasts at most three seconds. O(nodes). */
 bool bus_is_resigning(const struct bus *bus, uint64_t mono_ms);
 
-/* The random number that a replica sends with its acknowledgements; 0 while the node is not bound,
- * since its primary may be of any kind then. */
+/* The random number that a replica sends with its acknowledgements; 0 while the node has no log,
+ * since its primary may be any server then. */
 uint64_t bus_incarnation(const struct bus *bus);
 
 /* What files are to say of the data from now on. The offset is BUS_OFFSET_OF_SERVER while the
@@ -806,9 +806,9 @@ struct bus_position bus_restored_position(const struct bus *bus, struct bus_posi
 
 bool bus_has_log(const struct bus *bus);
 
-/* I may be shown as the primary, and don't serve yet: a manual failover has proposed my election, or
- * I was elected and wait for my last grant to run out or for the other primaries to hear of me. This
- * ends in a bounded time. */
+/* This node may be shown as the primary, but does not serve yet. A manual failover has proposed its
+ * election; or it was elected, and waits for the old primary's lease to end or for the other
+ * primaries to answer its ping. This ends in a bounded time. */
 bool bus_is_taking_over(const struct bus *bus);
 
 enum bus_move_state {
@@ -821,7 +821,7 @@ enum bus_move_state bus_move_state(const struct bus *bus, uint64_t id);
 
 struct bus_log_view {
     const char *state;  /* "off", "preparing", "catching-up" or "on". */
-    const char *reason; /* Why it is off, as words joined by hyphens; else "". */
+    const char *reason; /* Why it is off, such as "single-node"; else "". */
     uint64_t generation;
     uint64_t applied_index;
     bool has_leader;
@@ -843,7 +843,7 @@ struct bus_member_view {
     const char *standing; /* "in-sync", "restarted" or "outside". */
     uint64_t term;
     bool is_confirming;
-    /* Why the shard is not served, as words joined by hyphens; "": it is, as far as is known. */
+    /* Why the shard is not served, as in CLUSTER SHARDS; "": it is, as far as is known. */
     const char *problem;
 };
 /* False when the log does not decide here, or the node is not a member of it. O(log nodes), but the

@@ -9,7 +9,7 @@
 
 struct bus_sharing_view {
     uint64_t bus_version; /* That of struct bus_status. */
-    uint64_t generation;  /* 0: this node is not bound. */
+    uint64_t generation;  /* 0: this node holds no log. */
     /* It has applied every entry that was committed before it started or joined. */
     bool is_current;
     bool is_leader;
@@ -19,7 +19,7 @@ struct bus_sharing_view {
 struct bus_sharing_view bus_sharing_view(const struct bus *bus); /* O(1). */
 
 struct bus_peer_view {
-    bool is_other_kind; /* It does not speak the log, and gets no notes. */
+    bool is_other_kind; /* It does not support the log, and gets no notes. */
     bool is_gone;       /* It is suspected, has failed or refuses connections. */
 };
 /* For the same index as bus_node_view_at. */

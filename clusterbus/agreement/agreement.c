@@ -1,4 +1,4 @@
-/* The inputs of this folder, and the order in which its parts run. */
+/* The inputs of the metadata log, and the order in which its parts run. */
 #include "clusterbus/agreement/agreement.h"
 
 #include "clusterbus/agreement/agreement_internal.h"
@@ -62,10 +62,10 @@ enum bus_result agreement_command(struct bus *bus, const struct bus_command *com
     return result;
 }
 
-/* ---- What other nodes say ---- */
+/* ---- What other nodes report ---- */
 
-/* Every member brings news for a founding, and a look at it walks all nodes. So a large cluster leaves
- * that to the tick. */
+/* Each member's status can advance a founding, and checking that walks all nodes. A large cluster
+ * therefore checks only at the tick. */
 static bool founds_at_once(const struct bus *bus) {
     enum { NODES_MAX = 64 };
     return bus->table->count <= NODES_MAX;
@@ -79,8 +79,8 @@ void agreement_note_header(struct bus *bus, struct node *sender, const struct wi
     sender->kind = kind;
 }
 
-/* Whether this node may discard its data for the sender's. A forgotten replica is in no set, and
- * goes on replicating as in Redis. */
+/* Whether this node may discard its data for the sender's. A forgotten replica is in no in-sync
+ * set, and continues to replicate as in Redis. */
 static bool releases_me(const struct bus *bus, const struct wire_log_status *reported) {
     if (is_current(bus)) return (reported->flags & WIRE_LOG_RELEASES) != 0;
     return bus->log.forgotten_index != 0 && reported->nonce == bus->log.status.nonce &&
@@ -150,7 +150,8 @@ void agreement_receive(struct bus *bus, struct node *sender, struct bytes messag
     }
 }
 
-/* Within a shard it matters at once whether the other's process has ended. */
+/* A member of this shard is dialled again at once, since a refusal shows that its process has
+ * ended. */
 void agreement_note_closed(struct bus *bus, struct node *node, bool was_answered) {
     bool is_in_my_shard = node_same_shard(node, bus->myself);
     if (!log_is_held(bus)) return;
@@ -172,7 +173,7 @@ void agreement_renew_lease(struct bus *bus) {
 
 /* ---- The end of a step ---- */
 
-/* The leader sends the log to these. */
+/* The leader replicates the log to all members, not only to the voters. */
 static void update_raft_members(struct bus *bus) {
     struct log_driver *log = &bus->agreement->log;
     struct node_id *ids = mem_alloc(log->view->member_count * sizeof(*ids));
@@ -185,8 +186,8 @@ static void update_raft_members(struct bus *bus) {
     mem_free(ids);
 }
 
-/* As if the process had restarted: its RESTART entry leaves the shard without a primary, and the
- * former one is still in the set. */
+/* The node acts as if it had restarted. Its RESTART entry leaves the shard without a primary, and
+ * the former primary is still in the in-sync set. */
 static void decline_election(struct bus *bus) {
     bus_log(bus, LOG_LEVEL_WARNING, "Not taking over: this node was elected only after %s.",
             bus->facts.data_are_incomplete ? "a full synchronisation had deleted its data"
@@ -196,8 +197,8 @@ static void decline_election(struct bus *bus) {
     membership_become_recovering(bus);
 }
 
-/* False while the view is not shown: this process has no place in it yet, or has been elected and
- * waits for its last grant to run out. */
+/* Applies the view to gossip's tables. Returns false if it can't yet: this process is not current,
+ * or it has been elected and the lease that it granted to the old primary is still running. */
 static bool show_view(struct bus *bus) {
     struct agreement *agreement = bus->agreement;
     if (is_current(bus) && !agreement->log.is_changed && agreement->node_count == bus->table->count)
@@ -247,7 +248,8 @@ static void update_flags(struct bus *bus, bool is_shown) {
     bool has_stop_changed =
         ((flags ^ bus->log.status.flags) & (WIRE_LOG_IS_STOPPING | WIRE_LOG_RESIGNS)) != 0;
     bool has_disk_changed = ((flags ^ bus->log.status.flags) & WIRE_LOG_CANNOT_WRITE) != 0;
-    /* Only together: a candidate reads the flags as this node's answer to that entry. */
+    /* These two change together, since a candidate reads the flags as this node's reaction to that
+     * entry. */
     bus->log.status.flags = flags;
     bus->log.status.applied_index = agreement->log.applied_index;
     bus->log.knows_all_members = is_shown && !agreement->lacks_nodes;
@@ -256,7 +258,7 @@ static void update_flags(struct bus *bus, bool is_shown) {
     if (has_stop_changed) message_broadcast_pong(bus, false);
 }
 
-/* True when gossip's tables show the view of a log that is in force. */
+/* Returns true if gossip's tables show the view of a log that is in force. */
 static bool run_log(struct bus *bus) {
     struct log_driver *log = &bus->agreement->log;
     log_watch_leader(bus);
@@ -269,7 +271,7 @@ static bool run_log(struct bus *bus) {
 
 void agreement_end_step(struct bus *bus) {
     if (!bus->has_loaded || !(bus->wants_log_run || bus->own_command.is_given)) return;
-    /* Without mates and slots a node has left its cluster: see cluster_id_run. */
+    /* A node without slots and other members has left its cluster: see cluster_id_run. */
     if (bus->gossip->cluster.id == 0 && bus->table->count == 1 && bus->log.status.ended != 0)
         log_reset(bus);
     demand_update(bus);

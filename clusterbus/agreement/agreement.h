@@ -1,11 +1,11 @@
-/* Runs the metadata log on the bus: docs/internals/spec/agreed-topology.md.
+/* Runs the metadata log on the bus (specification 9).
  *
- * This folder owns Raft (raft/) and its state (topology/). It decides what to propose, and shows
- * what is committed in gossip's tables. The rooms below never call it, and read only `bus->log`
- * and `node->log`.
+ * This directory owns Raft (raft/) and its state machine (topology/). It decides what to propose,
+ * and shows what is committed in gossip's tables. Lower layers never call it, and read only
+ * `bus->log` and `node->log`.
  *
- * Every proposal follows from the node's present view. It is made again until the view shows it,
- * and dropped when the view no longer asks for it.
+ * Every proposal follows from the node's present view. It is repeated until the view shows it, and
+ * dropped when the view no longer calls for it.
  */
 #pragma once
 
@@ -31,7 +31,8 @@ void agreement_note_header(struct bus *bus, struct node *sender, const struct wi
 void agreement_note_status(struct bus *bus, struct node *sender,
                            const struct wire_message *message);
 void agreement_receive(struct bus *bus, struct node *sender, struct bytes message); /* WIRE_LOG */
-/* A link of the node has ended. `was_answered`: it was ours, and the node had spoken on it. */
+/* A link of the node has ended. `was_answered`: it was outbound, and the node had answered on
+ * it. */
 void agreement_note_closed(struct bus *bus, struct node *node, bool was_answered);
 void agreement_note_written(struct bus *bus, bool has_failed);
 void agreement_renew_lease(struct bus *bus);

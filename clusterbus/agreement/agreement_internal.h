@@ -58,7 +58,7 @@ struct log_driver {
     struct topology *view; /* NULL: this node holds no log. */
     uint64_t applied_index;
     uint64_t members_index; /* Of the view whose members Raft knows. */
-    bool is_changed;        /* Since gossip's tables last showed it. */
+    bool is_changed;        /* The view has changed since gossip's tables last showed it. */
     struct node_id leader;
     uint64_t leaderless_ms; /* Since when no leader is known; 0: one is. */
     uint64_t barrier_id;    /* See log_send_barrier; 0: none is under way. */
@@ -68,7 +68,7 @@ struct log_driver {
     bool is_unreadable;     /* A committed entry or a snapshot could not be decoded. */
     uint64_t writing_ms;    /* When the last write began. */
     uint32_t running_writes;
-    uint32_t void_writes;     /* Of those, the ones of a Raft server that was reset. */
+    uint32_t void_writes;     /* Running writes that belong to a Raft server that has been reset. */
     struct buffer last_state; /* LOG_MESSAGE_LAST_STATE of the log that has ended last. */
     uint64_t sent, received, sent_bytes, received_bytes;
 };
@@ -76,14 +76,14 @@ struct log_driver {
 /* founding.c */
 struct founding {
     const char *obstacle; /* Why this node consents to no log; "": it does. */
-    uint64_t version;     /* Of the bus at the last look; 0: something else has changed. */
+    uint64_t version;     /* The bus's version at the last check; 0: something else has changed. */
     uint64_t changed_ms, asked_ms, moved_ms;
-    bool has_digest; /* The consent is that of this version. */
+    bool has_digest; /* The consent was computed for that version. */
     bool has_consented;
     bool is_ready;
-    uint64_t preparing_ms;    /* Since when the view is in that phase. */
+    uint64_t preparing_ms;    /* Since when the view has been TOPOLOGY_PREPARING. */
     uint64_t deadlocked_ms;   /* Since when are_all_leaderless (ending.c) holds; 0: it does not. */
-    uint64_t reported_end;    /* Another node says that this generation has ended, */
+    uint64_t reported_end;    /* A generation that another node reports as ended, */
     uint64_t reported_end_ms; /* since then. */
 };
 
@@ -91,7 +91,7 @@ struct founding {
 enum demand_level { DEMAND_NONE, DEMAND_SOON /* If the cluster keeps its shape. */, DEMAND_NOW };
 
 struct demand {
-    bool has_peer_need; /* False: no peer has a need, so none has to be looked at. */
+    bool has_peer_need; /* False: no other node needs a log, so none has to be checked. */
     enum demand_level level;
     uint32_t member_count, owner_count; /* Of a cluster with too few primaries, */
     uint64_t shaped_ms;                 /* since then. */
@@ -102,13 +102,13 @@ struct demand {
 
 /* position.c */
 struct data_position {
-    struct bus_position stored;      /* By the file that was loaded, */
-    struct topology_position loaded; /* and what that is worth. */
-    bool is_guessed;                 /* The file tells no position of this shard. */
+    struct bus_position stored;      /* As the loaded file states it. */
+    struct topology_position loaded; /* That position as the log would compare it. */
+    bool is_guessed;                 /* The file has no position of this shard. */
     bool is_restored;
     bool is_as_loaded;
     uint64_t term;
-    /* An offset that the primary has told in this term, and when. */
+    /* An offset that the primary has reported in this term, and when. */
     struct topology_position goal;
     uint64_t goal_ms;
     uint64_t goal_follow_number;
@@ -116,18 +116,18 @@ struct data_position {
     uint64_t linked_stream_number, linked_offset;
 };
 
-/* Another member of this node's shard. The fields are of use on a primary only. */
+/* Another member of this node's shard. Only a primary uses the fields from `link` on. */
 struct shard_peer {
     struct node_id id;
     uint64_t incarnation;
     enum topology_standing standing;
-    uint64_t link;      /* Of replication; 0: none that counts. */
+    uint64_t link;      /* Its replication link; 0: it has none that counts. */
     uint64_t linked_ms; /* When it last had one. */
     uint64_t acked_offset, acked_ms;
-    /* It is to reach this offset, which was the primary's at that time; 0: none is set. */
+    /* The primary's offset at that time, which the member is to reach; 0: there is no goal. */
     uint64_t goal_offset, goal_ms;
     bool was_asked;           /* For an acknowledgement of the goal. */
-    bool is_entering;         /* It is awaited, and outside the set. */
+    bool is_entering;         /* The primary waits for it, although it is not in the set yet. */
     uint64_t offered_version; /* The shard's version when its addition was proposed. */
     bool is_offered;
     uint64_t grant_end_ms;
@@ -138,9 +138,9 @@ struct shard_peer {
 struct in_sync {
     struct shard_peer *peers;
     uint32_t peer_count;
-    uint64_t term;      /* For which the mates' fields hold. */
-    uint64_t wanted_ms; /* Since when the confirming mark is wanted and missing. */
-    bool is_unmarking;  /* Its removal was proposed, */
+    uint64_t term;      /* The term to which the fields of the peers belong. */
+    uint64_t wanted_ms; /* Since when the shard should be confirming, and is not. */
+    bool is_unmarking;  /* An entry that ends confirming has been proposed, */
     uint64_t unmarking_version;
     bool is_open; /* Writes may be confirmed. */
     uint64_t *links;
@@ -230,7 +230,7 @@ struct agreement {
     uint32_t node_count;  /* Of gossip's table at that time. */
     uint64_t led_term;    /* The last term in which this process was the primary. */
     uint64_t started_ms, started_epoch;
-    uint64_t awake_ms; /* When the process last went on after a standstill. */
+    uint64_t awake_ms; /* When the process last resumed after a stall. */
     uint64_t ticked_ms;
     uint64_t asked_ms; /* When a node without a leader last asked another one. */
     uint64_t step_count;
@@ -293,22 +293,23 @@ static inline uint64_t file_of(const struct bus *bus, const struct node *node) {
     return node == bus->myself ? bus->log.status.file_id : node->log.reported.file_id;
 }
 
-/* The word of an earlier process does not count. */
+/* A status from an earlier process of the node does not count. */
 static inline bool node_is_stopping(const struct bus *bus, const struct node *node) {
     if (!(node->log.reported.flags & WIRE_LOG_IS_STOPPING)) return false;
     const struct topology_member *member = member_of(bus, &node->id);
     return member != NULL && member->incarnation == node->log.reported.incarnation;
 }
 
-/* The time since that moment, but not the time in which this process stood still. */
+/* The time since that moment, without any time before this process last resumed from a stall. */
 static inline uint64_t watched_ms(const struct bus *bus, uint64_t since_ms) {
     return bus->now_ms - later_of(since_ms, bus->agreement->awake_ms);
 }
 
 /* ---- held_elections.c ---- */
 
-bool held_elections_add(struct bus *bus,
-                        struct bytes proposal); /* False: it is no member's ELECT. */
+bool held_elections_add(
+    struct bus *bus,
+    struct bytes proposal); /* Returns false if the proposal is not a member's ELECT. */
 /* The replica that is about to replace this primary, or else the primary itself. */
 const struct node *held_elections_winner(const struct bus *bus, const struct node *primary);
 void held_elections_clear(struct bus *bus);
@@ -327,21 +328,22 @@ enum topology_verdict log_propose(struct bus *bus, enum proposer proposer,
 /* Proposes another node's entry. The leader holds an ELECT back until the votes have moved. */
 void log_relay(struct bus *bus, struct bytes entry);
 /* Proposes an entry that changes nothing. When `barrier_id` is 0 again, this node has applied all
- * that was committed before. It may get lost. False: there is no leader to send it to. */
+ * that was committed before. The entry may get lost. Returns false if there is no leader. */
 bool log_send_barrier(struct bus *bus);
 void log_repeat_barrier(struct bus *bus);
 bool log_can_write(const struct bus *bus);
 uint32_t log_election_ms(const struct bus *bus);
 bool log_is_leader(const struct bus *bus);
-bool log_has_leader(const struct bus *bus); /* Also one that only other nodes can reach. */
+bool log_has_leader(
+    const struct bus *bus); /* A leader that only other nodes can reach counts too. */
 void log_watch_leader(struct bus *bus);
 /* The leader chooses voters among the nodes that report that they hold the log and can write it. */
 void log_send_status_to_leader(struct bus *bus);
 void log_show_voters(struct bus *bus);
-/* Helps a node that has no leader. */
+/* Helps a node that has no leader to get the log. */
 void log_serve(struct bus *bus, const struct node *node);
 void log_send_last_state(struct bus *bus, const struct node *to);
-/* All generations up to this one have ended: this node is free. */
+/* Ends all generations up to this one. The node then agrees by gossip. */
 void log_end(struct bus *bus, uint64_t generation, const char *why);
 void log_reset(struct bus *bus); /* The node has left its cluster. */
 
@@ -364,9 +366,10 @@ void voting_run(struct bus *bus); /* On the leader. The view may change. */
 
 /* ---- founding.c ---- */
 
-void founding_run(struct bus *bus);                           /* On a free node. */
-void founding_prepare(struct bus *bus);                       /* While the view is in that phase. */
-const char *founding_lasting_obstacle(const struct bus *bus); /* That pings do not end, or NULL. */
+void founding_run(struct bus *bus);     /* On a node without a log. */
+void founding_prepare(struct bus *bus); /* While the view is TOPOLOGY_PREPARING. */
+const char *
+founding_lasting_obstacle(const struct bus *bus); /* One that pings won't remove, or NULL. */
 
 /* ---- demand.c ---- */
 
@@ -387,7 +390,7 @@ void ending_note_status(struct bus *bus, const struct node *sender);
 void ending_on_last_state(struct bus *bus, struct bytes message);
 bool ending_is_stuck(const struct bus *bus);
 void ending_run(struct bus *bus);
-/* An operator goes on without the log's majority. */
+/* Ends the log at an operator's request, without its majority. */
 void ending_force(struct bus *bus, uint64_t generation);
 void ending_defend_slots(struct bus *bus);
 
@@ -411,7 +414,7 @@ void in_sync_list_peers(struct bus *bus); /* After a change of the view. */
 struct shard_peer *in_sync_find(const struct bus *bus, const struct node_id *id);
 bool peer_is_awaited(const struct shard_peer *peer);
 void in_sync_run(struct bus *bus); /* On a node that leads. */
-/* Whether the replicas that are awaited or well have this offset. */
+/* Whether all replicas that are awaited or available have acknowledged this offset. */
 bool in_sync_have(const struct bus *bus, uint64_t offset);
 void in_sync_publish(struct bus *bus); /* Updates bus_confirmation_view. */
 
@@ -427,7 +430,7 @@ void lease_on_grant(struct bus *bus, const struct node *sender, struct bytes mes
 /* ---- candidacy.c ---- */
 
 bool candidacy_is_eligible(const struct bus *bus);
-/* The view names this replica as the primary, but the reason for which it stood no longer holds. */
+/* The view names this replica as the primary, but the reason for its candidacy no longer holds. */
 bool candidacy_must_decline(const struct bus *bus);
 void candidacy_run(struct bus *bus); /* On a node that is current and does not lead. */
 
@@ -436,12 +439,12 @@ void candidacy_run(struct bus *bus); /* On a node that is current and does not l
 /* A command that waits for the log. */
 struct request {
     struct request *next;
-    uint64_t ticket;            /* 0: the node's own. */
+    uint64_t ticket;            /* 0: the node gave itself the command. */
     struct bus_command command; /* It owns the node's text and the ranges. */
     struct slot_set slots;
-    struct node_id node; /* The one that it names, or a new shard's id. */
+    struct node_id node; /* The node that it names, or a new shard's id. */
     uint64_t since_ms;
-    uint64_t step;          /* In which it came. */
+    uint64_t step;          /* The step in which it came. */
     uint64_t needed_offset; /* What the replicas must have before it takes slots. */
     bool has_asked;         /* For that. */
     bool awaits_replicas;
@@ -455,7 +458,7 @@ struct request {
 enum bus_result request_advance(struct bus *bus, struct request *request);
 void request_abort_stray_moves(struct bus *bus);
 
-/* This node is bound, or has met a bound one and is about to get the log. */
+/* This node holds a log, or has met a node that does and is about to get it. */
 bool requests_use_log(const struct bus *bus);
 enum bus_result requests_submit(struct bus *bus, const struct bus_command *command, bool is_own);
 void requests_run(struct bus *bus);

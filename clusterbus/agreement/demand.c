@@ -1,7 +1,7 @@
 /* Decides whether a cluster with `cluster-metadata-log auto` needs a log.
  *
- * A node tells only its own need, never one that it has heard of. So a need that ends before the
- * founding leaves nothing behind. Each node judges the cluster's shape for itself.
+ * A node reports only its own need, never another's. So a need that ends before the founding leaves
+ * nothing behind. Each node judges the cluster's shape for itself.
  */
 #include "clusterbus/agreement/agreement_internal.h"
 

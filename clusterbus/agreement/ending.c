@@ -1,8 +1,9 @@
-/* Switches the log off: for a member that does not speak it, or when nothing can commit any more. */
+/* Ends the log: for a member that does not support it, or when nothing can commit any more
+ * (specification 9.10 and 9.12). */
 #include "clusterbus/agreement/agreement_internal.h"
 
-/* After the news of an end a node waits so long for the log's last state. It may have won an
- * election that it has not heard of. */
+/* A node that learns of the end waits this long for the log's last state, since it may have won an
+ * election that it has not applied. */
 #define LAST_STATE_MS 500u
 
 /* Whether the node's generations are those of this cluster. */
@@ -10,8 +11,8 @@ static bool is_of_this_cluster(const struct bus *bus, const struct node *node) {
     return bus->gossip->cluster.is_agreed && node->cluster_id == bus->gossip->cluster.id;
 }
 
-/* A sole voter that starts twice from one file commits entries with the same indexes and terms, so Raft
- * can't tell them apart. But they name another incarnation. */
+/* A sole voter that starts twice from one file commits entries with the same indexes and terms, so
+ * Raft can't distinguish them. But they name different incarnations. */
 static bool leads_in_other_copy(const struct bus *bus, const struct node *sender) {
     const struct wire_log_status *theirs = &sender->log.reported;
     if (!is_current(bus) || !(theirs->flags & WIRE_LOG_LEADS) ||
@@ -29,7 +30,7 @@ void ending_note_status(struct bus *bus, const struct node *sender) {
     if (!is_of_this_cluster(bus, sender) || theirs->ended >= CODEC_COUNTER_MAX) return;
     if (theirs->generation != 0 && theirs->generation == mine->ended)
         log_send_last_state(bus, sender);
-    /* Two parts of a cluster that had forgotten each other. */
+    /* Two parts of a cluster had forgotten each other, and each founded a log. */
     bool is_rival = theirs->generation == mine->generation && theirs->nonce != 0 &&
                     mine->nonce != 0 && theirs->nonce != mine->nonce;
     uint64_t ended =
@@ -53,7 +54,8 @@ static void finish(struct bus *bus, uint64_t generation, const char *why) {
         last_copy_way_back(bus) == NULL)
         projection_run(bus);
     bool is_forced = view != NULL && bus->gossip->current_epoch >= view->epoch + EPOCH_LEAP / 2;
-    /* Right after a partition began, the operator's side still knows a leader but misses no node yet. */
+    /* Right after a partition begins, the operator's side still knows a leader but misses no node
+     * yet. */
     bool is_given_up = log_has_leader(bus) && health_misses_replica(bus);
     agreement->owes_epoch_ms =
         is_forced && node_is_voting(bus, bus->myself) && !is_given_up ? bus->now_ms : 0;
@@ -109,7 +111,7 @@ void ending_on_last_state(struct bus *bus, struct bytes message) {
     finish(bus, generation, "another node says so");
 }
 
-/* It is forgotten, has another file, or no longer speaks the log. */
+/* The voter is forgotten, has another file, or no longer supports the log. */
 static bool is_lost(const struct bus *bus, const struct raft_id *voter) {
     const struct node *node = node_find(bus, &voter->node);
     /* After a restart the view is the log's snapshot, which lacks the members that came later. */
@@ -139,9 +141,9 @@ static bool has_confirming_shard(const struct topology *view) {
     return false;
 }
 
-/* As after a restore from a backup: most primaries answer, which is all that Redis asks for. The silent
- * nodes could hold a log that works. So where writes are confirmed they must be at most half of all, and
- * no node that answers may hold one. */
+/* Whether the cluster looks restored from a backup: most primaries answer, which is all that Redis
+ * requires. The silent nodes could hold a log that works. So where writes are confirmed, they must
+ * be at most half of all nodes, and no node that answers may hold a log. */
 static bool is_restored(const struct bus *bus) {
     bool confirms = bus->facts.confirms_some || has_confirming_shard(bus->agreement->log.view);
     uint32_t nodes = 0;

@@ -1,14 +1,15 @@
-/* Switches the log on.
+/* Starts a log (specification 9.9).
  *
- * Each free node tells a digest of the members, their files, roles and slots. That is its consent to
- * a log for exactly this cluster. The member with the smallest id founds one when all tell the same.
+ * Each node without a log reports a digest of the members, their files, roles and slots. That is
+ * its consent to a log for exactly this cluster. The member with the smallest id founds the log
+ * when all report the same digest.
  */
 #include <stdlib.h>
 
 #include "clusterbus/agreement/agreement_internal.h"
 #include "server/base/mem.h"
 
-#define PAUSE_MS 2000u /* A shorter one between two moves is part of a reshard. */
+#define PAUSE_MS 2000u /* A shorter pause between two moves is part of a reshard. */
 
 static bool has_moving_slots(const struct bus *bus) {
     return slot_map_next_open(bus->slots, 0) < BUS_SLOT_COUNT ||
@@ -37,9 +38,9 @@ static bool knows_all_members(const struct bus *bus) {
     return bus->gossip->cluster.is_agreed;
 }
 
-/* Gossip's own pace would take half a node timeout to settle. One more ping a tick, for as long as
- * the picture changes or an answer is old: in a large cluster gossip replaces most pings, and a node
- * that gets no ping from a member never learns which inbound link is that one's. */
+/* Gossip alone would take half a node timeout to settle. So this sends one more ping each tick,
+ * while the topology changes or an answer is old. In a large cluster gossip replaces most pings,
+ * and a node that gets no ping from a member never learns which inbound link is that member's. */
 static void ping_stalest_peer(struct bus *bus) {
     struct founding *founding = &bus->agreement->founding;
     if (founding->version != bus->version) founding->changed_ms = bus->now_ms;
@@ -56,7 +57,7 @@ static void ping_stalest_peer(struct bus *bus) {
         message_ping_if_idle(bus, oldest);
 }
 
-/* Gossip would go on to find a sub-replica's primary. */
+/* A replica of a replica is not settled, since gossip will still move it. */
 static bool is_settled(const struct bus *bus, const struct node *node) {
     return node_is(node, BUS_NODE_PRIMARY) ||
            (node->primary != NULL && node_is(node->primary, BUS_NODE_PRIMARY) &&
@@ -67,7 +68,7 @@ static int compare_keys(const void *a, const void *b) {
     return compare_numbers(*(const uint64_t *)a, *(const uint64_t *)b);
 }
 
-/* Gossip would also go on to part primaries with the same config epoch or shard. */
+/* Gossip will also still separate primaries with the same config epoch or shard id. */
 static bool are_primaries_distinct(const struct bus *bus) {
     uint64_t *keys = mem_alloc(sizeof(*keys) * 2 * bus->table->count);
     size_t count = 0;
@@ -84,7 +85,7 @@ static bool are_primaries_distinct(const struct bus *bus) {
     return are_distinct;
 }
 
-/* 0: the picture is not settled. */
+/* Returns 0 while the topology is not settled. */
 static uint64_t digest_of_cluster(const struct bus *bus) {
     uint64_t sum = digest_mix(1, bus->log.status.ended);
     FOR_EACH_NODE (node, bus) {
@@ -131,8 +132,8 @@ static void found(struct bus *bus) {
     topology_destroy(state);
 }
 
-/* Without a log, a primary that was replaced may keep a slot that it had just taken. Then its shard
- * has two primaries for good, and the older one has to begin a shard of its own. */
+/* Without a log, a primary that was replaced may keep a slot that it had just taken. Its shard then
+ * has two primaries permanently, so the older one begins a shard of its own. */
 static void leave_shared_shard(struct bus *bus) {
     struct node *me = bus->myself;
     for (uint32_t i = 1; i < bus->table->count && node_is_voting(bus, me); i++) {
@@ -204,8 +205,8 @@ static bool is_first_state_right(const struct bus *bus) {
     return true;
 }
 
-/* A node that has restarted or joined may see this phase long after it is over. So only one that
- * has consented acts on it, and a leader that has applied all its entries. */
+/* A node that has restarted or joined may see TOPOLOGY_PREPARING long after it is over. So only a
+ * node that has consented acts on it, and a leader that has applied all its entries. */
 void founding_prepare(struct bus *bus) {
     struct agreement *agreement = bus->agreement;
     struct founding *founding = &agreement->founding;
@@ -218,7 +219,7 @@ void founding_prepare(struct bus *bus) {
     }
     if (!founding->has_consented || member_of(bus, &bus->myself->id) == NULL) return;
     if (!founding->is_ready && !is_first_state_right(bus)) {
-        /* Without this node's READY it can never be in force. */
+        /* Without this node's READY, the log can never be in force. */
         log_end(bus, bus->log.status.generation, "the cluster changed while it was founded");
         return;
     }

@@ -1,11 +1,11 @@
-/* A primary's in-sync set, and what its replies wait for (rules 1 and 3). */
+/* A primary's in-sync set, and what its replies wait for (specification 9.3, rules 1 and 3). */
 #include "clusterbus/agreement/agreement_internal.h"
 #include "server/base/mem.h"
 
 #define RELINK_MS 500u     /* For a replica to connect again, or to a new primary. */
-#define CATCH_UP_MS 1500u  /* A replica that lags more would hold the clients up. */
+#define CATCH_UP_MS 1500u  /* A replica that lags more would delay the clients. */
 #define UNASKED_MS 2000u   /* Replicas that are not asked acknowledge once a second. */
-#define FIRST_SET_MS 2000u /* So long the first confirmed reply waits for replicas to join. */
+#define FIRST_SET_MS 2000u /* The first confirmed reply waits this long for replicas to join. */
 
 struct shard_peer *in_sync_find(const struct bus *bus, const struct node_id *id) {
     const struct in_sync *set = &bus->agreement->in_sync;
@@ -26,8 +26,8 @@ void in_sync_list_peers(struct bus *bus) {
             continue;
         const struct shard_peer *old = in_sync_find(bus, &member->id);
         struct node *node = node_find(bus, &member->id);
-        /* It has restarted, so it is alive, and a candidate must wait for its position. In this
-         * process's first view, only the lack of a primary shows that. */
+        /* A member that has restarted is alive, and a candidate must wait for its position. In this
+         * process's first view, only the lack of a primary shows a restart. */
         bool may_be_back = old != NULL ? old->incarnation != member->incarnation
                                        : node_id_is_zero(&shard->primary);
         if (may_be_back && node != NULL) {
@@ -77,7 +77,7 @@ static bool has_reported_term(const struct bus *bus, const struct shard_peer *pe
            node->log.reported.term >= bus->agreement->in_sync.term;
 }
 
-/* The log has a restarted member's position, so what it acknowledges since must not count. */
+/* The log records a restarted member's position, so its later acknowledgements must not count. */
 static void read_link(struct bus *bus, struct shard_peer *peer) {
     const struct bus_replica_link *link = find_link(bus, &peer->id);
     peer->link = 0;
@@ -98,7 +98,7 @@ static void read_link(struct bus *bus, struct shard_peer *peer) {
     peer->acked_ms = link->ack_mono_ms + BUS_TIME_BASE;
 }
 
-/* Only a confirming shard has heartbeats, and only there silence shows so early. */
+/* Silence counts before a suspicion only in a confirming shard, which has its own heartbeats. */
 static bool is_unavailable(const struct bus *bus, const struct shard_peer *peer) {
     const struct node *node = node_find(bus, &peer->id);
     if (node_is_down(bus, node) || node_is_stopping(bus, node)) return true;
@@ -106,7 +106,8 @@ static bool is_unavailable(const struct bus *bus, const struct shard_peer *peer)
     return my_shard(bus)->is_confirming && watched_ms(bus, seen_ms) > bus->config.node_timeout_ms;
 }
 
-/* A manual failover to such a replica needs it in the set. */
+/* A manual failover to such a replica needs it in the set, so the one that has asked is
+ * excepted. */
 static bool is_never_candidate(const struct bus *bus, const struct shard_peer *peer) {
     const struct node *node = node_find(bus, &peer->id);
     return node != NULL && node_is(node, BUS_NODE_NOFAILOVER) &&
@@ -173,7 +174,7 @@ static bool must_leave(const struct bus *bus, const struct shard_peer *peer,
         is_never_candidate(bus, peer))
         return true;
     if (!is_lagging(bus, peer)) return false;
-    /* Nothing could be confirmed without it anyway, and it can still take over. */
+    /* Without it nothing could be confirmed anyway, and in the set it can still take over. */
     bool is_needed = peer->standing == TOPOLOGY_IN_SYNC && in_sync_count <= bus->facts.acks_wanted;
     return !is_needed || (peer->link == 0 &&
                           node_find(bus, &peer->id)->log.reported.flags & WIRE_LOG_NEEDS_SNAPSHOT);
@@ -204,8 +205,8 @@ static bool propose_change(struct bus *bus, uint32_t in_sync_count) {
     return true;
 }
 
-/* The mark comes after the replicas that are about to join, or one death would stop the shard. It
- * goes when every replica has all that was confirmed. */
+/* The shard becomes confirming only after the replicas that are about to join have done so, or one
+ * failure would stop it. It stops confirming when every replica has all confirmed writes. */
 static void propose_mark(struct bus *bus, bool is_whole, bool is_growing) {
     struct in_sync *set = &bus->agreement->in_sync;
     const struct topology_shard *shard = my_shard(bus);
@@ -226,8 +227,8 @@ static void propose_mark(struct bus *bus, bool is_whole, bool is_growing) {
 void in_sync_run(struct bus *bus) {
     struct in_sync *set = &bus->agreement->in_sync;
     uint32_t in_sync_count = 0;
-    uint32_t never_count = 0; /* Replicas that stay outside for good. */
-    uint32_t counting = 0;    /* For min-replicas-to-ack. */
+    uint32_t never_count = 0; /* Replicas that never enter the set. */
+    uint32_t counting = 0;    /* Replicas that count for min-replicas-to-ack. */
     bool has_outsider = false;
     bool is_growing = false;
     FOR_EACH_SHARD_PEER (peer, bus) {
@@ -248,7 +249,7 @@ void in_sync_run(struct bus *bus) {
             is_growing |= !is_unavailable(bus, peer);
         }
     }
-    /* The server would count an outsider's acknowledgement. */
+    /* The server would count the acknowledgement of a replica outside the set. */
     bool is_short = has_outsider && counting < bus->facts.acks_wanted;
     if (!propose_change(bus, in_sync_count))
         propose_mark(bus, in_sync_count + never_count == set->peer_count, is_growing);

@@ -1,4 +1,4 @@
-/* Messages within a confirming shard: heartbeats, and the lease for reads. */
+/* Messages within a confirming shard: heartbeats, and the read lease (specification 9.4). */
 #include "clusterbus/agreement/agreement_internal.h"
 
 #define HEARTBEAT_MAX_MS 1000u

@@ -1,4 +1,4 @@
-/* Drives Raft: carries out its effects, applies what it commits, and binds and frees this node. */
+/* Drives Raft: carries out its effects, applies what it commits, and adopts and drops logs. */
 #include "clusterbus/agreement/agreement_internal.h"
 #include "server/base/mem.h"
 
@@ -31,7 +31,7 @@ static void create_raft(struct bus *bus, struct raft_stored *stored) {
     bus->log.status.incarnation = 1 + rng_below(bus->rng, UINT64_MAX);
 }
 
-/* nodes.conf says which log counts. To ignore a file is always safe. */
+/* nodes.conf says which generation counts. Ignoring a file is always safe. */
 void log_open(struct bus *bus, struct bytes file) {
     struct raft_stored stored = {0};
     enum status status = log_is_held(bus) ? raft_file_decode(file, &stored) : STATUS_NOT_FOUND;
@@ -287,8 +287,9 @@ enum topology_verdict log_propose(struct bus *bus, enum proposer proposer,
     bool is_under_way =
         last->sent_ms != 0 && last->kind == entry->kind && bus->now_ms - last->sent_ms < REPEAT_MS;
     if (verdict != TOPOLOGY_VALID || is_under_way) return verdict;
-    /* The last one got lost. If this node dialled before the leader knew it, the leader ignores that
-     * link until a packet on it names its sender. Gossip may replace such pings for a long time. */
+    /* The last proposal got lost. If this node dialled before the leader knew it, the leader
+     * ignores that link until a packet on it names its sender. Gossip may replace such pings for a
+     * long time. */
     const struct node *leader = node_find(bus, &log->leader);
     if (last->sent_ms != 0 && last->kind == entry->kind && leader != NULL &&
         node_is_connected(leader))
@@ -309,7 +310,7 @@ enum topology_verdict log_propose(struct bus *bus, enum proposer proposer,
 static bool propose_barrier(struct bus *bus) {
     struct log_driver *log = &bus->agreement->log;
     struct buffer bytes = {0};
-    /* Every release passes over the FORGET of a node that does not exist. */
+    /* Every release skips the FORGET of a node that does not exist. */
     struct topology_entry entry = {.kind = TOPOLOGY_FORGET, .seen_index = log->applied_index};
     rng_hex(bus->rng, entry.node.text, NODE_ID_LENGTH);
     entry.request_id = log->barrier_id;
@@ -355,7 +356,8 @@ void log_watch_leader(struct bus *bus) {
     if (log->view != NULL &&
         (log->applied_index - first_index > COMPACT_ENTRIES || log->applied_bytes > COMPACT_BYTES))
         compact(bus);
-    /* The ping tells that this node has no leader, and the answer whether that one has. */
+    /* The ping reports that this node has no leader, and the answer shows whether the other node
+     * has one. */
     if (log->leaderless_ms != 0 && bus->now_ms - log->leaderless_ms > RELAY_ASK_MS &&
         bus->now_ms - agreement->asked_ms > RELAY_ASK_MS && bus->table->count > 1) {
         const struct node *relay = find_relay(bus);
@@ -389,7 +391,7 @@ void log_show_voters(struct bus *bus) {
         if (node != NULL) node->log.vote_weight = voters->weights[i];
         total_weight += voters->weights[i];
     }
-    /* Without a leader, mere time can make a primary stop: see hears_majority. */
+    /* Without a leader, the passing of time alone can make a primary stop: see reaches_majority. */
     bus->wants_health_check |=
         bus->log.total_weight != total_weight || bus->agreement->log.leaderless_ms != 0;
     bus->log.voter_count = voters->count;
@@ -403,7 +405,7 @@ void log_send_last_state(struct bus *bus, const struct node *to) {
     if (state->len > 0) log_send(bus, to, LOG_MESSAGE_LAST_STATE, buffer_view(state));
 }
 
-static void set_free(struct bus *bus, uint64_t ended) {
+static void drop_log(struct bus *bus, uint64_t ended) {
     struct agreement *agreement = bus->agreement;
     struct log_driver *log = &agreement->log;
     struct wire_log_status *status = &bus->log.status;
@@ -454,7 +456,7 @@ void log_end(struct bus *bus, uint64_t generation, const char *why) {
         topology_encode(log->view, &log->last_state);
         remember_in_sync_state(bus);
     }
-    set_free(bus, generation);
+    drop_log(bus, generation);
     for (uint32_t i = 1; i < bus->table->count && was_leader; i++)
         log_send_last_state(bus, bus->table->nodes[i]);
     message_broadcast_pong(bus, false);
@@ -467,5 +469,5 @@ void log_reset(struct bus *bus) {
     create_raft(bus, NULL);
     log->void_writes = log->running_writes;
     buffer_clear(&log->last_state);
-    if (had_file) set_free(bus, 0);
+    if (had_file) drop_log(bus, 0);
 }

@@ -1,9 +1,10 @@
 /* How much of its shard's history this node has: a term and an offset. */
 #include "clusterbus/agreement/agreement_internal.h"
 
-/* Release 0.1.0 makes the same kind of id from terms of its own. They must not pass for ours. */
+/* Files of release 0.1.0 have similar ids for other terms, which must not match these. */
 #define TERM_ID_SALT 0x5bd1e995u
-/* One would not do: a replica may be ahead of a primary that had crashed before its clean stop. */
+/* One byte is not enough: a replica may be ahead of a primary that crashed before its clean
+ * stop. */
 #define RESTORED_LEAD_BYTES (UINT64_C(1) << 40)
 
 /* The id names the shard too, since a file may be from before this node changed its shard. */
@@ -38,7 +39,7 @@ void position_load(struct bus *bus, enum bus_loaded loaded, struct bus_position 
     if (is_of_shard) {
         at = (struct topology_position){term, later_of(stored.offset, 1)};
     } else if (loaded == BUS_LOADED_LOG) {
-        /* A primary's append-only file has what its replicas have, but after a power cut. */
+        /* A primary's append-only file has all that its replicas have, except after a power cut. */
         at.term = bus->log.status.term;
         at.offset = i_am_primary(bus) ? OFFSET_COMPLETE : 1;
     }
@@ -90,7 +91,7 @@ static bool has_reached_goal(const struct bus *bus) {
            bus->facts.stream_received_mono_ms + BUS_TIME_BASE >= position->goal_ms;
 }
 
-/* Without a log the config epoch stands in for the term. Both come from one counter. A new
+/* Without a log, the config epoch serves as the term, since both come from one counter. A new
  * node's epoch does not: it may be above the term with which a log admits the node. */
 static uint64_t track_term(struct bus *bus, bool serves) {
     const struct node *primary = my_primary(bus);
@@ -120,7 +121,7 @@ void position_update(struct bus *bus) {
     bus->log.status.offset = serves_alone(bus) ? OFFSET_COMPLETE : at.offset;
     if (!is_new_term) return;
     bus_save_durably(bus);
-    /* The primary counts no acknowledgement before it knows. */
+    /* The primary counts no acknowledgement until it knows this term. */
     message_send_pong(bus, bus->myself->primary);
 }
 

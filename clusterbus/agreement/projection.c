@@ -1,4 +1,5 @@
-/* Shows the committed state in gossip's tables: members, roles, config epochs, owners and marks. */
+/* Shows the committed state in gossip's tables: members, roles, config epochs, owners and open
+ * slots. */
 #include "clusterbus/agreement/agreement_internal.h"
 #include "server/base/mem.h"
 
@@ -27,8 +28,8 @@ static void show_members(struct bus *bus) {
         blacklist_remove(bus, &view->members[i].id);
 }
 
-/* For each shard the node that is shown as its primary; NULL: none. While the log has none, that is
- * the former one. The caller frees the array. */
+/* Returns for each shard the node that is shown as its primary, or NULL. While the log names none,
+ * that is the former primary. The caller frees the array. */
 static struct node **find_primaries(const struct bus *bus) {
     const struct topology *view = bus->agreement->log.view;
     struct node **primaries = mem_alloc_zero(view->shard_count * sizeof(struct node *));
@@ -91,7 +92,7 @@ static struct node *owner_of(const struct topology *view, struct node *const *pr
     return view->owners[slot] == TOPOLOGY_NO_SHARD ? NULL : primaries[view->owners[slot]];
 }
 
-/* This node stays a primary, and the slot goes to another shard, as may later ones. */
+/* This node stays a primary, and the slot goes to another shard. Later slots may go with it. */
 static void hand_over(struct bus *bus, struct node *const *primaries, uint32_t first) {
     const struct topology *view = bus->agreement->log.view;
     uint8_t slots[BUS_SLOT_BYTES] = {0};
@@ -102,7 +103,7 @@ static void hand_over(struct bus *bus, struct node *const *primaries, uint32_t f
     claims_hand_over(bus, slots, owner_of(view, primaries, first));
 }
 
-/* The 64 slots from this one on at once, as most have one owner. False: each needs a look. Only
+/* Handles 64 slots at once, as most such blocks have one owner. Returns false if it can't. Only
  * gossip marks slots as unclaimed, so a node that is current has no such marks left. */
 static bool show_word(struct bus *bus, struct node *owner, uint32_t first, bool stays_primary) {
     const uint16_t *owners = &bus->agreement->log.view->owners[first];
@@ -159,7 +160,7 @@ static void show_marks(struct bus *bus, struct node *const *primaries) {
     }
 }
 
-/* `is_same_shard`: as before. True when this node has become a primary. */
+/* `is_same_shard`: this node has not changed its shard. Returns true if it has been promoted. */
 static bool lead(struct bus *bus, bool is_same_shard) {
     struct agreement *agreement = bus->agreement;
     const struct topology_shard *shard = my_shard(bus);

@@ -1,4 +1,5 @@
-/* Which entry each command needs, and when it has its result. command.c makes the usual checks. */
+/* Which entry each command needs, and when it has its result (specification 9.11).
+ * commands/command.c makes the usual checks. */
 #include "clusterbus/agreement/agreement_internal.h"
 
 /* A move's id is the index of its entry, with the log's generation above these bits. */
@@ -17,7 +18,7 @@ enum bus_move_state bus_move_state(const struct bus *bus, uint64_t id) {
     const struct log_driver *log = &bus->agreement->log;
     uint64_t index = id & MOVE_INDEX_MASK;
     if (!log_is_held(bus)) {
-        /* A new member may hear of a move before it has the log. */
+        /* A new member may learn of a move before it has the log. */
         bool is_to_come = requests_use_log(bus) && id >> MOVE_INDEX_BITS > bus->log.status.ended;
         return is_to_come ? BUS_MOVE_OPEN : BUS_MOVE_UNKNOWN;
     }
@@ -27,7 +28,7 @@ enum bus_move_state bus_move_state(const struct bus *bus, uint64_t id) {
                                                                     : BUS_MOVE_OPEN;
 }
 
-/* A move that nobody here waits for: the source has given it up, or was told that it had failed. */
+/* Aborts a move that this source no longer waits for, because it was given up or has timed out. */
 void request_abort_stray_moves(struct bus *bus) {
     const struct topology *view = bus->agreement->log.view;
     for (uint32_t at = 0; at < view->move_count; at++) {
@@ -70,7 +71,7 @@ static bool must_yield(const struct bus *bus, const struct request *request) {
     return false;
 }
 
-/* A node that gossip knows is admitted soon, and a shard without a primary soon has one. */
+/* An unknown node is admitted soon, and a shard without a primary soon has one, so those wait. */
 static enum bus_result propose(struct bus *bus, struct request *request,
                                struct topology_entry *entry) {
     if (entry->kind >= TOPOLOGY_ADD_SLOTS && must_yield(bus, request) && !is_so(bus, entry))
@@ -125,7 +126,7 @@ static enum bus_result forget(struct bus *bus, struct request *request) {
     return propose(bus, request, &entry);
 }
 
-/* A proposal can't be taken back. So a replica proposes to leave its shard only once the voters have
+/* A proposal can't be withdrawn. So a replica proposes to leave its shard only once the voters have
  * committed something since the command came. */
 static enum bus_result leave_shard(struct bus *bus, struct request *request,
                                    struct topology_entry *entry) {
@@ -243,7 +244,8 @@ static enum bus_result await_barrier(struct bus *bus, struct request *request) {
     return may_lag ? BUS_PENDING : BUS_OK;
 }
 
-/* Tools tell all primaries. The word of a third one may come after the slot's next move. */
+/* Tools send the command to all primaries. An uninvolved one may get it after the slot's next
+ * move. */
 static enum bus_result set_slot_node(struct bus *bus, struct request *request) {
     struct topology_entry entry = entry_for(bus, request, TOPOLOGY_ASSIGN_SLOTS);
     uint16_t owner = slot_map_owner(bus->slots, request->command.slot);
@@ -279,7 +281,8 @@ static enum bus_result begin_move(struct bus *bus, struct request *request) {
     if (!slot_set_contains(&bus->slot_state->moving, &request->slots))
         return refuse(bus, TOPOLOGY_UNKNOWN_MOVE);
     if (!i_lead(bus)) return refuse(bus, TOPOLOGY_NOT_PRIMARY);
-    /* Another move as a whole ends soon. A mark may stay, and later requests would wait too. */
+    /* Another atomic move ends soon. An open slot may stay open, and would block later requests
+     * too. */
     for (uint32_t at = 0; at < view->move_count; at++) {
         const struct topology_move *move = &view->moves[at];
         if (move->kind != TOPOLOGY_WHOLE && slot_set_overlaps(&move->slots, &request->slots))

@@ -26,7 +26,8 @@ bool requests_use_log(const struct bus *bus) {
     return false;
 }
 
-/* 0: the log has a leader. Without one a free node never gets it, and goes by what its holders say. */
+/* The generation that has no leader; 0: there is a leader. Without one, a node that lacks the log
+ * never gets it, so it relies on the reports of the nodes that hold it. */
 static uint64_t leaderless_generation(const struct bus *bus) {
     if (log_is_held(bus)) return log_has_leader(bus) ? 0 : bus->log.status.generation;
     uint64_t generation = 0;
@@ -74,7 +75,8 @@ static bool is_suspected_or_failed(const struct node *node) {
     return node != NULL && node_state(node) != NODE_ALIVE;
 }
 
-/* The operator says that a silent node is gone for good. A slow election is no reason for that. */
+/* Whether the command declares a silent node permanently lost. A slow election is no reason for
+ * that. */
 static bool gives_node_up(const struct bus *bus, const struct request *request) {
     enum bus_command_type type = request->command.type;
     if (!log_is_held(bus)) return type == BUS_COMMAND_FAILOVER_TAKEOVER && !i_am_primary(bus);
@@ -90,9 +92,10 @@ static bool gives_node_up(const struct bus *bus, const struct request *request) 
     return false;
 }
 
-/* A replica that has restarted may have won an election in the last entries of a log that has ended.
- * If it left its shard before it is told of that, its slots would have no owner and the other nodes of
- * the shard would follow it. So it waits until its primary, outside the log, says that it still leads. */
+/* A replica that has restarted may have won an election in the last entries of a log that has
+ * ended. If it left its shard before it learned that, its slots would have no owner, and the other
+ * nodes of the shard would follow it. So it waits until its primary, without a log, reports that it
+ * still leads. */
 static bool may_have_missed_election(const struct bus *bus, const struct bus_command *command) {
     const struct node *primary = bus->myself->primary;
     bool leaves =
@@ -103,7 +106,7 @@ static bool may_have_missed_election(const struct bus *bus, const struct bus_com
            (!primary->claims_primary || primary->log.reported.generation != 0);
 }
 
-/* A replica migrates by itself only if enough others have the confirmed writes. */
+/* A replica migrates automatically only if enough others have the confirmed writes. */
 static bool must_stay(const struct bus *bus, const struct request *request) {
     if (request->ticket != 0 || request->command.type != BUS_COMMAND_REPLICATE ||
         request->is_proposed || i_am_primary(bus) || !my_shard(bus)->is_confirming)
@@ -161,7 +164,7 @@ enum bus_result requests_submit(struct bus *bus, const struct bus_command *comma
         (requests->first == NULL && !requests_use_log(bus) &&
          !may_have_missed_election(bus, command)))
         return command_run(bus, command);
-    if (command->from_primary_link) return BUS_OK; /* The log tells the same. */
+    if (command->from_primary_link) return BUS_OK; /* The log has the same change. */
     if (requests->count == REQUESTS_MAX) return BUS_TOO_MANY_PENDING;
 
     struct request *request = request_create(bus, command);

@@ -13,7 +13,7 @@ void agreement_share(struct bus *bus, struct bytes change) {
 
 void agreement_send_note(struct bus *bus, const struct node_id *to, struct bytes note) {
     const struct node *node = node_find(bus, to);
-    /* A note names no sender. The receiver learns whose the link is from a ping, and in a large
+    /* A note names no sender. The receiver learns the link's node from a ping, and in a large
      * cluster gossip replaces most pings. */
     if (node != NULL && bus->now_ms - node_answered_ms(node) > bus->config.node_timeout_ms)
         message_ping_if_idle(bus, node);

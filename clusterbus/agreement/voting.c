@@ -7,7 +7,7 @@
 #include "server/base/mem.h"
 
 #define RETURN_MS 2000u  /* A voter that refuses connections may be restarting. */
-#define TOGETHER_MS 200u /* Nodes that are stopped at once hear of each other within this time. */
+#define TOGETHER_MS 200u /* Nodes that are stopped together learn of each other within this time. */
 #define RESIGN_MAX_MS 3000u
 #define HOLD_MAX_MS 2500u
 
@@ -26,7 +26,7 @@ static bool has_resigned(const struct bus *bus, const struct node *node) {
     return status_of(bus, node)->flags & WIRE_LOG_RESIGNS;
 }
 
-/* The node as a candidate, provided that it works. */
+/* Describes the node as if it were working. assess_candidates corrects that. */
 static struct raft_candidate candidate_of(const struct bus *bus, const struct node *node) {
     const struct node *primary = node_is(node, BUS_NODE_PRIMARY) ? node : node->primary;
     bool has_slots = primary != NULL && node_is_voting(bus, primary);
@@ -139,7 +139,7 @@ static bool plan_change(const struct bus *bus, struct raft_input *out) {
 
 /* ---- The leader ---- */
 
-/* True when the log has the last change, committed or not. */
+/* Returns true when the log has the last change, committed or not. */
 static bool move_votes(struct bus *bus) {
     struct voting *voting = &bus->agreement->voting;
     struct raft_input change;
@@ -149,8 +149,8 @@ static bool move_votes(struct bus *bus) {
         return true;
     }
     voting->subject = change.server.node;
-    /* Raft gives a majority only to servers with all committed entries. So a fresh entry keeps it
-     * from nodes that have died unnoticed. */
+    /* Raft gives a majority only to servers with all committed entries. So a new entry keeps the
+     * majority away from nodes that have died unnoticed. */
     if (voting->barrier_index == 0) {
         if (log_send_barrier(bus)) voting->barrier_index = raft_entries_last(entries_of(bus));
         return false;

@@ -1,12 +1,13 @@
 /* Slot ownership, and the roles that follow from it (specification 5). */
 #include "clusterbus/claims/claims.h"
 
-/* Two primaries have the same epoch: the one with the smaller id takes a new one. */
+/* Two primaries have the same config epoch. The one with the smaller id takes a new one. */
 static void resolve_collision(struct bus *bus, const struct node *sender, uint64_t epoch) {
     struct node *me = bus->myself;
     if (!i_am_primary(bus) || !node_is(sender, BUS_NODE_PRIMARY)) return;
-    if (bus->plan.shares) return; /* A new epoch would outrank the ranges that it gives away. */
-    if (bus->slot_summary.is_handing_over) return; /* Or the target's claim. */
+    if (bus->plan.shares)
+        return; /* A new epoch would outrank the ranges that the planner gives away. */
+    if (bus->slot_summary.is_handing_over) return; /* It would outrank the target's claim, too. */
     if (epoch != me->config_epoch || sender->config_epoch != me->config_epoch) return;
     if (node_id_compare(&sender->id, &me->id) <= 0) return;
     epoch_take(bus, current_epoch_increment(bus));
@@ -21,28 +22,28 @@ static void resolve_collision(struct bus *bus, const struct node *sender, uint64
 struct claim {
     struct node *node;
     uint64_t epoch;
-    struct node *served; /* The node whose slots I serve: myself or my primary. */
+    struct node *served; /* The node whose slots this one serves: itself or its primary. */
     bool same_shard;
     bool had_slots;
     uint32_t took_from_served;
     /* The claimant is a new primary: settled epochs decide against its predecessor. */
     bool may_succeed;
-    bool needs_epoch;        /* I take or keep a slot that I have imported from it. */
-    struct slot_set dirty;   /* Slots with keys that I have lost. */
-    struct slot_set unmoved; /* The same, where the claimant has not got the keys. */
+    bool needs_epoch; /* This node takes or keeps a slot that it has imported from the claimant. */
+    struct slot_set dirty;   /* Slots with keys that this node has lost. */
+    struct slot_set unmoved; /* The same, where the claimant does not have the keys. */
 };
 
-/* True when the claim may be from a node that has not heard yet that the slot was given to me: its
- * former owner under an epoch that I did not know, or the target of a second move. */
+/* Whether the claim may be from a node that doesn't know yet that the slot was given to this one:
+ * its former owner under an epoch that was unknown here, or the target of a second move. */
 static bool may_cross_adoption(const struct bus *bus) {
     return bus->slot_state->adopted_ms != 0 &&
            bus->now_ms - bus->slot_state->adopted_ms <= bus->config.node_timeout_ms;
 }
 
-/* Records that I lose a slot that has keys. If I was moving the slot to the claimant, or to the
- * primary that it has replaced, these keys have not arrived there yet: the move was declared
- * finished too early. And `redis-cli --cluster fix` gives a slot to the node with most of its keys,
- * before it fetches those of the former owner. */
+/* Records that this node loses a slot with keys. If it was moving the slot to the claimant's shard,
+ * those keys have not arrived: the move was declared finished too early. Also, `redis-cli --cluster
+ * fix` gives a slot to the node with most of its keys before it fetches those of the former
+ * owner. */
 static void note_lost_keys(struct bus *bus, struct claim *claim, uint16_t slot) {
     const struct node *target = slot_target(bus, slot);
     bool is_repair = (claim->node->own_flags & WIRE_HAS_STRAYS) != 0 && !claim->same_shard;
@@ -62,12 +63,12 @@ static bool outranks_owner(const struct bus *bus, const struct claim *claim, uin
     return !slot_map_claim_is_stale(bus->slots, slot, claim->node->member, claim->epoch);
 }
 
-/* Applies a claim for a slot that the node does not have yet (5.4 step 2). */
+/* Applies a claim for a slot that the claimant does not own yet (specification 5.4, step 2). */
 static void take_slot(struct bus *bus, struct claim *claim, uint16_t slot) {
     if (!outranks_owner(bus, claim, slot)) return;
     enum crossing crossing = crossing_judge(bus, slot, claim->node);
     if (crossing == CROSSING_MAY_BE_OLD) message_ping_if_idle(bus, claim->node);
-    /* A new epoch would outrank the claim for the slots that I am handing over. */
+    /* A new epoch would outrank the target's claim for the slots that are being handed over. */
     claim->needs_epoch |= crossing == CROSSING_UNRELEASED && !bus->slot_summary.is_handing_over;
     if (crossing == CROSSING_MAY_BE_OLD || crossing == CROSSING_UNRELEASED) return;
 
@@ -114,15 +115,16 @@ static void follow_open_slot(struct bus *bus, struct claim *claim, uint16_t slot
         bus_save_durably(bus);
     }
     if (!i_am_primary(bus) || slot_map_importing(bus->slots, slot) != node->member) return;
-    /* A packet sent before I began to import proves nothing: the source may have got the slot after
-     * that, and would delete its keys if I took it. */
+    /* A packet from before the import began proves nothing: the source may have got the slot after
+     * that, and would delete its keys if this node took it. */
     if (bus->answered_ping_ms <= bus->slot_state->imported_ms) return;
     uint16_t owner = slot_map_owner(bus->slots, slot);
     /* A third node owns the slot and has not given it up. */
     if (owner != MEMBER_NONE && owner != node->member && owner != bus->myself->member) return;
-    /* My mark may be from a move that was aborted, and the slot may have moved elsewhere since. */
+    /* The import may be from a move that was aborted, and the slot may have moved elsewhere
+     * since. */
     if (owner != bus->myself->member && !nobody_else_claims(bus, node)) return;
-    /* A new epoch would outrank the claim for the slots that I am handing over. */
+    /* A new epoch would outrank the target's claim for the slots that are being handed over. */
     if (owner != bus->myself->member && bus->slot_summary.is_handing_over) return;
     slot_set_importing(bus, slot, NULL);
     bus_save_durably(bus);
@@ -134,7 +136,7 @@ static void follow_open_slot(struct bus *bus, struct claim *claim, uint16_t slot
     bus_log(bus, LOG_LEVEL_NOTICE, "Took slot %u over: its source has given it up", slot);
 }
 
-/* Checks whether the node still claims a slot that it has here. What it said under an older epoch may
+/* Records whether the node still claims a slot that it owns here. A packet with an older epoch may
  * arrive late, and be from before it got the slot or gave it away. */
 static void note_claimed(struct bus *bus, const struct claim *claim, uint16_t slot,
                          bool is_claimed) {
@@ -189,16 +191,16 @@ static uint32_t count_slots(const uint8_t *bitmap) {
     return count;
 }
 
-/* A successor had no slots before, and now has exactly those of its predecessor. That tells its
- * shard when it is unknown, since older servers do not send it. */
+/* A successor had no slots before, and now has exactly those of its predecessor. That identifies
+ * its shard, which older servers do not send. */
 static bool is_successor(const struct claim *claim, const uint8_t *claimed) {
     return claim->same_shard || (!claim->node->has_shard_id && !claim->had_slots &&
                                  claim->took_from_served == count_slots(claimed));
 }
 
-/* True when there are keys that no other node may have, apart from those of the slots that were
- * lost just now: another shard's data would replace them. Slots that were lost while this node was
- * down count like slots that it never had: their new owner has taken them without the keys. */
+/* Whether this node has keys that no other node may have, apart from those of the slots that it has
+ * just lost. Another shard's data would replace them. Slots that were lost while this node was down
+ * count like slots that it never had: their new owner has taken them without the keys. */
 static bool keeps_strays(const struct bus *bus, const struct claim *claim) {
     if (!i_am_primary(bus)) return false;
     uint64_t lost = 0;
@@ -247,8 +249,8 @@ void claims_hand_over(struct bus *bus, const uint8_t *slots, struct node *owner)
     }
 }
 
-/* The node of my shard that has taken over from me; NULL: none. Some of its slots may have gone to
- * other shards since, and I may hear of those last. */
+/* The node of this shard that has taken over from this one, or NULL. Some of its slots may have
+ * gone to other shards since, and those claims may arrive last. */
 static struct node *find_successor(const struct bus *bus) {
     FOR_EACH_NODE (node, bus) {
         if (node != bus->myself && node_same_shard(node, bus->myself) &&
@@ -258,7 +260,8 @@ static struct node *find_successor(const struct bus *bus) {
     return NULL;
 }
 
-/* This node has only heard of that one from others, so it knows neither its slots nor its shard. */
+/* Gossip has introduced the node, but it has sent no packet. Its slots and its shard are
+ * unknown. */
 static bool is_known_by_gossip_only(const struct bus *bus, const struct node *node) {
     return node_packet_ms(node) == 0 && node->created_ms > bus->myself->created_ms;
 }
@@ -305,11 +308,12 @@ static void apply_claim(struct bus *bus, struct node *node, uint64_t epoch,
                 "Configuration change detected. Reconfiguring myself as a replica of " ID_FORMAT,
                 primary->id.text);
             struct replicate_options options = {.closes_slots = !is_mine, .full_resync = !is_mine};
-            /* Before my role changes, or Redis 7 would take the winner's epoch for mine. */
+            /* This must precede the change of role, or Redis 7 would take the winner's epoch for
+             * this node's. */
             if (claim.served == me) message_introduce_successor(bus, node);
             role_become_replica(bus, primary, options);
             bus_save_durably(bus);
-            /* Nodes that will soon vote about me must know my role. */
+            /* Nodes that may soon vote for this one must know its role. */
             message_broadcast_pong(bus, false);
             return;
         }
@@ -319,7 +323,7 @@ static void apply_claim(struct bus *bus, struct node *node, uint64_t epoch,
     settle_lost_keys(bus, &claim);
 }
 
-/* Tells a sender with an outdated claim which node has the first such slot. */
+/* Sends a node with an outdated claim an UPDATE about the owner of the first such slot. */
 static void correct_stale_claim(struct bus *bus, struct node *sender, uint64_t epoch,
                                 const uint8_t *claimed) {
     if (!node_is_connected(sender)) return;
@@ -342,8 +346,8 @@ void claims_name_successor(struct bus *bus, struct link *link, const struct node
         message_send_update(bus, link, successor);
 }
 
-/* A replica that was away when its primary got a new epoch can't learn it when that primary has
- * died since. Without it no node would vote for the replica. */
+/* A replica that was away when its primary got a new epoch can't learn it if that primary has died
+ * since. Without that epoch, no node would vote for the replica. */
 static void correct_stale_replica(struct bus *bus, const struct node *sender, uint64_t epoch) {
     struct node *primary = sender->primary;
     if (primary == NULL || primary == bus->myself || primary->config_epoch <= epoch) return;
@@ -378,7 +382,7 @@ static void sender_became_replica(struct bus *bus, struct node *sender, struct n
     uint64_t epoch = header->config_epoch;
     if (claimed != NULL && claimed != sender && node_same_shard(claimed, sender)) {
         if (sender->config_epoch <= epoch && claimed != bus->myself) {
-            /* The loser of a failover tells us about it. */
+            /* The loser of a failover names the winner. */
             sender_became_primary(bus, claimed);
             if (claimed->config_epoch < epoch) raise_epoch(bus, claimed, header);
         }
@@ -388,13 +392,13 @@ static void sender_became_replica(struct bus *bus, struct node *sender, struct n
     mark_as_replica(bus, sender);
 }
 
-/* My primary is a replica itself: follow its primary instead. */
+/* If this replica's primary is a replica itself, it follows that node's primary instead. */
 static void leave_sub_replica(struct bus *bus) {
     struct node *primary = bus->myself->primary;
     if (i_am_primary(bus) || primary == NULL || primary->primary == NULL) return;
     struct node *top = node_top_primary(primary);
     if (top == bus->myself || top == primary) return;
-    /* It has been replaced, and my primary is about to hear of that. */
+    /* That primary has been replaced, and this node's primary is about to learn of it. */
     if ((node_state(top) == NODE_FAILED || node_is(top, BUS_NODE_NOADDR)) &&
         node_slot_count(bus, top) == 0)
         return;
@@ -407,8 +411,8 @@ static void leave_sub_replica(struct bus *bus) {
     bus_save_durably(bus);
 }
 
-/* Nodes talk over two connections. What a winner sent on one of them before its victory may arrive
- * after the news of the victory on the other. */
+/* Two nodes have two links. What a winner sent on one of them before its victory may arrive after
+ * its claim on the other. */
 static bool is_from_before(const struct bus *bus, const struct node *sender,
                            const struct node *claimed, uint64_t epoch) {
     return node_is_voting(bus, sender) && sender->config_epoch > epoch &&
@@ -446,9 +450,8 @@ void claims_on_role(struct bus *bus, struct node *sender, const struct wire_head
     leave_sub_replica(bus);
 }
 
-/* The slots of my shard moved to another node of it while this one was down, or before I knew that
- * node's shard. An empty primary beside it would be useless, and so would a replica of an empty
- * one. */
+/* This shard's slots moved to another of its nodes while this one was down, or before that node's
+ * shard was known here. An empty primary beside it would be useless, and so would its replicas. */
 static void follow_successor(struct bus *bus, struct node *node) {
     const struct node *served = my_primary(bus);
     if (served == node || !node_is_voting(bus, node) || !node_same_shard(bus->myself, node)) return;
@@ -462,15 +465,16 @@ static void follow_successor(struct bus *bus, struct node *node) {
     message_broadcast_pong(bus, false);
 }
 
-/* A node may have been down or cut off from its election, or from its new slots, until the metadata
- * log ended. Nobody else can claim those slots, so it is told what the log gave it. */
+/* A node may have missed its own election or its new slots until the metadata log ended. No other
+ * node can claim those slots, so it is sent an UPDATE with what the log gave it. */
 static void correct_missed_entry(struct bus *bus, const struct node *sender, uint64_t epoch) {
     if (bus->log.status.ended != 0 && node_is_voting(bus, sender) && sender->config_epoch > epoch &&
         node_is_connected(sender))
         message_send_update(bus, sender->out_link, sender);
 }
 
-/* A replica goes on like a primary that has restarted, since it may have lost data meanwhile. */
+/* Applies such an UPDATE. A replica continues like a primary that has restarted, since it may have
+ * lost data meanwhile. */
 static void take_missed_entry(struct bus *bus, uint64_t epoch, const uint8_t *slots) {
     struct node *me = bus->myself;
     struct node *former = me->primary;
@@ -493,7 +497,7 @@ static void take_missed_entry(struct bus *bus, uint64_t epoch, const uint8_t *sl
         }
     }
     node_set_epoch(bus, me, epoch);
-    /* The entry has also made my primary my replica, whose data an empty node waits for. */
+    /* The entry has also made the old primary a replica, whose data an empty node must wait for. */
     if (former != NULL && node_is(former, BUS_NODE_PRIMARY) && node_slot_count(bus, former) == 0) {
         node_set_primary(former, me);
         mark_as_replica(bus, former);
@@ -514,7 +518,7 @@ static void apply_heartbeat(struct bus *bus, struct node *sender,
     bool was_replica = node_is(sender, BUS_NODE_REPLICA);
     claims_on_role(bus, sender, header);
     correct_missed_entry(bus, sender, header->config_epoch);
-    /* A replica's header has its primary's slots, which may be mine. */
+    /* A replica's header has its primary's slots, which may be this node's. */
     static const uint8_t no_slots[BUS_SLOT_BYTES];
     crossing_note_claims(bus, sender, sender->claims_primary ? header->slots : no_slots);
 
@@ -555,7 +559,7 @@ void claims_on_update(struct bus *bus, const struct node *sender,
     if (node == NULL || node_is(node, BUS_NODE_HANDSHAKE) || header_lacks_spans(&message->header) ||
         epoch_is_outdated(bus, node, epoch, message->header.update_epoch_span))
         return;
-    /* I may have heard of the epoch from its replica, and of none of its slots. */
+    /* The epoch may be known from the header of one of its replicas, without any of its slots. */
     if (node->config_epoch == epoch && node_slot_count(bus, node) > 0) return;
     if (node != bus->myself) epoch_learn(bus, node, epoch, message->header.update_epoch_span);
     /* The sender has missed an election, and would refuse its vote in the next one. */

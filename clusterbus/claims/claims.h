@@ -1,6 +1,6 @@
-/* Applies what other nodes say of slots, roles and forgotten nodes, by Redis's rules.
+/* Applies other nodes' claims to slots and roles, and their lists of forgotten nodes.
  *
- * With a metadata log only claims_hand_over and forget.c are in use. This room has no state.
+ * With a metadata log only claims_hand_over and forget.c are in use. This directory has no state.
  */
 #pragma once
 
@@ -14,8 +14,8 @@ void claims_on_update(struct bus *bus, const struct node *sender,
 /* Takes a primary's higher epoch from a header of any type. Slots that the header does not claim
  * become unclaimed: under the new epoch they would outrank their real owner. */
 void claims_on_header(struct bus *bus, struct node *sender, const struct wire_header *header);
-/* Tells a replaced primary of its successor on the link of its ping, ahead of the pong, which would
- * otherwise settle its epoch. */
+/* Sends a replaced primary an UPDATE about its successor, on the link of its ping. It precedes the
+ * pong, which would otherwise settle that primary's epoch. */
 void claims_name_successor(struct bus *bus, struct link *link, const struct node *sender,
                            const struct wire_header *header);
 /* Applies what a header says about its sender's role. */

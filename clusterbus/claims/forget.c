@@ -1,4 +1,4 @@
-/* Removes nodes, also those that others say are forgotten. */
+/* Removes nodes, including those that other nodes report as forgotten (specification 3.7). */
 #include <string.h>
 
 #include "clusterbus/claims/claims.h"
@@ -25,9 +25,8 @@ void node_delete(struct bus *bus, struct node *node) {
     node_remove(bus, node);
 }
 
-/* A node that was met again after it was forgotten is welcome. The others still report it as
- * forgotten for a minute. The time that they send is rounded up, once for every node that it has
- * passed through. */
+/* A node that was met again after it was forgotten stays, although the others still report it as
+ * forgotten for a minute. The time that they send is rounded up by each node that passes it on. */
 static bool is_met_since(const struct bus *bus, const struct node *node, uint64_t ttl_ms) {
     uint64_t age_ms = bus->config.blacklist_ttl_ms + FORGET_ROUNDING_MS;
     age_ms = age_ms > ttl_ms ? age_ms - ttl_ms : 0;
@@ -39,17 +38,17 @@ static void on_forgotten(struct bus *bus, const struct node *sender, struct byte
     struct node_id id;
     memcpy(id.text, data.data, NODE_ID_LENGTH);
     struct node *node = node_find(bus, &id);
-    /* The sender's packet is being handled, so it must stay. It can't speak about itself anyway. */
+    /* The sender must stay while its packet is being handled. */
     if (node == NULL || node == bus->myself || node == bus->myself->primary || node == sender)
         return;
-    if (node->log.is_member) return; /* The log says when a member leaves. */
+    if (node->log.is_member) return; /* Only the log removes its members. */
     uint64_t ttl_s = wire_get_u64(data.data + NODE_ID_LENGTH);
     if (ttl_s == 0) return;
     if (ttl_s > UINT32_MAX) ttl_s = UINT32_MAX;
     if (is_met_since(bus, node, ttl_s * 1000)) return;
     blacklist_add(bus, &id, ttl_s * 1000);
     node_delete(bus, node);
-    bus_save_durably(bus); /* Nobody says it again. */
+    bus_save_durably(bus); /* The report will not be repeated. */
 }
 
 void forget_listed_nodes(struct bus *bus, const struct node *sender,

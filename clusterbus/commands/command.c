@@ -19,7 +19,7 @@ static bool is_port(int64_t port) {
     return port > 0 && port <= UINT16_MAX;
 }
 
-/* The address in its usual form. False when it is none. */
+/* Writes the address in its canonical form. Returns false if the text is not an address. */
 static bool normalise_ip(struct bytes text, char *out) {
     uint8_t parsed[16];
     if (text.len == 0 || text.len >= BUS_IP_CAP || memchr(text.data, 0, text.len) != NULL)
@@ -96,8 +96,9 @@ static enum bus_result replicate_no_one(struct bus *bus) {
 
 /* ---- Slots ---- */
 
-/* By gossip a node does not learn the slots of a shard that was dead when it joined, and may take
- * them. The log tells it the owner, which must not stand in the way of that recipe. */
+/* By gossip, a node does not learn the slots of a shard that was dead when it joined, so an
+ * operator can give them to it. With a log it knows the owner, which must not prevent that
+ * procedure. */
 static bool is_released(const struct bus *bus, uint16_t slot) {
     const struct node *owner = slot_owner(bus, slot);
     if (slot_bits_has(bus->released_slots, slot)) return true;
@@ -108,8 +109,7 @@ static bool is_released(const struct bus *bus, uint16_t slot) {
 }
 
 /* Checks whether every slot of the ranges can be assigned, or unassigned. Records the first that
- * can't.
- */
+ * can't. */
 static enum bus_result check_ranges(struct bus *bus, const struct bus_command *command,
                                     bool wants_assigned) {
     uint8_t seen[BUS_SLOT_BYTES] = {0};
@@ -123,7 +123,8 @@ static enum bus_result check_ranges(struct bus *bus, const struct bus_command *c
             bus->out->result_args.slots = (struct slot_range){number, number};
             bool is_assigned = slot_map_owner(bus->slots, number) != MEMBER_NONE;
             if (!wants_assigned && is_released(bus, number)) is_assigned = false;
-            /* Tools send DELSLOTS to each node, and the log has told the later ones already. */
+            /* Tools send DELSLOTS to each node, and the later ones have applied its entry
+             * already. */
             if (wants_assigned && consensus_of(bus)->commits_topology) is_assigned = true;
             if (is_assigned != wants_assigned)
                 return wants_assigned ? BUS_SLOT_UNASSIGNED : BUS_SLOT_BUSY;
@@ -147,7 +148,7 @@ static enum bus_result change_ranges(struct bus *bus, const struct bus_command *
     if (result != BUS_OK) return result;
     if (is_adding && !i_am_primary(bus)) return BUS_NOT_PRIMARY;
     bool adopts_keys = is_adding && has_keys_in_ranges(bus, command);
-    if (adopts_keys) strays_announce(bus); /* Also ahead of the log's entry. */
+    if (adopts_keys) strays_announce(bus); /* This also precedes the log's entry. */
     if (command->only_checks) return BUS_OK;
     if (adopts_keys) slots_note_adoption(bus);
     for (size_t i = 0; i < command->range_count; i++)
@@ -158,7 +159,9 @@ static enum bus_result change_ranges(struct bus *bus, const struct bus_command *
         }
     bus->wants_health_check = true;
     bus_save_durably(bus);
-    if (is_adding) message_broadcast_pong(bus, true); /* A replica takes over what it knows of. */
+    if (is_adding)
+        message_broadcast_pong(bus,
+                               true); /* A replica takes over only the slots that it knows of. */
     return BUS_OK;
 }
 
@@ -230,12 +233,12 @@ static enum bus_result set_slot_node(struct bus *bus, const struct bus_command *
         slot_set_migrating(bus, slot, NULL);
     if (target == me && owner != me && has_keys) slots_note_adoption(bus);
     const struct node *source = node_of_member(bus, slot_map_importing(bus->slots, slot));
-    /* A replica's mark comes and goes with its primary's packets, which may be late. */
+    /* A replica's importing state follows its primary's packets, which may be late. */
     if (source == NULL && served != me && owner != served) source = owner;
     crossing_note_command(bus, slot, target == served ? source : NULL);
     slot_assign(bus, slot, target);
-    /* A replica keeps its link: the primary waits for its confirmation. Then it follows the new
-     * one. */
+    /* Only a primary changes its role here. A replica keeps its link, because the primary waits for
+     * its acknowledgement, and follows the new owner later. */
     if (owner == me && target != me && node_slot_count(bus, me) == 0 &&
         /* Keys of other shards' slots keep the node here. */
         bus->config.allow_replica_migration && key_count(bus) == 0) {
@@ -296,8 +299,9 @@ static enum bus_result set_config_epoch(struct bus *bus, const struct bus_comman
 
 static enum bus_result bump_epoch(struct bus *bus) {
     bool is_bumped = epoch_bump(bus);
-    /* Redis 7 gives no vote to a replica that knows an older epoch than it does. And a primary that
-     * has not heard of this epoch takes the same one: that collision can undo a later slot move. */
+    /* Redis 7 gives no vote to a replica that knows an older epoch than it does. Also, a primary
+     * that doesn't know this epoch may take the same one, and that collision can undo a later slot
+     * move. */
     if (is_bumped && i_am_primary(bus)) message_broadcast_pong(bus, false);
     bus->out->result_args.epoch = bus->myself->config_epoch;
     return is_bumped ? BUS_OK_BUMPED : BUS_OK_STILL;
@@ -321,9 +325,9 @@ static enum bus_result reset(struct bus *bus, bool is_hard) {
     return BUS_OK;
 }
 
-/* Tools that move slots look for keys, and may take keys from an old dump for the slot's current
- * ones. A node without slots stops waiting and synchronises its replicas, so it may not drop them
- * either. RESET HARD is safe: the replicas don't follow the new id. */
+/* These commands are refused while a restarted primary waits. Tools that move slots could take keys
+ * of an old dump for current ones. And a node without slots stops waiting and synchronises its
+ * replicas. RESET HARD is safe, because the replicas don't follow the new id. */
 static bool changes_slots(enum bus_command_type type) {
     return type == BUS_COMMAND_ADDSLOTS || type == BUS_COMMAND_DELSLOTS ||
            type == BUS_COMMAND_SETSLOT_MIGRATING || type == BUS_COMMAND_SETSLOT_IMPORTING ||
@@ -367,7 +371,7 @@ enum bus_result command_run(struct bus *bus, const struct bus_command *command) 
         return reset(bus, false);
     case BUS_COMMAND_RESET_HARD:
         return reset(bus, true);
-    case BUS_COMMAND_AWAIT_LOG: /* agreement/ takes it. */
+    case BUS_COMMAND_AWAIT_LOG: /* agreement/ handles it. */
         return BUS_OK;
     case BUS_COMMAND_STANDBY_EPOCH:
         gossip_raise_standby_epoch(bus, command->epoch);

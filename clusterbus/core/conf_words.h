@@ -1,4 +1,4 @@
-/* Lines and words of nodes.conf. */
+/* Splits nodes.conf into lines and tokens. */
 #pragma once
 
 #include <string.h>
@@ -21,7 +21,7 @@ static inline struct bytes conf_take_line(struct bytes *text) {
     return line;
 }
 
-/* The next word, separated by blanks. Empty at the end. */
+/* The next token, separated by blanks. Empty at the end. */
 static inline struct bytes conf_take_word(struct bytes *line) {
     struct bytes word = {NULL, 0};
     while (line->len > 0 && word.len == 0)

@@ -1,4 +1,4 @@
-/* Whether a restarted primary serves what it has loaded: docs/internals/whose-data-wins.md. */
+/* Whether a restarted primary serves what it has loaded (specification 10.2). Pure functions. */
 #pragma once
 
 #include "clusterbus/bus.h"
@@ -10,8 +10,8 @@ struct restart_facts {
     bool may_lack_writes;
     /* The log ended while the best of the primary and its replicas was outside the in-sync set. */
     bool may_lack_confirmed_writes;
-    /* How much of the history that it was serving its files have, and the best replica that may be
-     * elected: see history_shared. */
+    /* How much of the last served history its files have, and how much the best eligible replica
+     * has: see history_shared. */
     uint64_t loaded_offset, replica_offset;
     bool is_replica_silent;
     uint64_t waited_ms;  /* Since the start. */

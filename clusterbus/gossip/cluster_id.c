@@ -1,20 +1,17 @@
-/* The cluster's id, which keeps two clusters apart.
+/* The cluster id, which keeps two clusters apart (specification 1.10).
  *
- * Addresses are reused: a node may dial the old address of a mate and reach a node of another
- * cluster. Without an id the two clusters would learn each other's nodes, and one would lose its
- * slots to the other. So every full header carries the id in bytes that other servers ignore
- * (docs/internals/spec/cluster-bus.md, 2.1), and a packet of another cluster changes nothing here.
+ * Addresses are reused: a node may dial the old address of a member and reach a node of another
+ * cluster. Without an id the two clusters would merge, and one would lose its slots to the other.
+ * So every full header carries the id in bytes that other servers ignore.
  *
- * How nodes agree on it: when all slots have owners, each owner proposes a random number and takes
- * over any smaller one that another owner names. When all owners that know ids have named the same,
- * it is *agreed*: saved, told to everybody, and never changed again. Proposals only get smaller, so
- * two ids can't both be agreed. An owner that was not heard since the start is waited for. All other
- * nodes take an agreed id from any member. Nodes of other servers have none and are not waited for.
+ * When all slots have owners, each owner proposes a random number, and adopts any smaller one that
+ * another owner proposes. When all owners propose the same, it is *agreed*: saved, sent to all
+ * nodes and never changed again. Proposals only get smaller, so two ids can't both be agreed. An
+ * owner waits for those that have been silent since its start, but not for other servers, which
+ * have no id. All other nodes take an agreed id from any member.
  *
- * Two clusters without ids are told apart by their slots: nodes that are new to each other and claim
- * the same slots do not become mates.
- *
- * Nodes with different unsharded databases would give one key different slots, so they stay apart too.
+ * Nodes without ids stay apart if they are new to each other and claim the same slots. So do nodes
+ * with different unsharded databases, which would map one key to different slots.
  */
 #include <string.h>
 
@@ -62,7 +59,7 @@ static void agree(struct bus *bus, uint64_t id) {
     bus_log(bus, LOG_LEVEL_NOTICE, "The id of this cluster is %llu", (unsigned long long)id);
 }
 
-/* Had we been among its owners, we would have named it. */
+/* If this node had been one of that cluster's owners, it would have proposed that id. */
 bool cluster_id_is_overruled(const struct bus *bus, const struct wire_header *header) {
     return !bus->gossip->cluster.is_agreed && names_agreed_id(header) &&
            bus->gossip->cluster.id != header->cluster_id;
@@ -82,14 +79,14 @@ void cluster_id_note(struct bus *bus, struct node *sender, const struct wire_hea
     propose(bus, header->cluster_id);
 }
 
-/* An owner that we don't know of has taken a slot if nobody that we know claims it. */
+/* If no known node claims a slot, an unknown one may have taken it. */
 static bool knows_all_owners(const struct bus *bus) {
     for (uint32_t slot = 0; slot < BUS_SLOT_COUNT; slot++)
         if (slot_map_is_unclaimed(bus->slots, (uint16_t)slot)) return false;
     return true;
 }
 
-/* True when every other owner has named this id, or is of a kind that has none. */
+/* Whether every other owner has proposed this id, or runs a server without ids. */
 static bool all_owners_name_it(const struct bus *bus) {
     if (bus->plan.shares) return false;
     FOR_EACH_OTHER_NODE (node, bus) {
@@ -118,7 +115,7 @@ void cluster_id_forget(struct bus *bus) {
 void cluster_id_run(struct bus *bus) {
     struct cluster_identity *cluster = &bus->gossip->cluster;
     bool is_owner = node_is_voting(bus, bus->myself);
-    /* Who has neither slots nor mates has left, and may join any cluster. */
+    /* A node without slots and other members has left, and may join any cluster. */
     if (cluster->id != 0 && !is_owner && is_alone(bus)) cluster_id_forget(bus);
     if (cluster->is_agreed || !is_owner) return;
     if (slot_map_assigned_count(bus->slots) != BUS_SLOT_COUNT) return;
@@ -133,9 +130,9 @@ void cluster_id_run(struct bus *bus) {
     }
 }
 
-/* ---- Strangers ---- */
+/* ---- Nodes of other clusters ---- */
 
-/* A slot of the sender belongs to somebody else here. The slots of a replica are its primary's. */
+/* One of the sender's slots has another owner here. A replica's header has its primary's slots. */
 static bool claims_our_slots(const struct bus *bus, const struct wire_header *header) {
     const struct node *primary = node_find(bus, &header->replica_of);
     FOR_EACH_SLOT_IN (slot, header->slots) {
@@ -180,8 +177,8 @@ void cluster_id_log(struct bus *bus, enum bus_result why, const struct link *lin
                                          : "it wants none of this cluster's nodes");
 }
 
-/* A node of another kind would take an answer for consent. One that knows ids learns from the answer
- * that we are of another cluster. */
+/* Another server would take any answer as acceptance. Dunlin learns from it that this is another
+ * cluster. */
 void cluster_id_send_rejection(struct bus *bus, struct link *link,
                                const struct wire_header *header) {
     if (!knows_ids(header)) return;

@@ -1,4 +1,5 @@
-/* What a sender says about others (specification 3.4), and about itself in extensions (2.7). */
+/* Applies a heartbeat: its header, its gossip about other nodes (specification 3.4) and its
+ * extensions (2.7). */
 #include "clusterbus/gossip/gossip.h"
 
 #include <arpa/inet.h>
@@ -115,8 +116,8 @@ static bool is_address(struct bytes text, int family) {
 
 enum { PORT_TEXT_CAP = 8 };
 
-/* Some servers use type 4 for something else, so anything that is no address is ignored.
- * `port_texts` gets a port as text: the plain one first, then the one for TLS. */
+/* Some servers use type 4 for something else, so anything that is not an address is ignored.
+ * `port_texts` receives the ports as text: the plain one first, then the one for TLS. */
 static bool name_of_extension(const struct wire_extension *extension,
                               char port_texts[2][PORT_TEXT_CAP], enum node_name *out_which,
                               struct bytes *out_text) {

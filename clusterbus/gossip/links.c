@@ -67,7 +67,7 @@ void link_accept(struct bus *bus, uint64_t id, const char *peer_ip, const char *
         effects_link(bus->out, BUS_EFFECT_CLOSE, id);
         return;
     }
-    /* A member says who it is at once. So the link that has been silent for longest is closed. */
+    /* A member identifies itself at once, so the oldest unidentified link is the one to close. */
     if (bus->gossip->links.unidentified_count == BUS_STRANGERS_MAX)
         link_end(bus, oldest_unidentified(bus), false);
     struct link *link = link_create(bus, id);
@@ -142,7 +142,7 @@ void link_end(struct bus *bus, struct link *link, bool is_closed_already) {
 
 void link_closed(struct bus *bus, struct link *link, bool is_refused) {
     struct node *node = link->node;
-    /* Nobody is there yet. It is tried again, but the operator need not wait. */
+    /* Nothing listens there yet. The handshake is retried, but the operator need not wait. */
     if (link->is_outbound && node_is(node, BUS_NODE_HANDSHAKE)) handshake_report(bus, node, BUS_OK);
     link_end(bus, link, true);
     if (node != NULL) detector_note_closed(bus, node, link->is_outbound, is_refused);

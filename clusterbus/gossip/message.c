@@ -65,8 +65,8 @@ static bool leads_to_dunlin(const struct link *link) {
     return link->peer_is_dunlin || (link->node != NULL && link->node->own_flags != 0);
 }
 
-/* Other servers may give the header's reserved bytes a meaning, so only Dunlin's nodes get ours. A
- * cluster with unsharded databases has no other members. */
+/* Other servers may give the header's reserved bytes a meaning, so only Dunlin's nodes get them
+ * filled. A cluster with unsharded databases has no other members. */
 static void send_packet(struct bus *bus, struct link *link, struct bus_packet *packet,
                         enum wire_type type) {
     if (leads_to_dunlin(link) || bus->config.unsharded_checksum != 0 ||
@@ -84,7 +84,7 @@ static void send_packet(struct bus *bus, struct link *link, struct bus_packet *p
     bus->gossip->traffic.sent_bytes[type] += packet->len;
 }
 
-/* Sends the packet and drops our reference. */
+/* Sends the packet, and drops the caller's reference. */
 static void send_once(struct bus *bus, struct link *link, struct bus_packet *packet,
                       enum wire_type type) {
     send_packet(bus, link, packet, type);
@@ -104,7 +104,7 @@ static void describe(const struct bus *bus, const struct node *node, struct wire
     out->other_port = node->other_port;
 }
 
-/* Whether each packet for the receiver speaks of the node. */
+/* Whether every heartbeat to this receiver must mention the node. */
 static bool is_always_included(const struct bus *bus, const struct node *node,
                                const struct node *receiver) {
     if (node == bus->myself->primary && node != receiver && bus->gossip->alerted_ms == bus->now_ms)
@@ -114,7 +114,7 @@ static bool is_always_included(const struct bus *bus, const struct node *node,
             node->is_newcomer);
 }
 
-/* Some random nodes, then those with urgent news. */
+/* Writes some random nodes, then those that must be mentioned. */
 static uint8_t *put_gossip(struct bus *bus, uint8_t *at, const struct node *receiver,
                            uint32_t wanted, uint32_t urgent_wanted, uint16_t *out_count) {
     uint32_t fresh = bus->table->count > 2 ? bus->table->count - 2 : 0;
@@ -222,7 +222,8 @@ static uint8_t *put_log_status(const struct bus *bus, const struct node *to, uin
                                struct wire_header *header) {
     struct wire_log_status status = bus->log.status;
     if (!bus->log.is_needed) status.flags |= WIRE_LOG_IS_OPTIONAL;
-    status.flags |= WIRE_LOG_KNOWS_WEIGHTS | WIRE_LOG_KNOWS_MANY_VOTERS; /* 0.6 reads them. */
+    status.flags |=
+        WIRE_LOG_KNOWS_WEIGHTS | WIRE_LOG_KNOWS_MANY_VOTERS; /* Release 0.6 reads them. */
     if (to != NULL && to->primary == bus->myself && to->log.is_released)
         status.flags |= WIRE_LOG_RELEASES;
     if (to != NULL && to->primary != NULL && node_is_serving(bus, to->primary))
@@ -254,7 +255,7 @@ static void send_gossip(struct bus *bus, struct link *link, enum wire_type type,
                       bus->gossip->newcomer_count + (bus->gossip->alerted_ms == bus->now_ms);
     bool sends_extensions =
         link->peer_has_extensions || (node != NULL && node_is(node, BUS_NODE_EXTENSIONS));
-    /* On one link only: what comes later there is newer. */
+    /* Open slots are sent on one link only, so that a later list is also a newer one. */
     bool sends_open_slots = sends_extensions && node != NULL && node->primary == bus->myself &&
                             i_am_primary(bus) && link->is_outbound &&
                             !consensus_of(bus)->commits_topology;
@@ -298,7 +299,8 @@ static void send_gossip(struct bus *bus, struct link *link, enum wire_type type,
     send_once(bus, link, packet, type);
 }
 
-/* Nodes that have connected together are due together. A burst of whole packets would be quadratic. */
+/* Nodes that connected together are due together. A burst of full heartbeats would cost
+ * O(nodes^2). */
 void message_send_gossip(struct bus *bus, struct link *link, enum wire_type type) {
     bool is_burst = type == WIRE_PING && ++bus->gossip->tick_ping_count > WHOLE_PINGS_PER_TICK;
     send_gossip(bus, link, type, is_burst && census_view(bus)->uses_lists,
@@ -365,7 +367,7 @@ void message_pong_voters(struct bus *bus) {
 
 /* ---- The others ---- */
 
-/* A packet with a full header, and room for `extra` bytes after it. */
+/* A packet with a full header, and space for `extra` bytes after it. */
 static struct bus_packet *start_packet(struct bus *bus, enum wire_type type, uint32_t extra) {
     struct wire_header header;
     fill_header(bus, type, &header);
@@ -458,7 +460,7 @@ static struct bus_packet *publish_packet(struct bus *bus, enum wire_type type, b
         struct bus_packet *packet = start_packet(bus, type, extra);
         packet->is_message = true;
         wire_put_publish(packet->data + WIRE_HEADER_SIZE, channel, message);
-        /* Once for all receivers: Dunlin's nodes get the light form. */
+        /* Only other servers get this form, since Dunlin's nodes take the light one. */
         if (bus->config.unsharded_checksum == 0) wire_withhold_ids(packet->data);
         return packet;
     }

@@ -107,7 +107,8 @@ void myself_reset(struct bus *bus, bool is_hard) {
 
 void myself_follow_primary(struct bus *bus, bool full_resync) {
     const struct node *primary = bus->myself->primary;
-    /* Also when the address is unknown: the existing link belongs to another node. */
+    /* The number changes even if the address is unknown, since the existing link is to another
+     * node. */
     bus->gossip->data.follow_number++;
     if (primary == NULL || primary->ip[0] == '\0') return;
     const char *ip = effects_copy_text(bus->out, primary->ip);

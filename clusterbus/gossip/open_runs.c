@@ -1,7 +1,7 @@
-/* A primary tells its replicas which slots are moving. So a replica that takes over knows where
+/* A primary sends its open slots to its replicas. So a replica that takes over knows where
  * keys have gone, and where others come from.
  *
- * This is an extension of our own, sent only to our replicas and only while slots are open. It
+ * This is Dunlin's own extension, sent only to replicas and only while slots are open. It
  * lists runs of slots, each with the node at the other end. WIRE_LISTS_OPEN_SLOTS says that the
  * sender supports it; without the extension no slot is open then. Other servers skip both.
  *

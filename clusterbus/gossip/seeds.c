@@ -1,14 +1,14 @@
-/* Finds mates whose addresses have changed, and the first mates of a new node.
+/* Finds members whose addresses have changed, and the first members for a new node (specification
+ * 1.11).
  *
- * A node is its id; its address is only where it was last. When all nodes restart with new
- * addresses, none can reach another by what nodes.conf says. So while a member can't be reached, its
- * host name and the names in `cluster-seeds` are looked up again and again (by the adapter:
- * BUS_EFFECT_LOOK_UP), and whoever answers at an address that was found is asked who it is: a PING
- * from a *probe*, which is a temporary node as in a handshake. If it is a member, its new address is
- * noted. If it is not, only a new node that seeks a cluster joins it (bootstrap.c).
+ * When all nodes restart with new addresses, none can reach another by nodes.conf. So while a
+ * member is not connected, its host name and the names in `cluster-seeds` are looked up repeatedly.
+ * Each address that is found gets a PING from a *probe*, a temporary node as in a handshake. If a
+ * member answers, its new address is recorded. Any other node is joined only by a new node that
+ * seeks a cluster (bootstrap.c).
  *
- * A *dual-stack* name has IPv4 and IPv6 addresses. Both lists name the same nodes, which may listen on
- * one family only. So one family is used: IPv4 if a node answers there, otherwise IPv6.
+ * A *dual-stack* name has IPv4 and IPv6 addresses of the same nodes, which may listen on one family
+ * only. So one family is used: IPv4 if a node answers there, otherwise IPv6.
  */
 #include <string.h>
 
@@ -16,13 +16,14 @@
 #include "clusterbus/gossip/gossip.h"
 #include "server/base/number.h"
 
-#define FIRST_MS 300u /* A link that has just ended, or has not begun, may come up by itself. */
+#define FIRST_MS                                                                                   \
+    300u /* A link that has just ended, or has not begun, may come up without a look-up. */
 #define PAUSE_MIN_MS 500u
 #define PAUSE_MAX_MS 15000u
 #define SEEKING_PAUSE_MAX_MS 2000u
 #define NAMES_MAX 64u /* Host names that are looked up at a time. */
 #define ADDRESSES_MAX 1024u
-#define ADDRESS_TTL_MS 10000u /* So long after it was last found, an address no longer counts. */
+#define ADDRESS_TTL_MS 10000u /* An address counts for this long after it was last found. */
 #define BUS_PORT_OFFSET 10000u
 
 static void look_up(struct bus *bus, struct bytes name, uint16_t bus_port) {
@@ -74,7 +75,7 @@ static bool misses_members(const struct bus *bus) {
     return false;
 }
 
-/* Each time it begins elsewhere, so that all have their turn. */
+/* It begins at a random node, so that all are looked up eventually. */
 static void look_up_lost(struct bus *bus) {
     uint32_t left = NAMES_MAX;
     uint32_t first = (uint32_t)rng_below(bus->rng, bus->table->count);

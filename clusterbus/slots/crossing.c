@@ -27,7 +27,7 @@ bool crossing_may_be_old(const struct bus *bus, uint16_t slot) {
     return is_recent(bus, slot) && !answers_later_ping(bus, slot);
 }
 
-/* The source that may still claim this slot of my shard; NULL: none. */
+/* The source that may still claim this slot of this node's shard, or NULL. */
 static const struct node *find_source(const struct bus *bus, uint16_t slot) {
     const struct slot_state *state = bus->slot_state;
     const struct node *served = my_primary(bus);

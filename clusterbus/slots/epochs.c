@@ -27,7 +27,7 @@ void epoch_settle(struct bus *bus) {
     raise_settled(bus, bus->myself, bus->myself->config_epoch);
 }
 
-/* The lowest epoch above my settled one that a majority has reached in its pongs; 0: none. */
+/* The lowest epoch above the settled one that a majority has reached in its pongs; 0: none. */
 static uint64_t next_confirmed(const struct bus *bus) {
     const struct node *me = bus->myself;
     uint64_t epoch = me->config_epoch;

@@ -1,4 +1,4 @@
-/* A replica takes over its primary's marks of open slots. gossip/open_runs.c has the format. */
+/* A replica copies its primary's open slots. gossip/open_runs.c has the format. */
 #include <string.h>
 
 #include "clusterbus/slots/slots.h"
@@ -8,10 +8,10 @@ static unsigned get_u16(const uint8_t *at) {
     return (unsigned)at[0] << 8 | at[1];
 }
 
-/* Sets the peers of the slots in these runs. */
+/* The other end of each open slot. */
 struct open_table {
     uint8_t slots[BUS_SLOT_BYTES];
-    uint16_t peers[OPEN_DIRECTION_COUNT][BUS_SLOT_COUNT]; /* Only for slots of my primary. */
+    uint16_t peers[OPEN_DIRECTION_COUNT][BUS_SLOT_COUNT]; /* Valid only for `slots`. */
 };
 
 static void add_slot(struct open_table *table, uint16_t slot) {
@@ -36,9 +36,9 @@ static void read_runs(const struct bus *bus, struct bytes runs, struct open_tabl
     }
 }
 
-/* A slot moves away from its owner, and never to it. If the runs say something else, they were sent
- * before the slot got its owner: the replication stream, which tells of that as well, was faster.
- * It may also have been faster with the start of an import. */
+/* A slot moves away from its owner, and never to it. If the runs say otherwise, they were sent
+ * before the slot got its owner, and the replication stream, which carries that change too, was
+ * faster. It may also have been faster with the start of an import. */
 static void set_peers(struct bus *bus, uint16_t slot, uint16_t target, uint16_t source) {
     if (slot_map_owner(bus->slots, slot) == bus->myself->primary->member) {
         source = MEMBER_NONE;

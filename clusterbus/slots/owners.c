@@ -1,4 +1,4 @@
-/* Changes owners and marks, and emits what follows from that. */
+/* Changes the owners and open states of slots, and emits the effects that follow. */
 #include <string.h>
 
 #include "clusterbus/slots/slots.h"
@@ -25,7 +25,7 @@ void slot_assign(struct bus *bus, uint16_t slot, struct node *owner) {
         slot_set_remove(&bus->slot_state->lost, slot);
     }
     if (before == member) return;
-    /* My primary may die before the next tick. */
+    /* The primary may die before the next tick records this. */
     if (owner != NULL && owner == bus->myself->primary &&
         my_primary_link(bus) == BUS_PRIMARY_LINKED)
         slot_bits_add(bus->slot_state->linked, slot);

@@ -1,4 +1,4 @@
-/* Changes the slot map: owners, open slots and strays. The rooms above decide when. */
+/* Changes the slot map: owners, open slots and strays. The higher layers decide when. */
 #pragma once
 
 #include "clusterbus/gossip/gossip.h"
@@ -13,13 +13,13 @@ struct slot_state {
      * down: then they are strays, which a successor has too. */
     struct slot_set lost;
     uint8_t linked[BUS_SLOT_BYTES]; /* The primary's slots when this node was last linked to it. */
-    uint64_t imported_ms;           /* When this node was last told to import a slot, */
-    uint64_t adopted_ms;            /* or to own one because it has keys. */
-    uint64_t given_up_ms;           /* When a source was last seen to stop claiming such a slot. */
-    struct slot_set moving;         /* Between BUS_COMMAND_BEGIN_MOVE and END_MOVE. */
-    uint64_t settling_epoch;        /* This node has served under at least this epoch */
-    uint64_t settling_ms;           /* since then. */
-    struct slot_set unreleased;     /* Imported slots that their source may still claim, */
+    uint64_t imported_ms;           /* When a command last began an import. */
+    uint64_t adopted_ms;     /* When a command or a claim last gave this node a slot with keys. */
+    uint64_t given_up_ms;    /* When a source was last seen to stop claiming such a slot. */
+    struct slot_set moving;  /* Between BUS_COMMAND_BEGIN_MOVE and END_MOVE. */
+    uint64_t settling_epoch; /* This node has served under at least this epoch */
+    uint64_t settling_ms;    /* since then. */
+    struct slot_set unreleased;            /* Imported slots that their source may still claim, */
     uint16_t came_from[BUS_SLOT_COUNT];    /* and that source. */
     uint64_t commanded_ms[BUS_SLOT_COUNT]; /* Each slot's last SETSLOT IMPORTING or NODE. */
 };
@@ -53,22 +53,22 @@ void crossing_forget_sources(struct bus *bus);
 
 /* ---- epochs.c ---- */
 
-/* Raises my config epoch above all known ones without a vote. False when it is the highest already
- * and unique. */
+/* Raises this node's config epoch above all known ones, without a vote. Returns false if it is the
+ * highest already, and unique. */
 bool epoch_bump(struct bus *bus);
-/* Raises the current epoch beyond any that nodes out of reach will come to by themselves. */
+/* Raises the current epoch beyond any that unreachable nodes will reach on their own. */
 #define EPOCH_LEAP 100000u
 void epoch_leap(struct bus *bus);
-/* Makes this the current epoch and my config epoch, without a vote. */
+/* Makes this the current epoch and this node's config epoch, without a vote. */
 void epoch_take(struct bus *bus, uint64_t epoch);
-void epoch_settle(struct bus *bus); /* My config epoch counts like that of a promotion. */
+void epoch_settle(struct bus *bus); /* Makes the config epoch count like that of a promotion. */
 /* Applies a packet's config epoch of another node. `span`: see struct wire_header. */
 void epoch_learn(struct bus *bus, struct node *node, uint64_t epoch, uint32_t span);
 void epoch_note_header(struct bus *bus, struct node *sender, const struct wire_header *header);
 void epoch_note_pong(struct node *node, const struct wire_header *header);
 void epoch_set_replaced(struct node *node, bool is_replaced);
 void epoch_tick(struct bus *bus);
-/* Whether all members go by settled epochs. Otherwise none may: two rivals with different rules
+/* Whether all members use settled epochs. Otherwise none may, since two rivals with different rules
  * could each yield to the other. O(nodes). */
 bool epoch_all_settle(const struct bus *bus);
 bool epoch_succeeds(const struct node *later, const struct node *earlier);
@@ -85,10 +85,10 @@ static inline bool header_lacks_spans(const struct wire_header *header) {
 
 /* ---- owners.c ---- */
 
-/* Makes `owner` the owner of the slot; NULL: nobody. */
+/* Makes `owner` the owner of the slot; NULL leaves it unassigned. */
 void slot_assign(struct bus *bus, uint16_t slot, struct node *owner);
-/* The same for the 64 slots from a multiple of 64 on. False: nothing was done, since they differ or
- * the change is an unusual one. */
+/* The same for the 64 slots from a multiple of 64 on. Returns false, and does nothing, if they have
+ * different owners or the change is an unusual one. */
 bool slot_assign_word(struct bus *bus, uint16_t first, struct node *owner);
 void slot_assign_range(struct bus *bus, uint32_t first, uint32_t end, struct node *owner);
 void slot_assign_all(struct bus *bus, struct node *from, struct node *to);
@@ -110,7 +110,7 @@ void slots_note_demotion(struct bus *bus, bool closes_slots);
 /* ---- strays.c ---- */
 
 void slot_set_stray(struct bus *bus, uint16_t slot, bool is_stray);
-/* Tells the other nodes, for a node timeout, that this one has keys of slots that are not its own. */
+/* Advertises for a node timeout that this node has keys of slots that are not its own. */
 void strays_announce(struct bus *bus);
 /* Takes slots that have keys here and no owner. */
 void strays_adopt_unowned(struct bus *bus);

@@ -2,7 +2,7 @@
  *
  * They come with a data set: from a move that was aborted, from files older than nodes.conf, or
  * from the primary that this node has replaced. They may be the only copy, so they stay until a
- * tool fetches them; only a newer claim that arrives while we serve a slot deletes its keys. Their
+ * tool fetches them; only a newer claim that arrives while a slot is served deletes its keys. Their
  * slots are routed as importing, but CLUSTER NODES does not show that: `redis-cli --cluster fix`
  * would give an open slot to the node with most keys, however stale they are.
  */
@@ -69,8 +69,8 @@ void strays_tick(struct bus *bus) {
     if (bus->slot_state->stray_count > 0) strays_announce(bus);
 }
 
-/* Keys in slots that my own shard serves are no strays: the owner has the shard's data, and these
- * are an older copy. A claim without the claimant's shard id (UPDATE) marks them before that is
+/* Keys in slots that this shard serves are not strays: the owner has the shard's data, and these
+ * are an older copy. An UPDATE, which lacks the claimant's shard id, marks them before that is
  * known. */
 bool strays_have_others(const struct bus *bus) {
     FOR_EACH_SLOT_IN (slot, bus->slot_state->strays) {
