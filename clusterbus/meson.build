@@ -44,6 +44,8 @@ endif
 if has_tests
   wire_fuzz_exe = executable('clusterbus_wire_fuzz', 'wire/wire_fuzz.c', dependencies: bus_fixture_dep)
   test('clusterbus_wire_fuzz', wire_fuzz_exe, suite: ['unit', 'clusterbus'], timeout: 120)
+  step_fuzz_exe = executable('clusterbus_step_fuzz', 'step_fuzz.c', dependencies: bus_fixture_dep)
+  test('clusterbus_step_fuzz', step_fuzz_exe, suite: ['unit', 'clusterbus'], timeout: 120)
 endif
 
 # The whole module is built again, so that the fuzzer sees its branches.
