@@ -74,7 +74,7 @@ static void reject(struct bus *bus, struct link *link, struct node *sender,
                    const struct wire_header *header, enum bus_result why) {
     struct node *node = link->node;
     /* A member keeps its place until the lists of databases agree again. It is suspected at once: if
-     * this node has the wrong list, it must not go on taking writes for a node timeout. */
+     * this node has the wrong list, it must not keep taking writes for a node timeout. */
     if (why == BUS_MEET_OTHER_DATABASES && sender != NULL) {
         if (header->type == WIRE_PING) cluster_id_log(bus, why, link, header);
         if (sender != bus->myself) detector_suspect(bus, sender);

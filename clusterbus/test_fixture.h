@@ -71,7 +71,7 @@ void fixture_header(struct fixture *fixture, char sender, uint16_t type, struct 
  * one. */
 void fixture_say(struct fixture *fixture, uint64_t link, const struct wire_header *header,
                  struct bytes payload);
-/* Sends a PONG of a peer without news. */
+/* Sends a PONG of a peer that changes nothing. */
 void fixture_pong(struct fixture *fixture, char sender);
 /* The same, with how much of its history it has. */
 void fixture_pong_with_offset(struct fixture *fixture, char sender, uint64_t repl_offset);
@@ -82,7 +82,7 @@ void fixture_live(struct fixture *fixture, uint64_t ms, const char *silent);
 /* -- elections -- */
 
 void fixture_say_fail(struct fixture *fixture, char sender, char about);
-/* From now on the server is linked to its primary, and hears from it at this moment. */
+/* From now on the server is linked to its primary, and receives from it at this moment. */
 void fixture_link_primary(struct fixture *fixture);
 /* Ticks until a vote request is sent, while c and d answer. Returns how long that took, UINT64_MAX:
  * there was none. */
@@ -118,10 +118,10 @@ struct fixture_entry {
 };
 /* The same for several entries in one message. */
 void fixture_commit_all(struct fixture *fixture, const struct fixture_entry *list, size_t count);
-struct wire_log_status fixture_log_status(char sender); /* What a peer tells of that log. */
+struct wire_log_status fixture_log_status(char sender); /* What a peer reports about that log. */
 /* Appends a well-formed WIRE_LOG message of a random kind, without the packet's header. */
 void fixture_any_log_message(const struct fixture *fixture, char sender, struct rng *rng,
                              struct buffer *out);
 
-/* Encodes a decoded packet again, from its values. `out` has room for it; returns the length. */
+/* Encodes a decoded packet again, from its values. `out` has space for it; returns the length. */
 size_t fixture_encode(const struct wire_message *message, uint8_t *out);

@@ -87,7 +87,7 @@ static struct raft_message raft_message_of(char sender, enum raft_message_type t
     return message;
 }
 
-static void hear_message(struct fixture *fixture, const struct raft_message *message) {
+static void receive_raft(struct fixture *fixture, const struct raft_message *message) {
     struct buffer body = {0};
     uint8_t packet[FIXTURE_LOG_MESSAGE_MAX];
     buffer_append_u8(&body, RAFT);
@@ -101,12 +101,13 @@ static void hear_message(struct fixture *fixture, const struct raft_message *mes
     buffer_deinit(&body);
 }
 
-static void hear_leader(struct fixture *fixture, enum raft_message_type type, uint64_t index) {
+static void receive_from_leader(struct fixture *fixture, enum raft_message_type type,
+                                uint64_t index) {
     struct raft_message message = raft_message_of('b', type, index);
     struct buffer state = {0};
     put_state(fixture, index > 1, &state);
     message.snapshot.state = buffer_view(&state);
-    hear_message(fixture, &message);
+    receive_raft(fixture, &message);
     buffer_deinit(&state);
 }
 
@@ -129,7 +130,7 @@ void fixture_commit_all(struct fixture *fixture, const struct fixture_entry *lis
     struct raft_message message = raft_message_of('b', RAFT_MESSAGE_APPEND, log.applied_index);
     message.commit_index += count;
     message.data = buffer_view(&entries);
-    hear_message(fixture, &message);
+    receive_raft(fixture, &message);
     buffer_deinit(&entries);
     buffer_deinit(&command);
 }
@@ -161,10 +162,10 @@ void fixture_start_with_log(struct fixture *fixture, char primary) {
         fixture_say(fixture, fixture_accept(fixture), &header,
                     bytes_of(extension, sizeof(extension)));
     }
-    /* Only a bound node tells its incarnation, which the state in force has to name. */
-    hear_leader(fixture, RAFT_MESSAGE_SNAPSHOT, 1);
-    hear_leader(fixture, RAFT_MESSAGE_SNAPSHOT, LAST_INDEX);
-    hear_leader(fixture, RAFT_MESSAGE_APPEND, LAST_INDEX);
+    /* Only a node with a log reveals its incarnation, which the state in force has to name. */
+    receive_from_leader(fixture, RAFT_MESSAGE_SNAPSHOT, 1);
+    receive_from_leader(fixture, RAFT_MESSAGE_SNAPSHOT, LAST_INDEX);
+    receive_from_leader(fixture, RAFT_MESSAGE_APPEND, LAST_INDEX);
     ASSERT(my_term(fixture) != 0 && fixture_owner(fixture, 0) == primary);
 }
 

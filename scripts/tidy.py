@@ -4,7 +4,7 @@
 Checks what the compiler does not: that includes point down the layers of server/README.md, that internal headers
 stay in their folder, that libraries of others are included where they belong, that only the transport calls recv and
 send, that one place calls the handlers of commands, that only server/base/pressure uses the ledger's bounds,
-that a new data type asks for memory by three calls only,
+that a new data type asks for memory by three calls only, that the cluster bus keeps the rules of scripts/tidy_bus.py,
 that a source file includes its own header first, that headers have `#pragma once`, that tests/limits.tsv names
 a test for each row of docs/reference/limits.md, that the pages and data that a comment or a page names are there, that the
 static libraries of FOLDER (default: the first of build, build-test that is there) have no writable data outside the
@@ -14,6 +14,7 @@ import argparse
 import glob
 import os
 import re
+import runpy
 import subprocess
 import sys
 
@@ -36,7 +37,7 @@ FLOORS = {
     'server/forward': 7, 'server/migration': 7, 'server/standby': 7, 'server/search': 7,
     'server/observe': 8, 'server/admin': 8, 'server/http': 8, 'server/lifecycle': 8, 'server': 8,
 }
-# The rooms of the cluster bus. Its public headers are below all of them, and the files at its top above.
+# The submodules of the cluster bus. Its public headers are below all of them, and the files at its top above.
 BUS_FLOORS = {
     'clusterbus/wire': 1, 'clusterbus/raft': 1,
     'clusterbus/core': 2, 'clusterbus/topology': 2,
@@ -277,7 +278,7 @@ def bus_direction_problem(path, target):
     if mine is None:
         return None if target in BUS_FORMATS else '%s is internal to the bus: use clusterbus/bus.h' % target
     if path in BUS_PUBLIC or (mine != theirs and other >= floor):
-        return 'uses a room of the bus that is not below it: %s' % target
+        return 'uses a submodule of the bus that is not below it: %s' % target
     return None
 
 
@@ -438,7 +439,7 @@ def check_circles(build):
 
 
 def check_bus_calls(build):
-    """Includes do not show all calls: bus.h declares functions of several rooms."""
+    """Includes do not show all calls: bus.h declares functions of several submodules."""
     archive = os.path.join(ROOT, build, 'clusterbus', 'libclusterbus.a')
     if not os.path.exists(archive):
         return []
@@ -606,13 +607,18 @@ def check_pressure() -> list[tuple[str, int, str]]:
     return problems
 
 
+def check_bus_rules() -> list[tuple[str, int, str]]:
+    rules = runpy.run_path(os.path.join(ROOT, 'scripts/tidy_bus.py'))
+    return rules['check_sources'](*rules['read_sources'](ROOT))
+
+
 def main():
     arguments = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     arguments.add_argument('--build', help='build folder whose libraries are looked at')
     options = arguments.parse_args()
     problems, files = check_sources()
     problems += check_bounds() + check_references() + check_contracts() + check_handler_calls() + check_pressure()
-    problems += check_lock_ranks()
+    problems += check_lock_ranks() + check_bus_rules()
     build = options.build or next((b for b in ('build', 'build-test') if os.path.isdir(os.path.join(ROOT, b))), None)
     libraries = 0
     if build and os.path.isdir(os.path.join(ROOT, build)):

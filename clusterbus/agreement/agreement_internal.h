@@ -274,8 +274,9 @@ static inline const struct topology_shard *my_shard(const struct bus *bus) {
 
 /* The log names this process as its shard's primary, and it acts as that. */
 static inline bool i_lead(const struct bus *bus) {
-    return is_current(bus) && my_shard(bus)->term == bus->agreement->led_term &&
-           node_id_equal(&my_shard(bus)->primary, &bus->myself->id);
+    const struct topology_shard *shard = is_current(bus) ? my_shard(bus) : NULL;
+    return shard != NULL && shard->term == bus->agreement->led_term &&
+           node_id_equal(&shard->primary, &bus->myself->id);
 }
 
 /* A term that is only a guess must not outrank a member whose file has confirmed writes. */

@@ -107,7 +107,7 @@ Test(candidacy, a_manual_failover_that_commits_after_its_timeout_is_declined) {
 Test(candidacy, a_restarted_node_never_tells_its_new_index_with_its_old_flags) {
     struct fixture f;
     struct wire_message pong;
-    struct wire_log_status told;
+    struct wire_log_status reported;
     struct bus_log_view log;
     start(&f);
     stand_by_order(&f);
@@ -115,8 +115,8 @@ Test(candidacy, a_restarted_node_never_tells_its_new_index_with_its_old_flags) {
     cr_assert(!wins(&f));
     fixture_commit(&f, TOPOLOGY_RESTART, 'a', 'a', false);
     bus_log_view(f.bus, &log);
-    cr_assert(fixture_sent(&f, 'b', WIRE_PONG, &pong) && wire_find_log_status(&pong, &told));
-    cr_assert(told.applied_index < log.applied_index || told.flags & WIRE_LOG_IS_ELIGIBLE);
+    cr_assert(fixture_sent(&f, 'b', WIRE_PONG, &pong) && wire_find_log_status(&pong, &reported));
+    cr_assert(reported.applied_index < log.applied_index || reported.flags & WIRE_LOG_IS_ELIGIBLE);
     fixture_end(&f);
 }
 
@@ -152,11 +152,11 @@ static void hear_empty(struct fixture *f, char sender, uint64_t applied_index) {
 
 static bool tells_that_it_stands(struct fixture *f) {
     struct wire_message pong;
-    struct wire_log_status told;
+    struct wire_log_status reported;
     fixture_tick(f);
     hear_empty(f, 'c', 0);
-    cr_assert(fixture_sent(f, 'c', WIRE_PONG, &pong) && wire_find_log_status(&pong, &told));
-    return told.flags & WIRE_LOG_IS_ELIGIBLE;
+    cr_assert(fixture_sent(f, 'c', WIRE_PONG, &pong) && wire_find_log_status(&pong, &reported));
+    return reported.flags & WIRE_LOG_IS_ELIGIBLE;
 }
 
 Test(candidacy, an_empty_node_stands_only_when_the_others_say_anew_that_they_are_empty) {

@@ -237,8 +237,7 @@ void agreement_check_invariants(const struct bus *bus) {
               !is_current(bus) || (me != NULL && me->incarnation == bus->log.status.incarnation));
     const struct bus_confirmation *confirmation = &agreement->in_sync.confirmation;
     bool may_confirm = confirmation->limit_offset != 0 || confirmation->lease_end_mono_ms != 0;
-    INVARIANT(12, !may_confirm || is_joining(bus) || i_lead(bus));
-    INVARIANT(12, !i_lead(bus) || i_am_primary(bus));
+    INVARIANT(12, i_lead(bus) ? i_am_primary(bus) : !may_confirm || is_joining(bus));
 }
 
 /* ---- Other nodes ---- */

@@ -184,12 +184,12 @@ void slot_map_copy_claimed(const struct slot_map *map, uint16_t member,
 
 bool slot_map_has_claim(const struct slot_map *map, uint16_t member, const uint8_t *bitmap) {
     const uint8_t *owned = slot_map_bitmap_view(map, member);
-    uint64_t news = 0;
+    uint64_t changes = 0;
     for (uint32_t i = 0; i < SLOT_WORDS; i++) {
         uint64_t word = slot_bits_word(owned, i);
-        news |= (word ^ slot_bits_word(bitmap, i)) | (word & slot_bits_word(map->unclaimed, i));
+        changes |= (word ^ slot_bits_word(bitmap, i)) | (word & slot_bits_word(map->unclaimed, i));
     }
-    return news == 0;
+    return changes == 0;
 }
 
 static void set_peer(struct slot_map *map, uint16_t *peers, uint32_t *count, uint16_t slot,

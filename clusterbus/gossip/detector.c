@@ -3,7 +3,7 @@
 #include "clusterbus/gossip/gossip.h"
 
 #define QUICK_CLEAR_MS 2000u
-#define CLOCK_SKEW_MS 500u /* A pong that another node received may be this far in our future. */
+#define CLOCK_SKEW_MS 500u /* A pong that another node received may be this far in the future. */
 
 /* ---- Queries ---- */
 

@@ -41,7 +41,7 @@ static struct bytes told_to_a_replica(struct fixture *f, struct wire_message *me
     return nothing;
 }
 
-static void hear(struct fixture *f, char sender, uint8_t flags, struct bytes runs) {
+static void receive(struct fixture *f, char sender, uint8_t flags, struct bytes runs) {
     struct wire_header header;
     uint8_t payload[256];
     size_t len = 0;
@@ -79,9 +79,9 @@ Test(open_slots, a_replica_knows_what_its_primary_has_open) {
     struct bytes runs = told_to_a_replica(&primary, &message);
     cr_assert(runs.len > 0);
     fixture_start(&replica, i_am_a_replica);
-    hear(&replica, 'c', WIRE_LISTS_OPEN_SLOTS, runs);
+    receive(&replica, 'c', WIRE_LISTS_OPEN_SLOTS, runs);
     cr_assert(!is_open(&replica, 5), "another primary's slots are not ours");
-    hear(&replica, 'b', WIRE_LISTS_OPEN_SLOTS, runs);
+    receive(&replica, 'b', WIRE_LISTS_OPEN_SLOTS, runs);
     cr_assert(replica.effects.list[0].type == BUS_EFFECT_PERSIST);
     bus_slot_view(replica.bus, 7, &view);
     cr_assert(view.is_migrating && view.migrating_to.text[0] == 'c');
@@ -89,9 +89,9 @@ Test(open_slots, a_replica_knows_what_its_primary_has_open) {
     cr_assert(view.is_importing && view.importing_from.text[0] == 'c');
     cr_assert(!is_open(&replica, 4) && !is_open(&replica, 8));
 
-    hear(&replica, 'b', 0, nothing);
+    receive(&replica, 'b', 0, nothing);
     cr_assert(is_open(&replica, 5), "who does not tell of them has not closed them");
-    hear(&replica, 'b', WIRE_LISTS_OPEN_SLOTS, nothing);
+    receive(&replica, 'b', WIRE_LISTS_OPEN_SLOTS, nothing);
     cr_assert(!is_open(&replica, 5) && !is_open(&replica, 12000));
     fixture_end(&replica);
     fixture_end(&primary);
@@ -103,12 +103,12 @@ Test(open_slots, older_news_does_not_open_a_slot_that_has_arrived) {
     struct wire_message message;
     struct bytes runs = told_to_a_replica(&primary, &message);
     fixture_start(&replica, i_am_a_replica);
-    hear(&replica, 'b', WIRE_LISTS_OPEN_SLOTS, runs);
+    receive(&replica, 'b', WIRE_LISTS_OPEN_SLOTS, runs);
     cr_assert(is_open(&replica, 12000) && is_open(&replica, 5));
     take_from_stream(&replica, 12000, 'b');
     take_from_stream(&replica, 5, 'c');
     cr_assert(!is_open(&replica, 12000) && !is_open(&replica, 5));
-    hear(&replica, 'b', WIRE_LISTS_OPEN_SLOTS, runs);
+    receive(&replica, 'b', WIRE_LISTS_OPEN_SLOTS, runs);
     cr_assert(!is_open(&replica, 12000) && !is_open(&replica, 5) && is_open(&replica, 6));
     fixture_end(&replica);
     fixture_end(&primary);
@@ -123,10 +123,10 @@ Test(open_slots, older_news_does_not_close_an_import_that_has_begun) {
                                  .node = bytes_of(c.text, NODE_ID_LENGTH)};
     fixture_start(&f, i_am_a_replica);
     cr_assert_eq(fixture_command(&f, import), BUS_OK);
-    hear(&f, 'b', WIRE_LISTS_OPEN_SLOTS, nothing);
+    receive(&f, 'b', WIRE_LISTS_OPEN_SLOTS, nothing);
     cr_assert(is_open(&f, 12000));
     fixture_advance(&f, FIXTURE_NT * 2 / 3);
-    hear(&f, 'b', WIRE_LISTS_OPEN_SLOTS, nothing);
+    receive(&f, 'b', WIRE_LISTS_OPEN_SLOTS, nothing);
     cr_assert(!is_open(&f, 12000), "the answer to a later ping counts");
     fixture_end(&f);
 }
@@ -196,9 +196,9 @@ Test(open_slots, runs_that_are_none_are_skipped) {
     uint8_t runs[96];
     memset(runs, 0xff, sizeof(runs));
     fixture_start(&f, i_am_a_replica);
-    hear(&f, 'b', WIRE_LISTS_OPEN_SLOTS, bytes_of(runs, sizeof(runs)));
+    receive(&f, 'b', WIRE_LISTS_OPEN_SLOTS, bytes_of(runs, sizeof(runs)));
     memset(runs, 0, sizeof(runs));
-    hear(&f, 'b', WIRE_LISTS_OPEN_SLOTS, bytes_of(runs, 40));
+    receive(&f, 'b', WIRE_LISTS_OPEN_SLOTS, bytes_of(runs, 40));
     cr_assert(!is_open(&f, 0));
     fixture_end(&f);
 }

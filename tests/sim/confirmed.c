@@ -1,4 +1,4 @@
-/* The invariants of docs/internals/spec/agreed-topology.md, judged from outside the bus:
+/* The invariants of docs/internals/spec/cluster-bus.md (9.1), judged from outside the bus:
  *
  *   1. A confirmed write is in the data of every later primary of its slot.
  *   2. At most one node can confirm new writes for a slot.

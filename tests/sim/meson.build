@@ -45,5 +45,5 @@ foreach scenario : [
   test('scenario-' + scenario, scenario_exe, args: files(scenario + '.scenario'), suite: 'sim')
 endforeach
 
-# docs/internals/spec/cluster-bus-tests.md names tests that exist.
+# docs/internals/spec/cluster-bus.md (12.2) names tests that exist.
 test('cluster-bus-rules', find_program('../../scripts/rules.py'), suite: ['unit', 'clusterbus'])

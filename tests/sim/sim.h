@@ -5,7 +5,7 @@
  * crashes, and writes that a crash leaves incomplete. The same options always give the same run, to
  * the last packet. Invariants are checked after every step; the first that fails ends the run.
  *
- * In this folder *log* means the metadata log (docs/internals/spec/agreed-topology.md).
+ * In this folder *log* means the metadata log (docs/internals/spec/cluster-bus.md, 9).
  */
 #pragma once
 
