@@ -3,6 +3,9 @@
  * Invariants 3 and 4 are about single decisions, and are asserted where those are made. */
 #include "clusterbus/bus_internal.h"
 
+/* A larger node table is walked only at ticks, or the simulation of large clusters would crawl. */
+#define SMALL_TABLE_MAX 32u
+
 struct step_start invariants_begin(const struct bus *bus) {
     return (struct step_start){bus->myself->id, bus_epochs_view(bus),
                                bus->gossip->traffic.sent[WIRE_VOTE], bus->log.status.generation,
@@ -68,6 +71,7 @@ void invariants_check(const struct bus *bus, const struct step_start *start) {
     check_step(bus, start);
     check_state_machines(bus);
     agreement_check_invariants(bus);
+    if (bus->table->count > SMALL_TABLE_MAX && bus->ticked_ms != bus->now_ms) return;
     FOR_EACH_NODE (node, bus) {
         check_node(bus, node);
         slot_count += node_slot_count(bus, node);

@@ -152,7 +152,7 @@ void sim_note_answers(struct sim *sim, uint32_t node) {
     }
 }
 
-/* Invariant 2 of whose-data-wins.md, when a restarted primary begins to serve. */
+/* Invariant 2 of cluster-bus.md 10.1, when a restarted primary begins to serve. */
 static void check_continuations(struct sim *sim, uint32_t node) {
     const struct machine *machine = &sim->machines[node];
     const struct data_set *loaded = &machine->server.memory;
