@@ -78,7 +78,8 @@ def words_of(way, source, entry):
 @pytest.mark.parametrize('way, when, binary', [
     ('restore', 'midway', None), ('copy', 'last', None),
     *(pytest.param(*row, marks=pytest.mark.deep)
-      for row in [('restore', 'last', None), ('file', 'midway', None), ('copy', 'midway', None), ('restore', 'last', REDIS_SERVER)])])
+      for row in [('restore', 'last', None), ('file', 'midway', None), ('copy', 'midway', None),
+                  ('restore', 'last', REDIS_SERVER)])])
 def test_a_primary_restarts_empty(lab, source, way, when, binary):
     cluster = lab.cluster(3, 0, CALM, binary=binary)
     victim = cluster.nodes[0]

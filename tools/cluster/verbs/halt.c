@@ -234,7 +234,7 @@ static bool send_indexes(struct halt *halt) {
         // A standby that does not export its indexes can be copied back if it has none.
         struct reply *list = standby != NULL ? executor_ask(standby, "FT._LIST") : NULL;
         bool has_none = executor_is_error(list, "unknown command") ||
-                        (!query_has_failed(list) && list->count == 0);
+                        (list != NULL && list->kind == REPLY_ARRAY && list->count == 0);
         reply_destroy(list);
         return has_none ||
                fail(halt, "Can't read the standby's search indexes with FT._DUMP. ", halt->standby);

@@ -34,8 +34,9 @@ struct watched_primary {
 
 static struct bytes field_of(const struct reply *info, const char *name) {
     struct bytes value;
-    return !query_has_failed(info) && info_find(info->text, name, &value) ? value
-                                                                          : BYTES_LITERAL("");
+    return info != NULL && info->kind != REPLY_ERROR && info_find(info->text, name, &value)
+               ? value
+               : BYTES_LITERAL("");
 }
 
 static struct identity read_identity(const struct reply *info) {
