@@ -316,6 +316,7 @@ which keys are evicted next. Ctrl-C ends them with what is known so far.
 
 *--cluster history* _folder_ [--since _time_] [--until _time_] [--cluster-match _pattern_]
 	List an archive's restorable times, gaps, flushes and bursts of deletions, and the writes to matching keys.
+	It warns of times that a step of a clock has made ambiguous, and of writes that a restore of _latest_ leaves out.
 	A time may also be an age, such as 10m. With *--cluster-snapshot-sizes-only* it does not read the snapshots.
 
 *--cluster restore* _host:port_ _folder_ --at _time_|--before _event_ [--cluster-match _pattern_]
