@@ -20,7 +20,8 @@ FLOCK = r'''
 #include <sys/syscall.h>
 #include <unistd.h>
 int flock(int fd, int kind) {
-    if (ERROR == EBADF && !((kind & LOCK_EX) && (fcntl(fd, F_GETFL) & O_ACCMODE) == O_RDONLY)) return syscall(SYS_flock, fd, kind);
+    if (ERROR == EBADF && !((kind & LOCK_EX) && (fcntl(fd, F_GETFL) & O_ACCMODE) == O_RDONLY))
+        return syscall(SYS_flock, fd, kind);
     errno = ERROR;
     return -1;
 }
@@ -117,7 +118,8 @@ def test_a_run_resumes_on_nfs_and_after_a_step_of_the_clock(lab, pair, error):
     older = interrupt(3)
     older.rename(state / ('09' + older.name[2:]))  # As if the clock had been ahead then.
     interrupt(5)
-    assert 'Moving 5 slots' in tool('reshard', source.address, '--cluster-resume', '--cluster-state-dir', state, status=0, env=env)
+    output = tool('reshard', source.address, '--cluster-resume', '--cluster-state-dir', state, status=0, env=env)
+    assert 'Moving 5 slots' in output
     assert target.call('CLUSTER', 'NODES').count(b' 0-4 ') == 1
 
 

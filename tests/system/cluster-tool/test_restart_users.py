@@ -92,9 +92,10 @@ def test_the_loss_of_the_tools_own_user_stops_the_run_at_once(lab):
 @pytest.mark.parametrize('interrupts', [1, 2])
 def test_only_a_second_ctrl_c_ends_the_command(lab, interrupts):
     nodes, folder = shard(lab), pathlib.Path(lab.folder)
-    command = f'''cd {folder}; sh -c 'echo $$ >child; echo asking; read answer </dev/tty; echo "$answer" >answer'; touch finished'''
-    with Terminal([DUNLIN_CLI, '--cluster', 'restart', nodes[0].address, '--cluster-state-dir', 'none', '--cluster-exec', command],
-                  {'PATH': os.environ['PATH']}) as terminal:
+    prompt = 'echo $$ >child; echo asking; read answer </dev/tty; echo "$answer" >answer'
+    words = [DUNLIN_CLI, '--cluster', 'restart', nodes[0].address, '--cluster-state-dir', 'none',
+             '--cluster-exec', f"cd {folder}; sh -c '{prompt}'; touch finished"]
+    with Terminal(words, {'PATH': os.environ['PATH']}) as terminal:
         terminal.expect(b'asking')
         terminal.type(b'\x03', b'A second interrupt')
         terminal.type(b'yes\n' if interrupts == 1 else b'\x03', b'The restart has stopped')
