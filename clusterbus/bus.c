@@ -138,7 +138,7 @@ static void on_tick(struct bus *bus) {
     }
     if (!i_am_primary(bus) && !bus->facts.replicates) myself_follow_primary(bus, false);
     restart_run(bus);
-    if (!i_am_primary(bus)) failover_tick(bus);
+    if (!i_am_primary(bus)) replica_tick(bus);
     seeds_run(bus);
     bootstrap_run(bus);
     cluster_id_run(bus);

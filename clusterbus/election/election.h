@@ -100,7 +100,7 @@ struct elections {
 
 /* ---- failover.c: when the state machines run ---- */
 
-void failover_tick(struct bus *bus); /* On a replica. */
+void replica_tick(struct bus *bus); /* On a replica. */
 void failover_end_step(struct bus *bus);
 void failover_note_link_closed(struct bus *bus, const struct node *node);
 

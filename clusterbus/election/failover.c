@@ -22,7 +22,7 @@ static void run_election(struct bus *bus) {
     consensus_of(bus)->run(bus, CONSENSUS_ELECT);
 }
 
-void failover_tick(struct bus *bus) {
+void replica_tick(struct bus *bus) {
     if (bus->myself->primary != NULL) {
         replica_note_link(bus);
         pings_alert_voters(bus);
