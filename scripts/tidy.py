@@ -534,7 +534,8 @@ def parked_functions(header):
             continue
         declared = re.match(r'(?!static|typedef|extern)\w[\w \*]*?\**(\w+)\(', line)
         behind = re.search(r'/\*.*', line)
-        if declared and re.search('(Everything (is )?parked|The world is stopped)(?!, or)', ' '.join((comment + (behind[0] if behind else '')).split())):
+        text = ' '.join((comment + (behind[0] if behind else '')).split())
+        if declared and re.search('(Everything (is )?parked|The world is stopped)(?!, or)', text):
             found.append((number, declared[1]))
         if declared or not line:
             comment = ''

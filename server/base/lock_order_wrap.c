@@ -2,6 +2,7 @@
  * resolves each call of f to __wrap_f, and __real_f to the C library's function. */
 #include "server/base/lock_order.h"
 
+// NOLINTBEGIN(bugprone-reserved-identifier,readability-identifier-naming): the linker's names.
 int __real_pthread_mutex_lock(pthread_mutex_t *lock);
 int __wrap_pthread_mutex_lock(pthread_mutex_t *lock);
 int __real_pthread_mutex_trylock(pthread_mutex_t *lock);
@@ -54,3 +55,4 @@ int __wrap_pthread_rwlock_unlock(pthread_rwlock_t *lock) {
     lock_order_note_unlocked(rank);
     return __real_pthread_rwlock_unlock(lock);
 }
+// NOLINTEND(bugprone-reserved-identifier,readability-identifier-naming)

@@ -18,7 +18,8 @@ DUNLIN_0_4 = [*DUNLIN_0_2, 'slot-labels', 'module-types']
 
 
 @pytest.mark.parametrize('capabilities, is_old', [
-    (DUNLIN_0_2, True), (DUNLIN_0_4, True), ([*DUNLIN_0_4, 'indexes'], False), (['dual-channel'], False), (['rdb-channel-repl'], False),
+    (DUNLIN_0_2, True), (DUNLIN_0_4, True), ([*DUNLIN_0_4, 'indexes'], False),
+    (['dual-channel'], False), (['rdb-channel-repl'], False),
 ], ids=['0.2', '0.4', '0.5', 'valkey', 'redis'])
 def test_an_old_replica_is_refused(lab, capabilities, is_old):
     node = lab.node()
@@ -95,7 +96,8 @@ class MixedCluster(FakeCluster):
 def test_check_names_an_old_node(lab):
     with MixedCluster(lab.ports.take(), 4) as cluster:
         check = [DUNLIN_CLI, '--cluster', 'check', cluster.entry]
-        text, report = (subprocess.run(words, capture_output=True, text=True, timeout=60).stdout for words in (check, [*check, '--json']))
+        text, report = (subprocess.run(words, capture_output=True, text=True, timeout=60).stdout
+                        for words in (check, [*check, '--json']))
     assert text.count(WARNING) == 1 and f'Node {cluster.entry} {WARNING}' in text
     events = map(json.loads, report.splitlines())
     assert [event['nodes'] for event in events if event.get('code') == 'unsupported-version'] == [[cluster.entry]]
