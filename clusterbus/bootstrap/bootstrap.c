@@ -1,25 +1,25 @@
-/* New nodes form a cluster by themselves (cluster-bootstrap-expect), or join the one that is there.
+/* New nodes form a cluster automatically (cluster-bootstrap-expect), or join an existing one.
  *
- * A *spare* is a primary without slots and keys whose options tell it to take part. While no slot has
- * an owner, spares seek a cluster: they join everybody whom their seeds name (seeds.c).
+ * A *spare* is a primary without slots and keys that has this option set. While no slot has an
+ * owner, spares meet every node that their seeds name (seeds.c).
  *
- *   1. A spare that reaches as many others as are expected *supports* the one with the smallest id,
- *      and says so in every header. It stays with its choice until that node is gone or supports
- *      somebody else itself.
- *   2. The *planner* is a spare that is supported by all who are expected, and of whose seeds nobody
- *      is silent: that might be a member of a cluster that still loads its data. It takes all slots.
- *      That is one durable step, so there is never half a plan.
- *   3. Then it gives the ranges of the other primaries away, all at once, each with a config
- *      epoch of its own. A node that takes a range claims it as after any reshard. What the planner
- *      has to do follows from who owns which slot, so it goes on after a crash, and a second order for
- *      the same range does no harm.
- *   4. When it has done, the owners agree on the cluster's id (cluster_id.c). Before that none of them
- *      serves a client, so slots without keys change hands.
- *   5. Each spare that is left becomes a replica (pairing.c). This goes on for the cluster's life: late
- *      nodes, and those that have replaced others, find their place. Who was replaced is forgotten.
+ *   1. A spare that reaches the expected number of spares *supports* the one with the smallest id,
+ *      and advertises that in every header. It keeps its choice until that node fails or supports
+ *      another node.
+ *   2. A spare becomes the *planner* when all expected spares support it and all its seeds have
+ *      answered. A silent seed might belong to a cluster that is still loading its data. The
+ *      planner takes all slots in one durable step, so there is never half a plan.
+ *   3. It then sends each other primary an *order* to take a range of slots, each with a config
+ *      epoch of its own. The receiver claims the range as after any reshard. The remaining work
+ *      follows from the slots' owners, so the planner resumes after a crash, and a second order for
+ *      a range is harmless.
+ *   4. Then the owners agree on the cluster's id (cluster_id.c). None of them serves clients before
+ *      that, so only empty slots change their owner.
+ *   5. Each remaining spare becomes a replica (pairing.c). This continues for the cluster's
+ *      lifetime, so late nodes and replacements become replicas too. Replaced nodes are forgotten.
  *
- * Without the planner fewer than expected are left, so there is no second plan. If it never returns,
- * and nobody but it had slots, the others start anew.
+ * Without the planner, fewer spares than expected are left, so there is no second plan. If the
+ * planner never returns and no other node had slots, the others start again.
  */
 #include "clusterbus/bootstrap/bootstrap.h"
 
@@ -27,14 +27,14 @@
 
 #include "server/base/mem.h"
 
-#define ORDER_MS 2000u        /* Then another node gets the range, */
-#define ORDER_MS_PER_NODE 50u /* or later, since each claim goes to all nodes. */
-#define ORDER_AGAIN_MS 300u   /* The packet may be lost. */
+#define ORDER_MS 2000u        /* After this, the range is offered to another node. */
+#define ORDER_MS_PER_NODE 50u /* Added for each node, since each claim goes to all nodes. */
+#define ORDER_REPEAT_MS 300u  /* An order is repeated, since packets may be lost. */
 #define FORGET_CHECKS_PER_TICK 64u
-#define SETTLE_MS 1000u /* So long a spare hears of no new node before it chooses a primary. */
-#define RANK_MS 1000u   /* And so much longer for each spare that chooses before it. */
+#define SETTLE_MS 1000u /* A spare chooses a primary after this long without a new node. */
+#define RANK_MS 1000u   /* Added for each spare that chooses before this one. */
 #define LOG_EVERY_MS 10000u
-#define RETURN_MAX_MS 30000u /* A machine may take so long to start again. */
+#define REBOOT_MAX_MS 30000u /* The time that a machine may need to reboot. */
 
 static uint32_t shard_count(const struct bus *bus) {
     uint32_t count = bus->config.bootstrap_expect / (bus->config.bootstrap_replicas + 1);
@@ -46,26 +46,26 @@ static struct slot_range range_of(uint32_t shard, uint32_t count) {
                                (uint16_t)((shard + 1) * BUS_SLOT_COUNT / count - 1)};
 }
 
-static uint64_t name_of(const struct node *node) {
+static uint64_t hash_of(const struct node *node) {
     return node == NULL ? 0 : node_id_hash(&node->id);
 }
 
-/* ---- Who takes part ---- */
+/* ---- Spares ---- */
 
 static bool is_spare(const struct bus *bus) {
     return bus->config.bootstrap_expect > 0 && !bus->boot->has_left && i_am_primary(bus) &&
            node_slot_count(bus, bus->myself) == 0 && key_count(bus) == 0;
 }
 
-/* Well, as far as can be seen from here, and a spare. */
-static bool is_fellow(const struct node *node) {
+/* Whether the node is a spare that looks healthy from here. */
+static bool is_healthy_spare(const struct node *node) {
     return node_is_connected(node) && node->own_flags & WIRE_IS_SPARE &&
            node_is(node, BUS_NODE_PRIMARY) && node_state(node) == NODE_ALIVE &&
            !node_is(node, BUS_NODE_HANDSHAKE);
 }
 
 bool bootstrap_is_free(const struct bus *bus, const struct node *node) {
-    return is_fellow(node) && node_slot_count(bus, node) == 0;
+    return is_healthy_spare(node) && node_slot_count(bus, node) == 0;
 }
 
 bool bootstrap_wants(const struct bus *bus, const struct wire_header *header) {
@@ -79,7 +79,7 @@ void bootstrap_leave(struct bus *bus) {
     bus->plan = (struct bootstrap_summary){0};
 }
 
-/* There is another cluster already, in spite of all care. */
+/* Abandons this node's plan, because another cluster exists already. */
 void bootstrap_note_header(struct bus *bus, struct node *sender, const struct wire_header *header) {
     sender->planner = header->planner;
     if (!bus->plan.is_forming || !cluster_id_is_overruled(bus, header)) return;
@@ -91,13 +91,13 @@ void bootstrap_note_header(struct bus *bus, struct node *sender, const struct wi
 
 /* ---- The planner ---- */
 
-static void log_now_and_then(struct bus *bus, const char *text) {
+static void log_throttled(struct bus *bus, const char *text) {
     if (bus->boot->logged_ms != 0 && bus->now_ms - bus->boot->logged_ms < LOG_EVERY_MS) return;
     bus->boot->logged_ms = bus->now_ms;
     bus_log(bus, LOG_LEVEL_NOTICE, "%s", text);
 }
 
-static void take_all(struct bus *bus) {
+static void take_all_slots(struct bus *bus) {
     bus_log(bus, LOG_LEVEL_NOTICE,
             "All %u nodes are here: this one plans the cluster, with %u primaries",
             bus->config.bootstrap_expect, shard_count(bus));
@@ -112,11 +112,12 @@ static void take_all(struct bus *bus) {
     message_broadcast_pong(bus, false);
 }
 
-/* A node that was chosen stays so while it wants to be the planner itself. */
-static bool is_still_good(const struct bus *bus, uint64_t planner) {
-    if (planner == name_of(bus->myself)) return false; /* A smaller id may have come. */
+/* A supported node keeps the support while it supports itself. */
+static bool keeps_support(const struct bus *bus, uint64_t planner) {
+    /* A node with a smaller id may have joined. */
+    if (planner == hash_of(bus->myself)) return false;
     FOR_EACH_OTHER_NODE (node, bus) {
-        if (name_of(node) != planner) continue;
+        if (hash_of(node) != planner) continue;
         return node->own_flags & WIRE_IS_SPARE && node->planner == planner &&
                node_state(node) == NODE_ALIVE && !node_is(node, BUS_NODE_NOADDR);
     }
@@ -125,8 +126,8 @@ static bool is_still_good(const struct bus *bus, uint64_t planner) {
 
 static void support(struct bus *bus, uint64_t planner) {
     if (bus->plan.planner == planner) return;
-    /* Who supported me may do so no more when it hears of this. */
-    for (uint32_t i = 1; i < bus->table->count && bus->plan.planner == name_of(bus->myself); i++)
+    /* This node's supporters may withdraw when they learn of the change. */
+    for (uint32_t i = 1; i < bus->table->count && bus->plan.planner == hash_of(bus->myself); i++)
         bus->table->nodes[i]->planner = 0;
     bus->plan.planner = planner;
     message_broadcast_pong(bus, false);
@@ -134,57 +135,57 @@ static void support(struct bus *bus, uint64_t planner) {
 
 static void choose_planner(struct bus *bus) {
     const struct node *first = bus->myself;
-    uint64_t me = name_of(bus->myself);
+    uint64_t me = hash_of(bus->myself);
     uint32_t present = 1;
     uint32_t supporters = 1;
     FOR_EACH_OTHER_NODE (node, bus) {
-        if (!is_fellow(node)) continue;
+        if (!is_healthy_spare(node)) continue;
         present++;
         supporters += node->planner == me;
         if (node_id_compare(&node->id, &first->id) < 0) first = node;
     }
-    if (!is_still_good(bus, bus->plan.planner))
-        support(bus, present >= bus->config.bootstrap_expect ? name_of(first) : 0);
+    if (!keeps_support(bus, bus->plan.planner))
+        support(bus, present >= bus->config.bootstrap_expect ? hash_of(first) : 0);
     if (present < bus->config.bootstrap_expect) {
-        log_now_and_then(
-            bus, effects_format(bus->out, "To form a cluster, %u nodes are expected; %u are here",
-                                bus->config.bootstrap_expect, present));
+        log_throttled(bus, effects_format(bus->out,
+                                          "To form a cluster, %u nodes are expected; %u are here",
+                                          bus->config.bootstrap_expect, present));
         return;
     }
     if (bus->plan.planner != me || supporters < bus->config.bootstrap_expect) return;
     if (bus->config.seeds[0] != '\0' && bus->gossip->seeds.count == 0) {
-        log_now_and_then(bus, "Before a cluster is formed, cluster-seeds must have an address");
+        log_throttled(bus, "Before a cluster is formed, cluster-seeds must have an address");
         return;
     }
     seeds_drop_expired(bus);
     const struct seed_address *silent = seeds_silent(bus);
     if (silent == NULL)
-        take_all(bus);
+        take_all_slots(bus);
     else
-        log_now_and_then(bus, effects_format(bus->out,
-                                             "Before a cluster is formed, %s:%u has to answer: it "
-                                             "may belong to one",
-                                             silent->ip, silent->bus_port));
+        log_throttled(bus, effects_format(bus->out,
+                                          "Before a cluster is formed, %s:%u has to answer: it "
+                                          "may belong to one",
+                                          silent->ip, silent->bus_port));
 }
 
-/* ---- Sharing out ---- */
+/* ---- Distributing the slots ---- */
 
-/* `scores` has for each node how close it is to the primaries so far. */
+/* `scores` holds each node's closeness to the primaries chosen so far. */
 static void add_closeness(const struct bus *bus, const struct node *primary, uint32_t *scores) {
     for (uint32_t i = 1; i < bus->table->count; i++)
         scores[i] += pairing_closeness(bus->table->nodes[i], primary);
 }
 
-/* A spare that has let an order expire comes last. Otherwise the furthest from the primaries comes
- * first: a zone should not hold most of the votes. */
+/* A spare that has let an order expire comes last. Otherwise the spare furthest from the primaries
+ * comes first, so that no zone holds most of the votes. */
 static bool is_better_primary(const struct node *a, const struct node *b, const uint32_t *scores) {
     if (a->order.given_ms != b->order.given_ms) return a->order.given_ms < b->order.given_ms;
     if (scores[a->index] != scores[b->index]) return scores[a->index] < scores[b->index];
     return node_id_compare(&a->id, &b->id) < 0;
 }
 
-/* False: no spare is left. */
-static bool give(struct bus *bus, struct slot_range range, uint32_t *scores) {
+/* Orders the best spare to take the range. Returns false if no spare is left. */
+static bool order_range(struct bus *bus, struct slot_range range, uint32_t *scores) {
     struct node *best = NULL;
     FOR_EACH_OTHER_NODE (node, bus) {
         if (bootstrap_is_free(bus, node) && node->order.epoch == 0 &&
@@ -192,7 +193,7 @@ static bool give(struct bus *bus, struct slot_range range, uint32_t *scores) {
             best = node;
     }
     if (best == NULL) return false;
-    /* An epoch is never given twice. */
+    /* Each order gets a new epoch. */
     best->order = (struct slot_order){range, current_epoch_increment(bus), bus->now_ms};
     add_closeness(bus, best, scores);
     bus_save_durably(bus);
@@ -201,27 +202,27 @@ static bool give(struct bus *bus, struct slot_range range, uint32_t *scores) {
 }
 
 /* `open` has the first slot of each range that needs an order. */
-static void give_all(struct bus *bus, const struct slot_set *open) {
+static void order_ranges(struct bus *bus, const struct slot_set *open) {
     uint32_t *scores = mem_alloc_zero(bus->table->count * sizeof(*scores));
     FOR_EACH_NODE (node, bus) {
         if (node_is_voting(bus, node) || node->order.epoch != 0) add_closeness(bus, node, scores);
     }
     for (uint32_t shard = 1; shard < shard_count(bus); shard++) {
         struct slot_range range = range_of(shard, shard_count(bus));
-        if (!slot_set_has(open, range.first) || give(bus, range, scores)) continue;
-        log_now_and_then(bus, "A new primary is missing: its slots wait for another node");
+        if (!slot_set_has(open, range.first) || order_range(bus, range, scores)) continue;
+        log_throttled(bus, "A new primary is missing: its slots wait for another node");
         break;
     }
     mem_free(scores);
 }
 
-/* Repeats the orders that are running and takes them out of `open`. Ends the others. */
-static void follow_orders(struct bus *bus, struct slot_set *open) {
+/* Repeats the pending orders and removes their ranges from `open`. Cancels the other orders. */
+static void repeat_orders(struct bus *bus, struct slot_set *open) {
     uint64_t limit_ms = ORDER_MS + (uint64_t)bus->table->count * ORDER_MS_PER_NODE;
-    bool asks_again = bus->now_ms - bus->boot->asked_ms >= ORDER_AGAIN_MS;
+    bool asks_again = bus->now_ms - bus->boot->asked_ms >= ORDER_REPEAT_MS;
     if (asks_again) bus->boot->asked_ms = bus->now_ms;
     FOR_EACH_OTHER_NODE (node, bus) {
-        if (!is_fellow(node) || !slot_set_has(open, node->order.range.first) ||
+        if (!is_healthy_spare(node) || !slot_set_has(open, node->order.range.first) ||
             bus->now_ms - node->order.given_ms >= limit_ms)
             node->order.epoch = 0;
         if (node->order.epoch == 0) continue;
@@ -230,7 +231,7 @@ static void follow_orders(struct bus *bus, struct slot_set *open) {
     }
 }
 
-static void share_out(struct bus *bus) {
+static void distribute_slots(struct bus *bus) {
     struct slot_set open = {0};
     uint32_t open_count = 0;
     for (uint32_t shard = 1; shard < shard_count(bus); shard++) {
@@ -239,12 +240,12 @@ static void share_out(struct bus *bus) {
         slot_set_add(&open, first);
         open_count++;
     }
-    follow_orders(bus, &open);
-    if (!slot_set_is_empty(&open)) give_all(bus, &open);
+    repeat_orders(bus, &open);
+    if (!slot_set_is_empty(&open)) order_ranges(bus, &open);
     if (open_count > 0) {
-        log_now_and_then(bus,
-                         effects_format(bus->out, "%u of %u primaries have yet to take their slots",
-                                        open_count, shard_count(bus)));
+        log_throttled(bus,
+                      effects_format(bus->out, "%u of %u primaries have yet to take their slots",
+                                     open_count, shard_count(bus)));
         return;
     }
     bus->plan.shares = false;
@@ -263,7 +264,7 @@ void bootstrap_take_slots(struct bus *bus, const struct node *sender,
     for (uint32_t slot = header->given.first; slot <= header->given.last; slot++)
         slot_assign(bus, (uint16_t)slot, bus->myself);
     current_epoch_raise(bus, header->given_epoch);
-    /* It may have a higher one already, from a collision among new nodes. */
+    /* This node may have a higher config epoch already, from a collision among new nodes. */
     if (bus->myself->config_epoch < header->given_epoch)
         node_set_epoch(bus, bus->myself, header->given_epoch);
     bus->plan.is_spare = false;
@@ -276,20 +277,21 @@ void bootstrap_take_slots(struct bus *bus, const struct node *sender,
 
 /* ---- Replicas ---- */
 
-/* Whose replica a node is, it says itself; it counts when that primary is known, too. */
+/* Whether every node that has not failed has reported its role, and every replica's primary is
+ * known. */
 static bool knows_all_nodes(const struct bus *bus) {
     FOR_EACH_OTHER_NODE (node, bus) {
         if (node_state(node) == NODE_FAILED) continue;
         if (node_packet_ms(node) == 0) return false;
         /* Its zone and machine arrive with its shard's id, which the handshake does not bring. */
-        if (is_fellow(node) && !node->has_shard_id) return false;
+        if (is_healthy_spare(node) && !node->has_shard_id) return false;
         if (node_is(node, BUS_NODE_REPLICA) && node->primary == NULL) return false;
     }
     return true;
 }
 
-/* Exactly the expected nodes are here, all slots are given out, and no spare has chosen yet. All
- * spares that see this compute the same pairing. */
+/* Whether exactly the expected nodes are present, all slots are distributed, and no spare has
+ * chosen a primary. All spares that see this state compute the same pairing. */
 static bool is_fresh_cluster(const struct bus *bus) {
     for (uint32_t i = 1; i < bus->table->count; i++)
         if (!node_is_voting(bus, bus->table->nodes[i]) &&
@@ -299,12 +301,12 @@ static bool is_fresh_cluster(const struct bus *bus) {
            slot_map_owner_count(bus->slots) == shard_count(bus);
 }
 
-/* NULL: none, or not yet. */
+/* Returns NULL if there is no primary to replicate, or if it is too early to choose. */
 static struct node *choose_primary(struct bus *bus) {
     struct bootstrap *boot = bus->boot;
     uint32_t rank;
     if (boot->first_choice == 0 && bus->now_ms >= boot->next_choice_ms && is_fresh_cluster(bus))
-        boot->first_choice = name_of(pairing_choose_primary(bus, &rank));
+        boot->first_choice = hash_of(pairing_choose_primary(bus, &rank));
     if (bus->now_ms - boot->settled_ms < SETTLE_MS || bus->now_ms < boot->next_choice_ms)
         return NULL;
     boot->next_choice_ms = bus->now_ms + bus->table->count; /* The pairing is costly. */
@@ -313,12 +315,12 @@ static struct node *choose_primary(struct bus *bus) {
     if (primary != NULL && node_is_voting(bus, primary) &&
         primary->replica_count < bus->config.bootstrap_replicas)
         return primary;
-    /* Views may differ: one spare after the other, so that each sees the choices before its own. */
+    /* Views may differ, so spares choose one after another, and each sees the earlier choices. */
     primary = pairing_choose_primary(bus, &rank);
     return bus->now_ms - boot->settled_ms < SETTLE_MS + (uint64_t)rank * RANK_MS ? NULL : primary;
 }
 
-static void find_place(struct bus *bus) {
+static void become_replica(struct bus *bus) {
     struct bootstrap *boot = bus->boot;
     struct bootstrap_summary *plan = &bus->plan;
     if (boot->known_nodes != bus->table->count || !knows_all_nodes(bus)) boot->settled_ms = 0;
@@ -336,32 +338,33 @@ static void find_place(struct bus *bus) {
     plan->is_spare = false;
 }
 
-/* ---- Those that are gone ---- */
+/* ---- Replaced nodes ---- */
 
-static const struct node *find_replacement(const struct bus *bus, const struct node *gone) {
+static const struct node *find_replacement(const struct bus *bus, const struct node *failed) {
     FOR_EACH_NODE (node, bus) {
-        bool is_there =
+        bool is_present =
             node == bus->myself || (node_is_connected(node) && node_state(node) != NODE_FAILED);
-        if (node != gone && is_there && node->names[NAME_HOST] != NULL &&
-            strcmp(node->names[NAME_HOST], gone->names[NAME_HOST]) == 0 && node->port == gone->port)
+        if (node != failed && is_present && node->names[NAME_HOST] != NULL &&
+            strcmp(node->names[NAME_HOST], failed->names[NAME_HOST]) == 0 &&
+            node->port == failed->port)
             return node;
     }
     return NULL;
 }
 
-/* Without one, members have only exchanged their addresses. */
-static bool has_newcomer_since(const struct bus *bus, const struct node *gone) {
+/* Without a new node, the members have merely exchanged addresses. */
+static bool has_newcomer_since(const struct bus *bus, const struct node *failed) {
     FOR_EACH_OTHER_NODE (node, bus) {
-        if (node != gone && node->created_ms > node_packet_ms(gone) &&
+        if (node != failed && node->created_ms > node_packet_ms(failed) &&
             !node_is(node, BUS_NODE_HANDSHAKE))
             return true;
     }
     return false;
 }
 
-/* A machine that has lost its disk comes back as a new node. The old one, which nobody will see
- * again, had the same host name and port. If it was lost before it told its name, somebody else
- * answers at its address, and it had no place in the cluster yet. */
+/* A machine that has lost its disk returns as a new node, with the host name and port of the old
+ * one. If the old node failed before it announced a name, it counts as replaced if it was still a
+ * spare and another node answers at its address. */
 static bool is_replaced(const struct bus *bus, const struct node *node) {
     if (node_state(node) != NODE_FAILED || node == bus->myself->primary) return false;
     if (node_slot_count(bus, node) > 0 || node->replica_count > 0) return false;
@@ -380,20 +383,20 @@ static void forget_replaced(struct bus *bus) {
         bus_log(bus, LOG_LEVEL_NOTICE, "Node " ID_FORMAT " is forgotten: a new one is at %s",
                 node->id.text, name != NULL ? name : "its address");
         bus_command_self(bus, BUS_COMMAND_FORGET, node);
-        return; /* The next one has its turn at the next tick. */
+        return; /* At most one node is forgotten per tick. */
     }
 }
 
-/* The planner has gone for good before anybody else had slots: its slots never had keys. */
-static void start_anew_if_lost(struct bus *bus) {
+/* Starts again if the planner is lost before any other node had slots. Its slots never had keys. */
+static void restart_if_planner_is_lost(struct bus *bus) {
     const struct node *owner = slot_owner(bus, 0);
     if (owner == NULL || owner == bus->myself) return;
     if (node_slot_count(bus, owner) != BUS_SLOT_COUNT) return;
-    uint64_t patience_ms = bus->config.node_timeout_ms * 4 + RETURN_MAX_MS;
+    uint64_t timeout_ms = bus->config.node_timeout_ms * 4 + REBOOT_MAX_MS;
     /* This node may have restarted meanwhile. */
     uint64_t last_ms =
         node_packet_ms(owner) > owner->created_ms ? node_packet_ms(owner) : owner->created_ms;
-    if (bus->now_ms - last_ms < patience_ms) return;
+    if (bus->now_ms - last_ms < timeout_ms) return;
     bus_log(bus, LOG_LEVEL_WARNING,
             "The planner of the new cluster is lost: the others start anew");
     blacklist_add(bus, &owner->id, bus->config.blacklist_ttl_ms);
@@ -413,7 +416,7 @@ void bootstrap_run(struct bus *bus) {
         bus_save(bus);
     }
     if (plan->shares) {
-        share_out(bus);
+        distribute_slots(bus);
         return;
     }
     plan->is_spare = is_spare(bus);
@@ -421,8 +424,8 @@ void bootstrap_run(struct bus *bus) {
     if (i_am_seeking(bus))
         choose_planner(bus);
     else if (bus->gossip->cluster.is_agreed)
-        find_place(bus);
+        become_replica(bus);
     else
-        start_anew_if_lost(bus);
+        restart_if_planner_is_lost(bus);
     if (!bus->gossip->cluster.is_agreed) boot->settled_ms = 0;
 }

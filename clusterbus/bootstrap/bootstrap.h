@@ -1,14 +1,14 @@
-/* New nodes form a cluster, or find their place in one. What others are told is in `struct bootstrap_summary`. */
+/* New nodes form a cluster, or become replicas in one. Gossip advertises `struct plan`. */
 #pragma once
 
 #include "clusterbus/claims/claims.h"
 
 struct bootstrap {
-    bool has_left;         /* It was reset, and takes part again after a restart. */
+    bool has_left;         /* After CLUSTER RESET, until the next restart. */
     uint64_t first_choice; /* node_id_hash of its primary in a fresh cluster's pairing; 0: none. */
     uint64_t next_choice_ms;
     uint64_t asked_ms;   /* When the planner last repeated its orders. */
-    uint64_t settled_ms; /* Since when it is a spare of a cluster whose nodes it knows. */
+    uint64_t settled_ms; /* Since when this spare has known all nodes of its cluster. */
     uint32_t known_nodes;
     uint64_t logged_ms;
 };
@@ -24,7 +24,7 @@ struct node *pairing_choose_primary(const struct bus *bus, uint32_t *out_rank);
 /* ---- bootstrap.c ---- */
 
 void bootstrap_run(struct bus *bus); /* At each tick. */
-/* Whether the node with this header, which is new here, is one to join. */
+/* Whether this node should meet the unknown sender of this header. */
 bool bootstrap_wants(const struct bus *bus, const struct wire_header *header);
 bool bootstrap_is_free(const struct bus *bus, const struct node *node); /* Another healthy spare. */
 void bootstrap_leave(struct bus *bus);
