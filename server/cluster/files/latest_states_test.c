@@ -150,7 +150,7 @@ Test(latest_states, a_state_that_is_being_synced_is_not_overwritten) {
     end(&f);
 }
 
-Test(latest_states, a_text_without_room_changes_nothing) {
+Test(latest_states, a_text_that_does_not_fit_changes_nothing) {
     struct fixture f = {.number = 0};
     start(&f, 100);
     size_t len = place_bytes(&f);

@@ -22,12 +22,12 @@ enum { WAIT_MS = 20000 };
 static char directory[] = "/tmp/dunlin-nodes-XXXXXX";
 static _Atomic int call_count;
 
-static void enter_folder(void) {
+static void enter_directory(void) {
     cr_assert(mkdtemp(directory) != NULL);
     cr_assert(chdir(directory) == 0);
 }
 
-static void drop_folder(void) {
+static void remove_directory(void) {
     DIR *all = opendir(".");
     for (const struct dirent *entry = readdir(all); entry != NULL; entry = readdir(all))
         unlink(entry->d_name);
@@ -35,7 +35,7 @@ static void drop_folder(void) {
     cr_expect(rmdir(directory) == 0);
 }
 
-TestSuite(nodes_file, .init = enter_folder, .fini = drop_folder);
+TestSuite(nodes_file, .init = enter_directory, .fini = remove_directory);
 
 static void count_call(void *context) {
     (void)context;
@@ -236,7 +236,7 @@ Test(nodes_file, an_earlier_text_takes_no_vote_back) {
     expect(CONF("10.0.0.1:7@17", "5 lastVoteEpoch 4") "\nvars lastVoteEpoch 5\n");
 }
 
-Test(nodes_file, the_folder_of_an_earlier_version_is_taken_over) {
+Test(nodes_file, the_directory_of_an_earlier_version_is_taken_over) {
     write_conf("conf");
     cr_assert_eq(link("nodes.conf", "nodes.conf.reserve"), 0);
     expect("conf");
@@ -336,7 +336,7 @@ Test(nodes_file, nodes_conf_follows_by_itself) {
     buffer_deinit(&text);
 }
 
-Test(nodes_file, promises_that_come_meanwhile_share_a_sync) {
+Test(nodes_file, states_that_arrive_during_a_sync_share_the_next) {
     struct buffer text = {0};
     struct nodes_file *file = open_file(&text);
     nodes_file_wait(file, nodes_file_put(file, BYTES_LITERAL("first"), true));
@@ -361,7 +361,7 @@ Test(nodes_file, promises_that_come_meanwhile_share_a_sync) {
     expect("vote");
 }
 
-Test(nodes_file, a_full_disk_takes_promises) {
+Test(nodes_file, a_full_disk_takes_durable_states) {
     struct buffer text = {0};
     struct nodes_file *file = open_file(&text);
     nodes_file_wait(file, nodes_file_put(file, BYTES_LITERAL("first"), true));
@@ -379,7 +379,7 @@ Test(nodes_file, a_full_disk_takes_promises) {
 }
 
 /* The node continues to work while there is no space for a longer text. */
-Test(nodes_file, a_full_disk_ends_nobody_who_has_promised_nothing) {
+Test(nodes_file, a_full_disk_is_fatal_only_for_a_durable_state) {
     struct buffer text = {0};
     struct buffer longer = {0};
     struct nodes_file *file = open_file(&text);
@@ -399,7 +399,7 @@ Test(nodes_file, a_full_disk_ends_nobody_who_has_promised_nothing) {
     buffer_deinit(&text);
 }
 
-Test(nodes_file, a_longer_text_gets_room) {
+Test(nodes_file, a_longer_text_gets_a_larger_file) {
     struct buffer text = {0};
     struct buffer longer = {0};
     struct nodes_file *file = open_file(&text);
