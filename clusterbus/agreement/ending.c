@@ -112,7 +112,7 @@ void ending_on_last_state(struct bus *bus, struct bytes message) {
 }
 
 /* The voter is forgotten, has another file, or no longer supports the log. */
-static bool is_lost(const struct bus *bus, const struct raft_id *voter) {
+static bool has_voter_left(const struct bus *bus, const struct raft_id *voter) {
     const struct node *node = node_find(bus, &voter->node);
     /* After a restart the view is the log's snapshot, which lacks the members that came later. */
     bool may_be_new = node != NULL && bus->agreement->log.view != NULL && !is_current(bus);
@@ -127,7 +127,7 @@ bool ending_is_stuck(const struct bus *bus) {
     const struct raft_voters *voters = &raft_stored_view(bus->agreement->log.raft)->entries.voters;
     uint32_t left = 0;
     for (uint32_t i = 0; i < voters->count; i++)
-        left |= (uint32_t)!is_lost(bus, &voters->ids[i]) << i;
+        left |= (uint32_t)!has_voter_left(bus, &voters->ids[i]) << i;
     return !raft_voters_is_majority(voters, left);
 }
 

@@ -65,13 +65,13 @@ static void look_up_seed(struct bus *bus, struct bytes token) {
     if (bus_port <= UINT16_MAX) look_up(bus, host, (uint16_t)bus_port);
 }
 
-static bool is_lost(const struct bus *bus, const struct node *node) {
+static bool is_disconnected(const struct bus *bus, const struct node *node) {
     return node != bus->myself && !node_is(node, BUS_NODE_HANDSHAKE) && !node_is_connected(node);
 }
 
 static bool misses_members(const struct bus *bus) {
     for (uint32_t i = 1; i < bus->table->count; i++)
-        if (is_lost(bus, bus->table->nodes[i])) return true;
+        if (is_disconnected(bus, bus->table->nodes[i])) return true;
     return false;
 }
 
@@ -81,7 +81,7 @@ static void look_up_lost(struct bus *bus) {
     uint32_t first = (uint32_t)rng_below(bus->rng, bus->table->count);
     for (uint32_t i = 0; i < bus->table->count && left > 0; i++) {
         const struct node *node = bus->table->nodes[(first + i) % bus->table->count];
-        if (!is_lost(bus, node) || node->names[NAME_HOST] == NULL) continue;
+        if (!is_disconnected(bus, node) || node->names[NAME_HOST] == NULL) continue;
         uint16_t port = node->bus_port != 0 ? node->bus_port : bus->myself->bus_port;
         look_up(bus, bytes_of_text(node->names[NAME_HOST]), port);
         left--;
