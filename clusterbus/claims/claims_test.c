@@ -230,6 +230,26 @@ Test(claims, a_primary_that_has_deleted_its_successors_keys_follows_it_without_d
     fixture_end(&f);
 }
 
+/* Seed 1276 of the moves. The deletions are part of the history that its successor names. */
+Test(claims, a_shared_history_does_not_make_such_emptied_data_count_again) {
+    struct fixture f;
+    struct wire_header header;
+    const struct wire_data_status status = {.history = {.id = 7, .offset = 100}};
+    uint8_t extension[WIRE_EXTENSION_SIZE(sizeof(status))];
+    fixture_start(&f, fixture_three_primaries);
+    f.key_count = 3;
+    f.facts.history = status.history;
+    update(&f, 'd', 7, 1, 5460);
+    update(&f, 'd', 8, 0, 5460);
+    cr_assert(bus_copy_view(f.bus).has_left_shard);
+    wire_put_data_status(extension, &status);
+    fixture_header(&f, 'd', WIRE_PONG, &header);
+    header.extension_count = 1;
+    fixture_say(&f, BUS_LINK_NONE, &header, bytes_of(extension, sizeof(extension)));
+    cr_assert(bus_copy_view(f.bus).has_left_shard);
+    fixture_end(&f);
+}
+
 Test(claims, so_does_one_that_loses_its_slots_to_its_successor_in_two_steps) {
     struct fixture f;
     fixture_start(&f, fixture_three_primaries);

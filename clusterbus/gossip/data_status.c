@@ -165,10 +165,11 @@ void data_status_note(struct bus *bus, struct node *sender, const struct wire_me
     sender->data = (struct wire_data_status){0};
     sender->has_data_status = wire_find_data_status(message, &sender->data);
     note_stop(bus, sender);
-    /* A crash can come after the dump of a synchronisation, and before nodes.conf records it. */
+    /* A crash can come after the dump of a synchronisation, and before nodes.conf records it. A former
+     * primary is a different case: it may have deleted keys within the same history. */
     if (sender == bus->myself->primary && bus->facts.stream_number == 0 &&
-        bus->gossip->data.origin == DATA_OF_OTHERS && sender->data.history.id != 0 &&
-        sender->data.history.id == bus->facts.history.id)
+        !bus->gossip->health.has_served && bus->gossip->data.origin == DATA_OF_OTHERS &&
+        sender->data.history.id != 0 && sender->data.history.id == bus->facts.history.id)
         data_set_origin(bus, DATA_OF_PRIMARY);
     if (was_undecided && !(sender->data.flags & WIRE_DATA_IS_UNDECIDED) && sender->claims_primary)
         detector_note_serving(bus, sender, true);
