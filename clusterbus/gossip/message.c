@@ -37,8 +37,6 @@ static void fill_header(const struct bus *bus, enum wire_type type, struct wire_
     out->current_epoch = bus->gossip->current_epoch;
     out->config_epoch = primary->config_epoch;
     out->repl_offset = my_advertised_offset(bus);
-    /* Voters of earlier releases refuse a candidate that tells 0. */
-    if (type == WIRE_VOTE_REQUEST && out->repl_offset == 0) out->repl_offset = 1;
     out->sender = me->id;
     out->slots = slot_map_bitmap_view(bus->slots, primary->member);
     if (me->primary != NULL) out->replica_of = me->primary->id;
