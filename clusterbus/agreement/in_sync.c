@@ -56,6 +56,8 @@ void in_sync_list_peers(struct bus *bus) {
     set->is_unmarking &= set->unmarking_version == shard->version;
 }
 
+/* Whether replies wait for this replica. An entering replica is awaited before it is in the set:
+ * its addition may commit at any time, and it can then be elected. */
 bool peer_is_awaited(const struct shard_peer *peer) {
     return peer->standing != TOPOLOGY_OUTSIDE || peer->is_entering;
 }
@@ -128,6 +130,7 @@ static void set_goal(const struct bus *bus, struct shard_peer *peer) {
     peer->was_asked = false;
 }
 
+/* Whether the replica has reached its goal. */
 static bool has_goal(const struct shard_peer *peer) {
     return peer->link != 0 && peer->goal_ms != 0 && peer->acked_offset >= peer->goal_offset;
 }
@@ -205,8 +208,9 @@ static bool propose_change(struct bus *bus, uint32_t in_sync_count) {
     return true;
 }
 
-/* The shard becomes confirming only after the replicas that are about to join have done so, or one
- * failure would stop it. It stops confirming when every replica has all confirmed writes. */
+/* Proposes to set or clear the shard's confirming flag. The flag is set only after the replicas that
+ * are about to join have done so, or one failure would stop the shard. It is cleared only when every
+ * replica has all confirmed writes. */
 static void propose_mark(struct bus *bus, bool is_whole, bool is_growing) {
     struct in_sync *set = &bus->agreement->in_sync;
     const struct topology_shard *shard = my_shard(bus);

@@ -115,6 +115,7 @@ void lease_on_grant(struct bus *bus, const struct node *sender, struct bytes mes
     if (!codec_is_done(&reader) || !i_lead(bus) || term != bus->agreement->led_term ||
         peer == NULL || peer->incarnation != incarnation)
         return;
+    /* The grant counts from the request, so it expires here before it does on the replica. */
     peer->grant_end_ms = later_of(peer->grant_end_ms, asked_ms + length_ms);
     peer->round_trip_ms = bus->now_ms - asked_ms;
     bus->wants_log_run = true;

@@ -9,7 +9,8 @@
  *                             | v most voters are down                                v
  *                            ALONE           CLUSTER MEET leads to CURRENT <---- FORGOTTEN
  *
- * Every state ends in NONE when the log ends. RECOVERING and ALONE also lead to FORGOTTEN.
+ * Every state ends in NONE when the log ends. RECOVERING and ALONE also lead to FORGOTTEN. A
+ * replica that was forgotten and admitted again without seeing either entry returns to JOINING.
  */
 #include "clusterbus/agreement/agreement_internal.h"
 

@@ -1,7 +1,7 @@
 /* How this node agrees with the others on roles and slot owners: by gossip and votes, as in the
  * Redis Cluster specification, or by the metadata log. ../consensus.c has both implementations.
  *
- * Code outside agreement/ never asks whether there is a log. It calls consensus_of(bus).
+ * Code outside agreement/ calls the functions of consensus_of(bus), or tests its two properties.
  */
 #pragma once
 

@@ -8,8 +8,9 @@
  *       |                    +------------------- too few votes ----------------------+ |
  *       +--> CANDIDATE at once in a manual failover             a majority: win <-------+
  *
- * Any change of this node's role leads back to IDLE. So does a new failure of the primary, and another
- * node's victory in this epoch.
+ * Any change of this node's role leads back to IDLE. So do a new failure of the primary and, for a
+ * CANDIDATE, an UPDATE or another node's victory (election_on_header). A *rival* is a sibling that
+ * may be elected too.
  */
 #include "clusterbus/election/election.h"
 

@@ -1,5 +1,5 @@
 /* This node's role, and the state machines that change it: an election by gossip, a manual failover
- * and a restarted primary. README.md has their diagrams.
+ * and a restarted primary. candidate.c, manual_failover.c and restart.c have their diagrams.
  *
  * With a metadata log no votes are requested. agreement/candidacy.c then proposes the election, and
  * uses everything else here.
@@ -75,7 +75,7 @@ struct restart {
 
 /* See voter.c. */
 struct past_votes {
-    uint64_t floor;             /* The record has all votes above this epoch. */
+    uint64_t floor;             /* The record has all votes above this epoch, not in it. */
     struct vote_record *record; /* NULL: there were none. */
     bool was_voter;             /* At the end of the last step. */
 };

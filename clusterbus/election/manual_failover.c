@@ -7,8 +7,9 @@
  *                 |
  *                 +--- FORCE or TAKEOVER --> FORCED --> election, or promotion without one
  *
- * Every state ends in NONE at the timeout, and when the node's role changes. No write is lost on the
- * upper path, because the primary pauses for twice as long as the replica may take.
+ * Every state ends in NONE at the timeout, and when the node's role changes. The primary's timeout
+ * begins later than the replica's, so the replica gives up before the primary resumes writes. A
+ * victory that the primary learns of only after its timeout loses the writes in between.
  */
 #include "clusterbus/election/election.h"
 
@@ -32,6 +33,9 @@ static void begin(struct bus *bus, enum manual_state state) {
     bus->election.runs_manual_failover = true;
 }
 
+/* UNPAUSE_WRITES normally ends the pause, at the demotion or at the timeout. The pause's own limit
+ * must be well after the timeout: the bus may be stalled, or a demotion may be waiting for its
+ * fsync, and writes that the server accepted in that time would be lost. */
 static void become_paused(struct bus *bus, struct node *replica) {
     begin(bus, MANUAL_PAUSED);
     bus->elections->manual.replica = replica;

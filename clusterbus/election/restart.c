@@ -7,8 +7,9 @@
  *      |       at once by gossip; by the       v                                      |
  *      +------ log when it is elected ----- CLEARED <--- the replica does not win ----+
  *
- * Every state ends in NONE when the node becomes a replica. While it waits for long, the primary sends
- * FAIL about itself, which all servers understand.
+ * restart_run decides again at each tick, so any state but NONE can follow any other. Every state
+ * ends in NONE when the node becomes a replica, or the log elects it. A primary that yields or has
+ * waited for long sends FAIL about itself, which all servers understand.
  */
 #include "clusterbus/election/election.h"
 

@@ -37,7 +37,8 @@ void voter_note_replaced(struct node *primary) {
     primary->voted_ms = 0;
 }
 
-/* Whether this node has voted neither in this epoch, nor about one of these slots in a later one. */
+/* Whether this node has voted neither in this epoch, nor about one of these slots in a later one.
+ * The epoch `floor` itself is refused: this node may have voted in it before the record began. */
 static bool record_allows(const struct past_votes *votes, uint64_t epoch, const uint8_t *slots) {
     if (epoch <= votes->floor || epoch - votes->floor >= RECORD_EPOCHS) return false;
     if (votes->record == NULL) return true;

@@ -69,6 +69,7 @@ static enum status append_entries(struct raft *raft, const struct raft_message *
         raft_store_entry(raft, index, &entry);
     }
     raft->follower.match_index = raft_max(raft->follower.match_index, index);
+    // Entries after `index` may be from an earlier leader, so this message does not commit them.
     raft->commit_index = raft_max(raft->commit_index, raft_min(append->commit_index, index));
     return STATUS_OK;
 }

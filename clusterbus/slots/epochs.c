@@ -2,8 +2,9 @@
  *
  * A primary that is cut off can raise its epoch above that of the replica that replaces it. So the
  * primaries of one shard are ordered by their settled epochs. The epoch of a promotion is settled at
- * once. Any other is settled as far as a majority has known it and named no successor. Their pongs
- * show that, and so does serving for longer than a primary could without them.
+ * once. Any other epoch is settled up to the current epoch that a majority has reported in pongs,
+ * since a node that knows a successor sends an UPDATE before its pong. It is also settled once the
+ * primary has served under it for two node timeouts, which an isolated primary can't do.
  */
 #include "clusterbus/slots/slots.h"
 

@@ -252,7 +252,7 @@ struct cluster {
     /* It has a lock of its own, which is taken before the cluster's. */
     struct cluster_view view;
 
-    /* Owned by the bus's thread, and by the node's thread. */
+    /* The bus's thread owns `io`, and the node's thread owns `failover_request`. */
     struct cluster_io io;
     struct failover_request *failover_request; /* NULL: none waits. */
 
