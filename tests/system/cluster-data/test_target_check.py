@@ -184,11 +184,12 @@ def pairs(count, value):
     return [part for name in ids(count) for part in (name, value)]
 
 
+SAME_FIELDS = [part for i in range(15) for part in (f'attribute:{i}', i)]
 # For each kind of data: the number of keys, and the commands that make one key.
 SHAPES = {
     'strings': (2000, lambda key: [['SET', key, 'x' * 1030]]),
     'counters with a TTL': (20000, lambda key: [['SET', key, 7, 'EX', 9000]]),
-    'hashes with the same fields': (8000, lambda key: [['HSET', key, *[part for i in range(15) for part in (f'attribute:{i}', i)]]]),
+    'hashes with the same fields': (8000, lambda key: [['HSET', key, *SAME_FIELDS]]),
     'hashes whose fields are ids': (2000, lambda key: [['HSET', key, *pairs(20, 1)]]),
     'fields with TTLs': (4000, lambda key: [['HSETEX', key, 'EX', 9000, 'FIELDS', 3, 'a', 1, 'b', 1, 'c', 1]]),
     'small sets': (2000, lambda key: [['SADD', key, *ids(30)]]),
@@ -198,7 +199,7 @@ SHAPES = {
     'sorted sets': (100, lambda key: [['ZADD', key, *[part for pair in enumerate(ids(400)) for part in pair]]]),
     'short streams': (3000, lambda key: [['XADD', key, '*', 'event', 'login'], ['XGROUP', 'CREATE', key, 'workers', 0]]),
     'short series': (3000, lambda key: [['TS.ADD', key, 1000, 1.5, 'LABELS', 'kind', 'cpu']]),
-    'series with unique labels': (3000, lambda key: [['TS.ADD', key, 1000, 1.5, 'LABELS', 'id', key, 'host', *ids(1), 'kind', 'cpu']]),
+    'unique labels': (3000, lambda key: [['TS.ADD', key, 1000, 1.5, 'LABELS', 'id', key, 'host', *ids(1), 'kind', 'cpu']]),
     'documents': (3000, lambda key: [['JSON.SET', key, '$', json.dumps({'id': ids(1)[0], 'tags': ids(3), 'rank': 1.5})]]),
     'filters': (300, lambda key: [['BF.RESERVE', key, 0.01, 5000], ['BF.ADD', key, 'a']]),
     'digests': (300, lambda key: [['TDIGEST.CREATE', key], ['TDIGEST.ADD', key, 1, 2, 3]]),
@@ -216,7 +217,8 @@ HUGE = {
 }
 
 
-@pytest.mark.parametrize('shapes', [pytest.param(SHAPES, id='small'), pytest.param(HUGE, id='huge', marks=pytest.mark.deep)])
+@pytest.mark.parametrize('shapes', [pytest.param(SHAPES, id='small'),
+                                    pytest.param(HUGE, id='huge', marks=pytest.mark.deep)])
 def test_the_estimate_is_near_the_memory_that_keys_take(lab, shapes):
     source, target = one_node(lab), one_node(lab)
     ratios = {}
@@ -227,7 +229,8 @@ def test_the_estimate_is_near_the_memory_that_keys_take(lab, shapes):
             connection.call_all(command for i in range(count) for command in commands_of(f'{{a}}key:{i}'))
         words = ways(lab, source, target)['restore']
         target.call('CONFIG', 'SET', 'maxmemory', 1)
-        [needed] = [each['needed_bytes'] for each in verb(*words, '--plan', '--json', status=1) if each['type'] == 'memory_shortage']
+        events = verb(*words, '--plan', '--json', status=1)
+        [needed] = [each['needed_bytes'] for each in events if each['type'] == 'memory_shortage']
         target.call('CONFIG', 'SET', 'maxmemory', 0)
         before = int(target.info('memory')['mem_account_data'])
         verb(*words)

@@ -69,7 +69,8 @@ def test_needrestart_spares_the_units_that_must_not_restart_together():
     program = 'our %nrconf; do shift or defined $nrconf{override_rc} or die; my ($re) = keys %{$nrconf{override_rc}};' \
               'print join " ", grep { /$re/ && !$nrconf{override_rc}{$re} } @ARGV'
     spared = ['dunlin@a.service', 'dunlin-sentinel.service', 'dunlin-archive@a.service']
-    done = run('perl', '-e', program, os.path.join(ROOT, 'scripts/debian/needrestart.conf'), 'dunlin.service', 'ssh.service', *spared)
+    conf = os.path.join(ROOT, 'scripts/debian/needrestart.conf')
+    done = run('perl', '-e', program, conf, 'dunlin.service', 'ssh.service', *spared)
     assert done.stdout.split() == spared
 
 

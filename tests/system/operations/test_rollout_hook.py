@@ -10,6 +10,7 @@ from harness import ROOT
 FILES = pathlib.Path(ROOT, 'scripts/kubernetes/chart/files')
 WAITS = 'has the last copy of its shard'
 PRIMARY = 'd-0 a primary 0 myself\nd-1 b replica 0 down\nd-2 c primary 8192 up\n'
+ORPHANED_REPLICA = 'd-0 a replica 0 myself\nd-1 b primary 0 down\nd-2 c primary 8192 up\n'
 
 
 def endpoints(*ready):
@@ -28,7 +29,7 @@ def start_hook(folder, members, ready, revision='new'):
     return subprocess.Popen(['sh', '-c', script], cwd=folder, env=environment, stdout=subprocess.PIPE, text=True)
 
 
-@pytest.mark.parametrize('members', [PRIMARY, 'd-0 a replica 0 myself\nd-1 b primary 0 down\nd-2 c primary 8192 up\n'], ids=['primary', 'replica'])
+@pytest.mark.parametrize('members', [PRIMARY, ORPHANED_REPLICA], ids=['primary', 'replica'])
 def test_the_last_copy_waits_for_another(tmp_path, members):
     with start_hook(tmp_path, members, ['d-2']) as hook:
         assert WAITS in hook.stdout.readline() and hook.poll() is None
