@@ -124,6 +124,18 @@ def test_keys_that_have_left_the_source_are_reported(lab):
     assert key_count(server) > 0, 'the import stops early'
 
 
+@pytest.mark.parametrize('options', [('--cluster-copy',), ()])
+def test_a_source_node_restarts_empty_before_its_turn(lab, options):
+    sources = form(lab, 2, CALM, primaries=2)
+    target, = make_cluster(lab, 1, 0, CALM).nodes
+    for node, tag in zip(sources, 'ba'):
+        node.call('MSET', *(word for i in range(10) for word in (f'{{{tag}}}{i}', 'v')))
+    status, output = run_with_fault(sources, ('import', target.address, '--cluster-from', sources[0].address, *options),
+                                    lambda: True, sources[1].restart, requests=rb'\b(DUMP|MIGRATE)\b')
+    assert status == 1 and 'of the source has restarted' in output, output
+    assert key_count(target) == 10
+
+
 def test_a_restart_while_users_are_restored(lab):
     node, _ = form(lab, 2, SHARED)
     node.fill(KEYS, 'v')

@@ -49,8 +49,9 @@
 struct import {
     struct executor *executor; /* Of the cluster that gets the keys. */
     struct cluster_context context;
-    struct executor source; /* With the credentials of the source. */
-    struct address address; /* Of the source. */
+    struct executor source;          /* With the credentials of the source. */
+    struct address address;          /* Of the source. */
+    char (*run_ids)[RUN_ID_LEN + 1]; /* Owned. Of each primary of the source, at the start. */
     enum sender_conflict on_conflict;
     bool is_lfu;               /* The source counts how often keys are used, not when. */
     uint32_t source_db;        /* Selected on all its primaries. */
@@ -395,6 +396,42 @@ static bool move_keys(struct import *import, const struct member *from, const st
 
 /* ---- reading the source ---- */
 
+/* `out` is empty if the server reports no run id. */
+static bool read_run_id(struct import *import, const struct member *from,
+                        char out[RUN_ID_LEN + 1]) {
+    struct reply *info = NULL;
+    struct buffer why = {0};
+    struct bytes run_id = BYTES_LITERAL("");
+    enum query_status status = query_text(from->client, "INFO server", &info, &why);
+    if (status == QUERY_OK && !info_find(info->text, "run_id", &run_id)) run_id = BYTES_LITERAL("");
+    bytes_to_text(run_id, out, RUN_ID_LEN + 1);
+    reply_destroy(info);
+    return executor_expect_answer(import->executor, from->node, status, &why);
+}
+
+static bool record_run_ids(struct import *import) {
+    import->run_ids = mem_alloc_zero(import->source.nodes.count * sizeof(*import->run_ids));
+    for (size_t i = 0; i < import->source.nodes.count; i++) {
+        const struct member *from = &import->source.members[i];
+        if (from->node->is_replica || from->client == NULL) continue;
+        if (!read_run_id(import, from, import->run_ids[i])) return false;
+    }
+    return true;
+}
+
+/* A node that has restarted without its keys would look like one that never had any. */
+static bool expect_same_process(struct import *import, size_t index) {
+    const struct member *from = &import->source.members[index];
+    char run_id[RUN_ID_LEN + 1];
+    if (!read_run_id(import, from, run_id)) return false;
+    if (strcmp(run_id, import->run_ids[index]) == 0) return true;
+    report_error(&import->executor->report,
+                 "[ERR] Node %s:%d of the source has restarted or was replaced, so keys may be "
+                 "missing. Check that the source has its data, and run the same command again.\n",
+                 from->node->host, from->node->port);
+    return false;
+}
+
 /* A node with `timeout` closes its connection while another one is read, or while the user is asked. */
 static bool keep_source_connected(struct import *import) {
     for (size_t i = 0; i < import->source.nodes.count; i++) {
@@ -402,8 +439,9 @@ static bool keep_source_connected(struct import *import) {
         uintptr_t former = (uintptr_t)from->client;
         if (from->node->is_replica || from->client == NULL) continue;
         if (!executor_keep_connected(&import->source, from)) return false;
-        bool needs_select = (uintptr_t)from->client != former && import->source_db != 0;
-        if (needs_select && !executor_select(&import->source, from, import->source_db))
+        if ((uintptr_t)from->client == former) continue;
+        if (!expect_same_process(import, i)) return false;
+        if (import->source_db != 0 && !executor_select(&import->source, from, import->source_db))
             return false;
     }
     return true;
@@ -613,8 +651,7 @@ static bool move_all(struct import *import) {
     import->watch.advice =
         "Keys that were moved there have left the source, so they can't be sent again: look for "
         "them in the cluster, and restore missing ones from a backup of the source. Run the "
-        "command "
-        "again for the keys that the source still has.";
+        "command again for the keys that the source still has.";
     import->locations = mem_alloc_zero(executor->nodes.count * sizeof(*import->locations));
     for (size_t i = 0; i < executor->nodes.count; i++) {
         const struct cluster_node *node = executor->nodes.items[i];
@@ -753,7 +790,7 @@ static int run(struct import *import, const struct address *cluster) {
     if (!executor_load(executor, cluster) || !executor_check(executor)) return CLUSTER_FAILED;
     bool is_loaded = load_source(import);
     executor_flush(&import->source);
-    if (!is_loaded || !is_usable_source(import)) return CLUSTER_FAILED;
+    if (!is_loaded || !is_usable_source(import) || !record_run_ids(import)) return CLUSTER_FAILED;
     find_owners(import);
     target_watch_use_all(&import->watch);
     if (!executor_conflict_policy(executor, &import->on_conflict) ||
@@ -801,6 +838,7 @@ static int import_live(struct executor *executor, const struct address *cluster,
     executor->report.reason_count += import->source.report.reason_count;
     executor_deinit(&import->source);
     mem_free(import->locations);
+    mem_free(import->run_ids);
     mem_free(import);
     return status;
 }
