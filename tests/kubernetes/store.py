@@ -2,6 +2,7 @@
 
 A small S3 server. As with KMS encryption, its ETags are no MD5. It also hands out a role's keys.
 """
+import email.utils
 import hashlib
 import http.server
 import sys
@@ -20,11 +21,11 @@ class Handler(http.server.BaseHTTPRequestHandler):
     def log_message(self, *_):
         pass
 
-    def reply(self, status, body=b''):
+    def reply(self, status, body=b'', uploaded=None):
         self.send_response(status)
         self.send_header('Content-Length', len(body))
         self.send_header('ETag', '"%s"' % hashlib.sha256(self.path.encode()).hexdigest()[:32])
-        self.send_header('Last-Modified', 'Fri, 01 Jan 2027 00:00:00 GMT')
+        self.send_header('Last-Modified', email.utils.formatdate(uploaded, usegmt=True))
         self.end_headers()
         self.wfile.write(b'' if self.command == 'HEAD' else body)
 
@@ -49,7 +50,7 @@ class Handler(http.server.BaseHTTPRequestHandler):
         elif self.command == 'PUT' and key in self.server.refused:
             self.reply(403)
         elif self.command == 'PUT':
-            objects[key] = body
+            objects[key], self.server.upload_times[key] = body, time.time()
             self.reply(200)
         elif not key:
             self.list(**dict(urllib.parse.parse_qsl(url.query)))
@@ -59,7 +60,7 @@ class Handler(http.server.BaseHTTPRequestHandler):
             del objects[key]
             self.reply(204)
         else:
-            self.reply(200, objects[key])
+            self.reply(200, objects[key], self.server.upload_times.get(key))
 
     do_GET = do_HEAD = do_PUT = do_POST = do_DELETE = answer
 
@@ -70,6 +71,7 @@ class Store(http.server.HTTPServer):
     def __init__(self, access_key, address, port):
         super().__init__((address, int(port)), Handler)
         self.access_key, self.objects, self.refused = access_key, {}, set()
+        self.upload_times = {}
         self.endpoint = 'http://%s:%d' % (address, self.server_port)
         threading.Thread(target=self.serve_forever, daemon=True).start()
 

@@ -162,6 +162,27 @@ def test_retention_goes_by_age_and_spares_other_installations(install, store):
     assert [key for key in own + other if key in store.objects] == own[:3] + other
 
 
+def add_generation(store, installation, named, uploaded):
+    key = f'shop/archive/{installation.id}/{time.strftime("%Y%m%dT%H%M%SZ", time.gmtime(named))}/00000001.log'
+    store.objects[key], store.upload_times[key] = b'damaged', uploaded
+    return key
+
+
+def test_generations_with_names_in_the_future_are_restored_and_expire(install, store):
+    shop, now, day = install('backup.archive.keep=36h'), time.time(), 86400
+    old = [add_generation(store, shop, now + 365 * day + index, now - (5 - index) * day) for index in range(5)]
+    with archiver_pod(shop):
+        harness.wait_for(lambda: old[1] not in store.objects, 'old generations are deleted', 60)
+        shop.cli('SET', 'a', 'early')
+        time.sleep(0.1)
+        between = f'{time.time():.3f}'
+        time.sleep(0.1)
+        shop.cli('SET', 'a', 'late')
+    assert [key for key in old if key in store.objects] == old[2:]
+    shop.run('restore', AT=between, ON_CONFLICT='replace', **LOGIN)
+    assert shop.cli('GET', 'a') == 'early'
+
+
 def test_the_archive_restarts_no_server_and_a_drill_has_none():
     plain, archived = (find(render(BUCKET, KEYS, 'auth.existingSecret=own', *more), 'StatefulSet') for more in ([], [ARCHIVE]))
     assert list(plain) == ['dunlin'] and plain['dunlin'] == archived['dunlin']

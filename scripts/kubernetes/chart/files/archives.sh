@@ -20,20 +20,45 @@ list_generations() {
     echo "$folders" | grep -x "$NAME_PATTERN" | sort
 }
 
-# Takes generations and two times. Prints the generations that the moments between these times need.
+# Takes generations. Prints those whose names may be later than their beginnings. Names never go back, so after the
+# archiver's clock was ahead they lie in the future, and each is one second after the one before.
+doubtful_generations() {
+    echo "$1" | awk -v now="$(generation_at now)" 'NF {
+        second = substr($0, 10, 2) * 3600 + substr($0, 12, 2) * 60 + substr($0, 14, 2)
+        if (NR > 1 && second == (previous_second + 1) % 86400) print previous "\n" $0
+        else if ($0 > now) print
+        previous = $0; previous_second = second
+    }' | uniq
+}
+
+# Takes an installation. Prints the name and the beginning of each generation, the oldest first.
+# A generation with a doubtful name began no later than the bucket received its first log file.
+date_generations() {
+    names=$(list_generations "$1") || return
+    first_logs=$(doubtful_generations "$names" | sed 's|$|/00000001.log|')
+    uploads=
+    [ -z "$first_logs" ] || uploads=$(echo "$first_logs" | TZ=UTC rclone lsf --recursive --files-only --files-from-raw - \
+        --no-traverse --use-server-modtime --format pt "$BUCKET/archive/$1") || return
+    for name in $names; do
+        uploaded=$(echo "$uploads" | sed -n "/^$name/ { s/.*;//; s/[-:]//g; s/ /T/; s/\$/Z/; p; }")
+        echo "$name $(printf '%s\n' "$name" "${uploaded:-$name}" | sort | head -n 1)"
+    done
+}
+
+# Takes the output of date_generations and two times. Prints the generations that the moments between these times need.
 needed_generations() {
-    echo "$1" | awk -v from="$2" -v to="$3" 'NF { names[NR] = $0; first += $0 <= from; last += $0 <= to }
+    echo "$1" | awk -v from="$2" -v to="$3" 'NF { names[NR] = $1; first += $2 <= from; last += $2 <= to }
         END { for (i = first - 1; i <= last + 1; i++) if (i in names) print names[i] }'
 }
 
-# Only the names in the bucket and the time decide, so the loss of the archiver's volume deletes nothing.
+# Only the bucket's files and the time decide, so the loss of the archiver's volume deletes nothing.
 # Nor does a clock that jumps ahead: the earlier of this pod's and a server's counts.
 expire_generations() {
-    all=$(list_generations "$INSTALLATION") || return
+    all=$(date_generations "$INSTALLATION") || return
     server_time=$(/etc/dunlin/cli -t 10 -h "$SERVICE" TIME | grep -m 1 -xE '[0-9]+') || return
     oldest=$({ generation_ago "$KEEP"; generation_ago "$KEEP" "$server_time"; } | sort | head -n 1)
     kept=$(needed_generations "$all" "$oldest" "$oldest" | head -n 1)
-    for each in $(echo "$all" | awk -v kept="$kept" '$0 < kept'); do
+    for each in $(echo "$all" | awk -v kept="$kept" '$1 < kept { print $1 }'); do
         rclone delete "$BUCKET/archive/$INSTALLATION/$each" --rmdirs || return
         echo "Deleted the generation $each from the bucket."
     done
@@ -93,7 +118,7 @@ find_archives() {
 
 # Takes an installation, two times, a folder, and optionally a pattern of files to leave out.
 fetch_generations() {
-    all=$(list_generations "$1")
+    all=$(date_generations "$1")
     # The newest comes first. The archiver may begin another meanwhile, and the end of the one before it must not be missing then.
     for each in $(needed_generations "$all" "$2" "$3" | sort -r); do
         rclone copy "$BUCKET/archive/$1/$each" "$4/$each" --transfers 16 ${5:+--exclude "$5"}
@@ -118,8 +143,8 @@ fetch_moment() {
     # The installation that replaces a lost one has an archive too, which begins after the moment.
     begun=
     for candidate in $candidates; do
-        all=$(list_generations "$candidate")
-        [ -z "$(echo "$all" | awk -v moment="$moment" '$0 <= moment')" ] || begun=${begun:+$begun }$candidate
+        all=$(date_generations "$candidate")
+        [ -z "$(echo "$all" | awk -v moment="$moment" 'NF && $2 <= moment')" ] || begun=${begun:+$begun }$candidate
     done
     chosen=${begun:-$candidates}
     [ "$(echo "$chosen" | wc -w)" = 1 ] || refuse_archive "It is unclear which archive is meant."
