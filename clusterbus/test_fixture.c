@@ -21,6 +21,10 @@ const char *const fixture_three_primaries =
                                  "slave " B40
                                  " 0 0 2 connected") "vars currentEpoch 3 lastVoteEpoch 0\n";
 
+const char *const fixture_two_primaries =
+    FIXTURE_LINE(A40, "7000", "myself,master - 0 0 1 connected 0-8191") FIXTURE_LINE(
+        B40, "7001", "master - 0 0 2 connected 8192-16383") "vars currentEpoch 2 lastVoteEpoch 0\n";
+
 const char *const fixture_replica =
     FIXTURE_LINE(A40, "7000", "myself,slave " B40 " 0 0 1 connected")
         FIXTURE_LINE(B40, "7001", "master - 0 0 1 connected 0-5460")

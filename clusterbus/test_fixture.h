@@ -37,6 +37,8 @@ struct fixture {
 
 /* Three primaries A (myself), B, C with epochs 1 to 3, replicas d of A, e of B. */
 extern const char *const fixture_three_primaries;
+/* Only the primaries a (myself) and b, which has the slots from 8192. */
+extern const char *const fixture_two_primaries;
 /* Myself is a, the replica of b; c and d are primaries. Epochs 1 to 3. */
 extern const char *const fixture_replica;
 
@@ -119,6 +121,10 @@ struct fixture_entry {
 /* The same for several entries in one message. */
 void fixture_commit_all(struct fixture *fixture, const struct fixture_entry *list, size_t count);
 struct wire_log_status fixture_log_status(char sender); /* What a peer reports about that log. */
+/* A PING of the peer with this status. */
+void fixture_say_status(struct fixture *fixture, char sender, struct wire_log_status status);
+/* The peer grants a read lease of BUS_LEASE_MS that was requested at that time. */
+void fixture_grant_lease(struct fixture *fixture, char sender, uint64_t asked_mono_ms);
 /* Appends a well-formed WIRE_LOG message of a random kind, without the packet's header. */
 void fixture_any_log_message(const struct fixture *fixture, char sender, struct rng *rng,
                              struct buffer *out);

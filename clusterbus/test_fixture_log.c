@@ -1,4 +1,5 @@
 /* Peers that speak the metadata log: b is its leader, and b, c and d vote. */
+#include "clusterbus/core/core.h"
 #include "clusterbus/raft/message.h"
 #include "clusterbus/test_fixture.h"
 #include "clusterbus/topology/topology.h"
@@ -87,17 +88,20 @@ static struct raft_message raft_message_of(char sender, enum raft_message_type t
     return message;
 }
 
+static void receive_log_message(struct fixture *fixture, char sender, struct bytes body) {
+    uint8_t packet[FIXTURE_LOG_MESSAGE_MAX];
+    ASSERT(WIRE_LIGHT_HEADER_SIZE + body.len <= sizeof(packet));
+    struct wire_message wire = {.header = {.type = WIRE_LOG, .is_light = true}, .log = body};
+    struct bus_node_view view;
+    ASSERT(fixture_view(fixture, sender, &view));
+    fixture_packet(fixture, view.in_link, packet, fixture_encode(&wire, packet));
+}
+
 static void receive_raft(struct fixture *fixture, const struct raft_message *message) {
     struct buffer body = {0};
-    uint8_t packet[FIXTURE_LOG_MESSAGE_MAX];
     buffer_append_u8(&body, RAFT);
     raft_message_encode(message, &body);
-    ASSERT(WIRE_LIGHT_HEADER_SIZE + body.len <= sizeof(packet));
-    struct wire_message wire = {.header = {.type = WIRE_LOG, .is_light = true},
-                                .log = buffer_view(&body)};
-    struct bus_node_view view;
-    ASSERT(fixture_view(fixture, 'b', &view));
-    fixture_packet(fixture, view.in_link, packet, fixture_encode(&wire, packet));
+    receive_log_message(fixture, 'b', buffer_view(&body));
     buffer_deinit(&body);
 }
 
@@ -147,6 +151,26 @@ struct wire_log_status fixture_log_status(char sender) {
                                     .generation = log_id.generation,
                                     .nonce = log_id.nonce,
                                     .applied_index = LAST_INDEX};
+}
+
+void fixture_say_status(struct fixture *fixture, char sender, struct wire_log_status status) {
+    uint8_t extension[WIRE_EXTENSION_SIZE(WIRE_LOG_STATUS_LEN)];
+    struct wire_header header;
+    fixture_header(fixture, sender, WIRE_PING, &header);
+    header.extension_count = 1;
+    wire_put_log_status(extension, &status);
+    fixture_say(fixture, BUS_LINK_NONE, &header, bytes_of(extension, sizeof(extension)));
+}
+
+void fixture_grant_lease(struct fixture *fixture, char sender, uint64_t asked_mono_ms) {
+    struct buffer body = {0};
+    buffer_append_u8(&body, LEASE_GRANT);
+    codec_write(&body, 8, my_term(fixture));
+    codec_write(&body, 8, asked_mono_ms + BUS_TIME_BASE);
+    codec_write(&body, 8, BUS_LEASE_MS);
+    codec_write(&body, 8, incarnation_of(fixture, sender));
+    receive_log_message(fixture, sender, buffer_view(&body));
+    buffer_deinit(&body);
 }
 
 void fixture_start_with_log(struct fixture *fixture, char primary) {

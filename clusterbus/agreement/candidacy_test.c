@@ -134,20 +134,10 @@ Test(candidacy, a_primary_that_never_saw_its_replacement_refuses_its_held_replie
     fixture_end(&f);
 }
 
-static void hear_status(struct fixture *f, char sender, struct wire_log_status status) {
-    uint8_t extension[WIRE_EXTENSION_SIZE(WIRE_LOG_STATUS_LEN)];
-    struct wire_header header;
-    fixture_header(f, sender, WIRE_PING, &header);
-    header.message_flags[1] |= WIRE_SPEAKS_LOG;
-    header.extension_count = 1;
-    wire_put_log_status(extension, &status);
-    fixture_say(f, BUS_LINK_NONE, &header, bytes_of(extension, sizeof(extension)));
-}
-
 static void hear_empty(struct fixture *f, char sender, uint64_t applied_index) {
     struct wire_log_status status = fixture_log_status(sender);
     status.applied_index = applied_index;
-    hear_status(f, sender, status);
+    fixture_say_status(f, sender, status);
 }
 
 static bool tells_that_it_stands(struct fixture *f) {
@@ -195,10 +185,10 @@ Test(candidacy, a_replica_without_keys_does_not_stand_while_another_node_may_be_
     start(&f);
     struct wire_log_status status = restart_primary(&f);
     cr_assert(!tells_that_it_stands(&f), "d has not said what it has");
-    hear_status(&f, 'd', status);
+    fixture_say_status(&f, 'd', status);
     cr_assert(!tells_that_it_stands(&f));
     status.term = status.offset = 0;
-    hear_status(&f, 'd', status);
+    fixture_say_status(&f, 'd', status);
     cr_assert(tells_that_it_stands(&f));
     fixture_end(&f);
 }
@@ -230,7 +220,7 @@ Test(candidacy, a_replica_that_missed_an_election_stands_only_if_the_restarted_w
 }
 
 static bool proposes_after(struct fixture *f, struct wire_log_status status) {
-    hear_status(f, 'd', status);
+    fixture_say_status(f, 'd', status);
     if (fixture_sent(f, 'b', WIRE_LOG, NULL)) return true;
     fixture_tick(f);
     return fixture_sent(f, 'b', WIRE_LOG, NULL);
@@ -286,10 +276,10 @@ Test(candidacy, a_winner_counts_an_acknowledgement_only_from_a_replica_that_has_
     fixture_commit_all(&f, elections, 2);
     cr_assert(bus_member_view(f.bus, &id, &me));
     status.term = me.term - 1;
-    hear_status(&f, 'd', status);
+    fixture_say_status(&f, 'd', status);
     cr_assert_eq(bus_confirmation_view(f.bus).limit_offset, 0);
     status.term = me.term;
-    hear_status(&f, 'd', status);
+    fixture_say_status(&f, 'd', status);
     cr_assert_eq(bus_confirmation_view(f.bus).limit_offset, UINT64_MAX);
     cr_assert_eq(bus_confirmation_view(f.bus).link_count, 1);
     fixture_end(&f);
@@ -307,7 +297,7 @@ Test(candidacy, writes_give_a_replica_the_term_although_their_link_has_ended) {
     cr_assert(bus_member_view(f.bus, &id, &me));
     status.term = me.term;
     status.offset = f.facts.repl_offset;
-    hear_status(&f, 'd', status);
+    fixture_say_status(&f, 'd', status);
     fixture_tick(&f);
     fixture_link_primary(&f);
     f.facts.primary_link = BUS_PRIMARY_LOST;

@@ -1209,3 +1209,18 @@ Test(claims, a_replaced_primary_holds_no_slot_that_its_shard_has_given_away) {
     cr_assert_eq(fixture_owner(&f, 16383), 'b', "although its epoch is below c's");
     fixture_end(&f);
 }
+
+/* With a third primary, the wait for that node's answer would keep the slot in place as well. */
+Test(claims, an_import_is_completed_only_by_the_answer_to_a_later_ping) {
+    struct fixture f;
+    fixture_start(&f, fixture_two_primaries);
+    wait_for_ping(&f, 'b');
+    cr_assert_eq(set_slot(&f, BUS_COMMAND_SETSLOT_IMPORTING, 8192, 'b'), BUS_OK);
+    claim_range(&f, 'b', 8193, 16383, 2); /* Answers the older ping. */
+    claim_range(&f, 'b', 8193, 16383, 2); /* Answers no ping. */
+    cr_assert_eq(fixture_owner(&f, 8192), 'b');
+    wait_for_ping(&f, 'b');
+    claim_range(&f, 'b', 8193, 16383, 2);
+    cr_assert_eq(fixture_owner(&f, 8192), 'a');
+    fixture_end(&f);
+}

@@ -68,17 +68,32 @@ Test(concurrent, an_epoch_is_granted_once_and_those_of_a_slot_rise) {
     cr_assert(fixture_ask_for_vote(&f, 'e', 7, 0));
 }
 
-Test(concurrent, epochs_outside_the_record_are_refused) {
-    start_as_voter();
-    cr_assert(fixture_ask_for_vote(&f, 'd', 100000, 0));
-    cr_assert_not(fixture_ask_for_vote(&f, 'e', 5, 0));
-    cr_assert(fixture_ask_for_vote(&f, 'd', 100009, 0));
+static void restart(void) {
     struct buffer conf = {0};
     nodes_conf_write(f.bus, &conf);
     buffer_append_u8(&conf, 0);
     fixture_end(&f);
     start((const char *)conf.data);
     buffer_deinit(&conf);
+}
+
+Test(concurrent, the_last_epoch_before_a_restart_is_not_granted_again) {
+    start_as_voter();
+    cr_assert(fixture_ask_for_vote(&f, 'd', 5, 0));
+    restart();
+    fixture_say_fail(&f, 'c', 'b');
+    fixture_say_fail(&f, 'b', 'c');
+    cr_assert(fixture_ask_for_vote(&f, 'd', 9, 0));
+    cr_assert_not(fixture_ask_for_vote(&f, 'e', 5, 0));
+    cr_assert(fixture_ask_for_vote(&f, 'e', 6, 0));
+}
+
+Test(concurrent, epochs_outside_the_record_are_refused) {
+    start_as_voter();
+    cr_assert(fixture_ask_for_vote(&f, 'd', 100000, 0));
+    cr_assert_not(fixture_ask_for_vote(&f, 'e', 5, 0));
+    cr_assert(fixture_ask_for_vote(&f, 'd', 100009, 0));
+    restart();
     fixture_say_fail(&f, 'b', 'c');
     cr_assert_not(fixture_ask_for_vote(&f, 'e', 100005, 0));
     cr_assert(fixture_ask_for_vote(&f, 'e', 100010, 0));

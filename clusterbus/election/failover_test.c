@@ -193,6 +193,20 @@ Test(failover, a_quorum_of_votes_promotes_and_one_short_does_not) {
     fixture_end(&f);
 }
 
+Test(failover, a_vote_of_an_earlier_epoch_completes_no_quorum) {
+    struct fixture f;
+    fixture_start(&f, fixture_replica);
+    fixture_link_primary(&f);
+    fixture_say_fail(&f, 'c', 'b');
+    fixture_wait_for_request(&f, 3000);
+    fixture_vote(&f, 'c', 4);
+    fixture_vote(&f, 'd', 3);
+    cr_assert(!bus_epochs_view(f.bus).is_primary);
+    fixture_vote(&f, 'd', 4);
+    cr_assert(bus_epochs_view(f.bus).is_primary);
+    fixture_end(&f);
+}
+
 Test(failover, a_winner_serves_at_once_although_it_has_just_started) {
     struct fixture f;
     fixture_start_fresh(&f, fixture_replica);
@@ -333,6 +347,19 @@ Test(failover, a_manual_failover_waits_for_the_offset_and_asks_with_force) {
     struct wire_message message;
     cr_assert(fixture_sent(&f, 'b', WIRE_VOTE_REQUEST, &message));
     cr_assert(message.header.message_flags[0] & WIRE_FORCE_VOTE);
+    fixture_end(&f);
+}
+
+/* The primary sent it before it got the request, and has accepted more writes since. */
+Test(failover, a_manual_failover_takes_no_offset_from_a_heartbeat_without_the_pause) {
+    struct fixture f;
+    fixture_start(&f, fixture_replica);
+    fixture_link_primary(&f);
+    f.facts.repl_offset = 90;
+    cr_assert_eq(fixture_command(&f, (struct bus_command){.type = BUS_COMMAND_FAILOVER}), BUS_OK);
+    fixture_pong_with_offset(&f, 'b', 90);
+    cr_assert_eq(fixture_wait_for_request(&f, 500), UINT64_MAX);
+    cr_assert_eq(bus_epochs_view(f.bus).current, 3u);
     fixture_end(&f);
 }
 

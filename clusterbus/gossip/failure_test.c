@@ -461,3 +461,40 @@ Test(failure, only_a_tick_extends_the_time_in_which_a_primary_may_serve) {
     cr_assert(!bus_is_ok(f.bus), "it has not read the news yet");
     fixture_end(&f);
 }
+
+/* The primary may be about to find that only its replicas can reach it. */
+Test(failure, fail_of_a_primary_that_serves_clears_at_once_except_on_its_replicas) {
+    struct fixture f;
+    fixture_start(&f, fixture_replica);
+    for (const char *primary = "bc"; *primary != '\0'; primary++) {
+        struct wire_header header;
+        fixture_header(&f, *primary, WIRE_PING, &header);
+        fixture_say(&f, fixture_accept(&f), &header, BYTES_LITERAL(""));
+        say_fail(&f, 'd', *primary);
+        cr_assert(has_flag(&f, *primary, BUS_NODE_FAILED));
+        fixture_pong(&f, *primary);
+    }
+    cr_assert(has_flag(&f, 'b', BUS_NODE_FAILED));
+    cr_assert(!has_flag(&f, 'c', BUS_NODE_FAILED));
+    fixture_end(&f);
+}
+
+/* This primary still reaches b, so two of three primaries. But c and d are most of the log's voters. */
+Test(failure, a_primary_stops_when_its_replica_is_cut_off_with_most_voters) {
+    struct fixture f;
+    fixture_start_with_log(&f, 'a');
+    fixture_live(&f, FIXTURE_NT * 2, "c");
+    cr_assert(bus_is_ok(f.bus));
+    fixture_live(&f, FIXTURE_NT * 2, "cd");
+    cr_assert(!bus_is_ok(f.bus));
+    fixture_end(&f);
+}
+
+Test(failure, half_of_the_primaries_are_no_majority) {
+    struct fixture f;
+    fixture_start(&f, fixture_two_primaries);
+    cr_assert(bus_is_ok(f.bus));
+    fixture_live(&f, FIXTURE_NT * 2, "b");
+    cr_assert(!bus_is_ok(f.bus));
+    fixture_end(&f);
+}

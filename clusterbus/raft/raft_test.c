@@ -378,3 +378,42 @@ Test(raft, proposals_are_bounded) {
     test_run(cluster, 200);
     cr_assert(commits(1));
 }
+
+/* Figure 8 of the Raft paper: a server with an entry of a term in between could still replace it. */
+Test(raft, a_majority_does_not_commit_an_entry_of_an_earlier_term) {
+    start(3, 3);
+    test_isolate(cluster, 0, true);
+    test_crash(cluster, 1);
+    test_crash(cluster, 2);
+    cr_assert_eq(test_propose(cluster, 0), STATUS_OK);
+    uint64_t index = raft_entries_last(&stored(0)->entries);
+    test_run(cluster, SETTLE_MS);
+    cr_assert_eq(test_leader(cluster), -1);
+    test_isolate(cluster, 0, false);
+    test_start(cluster, 1);
+    for (int i = 0; i < 1000 && test_leader(cluster) < 0; i++)
+        test_run(cluster, TEST_TICK_MS);
+    cr_assert_eq(test_leader(cluster), 0);
+    struct raft_message reply = {.type = RAFT_MESSAGE_APPEND_REPLY,
+                                 .term = stored(0)->term,
+                                 .is_accepted = true,
+                                 .index = index,
+                                 .durable_index = index};
+    cr_assert_eq(inject(1, 0, reply), STATUS_OK);
+    cr_assert_lt(raft_status(cluster->nodes[0].raft).commit_index, index);
+}
+
+/* The new leader has committed another entry at the index of the old leader's last one. */
+Test(raft, a_heartbeat_commits_only_entries_that_it_has_matched) {
+    start(3, 3);
+    uint64_t matched = raft_entries_last(&stored(0)->entries);
+    test_isolate(cluster, 0, true);
+    cr_assert_eq(test_propose(cluster, 0), STATUS_OK);
+    struct raft_message heartbeat = {.type = RAFT_MESSAGE_APPEND,
+                                     .term = stored(0)->term + 1,
+                                     .index = matched,
+                                     .index_term = stored(0)->term,
+                                     .commit_index = matched + 1};
+    cr_assert_eq(inject(1, 0, heartbeat), STATUS_OK);
+    cr_assert_eq(raft_status(cluster->nodes[0].raft).commit_index, matched);
+}

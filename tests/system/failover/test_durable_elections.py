@@ -1,0 +1,43 @@
+"""A vote is on disk before it is sent, and a promotion before it takes effect."""
+import time
+
+from harness import wait_for
+from resp import ReplyError
+
+KEY = '3560'  # Its slot is 0.
+OPTIONS = {'cluster-metadata-log': 'no', 'cluster-node-timeout': 60000, 'cluster-ping-interval': 200,
+           'cluster-manual-failover-timeout': 60000}
+
+
+def test_a_vote_waits_for_the_voters_disk(stuck_disk, lab):
+    cluster = lab.cluster(3, 1, OPTIONS)
+    primary, voter = cluster.owner_of(0), cluster.owner_of(16383)
+    candidate = cluster.replica_of(primary)
+    primary.pause()  # The candidate now needs both other votes.
+    stuck_disk.hold('sync', f'{voter.folder}/nodes.conf*')
+    candidate.call('CLUSTER', 'FAILOVER', 'FORCE')
+    wait_for(lambda: 'Failover auth granted' in voter.log_text(), 'the voter has decided')
+    time.sleep(0.5)
+    assert candidate.role() == 'slave'
+    stuck_disk.release()
+    wait_for(lambda: candidate.role() == 'master', 'the candidate has won')
+    primary.resume()
+
+
+def test_a_winner_takes_no_write_before_its_promotion_is_on_disk(stuck_disk, lab):
+    """After a power cut it would be a replica again, and a full synchronisation would delete the write."""
+    cluster = lab.cluster(3, 1, OPTIONS)
+    winner = cluster.replica_of(cluster.owner_of(0))
+    with winner.connect() as operator, winner.connect() as writer:
+        stuck_disk.hold('sync', f'{winner.folder}/nodes.conf*')
+        operator.send('CLUSTER', 'FAILOVER', 'TAKEOVER')
+        wait_for(lambda: 'Taking over the primary' in winner.log_text(), 'the bus has decided')
+        for _ in range(5):
+            writer.send('SET', KEY, 1)
+            if writer.is_silent(0.25):
+                break
+            assert isinstance(writer.read(), ReplyError)
+            time.sleep(0.05)
+        stuck_disk.release()
+        assert operator.read() == b'OK'
+    assert winner.call('SET', KEY, 2) == b'OK'
