@@ -73,6 +73,7 @@ struct link {
     bool is_accepted;
     bool is_paused;
     bool is_mostly_idle;
+    bool was_reset; /* A write has got ECONNRESET, so reads report only the end of the stream. */
     bool is_closed; /* Closed by a callback while the link is in use: freed afterwards. */
     bool is_in_callback;
     /* The callback has changed the events: the rest of the bytes is for the new ones. */
@@ -204,11 +205,18 @@ static void note_sent(struct link *link, size_t sent) {
     }
 }
 
+/* One write of the next pieces, with the result of writev. */
+static ssize_t write_pieces(struct link *link) {
+    struct iovec pieces[PIECES_A_WRITE];
+    ssize_t sent = transport_write_pieces(&link->transport, pieces, gather(link, pieces));
+    link->was_reset |= sent < 0 && errno == ECONNRESET;
+    return sent;
+}
+
 /* The socket takes a single short message at once, as a rule, and the loop need not watch it. An
  * error is left to the watcher: the caller still uses the link. */
 static void try_at_once(struct link *link) {
-    struct iovec pieces[PIECES_A_WRITE];
-    ssize_t sent = transport_write_pieces(&link->transport, pieces, gather(link, pieces));
+    ssize_t sent = write_pieces(link);
     if (sent > 0) note_sent(link, (size_t)sent);
     if (link->queued_bytes == 0)
         transport_watch_output(&link->transport, !transport_flush(&link->transport));
@@ -381,7 +389,7 @@ static void on_readable(struct ev_loop *ev, ev_io *watcher, int events) {
             if (!deliver(link)) return;
         }
         if (last <= 0 && error != EAGAIN && error != EINTR) {
-            fail(link, error);
+            fail(link, error == 0 && link->was_reset ? ECONNRESET : error);
             return;
         }
         if (got < chunk || link->read_bytes > 0) return;
@@ -401,8 +409,7 @@ static void drop_output(struct link *link) {
 static bool flush(struct link *link) {
     size_t total = 0;
     while (link->queued_bytes > 0 && total < WRITE_MAX_A_TURN) {
-        struct iovec pieces[PIECES_A_WRITE];
-        ssize_t sent = transport_write_pieces(&link->transport, pieces, gather(link, pieces));
+        ssize_t sent = write_pieces(link);
         if (sent < 0 && errno == EINTR) continue;
         if (sent < 0 && errno == EAGAIN) break;
         if (sent < 0 && (errno == EPIPE || errno == ECONNRESET) && !link->is_paused) {

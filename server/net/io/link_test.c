@@ -1,5 +1,8 @@
 /* Links over real sockets. */
+#include <errno.h>
 #include <fcntl.h>
+#include <netinet/in.h>
+#include <poll.h>
 #include <signal.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -16,6 +19,7 @@ struct peer_end {
     struct loop *loop;
     size_t received;
     bool is_closed;
+    int reason;
 };
 
 static size_t on_received(void *arg, struct link *link, struct bytes bytes) {
@@ -28,7 +32,7 @@ static size_t on_received(void *arg, struct link *link, struct bytes bytes) {
 static void on_closed(void *arg, struct link *link, int reason) {
     struct peer_end *end = arg;
     (void)link;
-    (void)reason;
+    end->reason = reason;
     end->is_closed = true;
     loop_stop(end->loop);
 }
@@ -41,6 +45,34 @@ static size_t fill(int fd) {
     for (ssize_t sent = 0; sent >= 0; sent = write(fd, bytes, sizeof(bytes)))
         sum += (size_t)sent;
     return sum;
+}
+
+/* The kernel reports a reset only once. The rollout probe must not mistake it for an exit. */
+Test(link, a_reset_is_reported_although_a_write_has_seen_it_first, .timeout = 20) {
+    static const struct link_events events = {.received = on_received, .closed = on_closed};
+    static const struct link_options options;
+    struct sockaddr_in address = {.sin_family = AF_INET, .sin_addr = {htonl(INADDR_LOOPBACK)}};
+    socklen_t len = sizeof(address);
+    int listener = socket(AF_INET, SOCK_STREAM, 0);
+    int far = socket(AF_INET, SOCK_STREAM, 0);
+    signal(SIGPIPE, SIG_IGN);
+    cr_assert_eq(bind(listener, (struct sockaddr *)&address, len), 0);
+    cr_assert_eq(listen(listener, 1), 0);
+    cr_assert_eq(getsockname(listener, (struct sockaddr *)&address, &len), 0);
+    cr_assert_eq(connect(far, (struct sockaddr *)&address, len), 0);
+    int near = accept4(listener, NULL, NULL, SOCK_NONBLOCK);
+    struct peer_end end = {.loop = loop_create("test", NULL)};
+    struct link *link = link_adopt_take(end.loop, near, &options, &events, &end);
+
+    const struct linger resets = {.l_onoff = 1};
+    cr_assert_eq(setsockopt(far, SOL_SOCKET, SO_LINGER, &resets, sizeof(resets)), 0);
+    close(far);
+    cr_assert_eq(poll(&(struct pollfd){.fd = near, .events = POLLIN}, 1, 10000), 1);
+    link_send(link, BYTES_LITERAL("ping"));
+    loop_run(end.loop);
+    cr_assert_eq(end.reason, ECONNRESET);
+    close(listener);
+    loop_destroy(end.loop);
 }
 
 /* A replica acknowledges writes while later ones of its dead primary wait to be read. */
