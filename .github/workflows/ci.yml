@@ -13,11 +13,11 @@ jobs:
       options: --privileged --init
     steps:
       - run: apt-get update -q && apt-get install -q -y git && git config --global --add safe.directory "$GITHUB_WORKSPACE"
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v5
         with:
           fetch-depth: 0
       - run: scripts/test
-      - uses: actions/upload-artifact@v4
+      - uses: actions/upload-artifact@v6
         if: failure()
         with:
           name: logs
@@ -32,11 +32,11 @@ jobs:
       options: --privileged
     steps:
       - run: apt-get update -q && apt-get install -q -y git && git config --global --add safe.directory "$GITHUB_WORKSPACE"
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v5
       - run: scripts/package
       - run: scripts/package --portable
       - run: scripts/package --portable --arm64
-      - uses: actions/upload-artifact@v4
+      - uses: actions/upload-artifact@v6
         with:
           name: packages
           path: build-packages*/
