@@ -6,6 +6,7 @@
 #include "server/base/ledger.h"
 #include "server/base/mem.h"
 #include "server/base/minmax.h"
+#include "server/dispatch/execution/scripted.h"
 #include "server/fanout/engine.h"
 #include "server/waiting/session_host.h"
 
@@ -16,10 +17,6 @@ enum {
     /* So many tasks that a move has voided start the wait for a slot anew. */
     DISTURBANCES_MAX = 100,
 };
-
-#define NEEDS_OTHER_NODES                                                                          \
-    "CROSSSLOT The command needs other nodes, so it can't be in a transaction or script. See "     \
-    "cluster-unsharded-databases"
 
 struct round {
     struct round_owner *owner;
@@ -250,7 +247,7 @@ static void encode_request(const struct round *round, const struct assignment *a
 static void ask(struct round *round, const struct assignment *assignment, uint32_t part_index) {
     struct fanout_worker *worker = worker_of(round);
     bool is_here = node_id_equal(&assignment->node, &worker->fanout->host->view(worker)->me);
-    if (!is_here && round->owner->outer != NULL) return fail(round, NEEDS_OTHER_NODES);
+    if (!is_here && round->owner->outer != NULL) return fail(round, QUERY_NEEDS_OTHER_NODES);
     struct attempt *attempt = ledger_alloc(LEDGER_CLIENTS, sizeof(*attempt));
     *attempt = (struct attempt){.next = round->attempts,
                                 .round = round,

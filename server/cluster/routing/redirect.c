@@ -297,11 +297,27 @@ bool cluster_is_arriving(const struct cluster *cluster, const struct command_con
     return route->owner->is_me || (route->owner->is_my_primary && !is_replica_read);
 }
 
+/* The slot that a replica names when it redirects a command without keys. Any primary can coordinate a
+ * query, but one in a transaction or script needs the node that has the keys. */
+static uint16_t slot_without_keys(const struct cluster *cluster,
+                                  const struct command_context *context, uint64_t flags) {
+    bool has_inner_query = (flags & ~context->command->flags & COMMAND_FANS_OUT) != 0;
+    if (!has_inner_query) return 0;
+    uint32_t db = context->session->db;
+    if (unsharded_has(databases_unsharded(context->databases), db)) return slot_of_database(db);
+    for (uint16_t slot = 0; slot < SLOT_COUNT; slot++) {
+        const struct route *route = cluster_route(cluster, slot);
+        if (route != NULL && route->owner != NULL && route->owner->is_my_primary) return slot;
+    }
+    return 0;
+}
+
 bool cluster_redirect(struct cluster *cluster, struct command_context *context, uint64_t flags,
                       const struct key *keys, uint32_t key_count) {
     if (UNLIKELY(key_count == 0))
         return !cluster->routing.is_primary && context->session->forwarding == FORWARDING_NONE &&
-               redirect_without_keys(cluster, context->session, 0);
+               redirect_without_keys(cluster, context->session,
+                                     slot_without_keys(cluster, context, flags));
     if (UNLIKELY(cluster->standby.guards_slots) &&
         standby_redirect_command(cluster, context, flags, keys[0].slot))
         return true;

@@ -218,10 +218,22 @@ static COLD enum outcome check_moved_keys(const struct command_context *context)
     return text == NULL ? OUTCOME_RUN : refuse(context, text);
 }
 
+/* Only a primary can answer a query in a transaction, so a replica sends the client there. */
+static enum outcome check_queued_queries(struct command_context *context, const struct plan *plan) {
+    if (LIKELY((plan->flags & COMMAND_FANS_OUT) == 0) ||
+        !transaction_is_executed_by(context->session, context->command))
+        return OUTCOME_RUN;
+    const struct dispatcher *dispatcher = context->worker->dispatcher;
+    bool is_answered =
+        dispatcher->hooks.redirect(dispatcher->modules->cluster, context, plan->flags, NULL, 0);
+    return is_answered ? OUTCOME_REFUSED : OUTCOME_RUN;
+}
+
 static enum outcome check_cluster(struct command_context *context, const struct plan *plan) {
     if (plan->key_count == 0)
-        return context->session->forwarding == FORWARDING_STREAM ? check_moved_keys(context)
-                                                                 : OUTCOME_RUN;
+        return context->session->forwarding == FORWARDING_STREAM
+                   ? check_moved_keys(context)
+                   : check_queued_queries(context, plan);
     if (LIKELY(is_at_home(context->worker, plan))) return OUTCOME_RUN;
     const struct dispatcher *dispatcher = context->worker->dispatcher;
     if (dispatcher->hooks.is_arriving(dispatcher->modules->cluster, context, plan->flags,
@@ -231,7 +243,7 @@ static enum outcome check_cluster(struct command_context *context, const struct 
                                                   plan->flags, plan->keys, plan->key_count);
     if (is_answered) return OUTCOME_REFUSED;
     context->worker->stats.cross_slot_commands += needs_slots_together(context, plan);
-    return OUTCOME_RUN;
+    return check_queued_queries(context, plan);
 }
 
 /* A script, or a command that names another database: it may write more than its keys. */

@@ -412,6 +412,34 @@ static const char *refuse(struct dispatch_worker *worker, const struct command_e
     return text;
 }
 
+static bool has_reply_that_starts_with(const struct command_context *outer, const char *text) {
+    size_t len = reply_written_bytes(outer->reply) - outer->session->reply_from;
+    const struct bytes out = buffer_view(outer->reply->out);
+    return len > 0 && len <= out.len && bytes_start_with(bytes_from(out, out.len - len), text);
+}
+
+/* Replaces the script's reply by a redirection, or by `error` if there is no node to name. */
+static void redirect_instead(const struct command_context *outer, uint64_t flags,
+                             uint32_t key_count, const char *error) {
+    const struct dispatcher *dispatcher = outer->worker->dispatcher;
+    struct command_context context = *outer;
+    reply_take_back(context.reply, context.session->reply_from, context.reply->lent_bytes);
+    context.reply->lacking_bytes = 0;
+    if (!dispatcher->hooks.redirect(dispatcher->modules->cluster, &context, flags, context.keys,
+                                    key_count))
+        reply_error(context.reply, error);
+}
+
+/* Only a primary can answer a query in a script. A script without keys is not redirected before it runs,
+ * so after a failover its client would not learn of the new primary. */
+static void redirect_query(const struct command_context *outer) {
+    const uint32_t role = ADMISSION_CLUSTER | ADMISSION_REPLICA;
+    if ((admission_now(outer->worker->dispatcher) & role) == role && !outer->in_transaction &&
+        outer->session->kind == SESSION_NORMAL && outer->session->forwarding == FORWARDING_NONE &&
+        has_reply_that_starts_with(outer, "-" QUERY_NEEDS_OTHER_NODES))
+        redirect_instead(outer, COMMAND_FANS_OUT, 0, QUERY_NEEDS_OTHER_NODES);
+}
+
 /* Some libraries send READONLY on every connection. After a failover their scripts would fail here at the
  * first write, and nothing would tell them of the new primary. */
 static void redirect_former_writer(const struct command_context *outer) {
@@ -423,22 +451,14 @@ static void redirect_former_writer(const struct command_context *outer) {
     if (outer->session->write_offset == 0 &&
         !dispatcher->hooks.predates_hand_over(dispatcher->modules->replication, outer->session))
         return;
-    size_t len = reply_written_bytes(outer->reply) - outer->session->reply_from;
-    const struct bytes out = buffer_view(outer->reply->out);
-    if (len == 0 || len > out.len ||
-        !bytes_start_with(bytes_from(out, out.len - len), "-" READ_ONLY))
-        return;
-    struct command_context context = *outer;
-    reply_take_back(context.reply, context.session->reply_from, context.reply->lent_bytes);
-    context.reply->lacking_bytes = 0;
-    if (!dispatcher->hooks.redirect(dispatcher->modules->cluster, &context, COMMAND_WRITE,
-                                    context.keys, context.key_count))
-        reply_error(context.reply, READ_ONLY);
+    if (has_reply_that_starts_with(outer, "-" READ_ONLY))
+        redirect_instead(outer, COMMAND_WRITE, outer->key_count, READ_ONLY);
 }
 
 void scripted_count_error(const struct command_context *outer) {
     struct reply_writer *reply = outer->reply;
     redirect_former_writer(outer);
+    redirect_query(outer);
     if (reply->has_new_error) dispatch_count_script_error(outer->worker, reply->last_error);
     reply->has_new_error = false;
 }

@@ -174,3 +174,7 @@ bool scripted_may_need_other_node(const struct command_context *outer, bool keep
 #define SCRIPT_NEEDS_SHARDS                                                                        \
     "CROSSSLOT The script uses a command for all keys, and they are on several shards. See "       \
     "cluster-unsharded-databases"
+/* A script at a replica that ends with this error is redirected to the primary. */
+#define QUERY_NEEDS_OTHER_NODES                                                                    \
+    "CROSSSLOT The command needs other nodes, so it can't be in a transaction or script. See "     \
+    "cluster-unsharded-databases"

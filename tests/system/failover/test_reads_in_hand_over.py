@@ -7,13 +7,13 @@ from forwarding import forwarding_cluster, forwarding_node, join, plain
 from harness import wait_for
 from in_sync import wait_in_sync
 from keyless_reads import LOCAL_READS, failures, reading
-from resp import ReplyError, encode
+from resp import ReplyError, encode, slot_of
 
 KEY = '3560'  # Its slot is 0.
 OPTIONS = {'confirm-writes': 'yes', 'cluster-node-timeout': 60000, 'cluster-ping-interval': 200,
            'cluster-manual-failover-timeout': 60000}
 SEARCH = ('FT.SEARCH', 'index', '*', 'NOCONTENT')
-QUERIES = [[SEARCH], [('FT.AGGREGATE', 'index', '*')], [('TS.MGET', 'FILTER', 'a=b')], [('KEYS', '*')]]
+QUERIES = [[SEARCH], [('FT.AGGREGATE', 'index', '*')], [('TS.MGET', 'FILTER', 'a=b')], [('KEYS', '*')], [('FT._LIST',)]]
 
 
 def confirming_cluster(lab, primaries=3):
@@ -75,6 +75,32 @@ def test_a_read_after_the_lease_has_ended_waits_for_the_demotion(stuck_disk, lab
 
 
 @pytest.mark.deep  # The replica must resume within two seconds.
+@pytest.mark.parametrize('primaries', [1, 3])
+def test_queries_in_transactions_and_scripts_are_sent_to_the_new_primary(lab, primaries):
+    cluster, _, _ = confirming_cluster(lab, primaries)
+    old = cluster.owner_of(slot_of('a'))  # Of three shards, it is not the first.
+    new = cluster.replica_of(old)
+    old.call('FT.CREATE', 'tagged', 'PREFIX', 1, '{a}', 'SCHEMA', 'n', 'NUMERIC')
+    old.call('HSET', '{a}1', 'n', 1)
+    query = ('FT.SEARCH', 'tagged', '*', 'NOCONTENT')
+    script = 'return redis.call(unpack(ARGV))'
+    requests = [[('MULTI',), query, ('EXEC',)], [('MULTI',), ('HGET', '{a}1', 'n'), query, ('EXEC',)],
+                [('EVAL', script, 0, *query)], [('EVAL_RO', script, 1, '{a}1', *query)]]
+    with old.connect() as client, new.connect() as successor:
+        client.call('READONLY')
+        answers = [client.call_all(request) for request in requests]
+        assert answers[0][-1] == [[1, b'{a}1']]
+        new.call('CLUSTER', 'FAILOVER')
+        wait_for(lambda: (old.role(), new.role()) == ('slave', 'master'), 'the roles have changed')
+        cluster.wait_links()
+        for request, answer in zip(requests, answers):
+            client.send_raw(b''.join(encode(*command) for command in request))
+            refusal = [client.read() for _ in request][-1]
+            assert refusal.code == 'MOVED' and str(refusal).endswith(f':{new.port}')
+            assert successor.call_all(request) == answer
+        assert client.call('PING') == b'PONG'
+
+
 def test_failover_waits_for_all_replicas_that_a_reply_needs(lab):
     options = {'min-replicas-to-ack': 2, 'repl-diskless-sync-delay': 0}
     old, new, slow = (lab.node(options) for _ in range(3))
