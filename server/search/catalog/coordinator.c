@@ -179,7 +179,7 @@ static enum fanout_progress back_off(struct job *job) {
 /* The error is set, and is the result if the time is over. Nobody waits for a comparison. */
 static enum fanout_progress retry(struct job *job, uint64_t limit_ms) {
     bool is_awaited = has_client(job) || job->done != NULL;
-    if (!is_awaited || clock_monotonic_ms() > job->began_ms + limit_ms || job->member_count == 0)
+    if (!is_awaited || clock_monotonic_ms() > job->began_ms + limit_ms)
         return unlock_then(job, finish);
     job->attempts++;
     return survey_judge(&job->survey) == SURVEY_INSIST ? back_off(job) : unlock_then(job, back_off);

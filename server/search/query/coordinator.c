@@ -126,6 +126,14 @@ static const struct schema *find_schema(const struct call *call, uint32_t db, st
     return found != NULL ? found->schema : NULL;
 }
 
+/* Whether this node's table has the same index under the name, whatever else it lacks. */
+static bool is_known_here(const struct call *call, uint32_t db, struct bytes name,
+                          const struct schema *schema) {
+    if (call->newer.count == 0) return true;
+    const struct schema *own = catalog_find(call->search->modules->catalog, db, name);
+    return own != NULL && own->digest == schema->digest;
+}
+
 static void parse(struct call *call, const struct command_context *context) {
     struct task_message message = call->message;
     message.defaults.min_prefix_bytes = call->search->options->min_prefix_bytes;
@@ -155,7 +163,8 @@ static void parse(struct call *call, const struct command_context *context) {
         choose_slots(call, context);
         request->paging.mode = call->expects_one_part ? PAGING_OWN_PAGE : PAGING_SHALLOW;
         // Such a merge opens a cursor, which a node keeps only for an index in its own table.
-        if (request->merge_uses_disk && call->newer.count > 0)
+        if (request->merge_uses_disk &&
+            !is_known_here(call, context->session->db, message.argv[1], schema))
             request_fail(request, CATALOG_IS_BEHIND);
     }
 }

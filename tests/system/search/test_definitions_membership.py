@@ -45,6 +45,36 @@ def test_a_replica_answers_queries_while_it_waits_for_its_copy(lab):
     assert 'no such index' in outcome(replica, *query)
 
 
+def test_a_replica_without_a_link_opens_cursors_while_other_indexes_change(lab):
+    """After a planned failover, the old primary is in this state for a moment."""
+    cluster = make_cluster(lab, 1, 1, CALM)
+    primary, replica = cluster.nodes
+    call_all(cluster, ITEMS)
+    primary.call(*CREATE)
+    wait_same(cluster)
+    primary.call('CONFIG', 'SET', 'repl-diskless-sync', 'yes', 'repl-diskless-sync-delay', 3600)
+    primary.call('CONFIG', 'SET', 'repl-diskless-sync-max-replicas', 0)
+    with primary.connect() as client:
+        client.call_all([('MULTI',), ('DEBUG', 'CHANGE-REPL-ID'), ('CLIENT', 'KILL', 'TYPE', 'replica'), ('EXEC',)])
+    wait_for(lambda: b'master_link_status:down' in replica.call('INFO', 'replication'), 'the link is down')
+    primary.call('FT.CREATE', 'other', 'SCHEMA', 'n', 'NUMERIC')
+    _, cursor = replica.call('FT.AGGREGATE', 'goods', '*', 'WITHCURSOR', 'COUNT', 1)
+    assert len(replica.call('FT.CURSOR', 'READ', 'goods', cursor, 'COUNT', len(ITEMS))[0][1:]) == len(ITEMS) - 1
+
+
+def test_a_read_of_definitions_waits_while_the_only_shard_changes_its_primary(lab):
+    cluster = make_cluster(lab, 1, 1, {**CALM, 'cluster-metadata-log': 'no'})
+    primary, replica = cluster.nodes
+    primary.call(*CREATE)
+    wait_same(cluster)
+    primary.kill()
+    with replica.connect() as client, replica.connect() as operator:
+        client.send('FT._LIST')
+        assert client.is_silent(0.1)
+        operator.call('CLUSTER', 'FAILOVER', 'TAKEOVER')
+        assert client.read() == [b'goods']
+
+
 def test_a_replica_outside_a_cluster_and_one_of_a_standby_refuse(lab):
     follows_in_link_1 = (1 << 42) + 1
     plain_replica = lab.node({'replicaof': f'127.0.0.1 {lab.ports.take()}'})
