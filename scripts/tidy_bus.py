@@ -20,12 +20,14 @@ LOADER = 'nodes_conf.c'  # It restores the state of all submodules, before the f
 RESTRICTED = (
     (r'->liveness\b', ('gossip/', 'view.c'), 'use a query of gossip/detector.h'),
     (r'node_is\([^;{]*?, [A-Z_ |]*BUS_NODE_(SUSPECTED|FAILED)', ('invariants.c',), 'these flags are never set: use node_state'),
-    (r'\bstatus\.generation\b|\bbus_has_log\(', ('agreement/', 'core/consensus.h', 'bus.h', 'invariants.c', LOADER), 'use consensus_of'),
-    (r'\bbool (\w+_)?(is|are|was|has|have|may|can|must|should|needs|lacks|awaits)_\w+\(struct bus \*', (), 'a predicate takes a const bus'),
+    (r'\bstatus\.generation\b|\bbus_has_log\(', ('agreement/', 'core/consensus.h', 'bus.h', 'invariants.c', LOADER),
+     'use consensus_of'),
+    (r'\bbool (\w+_)?(is|are|was|has|have|may|can|must|should|needs|lacks|awaits)_\w+\(struct bus \*', (),
+     'a predicate takes a const bus'),
 )
 
 CHAIN = r'(?<![\w.>])(\w+)((?:(?:->|\.)\w+|\[[^\]]*\])+)'
-MUTATORS = r'memcpy|memset|memmove|rng_hex|slot_bits_add|slot_bits_remove|slot_set_add\w*|slot_set_remove\w*|buffer_append\w*|buffer_clear'
+MUTATORS = r'mem(?:cpy|set|move)|rng_hex|slot_(?:bits|set)_(?:add|remove)\w*|buffer_(?:append|clear)\w*'
 WRITES = (CHAIN + r'\s*(?:[-+*/|&^]?=(?!=)|\+\+|--)', r'(?:\+\+|--)' + CHAIN, r'\b(?:%s)\(&?' % MUTATORS + CHAIN,
           r'(?<!const )\b(?:struct \w+|uint\d+_t|bool) \*\w+ =\s+&' + CHAIN)
 NODE_LOOP = re.compile(r'FOR_EACH_(?:NODE|OTHER_NODE|REPLICA) \((\w+),')
