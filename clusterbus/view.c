@@ -130,13 +130,6 @@ uint64_t bus_certain_until_mono_ms(const struct bus *bus) {
     return bus->ticked_ms + bus->config.node_timeout_ms - BUS_TIME_BASE;
 }
 
-uint64_t bus_primary_proven_mono_ms(const struct bus *bus) {
-    const struct node *primary = bus->myself->primary;
-    /* The server may still be connected to a former primary. */
-    if (primary == NULL || bus->facts.follow_number != bus->gossip->data.follow_number) return 0;
-    return mono_of(consensus_of(bus)->proven_ms(primary));
-}
-
 bool bus_primary_is_gone(const struct bus *bus) {
     const struct node *primary = bus->myself->primary;
     return primary == NULL || node_is(primary, BUS_NODE_NOADDR);

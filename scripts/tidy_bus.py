@@ -46,7 +46,7 @@ Structs = dict[str, dict[str, Field]]
 def read_structs(sources: dict[str, str]) -> Structs:
     structs: Structs = {}
     for path, text in sources.items():
-        for name, body in re.findall(r'^struct (\w+) \{\n(.*?)^\}', text, re.M | re.S):
+        for name, body in re.findall(r'^struct (\w+) \{[^\n]*\n(.*?)^\}', text, re.M | re.S):
             owner = next((folder for folder in SUBMODULES if path.startswith(folder)), '')
             fields = structs.setdefault(name, {})
             for comment, declaration in re.findall(r'(/\*.*?\*/)|([^;/]+);', body, re.S):

@@ -147,11 +147,13 @@ struct in_sync {
     struct bus_confirmation confirmation;
 };
 
+// NOLINTBEGIN(bugprone-macro-parentheses): `peer` is declared.
 #define FOR_EACH_SHARD_PEER(peer, bus)                                                             \
     for (struct shard_peer *peer = (bus)->agreement->in_sync.peers;                                \
          (peer) != NULL &&                                                                         \
          (peer) < (bus)->agreement->in_sync.peers + (bus)->agreement->in_sync.peer_count;          \
          (peer)++)
+// NOLINTEND(bugprone-macro-parentheses)
 
 /* lease.c */
 struct lease {

@@ -95,7 +95,7 @@ static bool may_lack_all_keys(const struct bus *bus) {
 
 /* The log may show a primary's restart before that primary has reported it. */
 static bool may_have_restarted_as_primary(const struct bus *bus, const struct node *node) {
-    return node_contact(bus, node) != CONTACT_LOST &&
+    return node != NULL && node_contact(bus, node) != CONTACT_LOST &&
            (node_answered_ms(node) == 0 || (node->has_data_status && node->claims_primary));
 }
 
@@ -258,7 +258,8 @@ static bool awaits_positions(const struct bus *bus) {
     if (bus->elections->restart.state == RESTART_SURVEYING) return true;
     FOR_EACH_SHARD_PEER (peer, bus) {
         const struct node *node = rival_of(bus, peer);
-        if (node_contact(bus, node) != CONTACT_LOST && !is_informed(bus, peer, node))
+        if (node != NULL && node_contact(bus, node) != CONTACT_LOST &&
+            !is_informed(bus, peer, node))
             return waited_ms(bus) < survey_ms(bus);
     }
     return false;

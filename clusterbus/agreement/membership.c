@@ -256,7 +256,7 @@ static bool was_reset(const struct bus *bus, const struct node *node) {
     return its->reported.flags & WIRE_LOG_IS_JOINING && !node_id_is_zero(&its->reported_shard) &&
            its->reported.incarnation != member_of(bus, &node->id)->incarnation &&
            !node_id_equal(&its->reported_shard, &node->shard_id) &&
-           bus->now_ms - its->reported_ms < BUS_TICK_MS * 5;
+           bus->now_ms - its->reported_ms < UINT64_C(5) * BUS_TICK_MS;
 }
 
 void membership_admit_others(struct bus *bus) {

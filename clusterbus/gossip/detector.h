@@ -40,7 +40,7 @@ enum contact {
 enum contact node_contact(const struct bus *bus, const struct node *node);
 
 static inline bool node_is_down(const struct bus *bus, const struct node *node) {
-    return node_contact(bus, node) >= CONTACT_DOWN;
+    return node == NULL || node_contact(bus, node) >= CONTACT_DOWN;
 }
 
 /* Whether the node shows any of these signs of a failure. Use them to shorten a wait. */

@@ -124,3 +124,10 @@ void myself_follow_primary(struct bus *bus, bool full_resync) {
 bool bus_awaits_successor(const struct bus *bus) {
     return i_am_primary(bus) && !consensus_of(bus)->may_serve(bus, !bus->election.is_undecided);
 }
+
+uint64_t bus_primary_proven_mono_ms(const struct bus *bus) {
+    const struct node *primary = bus->myself->primary;
+    /* The server may still be connected to a former primary. */
+    if (primary == NULL || bus->facts.follow_number != bus->gossip->data.follow_number) return 0;
+    return mono_of(consensus_of(bus)->proven_ms(primary));
+}

@@ -89,7 +89,7 @@ enum node_kind { NODE_KIND_UNKNOWN, NODE_SPEAKS_LOG, NODE_OTHER_KIND };
 enum node_dialect { DIALECT_UNKNOWN, DIALECT_PLAIN, DIALECT_LISTS };
 
 /* Each tick reads the fields before `id` of every node, so they share two cache lines. */
-struct node {
+struct node { // NOLINT(clang-analyzer-optin.performance.Padding): the fields are grouped by owner.
     /* Owner: election/ */
     uint64_t orphaned_ms; /* When this primary lost its last replica; 0: it has one. */
 
@@ -182,11 +182,13 @@ struct node_table {
 };
 
 /* The body of these loops must not add or remove nodes. */
+// NOLINTBEGIN(bugprone-macro-parentheses): `name` is declared.
 #define FOR_EACH_OF(name, array, first, count)                                                     \
     for (struct node **name##_at = (array), *name;                                                 \
          name##_at != NULL && name##_at + (first) < (array) + (count) &&                           \
          (name = name##_at[first], true);                                                          \
          name##_at++)
+// NOLINTEND(bugprone-macro-parentheses)
 #define FOR_EACH_NODE(name, bus) FOR_EACH_OF(name, (bus)->table->nodes, 0, (bus)->table->count)
 #define FOR_EACH_OTHER_NODE(name, bus)                                                             \
     FOR_EACH_OF(name, (bus)->table->nodes, 1, (bus)->table->count)
