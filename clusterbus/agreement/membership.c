@@ -238,7 +238,10 @@ void agreement_check_invariants(const struct bus *bus) {
               !is_current(bus) || (me != NULL && me->incarnation == bus->log.status.incarnation));
     const struct bus_confirmation *confirmation = &agreement->in_sync.confirmation;
     bool may_confirm = confirmation->limit_offset != 0 || confirmation->lease_end_mono_ms != 0;
-    INVARIANT(12, i_lead(bus) ? i_am_primary(bus) : !may_confirm || is_joining(bus));
+    /* The leader can commit entries in voting_run, at the very end of a step. It acts on them a
+     * millisecond later, which is as safe as learning of them later. */
+    INVARIANT(12, i_lead(bus) ? i_am_primary(bus)
+                              : !may_confirm || is_joining(bus) || bus->wants_log_run);
 }
 
 /* ---- Other nodes ---- */
