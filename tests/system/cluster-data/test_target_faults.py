@@ -136,6 +136,24 @@ def test_a_source_node_restarts_empty_before_its_turn(lab, options):
     assert key_count(target) == 10
 
 
+def test_a_slot_moves_to_a_source_node_that_was_read(lab):
+    first, second = sources = form(lab, 2, CALM, primaries=2)
+    target, = make_cluster(lab, 1, 0, CALM).nodes
+    first.call('SET', 'b', 'stays')
+    second.call('SET', 'a', 'moves')
+
+    def move_slot():
+        slot = second.call('CLUSTER', 'KEYSLOT', 'a')
+        first.call('CLUSTER', 'MIGRATION', 'IMPORT', slot, slot)
+        wait_for(lambda: key_count(second) == 0, 'the slot has moved')
+
+    status, output = run_with_fault(sources, ('import', target.address, '--cluster-from', first.address),
+                                    lambda: key_count(target) == 1, move_slot, requests=b'SCAN')
+    assert status == 1 and '1 slot(s) have left node' in output, output
+    verb('import', target.address, '--cluster-from', first.address)
+    assert key_count(target) == 2
+
+
 def test_a_restart_while_users_are_restored(lab):
     node, _ = form(lab, 2, SHARED)
     node.fill(KEYS, 'v')

@@ -551,10 +551,37 @@ static bool find_next_database(struct import *import, uint32_t *db) {
     return true;
 }
 
+/* A slot that has left its node may have gone to one that was read before, or that is not read at all. */
+static bool expect_same_slots(struct import *import, const struct member *from) {
+    struct reply *text = NULL;
+    struct node_list view = {0};
+    struct buffer why = {0};
+    enum query_status status = query_text(from->client, "CLUSTER NODES", &text, &why);
+    if (!executor_expect_answer(import->executor, from->node, status, &why)) return false;
+    const struct cluster_node *now =
+        node_list_parse(text->text, &view) == STATUS_OK ? node_list_find_myself(&view) : NULL;
+    struct slot_set gone = from->node->slots;
+    if (now != NULL) slot_set_remove_all(&gone, &now->slots);
+    node_list_deinit(&view);
+    reply_destroy(text);
+    if (slot_set_is_empty(&gone)) return true;
+    report_error(&import->executor->report,
+                 "[ERR] %zu slot(s) have left node %s:%d of the source, so keys may be missing. "
+                 "Run the same command again.\n",
+                 slot_set_count(&gone), from->node->host, from->node->port);
+    return false;
+}
+
 static bool import_databases(struct import *import, bool is_silent) {
     if (!keep_source_connected(import)) return false;
     for (uint32_t db = 0; db != UINT32_MAX;) {
         if (!import_database(import, db, is_silent) || !find_next_database(import, &db))
+            return false;
+    }
+    for (size_t i = 0; i < import->source.nodes.count; i++) {
+        const struct member *from = &import->source.members[i];
+        if (from->node->is_replica || from->client == NULL) continue;
+        if (!slot_set_is_empty(&from->node->slots) && !expect_same_slots(import, from))
             return false;
     }
     return true;
