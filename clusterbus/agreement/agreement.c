@@ -240,7 +240,7 @@ static void update_flags(struct bus *bus, bool is_shown) {
     if (is_shown && announces_stop(bus)) flags |= WIRE_LOG_IS_STOPPING;
     if (bus->facts.stopping_mono_ms != 0 && log_is_held(bus)) flags |= WIRE_LOG_RESIGNS;
     if (!log_can_write(bus)) flags |= WIRE_LOG_CANNOT_WRITE;
-    if (i_lead(bus))
+    if (i_am_committed_primary(bus))
         flags |= WIRE_LOG_LEADS;
     else if (is_shown && candidacy_is_eligible(bus))
         flags |= WIRE_LOG_IS_ELIGIBLE;
@@ -283,7 +283,7 @@ void agreement_end_step(struct bus *bus) {
     update_flags(bus, is_shown);
     if (is_shown) {
         lease_run(bus);
-        if (i_lead(bus)) {
+        if (i_am_committed_primary(bus)) {
             in_sync_run(bus);
             request_abort_stray_moves(bus);
         } else {

@@ -135,7 +135,7 @@ static bool has_fit_data(const struct bus *bus) {
         return !bus->facts.data_are_incomplete && is_none_ahead(bus);
     /* Age does not matter if there is no primary to wait for, or if it has kept this node in sync. */
     bool is_any_age_fit =
-        (has_no_primary && (shard->is_confirming || !bus->gossip->data.is_leftover)) ||
+        (has_no_primary && (shard->is_confirming || !bus->gossip->data.is_from_stale_file)) ||
         is_in_sync(bus);
     return (accepts_any_data(bus) || replica_has_data(bus)) &&
            (is_any_age_fit || (bus->myself->primary != NULL && replica_has_recent_data(bus)));
@@ -341,7 +341,7 @@ static void explain_ineligible(struct bus *bus) {
 
 static void propose_election(struct bus *bus, bool needs_pause) {
     struct topology_entry entry = election_entry(bus);
-    INVARIANT(12, !i_lead(bus));
+    INVARIANT(12, !i_am_committed_primary(bus));
     bus->agreement->candidacy.needs_pause = needs_pause;
     log_propose(bus, PROPOSER_ELECTION, &entry);
 }

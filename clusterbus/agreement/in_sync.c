@@ -319,11 +319,11 @@ void in_sync_publish(struct bus *bus) {
     for (uint32_t i = 0; i < bus->myself->replica_count; i++)
         bus->myself->replicas[i]->log.is_released = false;
     set->confirmation.is_confirming = is_current(bus) && my_shard(bus)->is_confirming;
-    if (i_lead(bus)) await_set(bus);
+    if (i_am_committed_primary(bus)) await_set(bus);
     /* After its READY a node can't know whether the log is in force. */
     if (!log_is_held(bus) ||
         (is_joining(bus) && agreement->led_term == 0 && !agreement->founding.is_ready))
         await_living(bus);
-    else if (!i_lead(bus) || !set->is_open)
+    else if (!i_am_committed_primary(bus) || !set->is_open)
         set->confirmation.limit_offset = set->confirmation.lease_end_mono_ms = 0;
 }

@@ -60,7 +60,7 @@ static void send_heartbeats(struct bus *bus) {
 /* The successor need not wait for the lease to run out once this server redirects its readers. */
 static void return_lease(struct bus *bus) {
     struct lease *lease = &bus->agreement->lease;
-    if (i_lead(bus)) lease->held_term = bus->agreement->led_term;
+    if (i_am_committed_primary(bus)) lease->held_term = bus->agreement->led_term;
     if (lease->held_term == 0 || i_am_primary(bus) ||
         bus->facts.follow_number != bus->gossip->data.follow_number)
         return;
@@ -85,7 +85,7 @@ void lease_run(struct bus *bus) {
     }
     send_heartbeats(bus);
     return_lease(bus);
-    if (i_lead(bus)) ask_for_grants(bus);
+    if (i_am_committed_primary(bus)) ask_for_grants(bus);
 }
 
 void lease_on_ask(struct bus *bus, const struct node *sender, struct bytes message) {
@@ -112,8 +112,8 @@ void lease_on_grant(struct bus *bus, const struct node *sender, struct bytes mes
     uint64_t length_ms = codec_read(&reader, 8, LEASE_MAX_MS);
     uint64_t incarnation = codec_read_u64(&reader);
     struct shard_peer *peer = in_sync_find(bus, &sender->id);
-    if (!codec_is_done(&reader) || !i_lead(bus) || term != bus->agreement->led_term ||
-        peer == NULL || peer->incarnation != incarnation)
+    if (!codec_is_done(&reader) || !i_am_committed_primary(bus) ||
+        term != bus->agreement->led_term || peer == NULL || peer->incarnation != incarnation)
         return;
     /* The grant counts from the request, so it expires here before it does on the replica. */
     peer->grant_end_ms = later_of(peer->grant_end_ms, asked_ms + length_ms);

@@ -220,7 +220,7 @@ void membership_update_may_lead(struct bus *bus) {
     enum membership before = bus->agreement->membership;
     if (before == MEMBERSHIP_RECOVERING && may_serve_alone(bus)) become_alone(bus);
     if (before == MEMBERSHIP_ALONE && !may_serve_alone(bus)) membership_become_recovering(bus);
-    bool may_lead = is_current(bus)   ? i_lead(bus) && !is_superseded(bus)
+    bool may_lead = is_current(bus)   ? i_am_committed_primary(bus) && !is_superseded(bus)
                     : is_joining(bus) ? !bus->election.is_undecided
                                       : serves_alone(bus);
     bus->wants_health_check |= may_lead != bus->log.may_lead;
@@ -240,8 +240,9 @@ void agreement_check_invariants(const struct bus *bus) {
     bool may_confirm = confirmation->limit_offset != 0 || confirmation->lease_end_mono_ms != 0;
     /* The leader can commit entries in voting_run, at the very end of a step. It acts on them a
      * millisecond later, which is as safe as learning of them later. */
-    INVARIANT(12, i_lead(bus) ? i_am_primary(bus)
-                              : !may_confirm || is_joining(bus) || bus->wants_log_run);
+    INVARIANT(12, i_am_committed_primary(bus)
+                      ? i_am_primary(bus)
+                      : !may_confirm || is_joining(bus) || bus->wants_log_run);
 }
 
 /* ---- Other nodes ---- */

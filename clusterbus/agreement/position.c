@@ -103,7 +103,9 @@ static uint64_t track_term(struct bus *bus, bool serves) {
                    : 0;
     }
     if (!is_current(bus) || bus->agreement->log.is_changed) return 0;
-    return i_lead(bus) || (track_goal(bus) && has_reached_goal(bus)) ? my_shard(bus)->term : 0;
+    return i_am_committed_primary(bus) || (track_goal(bus) && has_reached_goal(bus))
+               ? my_shard(bus)->term
+               : 0;
 }
 
 void position_update(struct bus *bus) {

@@ -184,12 +184,8 @@ static struct slot_set own_slots(const struct bus *bus) {
 }
 
 static void mark_released(struct bus *bus, const struct slot_set *slots, bool is_released) {
-    SLOT_SET_FOR_EACH (slot, slots) {
-        if (is_released)
-            slot_bits_add(bus->released_slots, (uint16_t)slot);
-        else
-            slot_bits_remove(bus->released_slots, (uint16_t)slot);
-    }
+    SLOT_SET_FOR_EACH (slot, slots)
+        slot_set_released(bus, (uint16_t)slot, is_released);
     if (is_released) bus->agreement->requests.released_ms = bus->now_ms;
 }
 
@@ -280,7 +276,7 @@ static enum bus_result begin_move(struct bus *bus, struct request *request) {
     const struct topology *view = bus->agreement->log.view;
     if (!slot_set_contains(&bus->slot_state->moving, &request->slots))
         return refuse(bus, TOPOLOGY_UNKNOWN_MOVE);
-    if (!i_lead(bus)) return refuse(bus, TOPOLOGY_NOT_PRIMARY);
+    if (!i_am_committed_primary(bus)) return refuse(bus, TOPOLOGY_NOT_PRIMARY);
     /* Another atomic move ends soon. An open slot may stay open, and would block later requests
      * too. */
     for (uint32_t at = 0; at < view->move_count; at++) {
@@ -308,7 +304,7 @@ static enum bus_result commit_move(struct bus *bus, struct request *request) {
         return has_come ? BUS_OK : refuse(bus, TOPOLOGY_UNKNOWN_MOVE);
     }
     if (move == NULL) return BUS_PENDING; /* Its entry has not arrived here. */
-    if (!i_lead(bus)) return refuse(bus, TOPOLOGY_NOT_PRIMARY);
+    if (!i_am_committed_primary(bus)) return refuse(bus, TOPOLOGY_NOT_PRIMARY);
     if (memcmp(&move->slots, &request->slots, sizeof(move->slots)) != 0)
         return refuse(bus, TOPOLOGY_UNKNOWN_MOVE);
     if (await_replicas(bus, request) == BUS_PENDING) return BUS_PENDING;

@@ -231,13 +231,13 @@ static void end_release(struct bus *bus) {
         struct slot_range range = {(uint16_t)first,
                                    (uint16_t)(slot_bits_next(own, first, false) - 1)};
         for (uint32_t slot = range.first; slot <= range.last; slot++)
-            slot_bits_remove(bus->released_slots, (uint16_t)slot);
+            slot_set_released(bus, (uint16_t)slot, false);
         struct bus_command command = {
             .type = BUS_COMMAND_DELSLOTS, .ranges = &range, .range_count = 1};
         requests_submit(bus, &command, true);
     } else if (bus->now_ms - requests->released_ms > bus->config.blacklist_ttl_ms &&
                !has_released_dead_slots(bus)) {
-        memset(bus->released_slots, 0, sizeof(bus->released_slots));
+        slots_clear_released(bus);
         requests->released_ms = 0;
     }
 }

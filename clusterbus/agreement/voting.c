@@ -124,27 +124,34 @@ static uint64_t digest_of_choice(const struct bus *bus, const struct raft_candid
     return digest;
 }
 
-static bool plan_change(const struct bus *bus, struct raft_input *out) {
+/* Returns false if the voters need no change. `out_digest` describes what was planned from. */
+static bool plan_change(const struct bus *bus, struct raft_input *out, uint64_t *out_digest) {
     struct raft_candidates candidates = assess_candidates(bus);
-    struct voting *voting = &bus->agreement->voting;
-    uint64_t digest = digest_of_choice(bus, &candidates);
+    *out_digest = digest_of_choice(bus, &candidates);
     *out = (struct raft_input){.type = RAFT_INPUT_CHANGE_VOTER};
     bool is_needed =
-        digest != voting->settled_digest &&
+        *out_digest != bus->agreement->voting.settled_digest &&
         raft_voters_plan(&entries_of(bus)->voters, &candidates, &out->server, &out->weight);
-    if (!is_needed) voting->settled_digest = digest;
     mem_free(candidates.members);
     return is_needed;
 }
 
 /* ---- The leader ---- */
 
+/* Like plan_change, but remembers a settled state, so that later ticks skip the planning. */
+static bool take_next_change(struct bus *bus, struct raft_input *out) {
+    uint64_t digest;
+    if (plan_change(bus, out, &digest)) return true;
+    bus->agreement->voting.settled_digest = digest;
+    return false;
+}
+
 /* Returns true when the log has the last change, committed or not. */
 static bool move_votes(struct bus *bus) {
     struct voting *voting = &bus->agreement->voting;
     struct raft_input change;
     if (bus->agreement->log.is_changed || !has_status_of_all_voters(bus)) return false;
-    if (!plan_change(bus, &change)) {
+    if (!take_next_change(bus, &change)) {
         voting->barrier_index = 0;
         return true;
     }
@@ -156,7 +163,7 @@ static bool move_votes(struct bus *bus) {
         return false;
     }
     return bus->agreement->log.applied_index >= voting->barrier_index &&
-           log_step(bus, change) == STATUS_OK && !plan_change(bus, &change);
+           log_step(bus, change) == STATUS_OK && !take_next_change(bus, &change);
 }
 
 /* The primary's writes are paused meanwhile, and the election must commit before that ends. */
@@ -227,5 +234,6 @@ bool bus_is_resigning(const struct bus *bus, uint64_t mono_ms) {
      * Where all writes are confirmed, that wait would only delay its successor. */
     if (waited_ms < TOGETHER_MS && !bus->facts.confirms_all) return true;
     struct raft_input change;
-    return stored->entries.voters_index > log->applied_index || plan_change(bus, &change);
+    uint64_t digest;
+    return stored->entries.voters_index > log->applied_index || plan_change(bus, &change, &digest);
 }

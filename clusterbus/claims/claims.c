@@ -505,7 +505,7 @@ static void take_missed_entry(struct bus *bus, uint64_t epoch, const uint8_t *sl
     if (was_replica) {
         bool is_empty = key_count(bus) == 0;
         /* As a snapshot, an append-only file would count as offset 0 and yield to a shorter one. */
-        enum bus_loaded file = bus->gossip->data.is_from_log ? BUS_LOADED_LOG : BUS_LOADED_SNAPSHOT;
+        enum bus_loaded file = bus->gossip->data.is_from_aof ? BUS_LOADED_LOG : BUS_LOADED_SNAPSHOT;
         restart_begin(bus, is_empty ? BUS_LOADED_NOTHING : file, false);
     }
     bus_save_durably(bus);

@@ -73,8 +73,7 @@ struct bus {
     bool checks_invariants;
     uint64_t version; /* See struct bus_status. */
     struct slot_map *slots;
-    uint8_t released_slots[BUS_SLOT_BYTES]; /* Slots that still have their owner after DELSLOTS. */
-    const struct consensus *consensuses;    /* Use consensus_of. */
+    const struct consensus *consensuses; /* Use consensus_of. */
     /* The submodules, from the lowest layer up. */
     struct node *myself;
     struct node_table *table;
@@ -101,6 +100,8 @@ struct bus {
     struct own_command own_command;
     bool wants_health_check;
     bool wants_log_run;
+    /* Owner: slots/ */
+    uint8_t released_slots[BUS_SLOT_BYTES]; /* Slots that still have their owner after DELSLOTS. */
 };
 
 /* ---- effects.c ---- */

@@ -73,7 +73,8 @@ static void become_candidate(struct bus *bus, uint64_t epoch) {
     election->epoch = epoch;
     election->votes = 0;
     election->quorum = primary_quorum(bus);
-    election->is_concurrent = census_view(bus)->uses_lists && !bus->election.runs_manual_failover;
+    election->is_concurrent =
+        table_cache_view(bus)->uses_lists && !bus->election.runs_manual_failover;
     election->reservation = (struct reservation){0};
     bus_log(bus, LOG_LEVEL_NOTICE, "Starting a failover election for epoch %llu.",
             (unsigned long long)epoch);
@@ -125,7 +126,7 @@ static uint64_t sibling_delay_ms(const struct bus *bus) {
 /* Other servers vote only in their latest epoch. Beside them, shards that have failed together hold
  * their elections in the order of their ids. */
 static uint64_t shard_delay_ms(const struct bus *bus) {
-    if (census_view(bus)->uses_lists) return 0;
+    if (table_cache_view(bus)->uses_lists) return 0;
     const struct node *primary = bus->myself->primary;
     uint64_t rank = 0;
     FOR_EACH_NODE (node, bus)
@@ -205,7 +206,7 @@ static bool may_other_shards_elect(const struct bus *bus) {
 static uint64_t take_epoch(struct bus *bus) {
     const struct election *election = &bus->elections->current;
     struct node *collectors[COLLECTORS_MAX];
-    if (election->state == ELECTION_DELAYED && census_view(bus)->uses_lists &&
+    if (election->state == ELECTION_DELAYED && table_cache_view(bus)->uses_lists &&
         may_other_shards_elect(bus) && find_collectors(bus, collectors) > 0)
         become_reserving(bus, collectors[0]);
     uint64_t reserved = election->reservation.epoch;

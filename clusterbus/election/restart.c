@@ -113,7 +113,7 @@ static bool may_need_failed_replica(const struct bus *bus, const struct restart_
     const struct own_data *data = &bus->gossip->data;
     if (data->out_of_sync_ms != 0) return true;
     if (data->given_up_offset != 0) return facts->loaded_offset < data->given_up_offset;
-    return (bus->facts.confirms_some || bus->log.is_confirming) && !data->is_from_log;
+    return (bus->facts.confirms_some || bus->log.is_confirming) && !data->is_from_aof;
 }
 
 /* A replica that has reported its data counts even if it is silent now, but after those that answer. */

@@ -25,9 +25,9 @@ uint64_t my_advertised_offset(const struct bus *bus) {
 
 struct bus_history data_history(const struct bus *bus) {
     const struct own_data *data = &bus->gossip->data;
-    if (!data_is_of_shard(bus) || data->is_leftover) return (struct bus_history){0};
+    if (!data_is_of_shard(bus) || data->is_from_stale_file) return (struct bus_history){0};
     /* An append-only file that names no offset has an unknown part of the last history. */
-    if (data->is_from_log && bus->facts.history.offset == 0)
+    if (data->is_from_aof && bus->facts.history.offset == 0)
         return (struct bus_history){.id = data->served.id, .offset = later_of(data->log_offset, 1)};
     return bus->facts.history;
 }
@@ -44,14 +44,14 @@ bool bus_note_no_data(struct bus *bus) {
 void data_note_loaded(struct bus *bus, const struct bus_input *input, bool has_position) {
     struct own_data *data = &bus->gossip->data;
     data->has_loaded_keys = key_count(bus) > 0;
-    data->is_leftover = input->is_volatile;
-    data->is_from_log = input->loaded == BUS_LOADED_LOG;
+    data->is_from_stale_file = input->is_volatile;
+    data->is_from_aof = input->loaded == BUS_LOADED_LOG;
     if (input->log_history.id == data->served.id) data->log_offset = input->log_history.offset;
     if (!has_position && data->log_offset == 0) return;
     /* A dump may be from several histories ago, which no other node remembers. But the history that
      * this node served last continues it, and offsets carry over from one history to the next. */
     uint64_t offset = has_position ? input->position.offset : data->log_offset;
-    uint64_t idle_bytes = has_position && data->is_from_log ? 0 : bus->facts.idle_bytes;
+    uint64_t idle_bytes = has_position && data->is_from_aof ? 0 : bus->facts.idle_bytes;
     data->loaded = data->served;
     data->loaded.offset = offset > idle_bytes ? offset - idle_bytes : 1;
 }
@@ -88,7 +88,8 @@ static void note_history(struct bus *bus) {
     if (bus_is_stop_unnoted(bus)) message_ping_if_idle(bus, bus->myself->primary);
     bool is_fed =
         i_am_primary(bus) ? !bus_awaits_successor(bus) : my_primary_link(bus) == BUS_PRIMARY_LINKED;
-    if (is_fed || bus->facts.stream_number > 0) data->is_leftover = data->is_from_log = false;
+    if (is_fed || bus->facts.stream_number > 0)
+        data->is_from_stale_file = data->is_from_aof = false;
     if (!is_fed || data->served.id == bus->facts.history.id) return;
     data->served = bus->facts.history;
     data->stored_offset = 0;

@@ -84,7 +84,7 @@ static void send_suspects(struct bus *bus) {
     struct failure_lists *lists = &bus->gossip->lists;
     uint64_t waited_ms = bus->now_ms - lists->suspects_sent_ms;
     if (waited_ms < BUS_TICK_MS) return;
-    bool uses_lists = census_view(bus)->uses_lists;
+    bool uses_lists = table_cache_view(bus)->uses_lists;
     if (!uses_lists && waited_ms < (uint64_t)bus->gossip->health.size * PAUSE_MS_PER_VOTER) return;
     lists->has_unsent_suspects = false;
     lists->suspects_sent_ms = bus->now_ms;
@@ -100,7 +100,7 @@ static void send_suspects(struct bus *bus) {
 
 static void send_failures(struct bus *bus) {
     struct failure_lists *lists = &bus->gossip->lists;
-    bool uses_lists = census_view(bus)->uses_lists;
+    bool uses_lists = table_cache_view(bus)->uses_lists;
     uint64_t due_ms = lists->failures_sent_ms + bus->table->count / NODES_PER_PAUSE_MS;
     if (uses_lists && bus->now_ms < due_ms) {
         bus_tick_at(bus, due_ms);

@@ -24,7 +24,7 @@ void gossip_note_sender(struct bus *bus, struct node *sender, const struct wire_
     node_copy_flags(sender, header->flags, BUS_NODE_LIGHT_PUBLISH | BUS_NODE_LIGHT_MODULE);
     if (header->message_flags[0] & WIRE_HAS_EXTENSIONS) node_add_flags(sender, BUS_NODE_EXTENSIONS);
     detector_note_packet(bus, sender);
-    census_note_header(bus, sender, header);
+    table_cache_note_header(bus, sender, header);
 }
 
 void gossip_note_sender_state(struct bus *bus, struct node *sender,

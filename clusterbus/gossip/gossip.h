@@ -40,8 +40,8 @@ struct own_data {
     uint64_t out_of_sync_ms;
 
     bool has_loaded_keys;
-    bool is_leftover;    /* The data is from a file that no option keeps up to date. */
-    bool is_from_log;    /* The data is from an append-only file, and has had no writes since. */
+    bool is_from_stale_file; /* The data is from a file that no option keeps up to date. */
+    bool is_from_aof;    /* The data is from an append-only file, and has had no writes since. */
     uint64_t log_offset; /* How much of `served` that file has; 0: unknown. */
     /* `served` as it was at the start, with the offset of the last write in the loaded files. Zero if
      * those files are not of this shard. */
@@ -64,7 +64,7 @@ struct cluster_health {
 };
 
 /* What packets need to know of the whole table. It is computed once for each version of the bus. */
-struct census {
+struct table_cache {
     uint64_t version;
     bool uses_lists;        /* Specification 4.7 and 6.10 apply. */
     struct buffer suspects; /* The content of WIRE_EXTENSION_SUSPECTS. */
@@ -116,7 +116,7 @@ struct gossip {
     struct own_data data;
     struct cluster_health health;
     struct failure_lists lists;
-    struct census census;
+    struct table_cache cache;
     struct cluster_identity cluster;
     struct seeds seeds;
     struct bus_traffic traffic;
@@ -198,13 +198,14 @@ static inline bool data_is_of_shard(const struct bus *bus) {
     return bus->gossip->data.origin != DATA_OF_OTHERS && !bus->facts.data_are_incomplete;
 }
 
-/* ---- census.c ---- */
+/* ---- table_cache.c ---- */
 
-const struct census *census_view(const struct bus *bus); /* A cache, valid until a node changes. */
-void census_note_header(struct bus *bus, struct node *sender, const struct wire_header *header);
+const struct table_cache *table_cache_view(const struct bus *bus); /* Valid until a node changes. */
+void table_cache_note_header(struct bus *bus, struct node *sender,
+                             const struct wire_header *header);
 
 static inline bool node_takes_lists(const struct bus *bus, const struct node *node) {
-    return node != NULL && node->dialect == DIALECT_LISTS && census_view(bus)->uses_lists;
+    return node != NULL && node->dialect == DIALECT_LISTS && table_cache_view(bus)->uses_lists;
 }
 
 /* ---- failure_lists.c ---- */

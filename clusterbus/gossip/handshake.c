@@ -103,7 +103,7 @@ void handshake_accept(struct bus *bus, struct link *link, const struct wire_head
 
 void handshake_announce(struct bus *bus, struct link *link, const struct wire_header *header) {
     struct node *node = link->node;
-    census_note_header(bus, node, header);
+    table_cache_note_header(bus, node, header);
     /* A spare meets every node that its seeds name, and each of them would introduce it. */
     if (is_gossip_too_slow_for(bus, node) && !bus->plan.is_spare &&
         !(node->own_flags & WIRE_IS_SPARE))

@@ -244,7 +244,7 @@ static void send_gossip(struct bus *bus, struct link *link, enum wire_type type,
     struct node *node = link->node;
     bool takes_lists = node_takes_lists(bus, node);
     struct wire_extension suspects = {.type = WIRE_EXTENSION_SUSPECTS};
-    if (takes_lists) suspects.data = buffer_view(&census_view(bus)->suspects);
+    if (takes_lists) suspects.data = buffer_view(&table_cache_view(bus)->suspects);
     uint32_t wanted = bus->table->count / 10;
     if (is_brief || wanted < GOSSIP_MIN) wanted = GOSSIP_MIN;
     uint32_t fresh = bus->table->count > 2 ? bus->table->count - 2 : 0;
@@ -301,16 +301,16 @@ static void send_gossip(struct bus *bus, struct link *link, enum wire_type type,
  * O(nodes^2). */
 void message_send_gossip(struct bus *bus, struct link *link, enum wire_type type) {
     bool is_burst = type == WIRE_PING && ++bus->gossip->tick_ping_count > WHOLE_PINGS_PER_TICK;
-    send_gossip(bus, link, type, is_burst && census_view(bus)->uses_lists,
+    send_gossip(bus, link, type, is_burst && table_cache_view(bus)->uses_lists,
                 (struct wire_extension){0});
 }
 
 void message_send_brief(struct bus *bus, struct link *link, enum wire_type type) {
-    send_gossip(bus, link, type, census_view(bus)->uses_lists, (struct wire_extension){0});
+    send_gossip(bus, link, type, table_cache_view(bus)->uses_lists, (struct wire_extension){0});
 }
 
 void message_answer_ping(struct bus *bus, struct link *link, const struct wire_header *header) {
-    bool is_brief = header->message_flags[1] & WIRE_IS_BRIEF && census_view(bus)->uses_lists;
+    bool is_brief = header->message_flags[1] & WIRE_IS_BRIEF && table_cache_view(bus)->uses_lists;
     send_gossip(bus, link, WIRE_PONG, is_brief, (struct wire_extension){0});
 }
 
@@ -478,8 +478,8 @@ void message_publish(struct bus *bus, struct bytes channel, struct bytes message
     }
     enum wire_type type = is_shard ? WIRE_PUBLISH_SHARD : WIRE_PUBLISH;
     struct bus_packet *forms[2] = {NULL, NULL};
-    struct node *const *nodes = is_shard ? census_view(bus)->peers : bus->table->nodes;
-    uint32_t count = is_shard ? census_view(bus)->peer_count : bus->table->count;
+    struct node *const *nodes = is_shard ? table_cache_view(bus)->peers : bus->table->nodes;
+    uint32_t count = is_shard ? table_cache_view(bus)->peer_count : bus->table->count;
     for (uint32_t i = 0; i < count; i++) {
         struct node *node = nodes[i];
         if (!is_connected_member(node)) continue;

@@ -15,8 +15,8 @@ void gossip_destroy(struct bus *bus) {
     links_destroy_all(bus);
     node_destroy_all(bus);
     mem_free(bus->gossip->seeds.addresses);
-    buffer_deinit(&bus->gossip->census.suspects);
-    mem_free(bus->gossip->census.peers);
+    buffer_deinit(&bus->gossip->cache.suspects);
+    mem_free(bus->gossip->cache.peers);
     mem_free(bus->gossip);
     mem_free(bus->table);
 }

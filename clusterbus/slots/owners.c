@@ -14,6 +14,17 @@ void slot_route_changed(struct bus *bus, uint16_t slot) {
     bus->version++;
 }
 
+void slot_set_released(struct bus *bus, uint16_t slot, bool is_released) {
+    if (is_released)
+        slot_bits_add(bus->released_slots, slot);
+    else
+        slot_bits_remove(bus->released_slots, slot);
+}
+
+void slots_clear_released(struct bus *bus) {
+    memset(bus->released_slots, 0, sizeof(bus->released_slots));
+}
+
 void slot_assign(struct bus *bus, uint16_t slot, struct node *owner) {
     uint16_t before = slot_map_owner(bus->slots, slot);
     uint16_t member = owner != NULL ? owner->member : MEMBER_NONE;

@@ -92,6 +92,9 @@ void slot_assign(struct bus *bus, uint16_t slot, struct node *owner);
 bool slot_assign_word(struct bus *bus, uint16_t first, struct node *owner);
 void slot_assign_range(struct bus *bus, uint32_t first, uint32_t end, struct node *owner);
 void slot_assign_all(struct bus *bus, struct node *from, struct node *to);
+/* Marks a slot whose DELSLOTS the metadata log has yet to commit (bus->released_slots). */
+void slot_set_released(struct bus *bus, uint16_t slot, bool is_released);
+void slots_clear_released(struct bus *bus);
 void slot_set_migrating(struct bus *bus, uint16_t slot, struct node *target);
 void slot_set_importing(struct bus *bus, uint16_t slot, struct node *source);
 void slots_close_all(struct bus *bus);
