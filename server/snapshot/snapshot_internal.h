@@ -131,7 +131,7 @@ struct snapshotter {
     bool last_failed;      /* The last background save failed, and none has succeeded since. */
     int64_t last_seconds;  /* -1: none yet. */
     uint64_t save_began_ms;
-    uint64_t changes_at_save;
+    _Atomic uint64_t changes_at_save; /* INFO also reads it while a load ends. */
     uint64_t changes_at_begin;
     uint64_t last_save_number;
     _Atomic uint64_t moves;       /* Numbers of snapshot_set_moves: the latest, */
