@@ -1,5 +1,5 @@
 /* Tells the dump file that this server wrote from one that an operator has put in its place. Only the
- * nodes of a cluster do so: docs/internals/whose-data-wins.md.
+ * nodes of a cluster do so: docs/internals/spec/cluster-bus.md 10.4.
  */
 #pragma once
 

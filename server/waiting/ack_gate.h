@@ -7,7 +7,7 @@
  * connection (server/net/clients/held_replies.c). See adr/0041.
  *
  * In a cluster such a reply, and with confirm-writes every reply, also waits for the shard's whole
- * in-sync set, and for the read lease if it has only read (spec/agreed-topology.md).
+ * in-sync set, and for the read lease if it has only read (spec/cluster-bus.md 9.4).
  *
  * The gate says what has been reached. Its members are atomics: replicas' acknowledgements and the
  * cluster's bus move it from their threads, and the workers read it when they write replies.

@@ -1,4 +1,4 @@
-/* Replication's part of confirmed writes in a cluster (spec/agreed-topology.md). The bus decides which
+/* Replication's part of confirmed writes in a cluster (spec/cluster-bus.md 9.3). The bus decides which
  * links a write waits for. This file tells it about the links, and turns their acknowledgements into
  * the gate's confirmed offset without a step of the bus. */
 #include <string.h>
