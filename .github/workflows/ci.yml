@@ -6,7 +6,7 @@ permissions:
 jobs:
   test:
     runs-on: ubuntu-24.04
-    timeout-minutes: 60
+    timeout-minutes: 75
     container:
       image: debian:12
       # The tests make network namespaces and use io_uring.
@@ -16,7 +16,7 @@ jobs:
       - uses: actions/checkout@v5
         with:
           fetch-depth: 0
-      - run: scripts/test
+      - run: .ci/run
       - uses: actions/upload-artifact@v6
         if: failure()
         with:

@@ -1,12 +1,15 @@
 """The stages of scripts/check-deep: long runs, fresh seeds, and what needs more than Debian's packages."""
 import contextlib
+import dataclasses
 import json
 import os
+import pathlib
 import random
 import shutil
 import sys
 from collections.abc import Callable, Iterator, Sequence
 
+import profiles
 import usual
 from areas import system_files
 from results import ROOT
@@ -19,6 +22,10 @@ ASAN = Build('build-asan', ('-Dunit-tests=enabled', '-Doptimization=1', '-Db_san
                             usual.LINES_ONLY), CLANG_CC)
 TSAN = Build('build-tsan', ('-Dunit-tests=disabled', '-Db_sanitize=thread', '-Db_lundef=false', '-Doptimization=1',
                             usual.LINES_ONLY))
+# The counters are mapped from their file, so they also survive SIGKILL.
+COUNTERS = '-fprofile-instr-generate -fcoverage-mapping -mllvm -runtime-counter-relocation'
+COVERAGE = Build('build-coverage', ('-Dunit-tests=enabled', '-Doptimization=1', '-Ddebug=false', f'-Dc_args={COUNTERS}',
+                                    '-Dc_link_args=-fprofile-instr-generate'), 'clang-14')
 RELEASE = Build('build-instructions', ('--buildtype=release', '-Dunit-tests=disabled'))
 STRICT = ('-Dunit-tests=enabled', '-Dwerror=true', '-Ddebug=false')
 ARM = Build('build-arm', ('--cross-file', 'scripts/aarch64.ini', '-Doptimization=1', *STRICT))
@@ -33,8 +40,10 @@ TSAN_TESTS = ('busy_scrapes', 'polling', 'isolation', 'push_order', 'shared_slot
 TSAN_SHORT_COUNT = 8  # The check of a release runs only the first files.
 # This variant's data takes minutes to load under the sanitizer, which runs the smaller one. The stage `system` runs both.
 TOO_LARGE_FOR_TSAN = 'test_info_is_exact_or_loading and 400000'
-SANITIZER_WORKERS = '8'
+SANITIZE_TESTS = ('published_faults', 'replica_shutdown')
+SANITIZER_WORKERS = 8
 SANITIZER_SECONDS = 300
+SANITIZER_SEEDS = 20  # Of each simulation.
 COMPRESSED_TESTS = ('replay', 'random_data_sets', 'moving_big_values', 'moving_lists', 'shared_slots', 'streams',
                     'hash_deadlines')
 CLUSTER_AREAS = ('cluster', 'cluster-data', 'cluster-tool', 'durability', 'failover', 'resharding')
@@ -52,6 +61,11 @@ NEWEST_COMMANDS = 'xackdel,xdelex,xnack,xcfgset,xidmprecord,xtrim,xadd,delex,inc
 LIMIT_S = 4 * 3600
 SIM_SEEDS = 10000
 SIM_LARGE_COUNT = 20
+BUS_TESTS = ('dunlin:clusterbus', 'scenario-*')  # Suites and tests of meson.
+BUS_SIMULATIONS = ('sim', 'sim-*', 'raft_random')
+# The first two count instructions and shared writes, to which the counters add. The last takes too long.
+NOT_FOR_COVERAGE = ('engine_atomics', 'engine_cache_lines', 'sim-large')
+SIM = 'tests/sim/sim_test'
 RAFT_RANDOM = 'clusterbus/raft/raft_random_test'
 ARCHIVE_ROUNDS = 25
 ARCHIVE_MOMENTS = 100
@@ -75,19 +89,49 @@ def sanitizer_reports(stage: Stage) -> Iterator[str]:
     stage.result.failures += [f'{report}\n{report.read_text()[:3000]}' for report in sorted(reports.iterdir())]
 
 
-def together_sanitized(stage: Stage, build: Build, seconds: int, **environment: str) -> None:
-    stage.check(sys.executable, 'tests/together/run.py', '--seconds', str(seconds), '--workers', SANITIZER_WORKERS,
-                DUNLIN_BUILD=build.folder, **environment)
+@dataclasses.dataclass(frozen=True)
+class Servers:
+    """What real servers do under a sanitizer."""
+    tests: Sequence[str]  # Arguments of pytest.
+    together_seconds: int = 0
+    workers: int = SANITIZER_WORKERS
+
+    def run(self, stage: Stage, build: Build, **environment: str) -> None:
+        workers = ('--workers', str(self.workers))
+        stage.pytest(build, [*self.tests, *workers], CORES, **environment)
+        if self.together_seconds > 0:
+            stage.check(sys.executable, 'tests/together/run.py', '--seconds', str(self.together_seconds), *workers,
+                        DUNLIN_BUILD=build.folder, **environment)
 
 
-def sanitize(stage: Stage, seconds: int = SANITIZER_SECONDS) -> None:
-    if not stage.build(ASAN):
+def asan_servers(seconds: int = SANITIZER_SECONDS) -> Servers:
+    return Servers(system_files(SANITIZE_TESTS), seconds)
+
+
+def tsan_servers(seconds: int = SANITIZER_SECONDS, tests: Sequence[str] = TSAN_TESTS) -> Servers:
+    return Servers((*system_files(tests), '-k', f'not ({TOO_LARGE_FOR_TSAN})'), seconds)
+
+
+def fix_addresses(stage: Stage) -> None:
+    """These compilers' sanitizers crash at random where the kernel randomises more than 28 bits of an address.
+
+    A container may forbid switching that off."""
+    if stage.run('setarch', '-R', 'true').status == 0:
+        stage.prefix = ('setarch', '-R')
+
+
+def sanitize(stage: Stage, build: Build = ASAN, servers: Servers = asan_servers(),
+             unit_tests: Sequence[str] = ('dunlin:unit', *BUS_TESTS), excluded: Sequence[str] = ()) -> None:
+    fix_addresses(stage)
+    if not (stage.build(build, *PROGRAMS, SIM, RAFT_RANDOM) and (names := stage.build_tests(build, unit_tests, excluded))):
         return
     halting = 'halt_on_error=1:print_stacktrace=1'
-    stage.meson_test(ASAN, ['--suite', 'unit'], ASAN_OPTIONS='detect_leaks=1', UBSAN_OPTIONS=halting)
-    stage.pytest(ASAN, system_files(['published_faults', 'replica_shutdown']), CORES)
+    stage.meson_test(build, names, ASAN_OPTIONS='detect_leaks=1', UBSAN_OPTIONS=halting)
+    stage.check(f'{build.folder}/{RAFT_RANDOM}', str(SANITIZER_SEEDS), UBSAN_OPTIONS=halting)
+    stage.check(f'{build.folder}/{SIM}', DUNLIN_SIM_FIRST='1', DUNLIN_SIM_COUNT=str(SANITIZER_SEEDS), DUNLIN_SIM_LARGE='0',
+                DUNLIN_SIM_WORKERS=str(CORES), UBSAN_OPTIONS=halting)
     with sanitizer_reports(stage) as to_files:
-        together_sanitized(stage, ASAN, seconds, ASAN_OPTIONS=to_files, UBSAN_OPTIONS=f'{halting}:{to_files}')
+        servers.run(stage, build, ASAN_OPTIONS=to_files, UBSAN_OPTIONS=f'{halting}:{to_files}')
 
 
 def together(stage: Stage) -> None:
@@ -155,11 +199,11 @@ def fuzz(stage: Stage, seconds: int = FUZZ_SECONDS, is_quick: bool = False) -> N
 
 
 def sim(stage: Stage, seeds: int = SIM_SEEDS, large_count: int = SIM_LARGE_COUNT) -> None:
-    if stage.build(PLAIN, 'tests/sim/sim_test', RAFT_RANDOM):
+    if stage.build(PLAIN, SIM, RAFT_RANDOM):
         if large_count > 0:
             stage.meson_test(PLAIN, ['--suite', 'deep'])
         stage.check(f'{PLAIN.folder}/{RAFT_RANDOM}', os.environ.get('DUNLIN_SIM_COUNT', str(2 * seeds)))
-        stage.check(f'{PLAIN.folder}/tests/sim/sim_test', DUNLIN_SIM_COUNT=os.environ.get('DUNLIN_SIM_COUNT', str(seeds)),
+        stage.check(f'{PLAIN.folder}/{SIM}', DUNLIN_SIM_COUNT=os.environ.get('DUNLIN_SIM_COUNT', str(seeds)),
                     DUNLIN_SIM_FIRST=os.environ.get('DUNLIN_SIM_FIRST', str(random.randrange(10 ** 6, 10 ** 12))),
                     DUNLIN_SIM_LARGE=os.environ.get('DUNLIN_SIM_LARGE', str(large_count)), DUNLIN_SIM_WORKERS=str(CORES))
 
@@ -235,16 +279,57 @@ def metadata_log(stage: Stage) -> None:
         stage.pytest(PLAIN, [*folders, *system_files(['runbooks']), '-m', 'not deep'], 3 * CORES, DUNLIN_METADATA_LOG='yes')
 
 
-def tsan(stage: Stage, seconds: int = SANITIZER_SECONDS, tests: Sequence[str] = TSAN_TESTS) -> None:
-    if not stage.build(TSAN, *PROGRAMS, TSAN_PROGRAM):
+def tsan(stage: Stage, build: Build = TSAN, servers: Servers = tsan_servers()) -> None:
+    fix_addresses(stage)
+    if not stage.build(build, *PROGRAMS, TSAN_PROGRAM):
         return
     with sanitizer_reports(stage) as to_files:
         # A suppression matches only while the history still has the stack of the earlier access.
         options = f'suppressions={ROOT}/tests/tsan.supp history_size=7 {to_files}'
-        stage.check(f'{TSAN.folder}/{TSAN_PROGRAM}', TSAN_OPTIONS=options)
-        words = [*system_files(tests), '-k', f'not ({TOO_LARGE_FOR_TSAN})', '--workers', SANITIZER_WORKERS]
-        stage.pytest(TSAN, words, CORES, TSAN_OPTIONS=options)
-        together_sanitized(stage, TSAN, seconds, TSAN_OPTIONS=options)
+        stage.check(f'{build.folder}/{TSAN_PROGRAM}', TSAN_OPTIONS=options)
+        servers.run(stage, build, TSAN_OPTIONS=options)
+
+
+def report_coverage(stage: Stage, counts: pathlib.Path, folders: tuple[str, ...]) -> None:
+    targets = json.loads((ROOT / COVERAGE.folder / 'meson-info/intro-targets.json').read_text())
+    programs = [target['filename'][0] for target in targets if target['type'] == 'executable']
+    first, *others = filter(os.path.exists, programs)
+    merged, lcov, export = (counts / name for name in ('merged', 'lcov', 'json'))
+    llvm_cov = ('llvm-cov-14', 'export', f'-instr-profile={merged}', '-skip-functions', '-skip-expansions', first,
+                *(f'-object={program}' for program in others))
+    if not (stage.prepare('llvm-profdata-14', 'merge', '-sparse', '-o', str(merged), *map(str, counts.glob('*.profraw')))
+            and stage.prepare('sh', '-c', '"$@" -format=lcov >"$0/lcov" && "$@" >"$0/json"', str(counts), *llvm_cov)):
+        return
+    files = profiles.read(lcov.read_text(), export.read_text(), folders)
+    if not any(any(file.lines.values()) for file in files.values()):
+        stage.result.failures.append(f'the profiles in {counts} show no executed line')
+        return
+    table, gaps = '\n'.join(profiles.table(files)), LOGS / 'coverage-unreached.txt'
+    (LOGS / 'coverage.txt').write_text(table + '\n')
+    gaps.write_text(''.join(f'{line}\n' for line in profiles.unreached(files)))
+    print(f'{table}\n{gaps.relative_to(ROOT)} lists what was not reached', flush=True)
+
+
+def coverage(stage: Stage) -> None:
+    scope = os.environ.get('DUNLIN_COVERAGE', 'all')
+    if scope not in ('all', 'clusterbus'):
+        stage.result.failures.append(f'DUNLIN_COVERAGE is "{scope}", but must be "all" or "clusterbus"')
+        return
+    is_all, counts = scope == 'all', ROOT / COVERAGE.folder / 'profiles'
+    stage.prefix = ('env', 'LLVM_PROFILE_FILE=/dev/null')  # For the programs that meson runs as it configures.
+    bus_tests = stage.build_tests(COVERAGE, [*BUS_TESTS, *BUS_SIMULATIONS], NOT_FOR_COVERAGE)
+    if not bus_tests or is_all and not stage.build(COVERAGE):
+        return
+    other_tests = stage.build_tests(COVERAGE, ['dunlin:unit', 'dunlin:sim'], [*bus_tests, *NOT_FOR_COVERAGE]) if is_all else []
+    stage.prefix = ()
+    shutil.rmtree(counts, ignore_errors=True)
+    counts.mkdir()
+    stage.meson_test(COVERAGE, bus_tests, LLVM_PROFILE_FILE=f'{counts}/%p-%m%c.profraw')
+    if other_tests:
+        shared = f'{counts}/%m%c.profraw'  # One file for each program: one for each process would take gigabytes.
+        stage.meson_test(COVERAGE, other_tests, LLVM_PROFILE_FILE=shared)
+        stage.pytest(COVERAGE, ['tests/system', *usual.NOT_DEEP], 2 * CORES, LLVM_PROFILE_FILE=shared)
+    report_coverage(stage, counts, profiles.PRODUCT if is_all else (scope,))
 
 
 def packages(stage: Stage) -> None:
@@ -338,4 +423,4 @@ STAGES: dict[str, Callable[[Stage], None]] = {
     'system': system, 'forwarding': forwarding, 'tls': tls, 'compression': compression, 'tsan': tsan,
     'packages': packages, 'systemd': systemd, 'monitoring': monitoring, 'kubernetes': kubernetes, 'peers': peers, 'arm': arm,
     'portable': portable, 'debian13': debian13, 'clang': clang, 'metadata-log': metadata_log, 'routine': routine,
-    'instructions': instructions}
+    'instructions': instructions, 'coverage': coverage}

@@ -8,6 +8,7 @@ import signal
 import sys
 import time
 
+import ci
 import deep
 import release
 import usual
@@ -64,11 +65,13 @@ def main(program: str, names: list[str]) -> int:
     known = deep.STAGES if is_deep else {**usual.STAGES, **usual.AREAS}
     if is_deep and names == ['release']:
         return report(release.run(), time.monotonic() - started, release.BUDGET_S)
+    if is_deep and names == ['ci']:
+        return report(ci.run(), time.monotonic() - started, ci.BUDGET_S)
     for name in names:
         if name not in known:
             sys.exit(f'scripts/{program} has no "{name}"\n  stages of scripts/test:       {" ".join(usual.STAGES)}\n'
                      f'  areas of scripts/test:        {" ".join(usual.AREAS)}\n'
-                     f'  stages of scripts/check-deep: {" ".join(deep.STAGES)}; or alone: release')
+                     f'  stages of scripts/check-deep: {" ".join(deep.STAGES)}; or alone: ci, release')
     if is_deep:
         results = [run_stage(f'deep-{name}', known[name], deep.LIMIT_S) for name in names or known]
     else:

@@ -1,4 +1,4 @@
-"""`scripts/check-deep release`: a short form of the stages that CI lacks, in an hour on two cores.
+"""`scripts/check-deep release`: a short form of the long stages, in an hour on two cores.
 
 Stages that have passed are recorded with a checksum of the sources, so a second run goes on where the first was interrupted.
 """
@@ -53,8 +53,8 @@ def peers(stage: Stage) -> None:
 # The three groups run side by side, and the stages of a group in turn. An emulated machine takes long, on one processor.
 PACKAGES: dict[str, Callable[[Stage], None]] = {'systemd': deep.systemd, 'packages': deep.packages, 'portable': deep.portable}
 SERVERS: dict[str, Callable[[Stage], None]] = {
-    'sanitize': functools.partial(deep.sanitize, seconds=SANITIZER_SECONDS),
-    'tsan': functools.partial(deep.tsan, seconds=SANITIZER_SECONDS, tests=deep.TSAN_TESTS[:deep.TSAN_SHORT_COUNT]),
+    'sanitize': functools.partial(deep.sanitize, servers=deep.asan_servers(SANITIZER_SECONDS)),
+    'tsan': functools.partial(deep.tsan, servers=deep.tsan_servers(SANITIZER_SECONDS, deep.TSAN_TESTS[:deep.TSAN_SHORT_COUNT])),
     'faults': faults, 'standby': functools.partial(deep.standby, rounds=STANDBY_ROUNDS),
     'routine': functools.partial(deep.routine, volatile_documents=ROUTINE_VOLATILE_DOCUMENTS),
     'instructions': deep.instructions,  # It shares the build of the last release with `routine`.

@@ -1,6 +1,8 @@
 """A running stage: its commands run under supervise.py, write to one log, and add to one result."""
 import contextlib
 import dataclasses
+import fnmatch
+import json
 import os
 import pathlib
 import shlex
@@ -93,6 +95,25 @@ class Stage:
                 return False
             stamp.write_text(options)
         return self.prepare('ninja', '-C', build.folder, f'-j{CORES}', *targets)
+
+    def build_tests(self, build: Build, patterns: Sequence[str], excluded: Sequence[str] = ()) -> list[str]:
+        """Builds only the meson tests whose name, or suite as `dunlin:SUITE`, matches a pattern.
+
+        Returns their names, or none after a failure."""
+        if not self.build(build, 'build.ninja'):
+            return []
+        folder = ROOT / build.folder
+        tests, targets = (json.loads((folder / f'meson-info/intro-{name}.json').read_text()) for name in ('tests', 'targets'))
+        chosen = []
+        for pattern in patterns:
+            matches = [test for test in tests if fnmatch.filter([test['name'], *test['suite']], pattern)]
+            if not matches:
+                self.result.failures.append(f'no test or suite matches "{pattern}"')
+                return []
+            chosen += [test for test in matches if test['name'] not in excluded]
+        needed = {target for test in chosen for target in test['depends']}
+        files = [os.path.relpath(target['filename'][0], folder) for target in targets if target['id'] in needed]
+        return sorted({test['name'] for test in chosen}) if self.build(build, 'build.ninja', *files) else []
 
     @contextlib.contextmanager
     def reported(self, report: pathlib.Path, *command: str, **environment: str) -> Iterator[bool]:

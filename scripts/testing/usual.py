@@ -1,13 +1,10 @@
 """The stages of scripts/test. Their work is fixed, so a slower suite shows as a longer time."""
 import functools
-import json
-import os
 import sys
 from collections.abc import Callable
 
 import areas
 from areas import system_files
-from results import ROOT
 from stage import CORES, Build, Stage
 
 LINES_ONLY = '-Dc_args=-g1'  # All that a stack trace needs, and faster to compile.
@@ -88,12 +85,7 @@ def together(stage: Stage) -> None:
 
 def quick(stage: Stage) -> None:
     """Builds only what it runs, which leaves out the simulations."""
-    if not stage.build(PLAIN, *PROGRAMS):
-        return
-    folder = ROOT / PLAIN.folder
-    tests, targets = (json.loads((folder / f'meson-info/intro-{name}.json').read_text()) for name in ('tests', 'targets'))
-    needed = {target for test in tests if 'dunlin:unit' in test['suite'] for target in test['depends']}
-    if stage.build(PLAIN, *(os.path.relpath(target['filename'][0], folder) for target in targets if target['id'] in needed)):
+    if stage.build(PLAIN, *PROGRAMS) and stage.build_tests(PLAIN, ['dunlin:unit']):
         stage.meson_test(PLAIN, ['--suite', 'unit'])
         stage.pytest(PLAIN, [*system_files(QUICK_TESTS), *NOT_DEEP], SYSTEM_JOBS)
 

@@ -14,6 +14,7 @@ from harness import ROOT, run
 
 sys.path.append(os.path.join(ROOT, 'scripts', 'testing'))
 import areas  # noqa: E402
+import profiles  # noqa: E402
 import release  # noqa: E402
 import stage  # noqa: E402
 from results import Result  # noqa: E402
@@ -116,6 +117,34 @@ def test_the_check_of_a_release_goes_on_with_what_has_not_passed(tmp_path, monke
     sources.append('changed')
     run_all()
     assert ran == list(works)
+
+
+@pytest.mark.parametrize('test, deep, last_line', [
+    ('echo 5 passed, 0 failed', 'echo 2 passed, 0 failed', '7 passed, 0 failed'),
+    ('echo 4 passed, 2 failed; exit 1', 'echo 2 passed, 0 failed', '6 passed, 2 failed'),
+    ('echo 5 passed, 0 failed', 'echo setup has failed; exit 2', '5 passed, 1 failed'),
+    ('echo 5 passed, 0 failed; exit 1', 'true', '5 passed, 2 failed')])
+def test_ci_adds_up_the_tests_and_the_sanitizer_runs(tmp_path, test, deep, last_line):
+    shutil.copytree(os.path.join(ROOT, '.ci'), tmp_path / '.ci')
+    (tmp_path / 'scripts').mkdir()
+    for name, text in ('test', test), ('check-deep', f'[ "$*" = ci ] || exit 9; {deep}'):
+        (tmp_path / 'scripts' / name).write_text(f'#!/bin/sh\n{text}\n')
+        (tmp_path / 'scripts' / name).chmod(0o755)
+    done = run(tmp_path / '.ci' / 'run', check=False)
+    assert done.stdout.splitlines()[-1] == last_line and (done.returncode == 0) == last_line.endswith(' 0 failed')
+
+
+def test_coverage_is_summed_by_directory_without_test_code():
+    names = ['clusterbus/bus.c', 'clusterbus/wire/wire.c', 'clusterbus/wire/wire_test.c', 'server/main.c']
+    lcov = ''.join(f'SF:{ROOT}/{name}\nDA:1,7\nDA:2,0\nend_of_record\n' for name in names)
+    # Two copies of one condition, each with one outcome, and another condition that was never false.
+    branches = [[1, 5, 1, 9, 3, 0], [1, 5, 1, 9, 0, 4], [1, 12, 1, 20, 7, 0]]
+    export = json.dumps({'data': [{'files': [{'filename': f'{ROOT}/{name}', 'branches': branches} for name in names]}]})
+    files = profiles.read(lcov, export, ('clusterbus',))
+    assert [' '.join(row.split()) for row in profiles.table(files)[1:]] == [
+        'clusterbus/ 2 of 4 50.0 % 6 of 8 75.0 %', 'clusterbus/wire/ 1 of 2 50.0 % 3 of 4 75.0 %']
+    assert [line.split(': ')[:2] for line in profiles.unreached(files)[:2]] == [
+        ['clusterbus/bus.c:1:12', 'never false'], ['clusterbus/bus.c:2:1', 'never executed']]
 
 
 def run_pytest(folder, text, **environment):
