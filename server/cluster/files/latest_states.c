@@ -53,7 +53,7 @@ struct latest_states *latest_states_open(const char *path) {
     if (file < 0 && errno != ENOENT) file = open(path, O_RDONLY | O_NONBLOCK | O_CLOEXEC);
     if (file < 0) return NULL;
     if (fstat(file, &status) != 0 || !S_ISREG(status.st_mode) ||
-        status.st_size % (CELL_COUNT * PAGE_BYTES) != 0 || status.st_size == 0 ||
+        status.st_size % ((off_t)CELL_COUNT * PAGE_BYTES) != 0 || status.st_size == 0 ||
         (uint64_t)status.st_size / CELL_COUNT > CELL_MAX_BYTES) {
         close(file);
         errno = EINVAL;

@@ -694,13 +694,14 @@ void finding_describe(const struct finding *finding, struct buffer *out) {
             "Nodes %1 and %2 have different stemmers, so a search can miss documents",
         [FINDING_OLD_VERSION] =
             "Node %1 runs Dunlin 0.4 or older, and only consecutive versions work together",
-        [FINDING_NO_HOSTNAME] = "Node %1 has no cluster-announce-hostname, so clients of %2 get "
-                                "'MOVED ?:port' for its slots",
-        [FINDING_NO_HOSTNAME_UNUSED] = "Node %1 has no cluster-announce-hostname, so clients of %2 "
-                                       "will get 'MOVED ?:port' once it has slots",
+        [FINDING_NO_HOSTNAME] = ("Node %1 has no cluster-announce-hostname, so clients of %2 get "
+                                 "'MOVED ?:port' for its slots"),
+        [FINDING_NO_HOSTNAME_UNUSED] =
+            ("Node %1 has no cluster-announce-hostname, so clients of %2 "
+             "will get 'MOVED ?:port' once it has slots"),
         [FINDING_WORSE_PRIORITY] =
-            "Primary %1 has a higher cluster-replica-priority than its replica %2: --cluster "
-            "rebalance --cluster-spread-primaries swaps their roles",
+            ("Primary %1 has a higher cluster-replica-priority than its replica %2: --cluster "
+             "rebalance --cluster-spread-primaries swaps their roles"),
     };
     switch (finding->code) {
     case FINDING_OPEN_SLOT:

@@ -9,10 +9,6 @@
 
 #define OPTION_COMMAND_MAX 128u
 
-bool query_has_failed(const struct reply *reply) {
-    return reply == NULL || reply->kind == REPLY_ERROR;
-}
-
 const char *query_failure_text(const struct client *client, const struct reply *reply) {
     return reply == NULL ? client_error(client) : (const char *)reply->text.data;
 }

@@ -15,7 +15,9 @@ enum query_status {
 };
 
 /* True for an error reply, and for NULL, which stands for a failed connection. */
-bool query_has_failed(const struct reply *reply);
+static inline bool query_has_failed(const struct reply *reply) {
+    return reply == NULL || reply->kind == REPLY_ERROR;
+}
 
 /* The server's error, or the connection's if `reply` is NULL. */
 const char *query_failure_text(const struct client *client, const struct reply *reply);
