@@ -31,7 +31,8 @@ bus_fixture_dep = declare_dependency(
 if criterion_dep.found()
   foreach path : ['wire/wire', 'core/slot_map', 'gossip/cluster_id', 'gossip/failure', 'gossip/membership', 'gossip/seeds',
     'slots/open_slots', 'election/data_origin', 'election/failover', 'election/manual_failover', 'claims/claims',
-    'election/concurrent', 'agreement/candidacy', 'agreement/in_sync', 'agreement/requests', 'header', 'nodes_conf']
+    'election/concurrent', 'agreement/candidacy', 'agreement/in_sync', 'agreement/requests', 'header', 'nodes_conf', 'view',
+    'gossip/extensions', 'commands/command', 'agreement/sharing', 'bootstrap/bootstrap']
     name = path.split('/')[-1]
     unit = executable(
       'clusterbus_' + name + '_test', path + '_test.c',

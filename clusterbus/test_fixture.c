@@ -115,6 +115,10 @@ void fixture_end(struct fixture *fixture) {
     bus_effects_deinit(&fixture->effects);
 }
 
+void fixture_input(struct fixture *fixture, struct bus_input input) {
+    step(fixture, &input);
+}
+
 enum bus_result fixture_command(struct fixture *fixture, struct bus_command command) {
     return step(fixture, &(struct bus_input){.type = BUS_INPUT_COMMAND, .command = command});
 }

@@ -52,6 +52,7 @@ void fixture_start_fast(struct fixture *fixture, const char *nodes_conf);
 void fixture_end(struct fixture *fixture);
 
 /* Each gives the bus one input. The effects are in fixture->effects. */
+void fixture_input(struct fixture *fixture, struct bus_input input);
 enum bus_result fixture_command(struct fixture *fixture, struct bus_command command);
 void fixture_load(struct fixture *fixture, enum bus_loaded loaded);
 void fixture_load_log(struct fixture *fixture, struct bus_position logged);
@@ -120,6 +121,16 @@ struct fixture_entry {
 };
 /* The same for several entries in one message. */
 void fixture_commit_all(struct fixture *fixture, const struct fixture_entry *list, size_t count);
+/* The same for an entry that this node has proposed. */
+void fixture_commit_entry(struct fixture *fixture, const struct topology_entry *entry);
+/* Whether the last input has proposed an entry of this kind. It is valid until the next input. */
+bool fixture_proposed(const struct fixture *fixture, enum topology_entry_kind kind,
+                      struct topology_entry *out);
+/* Ticks until this node proposes such an entry. False: it has not within the limit. */
+bool fixture_wait_for_proposal(struct fixture *fixture, enum topology_entry_kind kind,
+                               uint64_t limit_ms, struct topology_entry *out);
+/* The peer sends a WIRE_LOG message, whose first byte is its kind. */
+void fixture_log_message(struct fixture *fixture, char sender, struct bytes body);
 struct wire_log_status fixture_log_status(char sender); /* What a peer reports about that log. */
 /* A PING of the peer with this status. */
 void fixture_say_status(struct fixture *fixture, char sender, struct wire_log_status status);

@@ -88,7 +88,7 @@ static struct raft_message raft_message_of(char sender, enum raft_message_type t
     return message;
 }
 
-static void receive_log_message(struct fixture *fixture, char sender, struct bytes body) {
+void fixture_log_message(struct fixture *fixture, char sender, struct bytes body) {
     uint8_t packet[FIXTURE_LOG_MESSAGE_MAX];
     ASSERT(WIRE_LIGHT_HEADER_SIZE + body.len <= sizeof(packet));
     struct wire_message wire = {.header = {.type = WIRE_LOG, .is_light = true}, .log = body};
@@ -101,7 +101,7 @@ static void receive_raft(struct fixture *fixture, const struct raft_message *mes
     struct buffer body = {0};
     buffer_append_u8(&body, RAFT);
     raft_message_encode(message, &body);
-    receive_log_message(fixture, 'b', buffer_view(&body));
+    fixture_log_message(fixture, 'b', buffer_view(&body));
     buffer_deinit(&body);
 }
 
@@ -113,6 +113,51 @@ static void receive_from_leader(struct fixture *fixture, enum raft_message_type 
     message.snapshot.state = buffer_view(&state);
     receive_raft(fixture, &message);
     buffer_deinit(&state);
+}
+
+static void commit_encoded(struct fixture *fixture, struct bytes entries, size_t count) {
+    struct bus_log_view log;
+    bus_log_view(fixture->bus, &log);
+    struct raft_message message = raft_message_of('b', RAFT_MESSAGE_APPEND, log.applied_index);
+    message.commit_index += count;
+    message.data = entries;
+    receive_raft(fixture, &message);
+}
+
+void fixture_commit_entry(struct fixture *fixture, const struct topology_entry *entry) {
+    struct buffer command = {0};
+    struct buffer entries = {0};
+    topology_entry_encode(entry, &command);
+    raft_entry_encode(&(struct raft_entry){1, RAFT_ENTRY_COMMAND, buffer_view(&command)}, &entries);
+    commit_encoded(fixture, buffer_view(&entries), 1);
+    buffer_deinit(&entries);
+    buffer_deinit(&command);
+}
+
+bool fixture_proposed(const struct fixture *fixture, enum topology_entry_kind kind,
+                      struct topology_entry *out) {
+    for (size_t i = 0; i < fixture->effects.count; i++) {
+        const struct bus_effect *effect = &fixture->effects.list[i];
+        struct wire_message wire;
+        struct raft_message raft;
+        if (effect->type == BUS_EFFECT_SEND &&
+            wire_decode(bytes_of(effect->packet->data, effect->packet->len), &wire) == STATUS_OK &&
+            wire.header.type == WIRE_LOG && wire.log.data[0] == RAFT &&
+            raft_message_decode(bytes_from(wire.log, 1), &raft) == STATUS_OK &&
+            raft.type == RAFT_MESSAGE_PROPOSE &&
+            topology_entry_decode(raft.data, out) == STATUS_OK && out->kind == kind)
+            return true;
+    }
+    return false;
+}
+
+bool fixture_wait_for_proposal(struct fixture *fixture, enum topology_entry_kind kind,
+                               uint64_t limit_ms, struct topology_entry *out) {
+    for (uint64_t ms = 0; ms < limit_ms; ms += BUS_TICK_MS) {
+        fixture_tick(fixture);
+        if (fixture_proposed(fixture, kind, out)) return true;
+    }
+    return false;
 }
 
 void fixture_commit_all(struct fixture *fixture, const struct fixture_entry *list, size_t count) {
@@ -131,10 +176,7 @@ void fixture_commit_all(struct fixture *fixture, const struct fixture_entry *lis
         raft_entry_encode(&(struct raft_entry){1, RAFT_ENTRY_COMMAND, buffer_view(&command)},
                           &entries);
     }
-    struct raft_message message = raft_message_of('b', RAFT_MESSAGE_APPEND, log.applied_index);
-    message.commit_index += count;
-    message.data = buffer_view(&entries);
-    receive_raft(fixture, &message);
+    commit_encoded(fixture, buffer_view(&entries), count);
     buffer_deinit(&entries);
     buffer_deinit(&command);
 }
@@ -169,7 +211,7 @@ void fixture_grant_lease(struct fixture *fixture, char sender, uint64_t asked_mo
     codec_write(&body, 8, asked_mono_ms + BUS_TIME_BASE);
     codec_write(&body, 8, BUS_LEASE_MS);
     codec_write(&body, 8, incarnation_of(fixture, sender));
-    receive_log_message(fixture, sender, buffer_view(&body));
+    fixture_log_message(fixture, sender, buffer_view(&body));
     buffer_deinit(&body);
 }
 

@@ -269,10 +269,7 @@ static bool is_known_by_gossip_only(const struct bus *bus, const struct node *no
 static void apply_claim(struct bus *bus, struct node *node, uint64_t epoch,
                         const uint8_t *claimed) {
     struct node *me = bus->myself;
-    if (node == me) {
-        bus_log(bus, LOG_LEVEL_NOTICE, "Discarding a claim about myself.");
-        return;
-    }
+    ASSERT(node != me);
     struct claim claim = {.node = node,
                           .epoch = epoch,
                           .served = my_primary(bus),

@@ -18,8 +18,10 @@
 
 /* Asserts one of the numbered invariants of README.md. No packet or file may be able to break it. */
 #define INVARIANT(number, condition)                                                               \
-    ((condition) ? (void)0                                                                         \
-                 : check_failed("bus invariant " #number ": " #condition, __FILE__, __LINE__))
+    do {                                                                                           \
+        if (!(condition))                                                                          \
+            check_failed("bus invariant " #number ": " #condition, __FILE__, __LINE__);            \
+    } while (0)
 
 /* A higher layer publishes a summary of its state, which lower layers read and gossip advertises. */
 

@@ -68,15 +68,6 @@ bool slot_map_claim_is_stale(const struct slot_map *map, uint16_t slot, uint16_t
     return member_view(map, holder)->epoch >= epoch;
 }
 
-enum status slot_map_claim(struct slot_map *map, uint16_t slot, uint16_t owner, uint64_t epoch) {
-    if (slot_map_claim_is_stale(map, slot, owner, epoch)) return STATUS_STALE_EPOCH;
-    if (map->owner[slot] == owner)
-        slot_bits_remove(map->unclaimed, slot);
-    else
-        slot_map_assign(map, slot, owner);
-    return STATUS_OK;
-}
-
 void slot_map_assign(struct slot_map *map, uint16_t slot, uint16_t owner) {
     ASSERT(slot < BUS_SLOT_COUNT);
     slot_bits_remove(map->unclaimed, slot);

@@ -25,17 +25,8 @@ struct slot_map;
 struct slot_map *slot_map_create(void);
 void slot_map_destroy(struct slot_map *map); /* NULL is fine. */
 
-/* Records that `owner` claims `slot` under `epoch`.
- *
- * slot:    below BUS_SLOT_COUNT; anything else is a caller bug and asserts.
- * Returns  STATUS_OK, also when the owner repeats its claim;
- *          STATUS_STALE_EPOCH when another member that still claims the slot has this or a higher
- *          epoch; the map is then unchanged.
- * Source   specification 5.4, steps 1 and 2. */
-MUST_USE enum status slot_map_claim(struct slot_map *map, uint16_t slot, uint16_t owner,
-                                    uint64_t epoch);
-
-/* True when slot_map_claim would refuse. */
+/* True if another member still claims the slot, with this epoch or a higher one (specification 5.4,
+ * step 2). `slot` is below BUS_SLOT_COUNT. */
 bool slot_map_claim_is_stale(const struct slot_map *map, uint16_t slot, uint16_t owner,
                              uint64_t epoch);
 

@@ -4,7 +4,8 @@
 
 Test(slot_map, a_claim_takes_an_unassigned_slot_under_any_epoch) {
     struct slot_map *map = slot_map_create();
-    cr_assert_eq(slot_map_claim(map, 7, 1, 0), STATUS_OK);
+    cr_assert(!slot_map_claim_is_stale(map, 7, 1, 0));
+    slot_map_assign(map, 7, 1);
     cr_assert_eq(slot_map_owner(map, 7), 1);
     cr_assert_eq(slot_map_count(map, 1), 1u);
     cr_assert(slot_bits_has(slot_map_bitmap_view(map, 1), 7));
@@ -15,9 +16,10 @@ Test(slot_map, a_claim_with_an_equal_or_smaller_epoch_is_stale) {
     struct slot_map *map = slot_map_create();
     slot_map_assign(map, 7, 1);
     slot_map_set_epoch(map, 1, 5);
-    cr_assert_eq(slot_map_claim(map, 7, 2, 4), STATUS_STALE_EPOCH);
-    cr_assert_eq(slot_map_claim(map, 7, 2, 5), STATUS_STALE_EPOCH);
-    cr_assert_eq(slot_map_claim(map, 7, 2, 6), STATUS_OK);
+    cr_assert(slot_map_claim_is_stale(map, 7, 2, 4));
+    cr_assert(slot_map_claim_is_stale(map, 7, 2, 5));
+    cr_assert(!slot_map_claim_is_stale(map, 7, 2, 6));
+    slot_map_assign(map, 7, 2);
     cr_assert_eq(slot_map_owner(map, 7), 2);
     cr_assert_eq(slot_map_count(map, 1), 0u);
     slot_map_destroy(map);
@@ -32,7 +34,8 @@ Test(slot_map, a_slot_that_its_owner_stopped_claiming_goes_to_whoever_claims_it)
     slot_map_copy_claimed(map, 1, claimed);
     cr_assert(!slot_bits_has(claimed, 7));
     cr_assert_eq(slot_map_owner(map, 7), 1);
-    cr_assert_eq(slot_map_claim(map, 7, 2, 1), STATUS_OK);
+    cr_assert(!slot_map_claim_is_stale(map, 7, 2, 1));
+    slot_map_assign(map, 7, 2);
     cr_assert_eq(slot_map_owner(map, 7), 2);
     cr_assert(!slot_map_is_unclaimed(map, 7));
     slot_map_destroy(map);
