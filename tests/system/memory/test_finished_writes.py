@@ -1,6 +1,8 @@
 """Only the operator's limits and the end of memory stop a script or transaction that has written, or drop what it has popped."""
 import contextlib
 import pathlib
+import threading
+from collections.abc import Iterator
 
 import pytest
 
@@ -30,6 +32,25 @@ def transact(connection: Connection, *commands: list[str | int]) -> list:
     for words in commands:
         connection.call(*words)
     return connection.call('EXEC')
+
+
+@contextlib.contextmanager
+def queueing(connection: Connection) -> Iterator[list[bytes]]:
+    """Keeps adding to an open transaction, and yields what it has echoed. A client that is silent in a transaction for a
+    second is slow, and may be closed for its memory. On a busy machine the block can take that long."""
+    queued, is_over = [], threading.Event()
+
+    def send() -> None:
+        while not is_over.wait(0.1):
+            queued.append(b'p' * 600)
+            connection.send('ECHO', queued[-1])
+    sender = threading.Thread(target=send)
+    sender.start()
+    try:
+        yield queued
+    finally:
+        is_over.set()
+        sender.join()
 
 
 def test_a_script_moves_all_its_jobs(lab: Lab) -> None:
@@ -84,10 +105,13 @@ def test_popped_jobs_reach_a_client_that_reads_late(lab: Lab, commands: list[lis
     with node.connect() as connection, node.connect() as other:
         other.call('MULTI')
         other.call('ECHO', JOB)
-        connection.send_raw(b''.join(encode(*words) for words in commands))
-        wait_for(lambda: node.call('EXISTS', 'jobs') == 0, 'the jobs are popped')
+        with queueing(other) as queued:
+            connection.send_raw(b''.join(encode(*words) for words in commands))
+            wait_for(lambda: node.call('EXISTS', 'jobs') == 0, 'the jobs are popped')
         connection.send('PING')
-        assert other.call('EXEC') == [JOB]
+        other.send('EXEC')
+        assert [other.read() for _ in queued] == [b'QUEUED'] * len(queued)
+        assert other.read() == [JOB, *queued]
         replies = [connection.read() for _ in commands]
         assert (replies[-1][0] if len(commands) > 1 else replies[0]) == [JOB] * JOBS
         assert connection.read() == b'PONG'
