@@ -31,6 +31,7 @@ struct forwarding_calls {
 /* Before network_listen. `port` 0: none. It is encrypted if the server has a TLS port. */
 void network_set_forwarding(struct network *network, const struct forwarding_calls *calls,
                             uint16_t port);
+uint16_t network_forwarding_port(const struct network *network);
 
 bool network_is_closing(struct session *session); /* It will run no further command. */
 bool network_has_offloaded(

@@ -4,11 +4,13 @@
 #include "server/base/mem.h"
 #include "server/dispatch/execution/counting.h"
 #include "server/metrics/metrics.h"
+#include "server/net/forwarding.h"
 #include "server/net/network.h"
 #include "server/observe/latency_events.h"
 #include "server/observe/observe.h"
 #include "server/observe/observe_internal.h"
 #include "server/observe/slow_log.h"
+#include "server/observe/standalone_view.h"
 #include "server/replication/replication.h"
 #include "server/sentinel/sentinel_node.h"
 #include "server/upkeep/defrag.h"
@@ -274,18 +276,23 @@ bool observer_append_section(const struct observer *observer, unsigned index, st
     return false;
 }
 
-static bool is_named(const struct command_context *context, const char *section, bool is_default) {
-    if (context->argc == 1) return is_default;
+static bool has_argument(const struct command_context *context, const char *word) {
     for (uint32_t i = 1; i < context->argc; i++) {
-        if (bytes_equal_text_nocase(context->argv[i], section)) return true;
-        if (context_argument_is(context, i, "all") || context_argument_is(context, i, "everything"))
-            return true;
-        if (context_argument_is(context, i, "default") && is_default) return true;
+        if (bytes_equal_text_nocase(context->argv[i], word)) return true;
     }
     return false;
 }
 
+static bool is_named(const struct command_context *context, const char *section, bool is_default) {
+    if (context->argc == 1) return is_default;
+    return has_argument(context, section) || has_argument(context, "all") ||
+           has_argument(context, "everything") || (is_default && has_argument(context, "default"));
+}
+
 static bool is_wanted(const struct command_context *context, enum metric_section section) {
+    // A standalone server has no such section, so "all" omits it on the forwarding port.
+    if (section == METRIC_SECTION_CLUSTER_INFO && context->session->forwarding != FORWARDING_NONE)
+        return has_argument(context, metric_section_name(section));
     return is_there(context_modules(context), section) &&
            is_named(context, metric_section_name(section), metric_section_is_default(section));
 }
@@ -303,24 +310,9 @@ static void append_search_section(const struct metrics *metrics, struct buffer *
     buffer_deinit(&modules);
 }
 
-/* Clients of the forwarding port must find a standalone primary. */
-static void show_as_standalone(struct buffer *text) {
-    static const char *const changes[][2] = {
-        {"\nredis_mode:cluster\r", "\nredis_mode:standalone\r"},
-        {"\nserver_mode:cluster\r", "\nserver_mode:standalone\r"},
-        {"\ncluster_enabled:1\r", "\ncluster_enabled:0\r"},
-        {"\nrole:slave\r", "\nrole:master\r"},
-    };
-    for (size_t i = 0; i < ARRAY_COUNT(changes); i++) {
-        size_t old_len = strlen(changes[i][0]);
-        size_t new_len = strlen(changes[i][1]);
-        (void)buffer_reserve(text, new_len);
-        uint8_t *at = memmem(text->data, text->len, changes[i][0], old_len);
-        if (at == NULL) continue;
-        memmove(at + new_len, at + old_len, (size_t)(text->data + text->len - at) - old_len);
-        memcpy(at, changes[i][1], new_len);
-        text->len += new_len - old_len;
-    }
+static void show_as_standalone(const struct command_modules *modules, struct buffer *text) {
+    standalone_view_apply(text, network_forwarding_port(modules->network),
+                          (dispatcher_admission(modules->dispatcher) & ADMISSION_REPLICA) != 0);
 }
 
 static void info(struct command_context *context) {
@@ -344,7 +336,8 @@ static void info(struct command_context *context) {
         buffer_append_text(&text, text.len > 0 ? "\r\n# Sentinel\r\n" : "# Sentinel\r\n");
         sentinel_node_info(context_modules(context)->sentinel, &text);
     }
-    if (context->session->forwarding != FORWARDING_NONE) show_as_standalone(&text);
+    if (context->session->forwarding != FORWARDING_NONE)
+        show_as_standalone(context_modules(context), &text);
     // A transaction or a script can't wait for the figures of other nodes.
     if (context->session->forwarding == FORWARDING_STREAM && context->in_transaction &&
         text.len > 0)

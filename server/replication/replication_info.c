@@ -53,9 +53,9 @@ void replication_command_role(struct command_context *context) {
     struct replication *replication = context_modules(context)->replication;
     struct reply_writer *reply = context->reply;
     int64_t offset = (int64_t)journal_offset(replication->journal);
-    // The forwarding port takes writes on every node.
-    if (atomic_load(&replication->is_replica) &&
-        context->session->forwarding != FORWARDING_CLIENT) {
+    // The forwarding port presents a primary without replicas on every node.
+    bool is_alone = context->session->forwarding != FORWARDING_NONE;
+    if (atomic_load(&replication->is_replica) && !is_alone) {
         int state = atomic_load(&replication->primary.state);
         reply_array(reply, 5);
         reply_bulk_text(reply, "slave");
@@ -72,7 +72,7 @@ void replication_command_role(struct command_context *context) {
     size_t count = 0;
     pthread_mutex_lock(&replication->lock);
     for (REPLICAS_EACH(replica, replication)) {
-        if (replica->state != REPLICA_ONLINE || !replica_is_listed(replica)) continue;
+        if (is_alone || replica->state != REPLICA_ONLINE || !replica_is_listed(replica)) continue;
         reply_array(reply, 3);
         reply_bulk_text(reply, replica_ip(replica));
         reply_bulk_integer(reply, replica->peer.port);

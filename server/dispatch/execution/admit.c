@@ -388,6 +388,11 @@ static inline enum outcome check(struct command_context *context, const struct p
                      "is set to 'no'.");
     case ADMISSION_LOADING:
     case ADMISSION_ASYNC_LOADING:
+        // A replica forwards commands while it loads, so health checks such as PING must succeed.
+        if (context->session->forwarding == FORWARDING_CLIENT &&
+            context->command->group == GROUP_CONNECTION &&
+            (admission_now(dispatcher) & ADMISSION_REPLICA) != 0)
+            return OUTCOME_RUN;
         return redirect_or_refuse(context, DISPATCH_LOADING_ERROR);
     case ADMISSION_STREAM_READER:
         return refuse(context, "ERR Replica can't interact with the keyspace");

@@ -20,6 +20,10 @@ void network_set_forwarding(struct network *network, const struct forwarding_cal
     network->forwarding_id_base = base - base % network->host.worker_count;
 }
 
+uint16_t network_forwarding_port(const struct network *network) {
+    return network->forwarding_port;
+}
+
 bool network_is_closing(struct session *session) {
     return client_of(session)->is_dying || session->close_now || session->close_after_reply;
 }
