@@ -215,6 +215,10 @@ static void merge_gathered(struct pipeline *pipeline, const struct forwarded *co
 bool gather_reply(struct pipeline *pipeline) {
     const struct forwarded *command = pipeline_at(pipeline, 0);
     const struct session *session = pipeline->session;
+    if (command->policy->way == WAY_SCAN) {
+        scan_gather(pipeline);
+        return true;
+    }
     if (pipeline->parts == PARTS_MOVED) {
         read_again_later(pipeline);
         return true;

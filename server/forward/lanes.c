@@ -172,6 +172,7 @@ static void on_note(void *owner, struct bytes bytes) {
     }
     if (note.type == NOTE_FIND) lane->notes.found_id = note.numbers[0];
     if (note.type == NOTE_BLOCKED && lane->count > 0) {
+        lane->pipeline->deadline.has_waited = lane->pipeline->head.is_blocked = true;
         buffer_clear(&lane->pipeline->next_request);
         buffer_append_bytes(&lane->pipeline->next_request, note.text);
     }

@@ -51,13 +51,17 @@ static bool merge_integer(struct bytes *parts, uint32_t count, enum merge_kind k
     return true;
 }
 
-static bool merge_least(struct bytes *parts, uint32_t count, struct reply_writer *out) {
+static bool merge_least(const struct merge *merge, struct bytes *parts, struct reply_writer *out) {
+    uint32_t count = merge->part_count;
     if (parts[0].data[0] == ':') return merge_integer(parts, count, MERGE_LEAST, out);
     uint64_t total;
     if (!open_arrays(parts, count, &total) || total % count != 0) return false;
     reply_array(out, total / count);
     for (uint64_t i = 0; i < total / count; i++) {
-        if (!merge_integer(parts, count, MERGE_LEAST, out)) return false;
+        bool is_one = i < merge->key_count && merge->parts[i] != 0;
+        struct reply_writer muted = {.out = out->out, .resp = out->resp, .is_muted = true};
+        if (!merge_integer(parts, count, MERGE_LEAST, is_one ? &muted : out)) return false;
+        if (is_one) reply_integer(out, 1);
     }
     return true;
 }
@@ -198,7 +202,7 @@ static bool merge_parts(const struct merge *merge, struct bytes *parts, struct r
     case MERGE_INFO:
         return merge_texts(merge, parts, out);
     case MERGE_LEAST:
-        return merge_least(parts, count, out);
+        return merge_least(merge, parts, out);
     case MERGE_JOIN:
         return merge_join(parts, count, out);
     case MERGE_UNION:

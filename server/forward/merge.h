@@ -9,9 +9,10 @@ struct merge {
     bool is_write;
     uint32_t part_count;    /* At least 1. */
     uint32_t random;        /* For MERGE_ANY. */
-    uint32_t key_count;     /* For MERGE_BY_KEY. */
+    uint32_t key_count;     /* For MERGE_BY_KEY and MERGE_LEAST: the size of `parts`. */
     uint32_t missing_count; /* Parts that were left out. */
-    /* MERGE_BY_KEY: the part that has each key. MERGE_INFO: whether each part is a primary's. */
+    /* MERGE_BY_KEY: the part that has each key. MERGE_INFO: whether each part is a primary's.
+     * MERGE_LEAST: whether each element of an array is 1, whatever the parts have. */
     uint32_t parts[];
 };
 

@@ -1,8 +1,8 @@
 forward_deps = [acl_dep, cluster_dep, config_dep, dispatch_dep, net_dep, pubsub_dep, replication_dep, script_dep]
 forward_lib = static_library(
-  'forward', 'departure.c', 'forward_metrics.c', 'forward_module.c', 'gather.c', 'info_sum.c', 'invalidations.c', 'lanes.c',
-  'listening.c', 'merge.c', 'mux.c', 'nodes.c', 'note.c', 'pipeline.c', 'policy.c', 'queue.c', 'reply_end.c', 'route.c', 'scripts.c',
-  'sequencer.c', 'split.c', 'spread.c', 'steps.c', 'stream_notes.c', 'stream_probes.c', 'stream_settings.c', 'streams.c', 'tunnel.c',
+  'forward', 'deadline.c', 'departure.c', 'forward_metrics.c', 'forward_module.c', 'gather.c', 'info_sum.c', 'invalidations.c', 'lanes.c',
+  'listening.c', 'merge.c', 'mux.c', 'nodes.c', 'note.c', 'pipeline.c', 'policy.c', 'queue.c', 'reply_end.c', 'route.c', 'scan.c',
+  'scripts.c', 'sequencer.c', 'split.c', 'spread.c', 'steps.c', 'stream_notes.c', 'stream_probes.c', 'stream_settings.c', 'streams.c', 'tunnel.c',
   'stream_transfers.c', 'wait.c', 'watch.c',
   dependencies: forward_deps)
 forward_dep = declare_dependency(link_with: forward_lib, dependencies: forward_deps)

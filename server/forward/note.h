@@ -19,8 +19,10 @@ enum note_type {
     NOTE_PRESENCE, /* From the owner: a blocked command could go on. Sent back if the client is there. */
     NOTE_INPUT_END, /* The client has closed its sending side. */
     NOTE_UNBLOCK,   /* CLIENT UNBLOCK; 1 with ERROR. */
-    NOTE_BLOCKED, /* From the owner: the text is the XREAD that waits, with ids in place of "$". */
-    NOTE_FIND,    /* The id of a client. The node that has it sends the note back. */
+    /* From the owner: the command waits for keys. For a read, the text is the request with ids in place
+     * of "$". */
+    NOTE_BLOCKED,
+    NOTE_FIND,       /* The id of a client. The node that has it sends the note back. */
     NOTE_INVALIDATE, /* Such an id. The text is an array of keys in RESP; empty: all. */
     /* The number of a watch, which replaces the stream's. Without a text, WATCH follows. Otherwise the
      * two numbers of a ticket follow, and the text is an array in RESP: the id of the ticket's node,

@@ -176,8 +176,9 @@ static void restart_head(struct pipeline *pipeline, size_t sent) {
     struct forwarded *command = pipeline_at(pipeline, 0);
     uint64_t now_ms = clock_monotonic_ms();
     bool has_left = command->lane->sent > command->lane->answered;
-    if (command->is_blocking && has_left && now_ms - head->failed_ms > WAS_BLOCKED_MS)
-        command->end_ms = command->losses = 0;
+    // Owners of earlier releases do not report that a write has blocked.
+    bool was_blocked = head->is_blocked || (has_left && now_ms - head->failed_ms > WAS_BLOCKED_MS);
+    if (command->is_blocking && was_blocked) command->end_ms = command->losses = 0;
     clear_lane(pipeline, command->lane, sent);
     pipeline->gathered.len = head->gathered_len;
     *head = (struct pipeline_head){
@@ -197,11 +198,20 @@ static void time_out(struct pipeline *pipeline) {
     fail_head(pipeline, TIMED_OUT);
 }
 
+/* Whether the time for the retries of a command that has failed is over. */
+static bool is_overdue(const struct pipeline *pipeline, const struct forwarded *command) {
+    uint64_t now_ms = clock_monotonic_ms();
+    return now_ms >= command->end_ms || now_ms >= deadline_of(pipeline, command);
+}
+
 static void pause_or_time_out(struct pipeline *pipeline) {
     const struct forwarded *command = pipeline_at(pipeline, 0);
     if (command->stage != STAGE_KEPT) return;
     pipeline->head.redirects = 0;
-    if (clock_monotonic_ms() >= command->end_ms) {
+    uint64_t now_ms = clock_monotonic_ms();
+    if (now_ms >= deadline_of(pipeline, command)) {
+        finish_with(pipeline, bytes_of_text(null_array(pipeline)));
+    } else if (now_ms >= command->end_ms) {
         time_out(pipeline);
     } else {
         pipeline_pause(pipeline);
@@ -297,6 +307,13 @@ static void send_kept(struct pipeline *pipeline, struct forwarded *command, stru
     if (command->kind == KIND_EXEC || command->policy->with_text != NULL) {
         command->len = lane_send_with_scripts(lane, request);
         pipeline->request_bytes += command->len - request.len;
+    } else if (command->is_blocking || command->kind == KIND_WAIT) {
+        struct buffer shortened = {.account = LEDGER_CLIENTS};
+        deadline_append_request(pipeline, request, &shortened);
+        lane_send(lane, buffer_view(&shortened));
+        command->len = shortened.len;
+        pipeline->request_bytes += command->len - request.len;
+        buffer_deinit(&shortened);
     } else {
         lane_send(lane, request);
     }
@@ -353,8 +370,8 @@ static bool send_again(struct pipeline *pipeline, struct forwarded *command) {
         finish_with(pipeline, BYTES_LITERAL("-" CROSS_SLOT "\r\n"));
     } else if (joins_watch) {
         return send_to_watch(pipeline, command);
-    } else if (node == NULL || (clock_monotonic_ms() >= command->end_ms &&
-                                !tunnel_is_ready(pipeline->worker, node))) {
+    } else if (node == NULL ||
+               (is_overdue(pipeline, command) && !tunnel_is_ready(pipeline->worker, node))) {
         pause_or_time_out(pipeline);
     } else {
         // On a busy lane its reply would wait behind those of later commands.
@@ -376,7 +393,7 @@ static bool await_bytes(struct pipeline *pipeline, const struct lane *lane) {
     // A new connection has a timeout of its own, which must not add to the command's.
     bool is_dialling =
         UNLIKELY(command->end_ms != 0) && !tunnel_is_ready(pipeline->worker, &lane->node);
-    bool gives_up = (is_dialling && clock_monotonic_ms() >= command->end_ms) ||
+    bool gives_up = (is_dialling && is_overdue(pipeline, command)) ||
                     (command->kind == KIND_OPTIONAL && lane_is_stalled(lane));
     if (lane->state != LANE_ENDED && !gives_up) {
         if (is_dialling || command->kind == KIND_OPTIONAL) pipeline_set_waiting(pipeline);

@@ -171,6 +171,7 @@ struct pipeline_head {
     enum head_route route;
     struct node_id target;
     uint64_t failed_ms; /* Monotonic. */
+    bool is_blocked;    /* Its owner has reported that it waits for keys. */
 };
 
 /* Whether a listening client has all the lanes that it needs. Of two states the later one counts. */
@@ -229,6 +230,22 @@ struct steps {
     bool is_running; /* One is being dispatched. */
 };
 
+/* Of the blocking command in the queue, which runs alone (deadline.c). */
+struct deadline {
+    uint64_t end_ms;   /* Monotonic. 0: it has none. */
+    uint32_t argument; /* The index of its timeout. */
+    bool is_in_seconds;
+    bool is_null_at_end; /* Its reply to a timeout does not depend on the data. */
+    bool has_waited;     /* An owner has found no result and has blocked it. */
+};
+
+/* The keys that earlier rounds of a SCAN have found. They lie at the start of `gathered` (scan.c). */
+struct scan_progress {
+    uint64_t key_count;
+    size_t key_bytes;
+    uint32_t round_count;
+};
+
 /*     RUNNING <--> PAUSED, and from both to ABANDONED */
 enum pipeline_state {
     PIPELINE_RUNNING,
@@ -267,6 +284,8 @@ struct pipeline {
     uint64_t rounds_began_ms;   /* Monotonic: the first attempt at WAIT or at a read of all keys. */
     enum parts_state parts;
     struct node_id publisher; /* The node that has answered the latest PUBLISH or SPUBLISH. */
+    struct deadline deadline;
+    struct scan_progress scan;
     struct steps steps;
     struct listening listening;
     uint64_t progress_ms; /* Monotonic: since then it has waited for other nodes. 0: for long. */
@@ -328,6 +347,24 @@ bool departure_check(struct pipeline *pipeline);
 /* Passes the end of the client's input on to the owners, once nothing more will be sent. */
 void departure_tell_owners(struct pipeline *pipeline);
 
+/* -- deadline.c -- */
+
+/* For a command with COMMAND_BLOCKING: whether these arguments let it wait. */
+bool deadline_may_block(const struct command_request *request);
+/* Such a command, or WAIT, is about to be sent for the first time. */
+void deadline_begin(struct pipeline *pipeline, const struct command_request *request);
+/* Appends the request of that command, with the time that remains as its timeout. */
+void deadline_append_request(const struct pipeline *pipeline, struct bytes request,
+                             struct buffer *out);
+
+/* When this node answers a blocked command itself if no owner serves its keys. UINT64_MAX: never. */
+static inline uint64_t deadline_of(const struct pipeline *pipeline,
+                                   const struct forwarded *command) {
+    const struct deadline *deadline = &pipeline->deadline;
+    bool is_known = command->is_blocking && deadline->has_waited && deadline->is_null_at_end;
+    return is_known && deadline->end_ms != 0 ? deadline->end_ms : UINT64_MAX;
+}
+
 /* -- lanes.c -- */
 
 extern const struct mux_events lane_events;
@@ -372,6 +409,8 @@ void watch_follow(struct pipeline *pipeline); /* Sends a ticket that is due. */
 size_t lane_send_with_scripts(struct lane *lane, struct bytes requests);
 /* For names_scripts. True: this node has all these scripts, and sends each with its next EVALSHA. */
 bool scripts_vouch_for(struct pipeline *pipeline, const struct command_request *request);
+/* The same for one digest. */
+bool scripts_vouch_for_one(struct pipeline *pipeline, struct bytes digest);
 
 /* Before a command is sent. True: an EVAL was appended to `out`, to be sent in its place. */
 bool lane_prepare_script(struct lane *lane, const struct command_request *request,
@@ -415,6 +454,13 @@ struct forwarded forwarded_merge_of(const struct forwarded *part);
 
 /* Adds a round of WAIT or WAITAOF. */
 void wait_add(struct pipeline *pipeline, const struct forwarded *command, struct bytes request);
+
+/* -- scan.c -- */
+
+void scan_add(struct pipeline *pipeline, const struct forwarded *command,
+              const struct command_request *request);
+/* The first command is the KIND_MERGE of a SCAN: answers it, or adds its next round. */
+void scan_gather(struct pipeline *pipeline);
 
 /* -- invalidations.c -- */
 

@@ -1,7 +1,6 @@
 /* The entry's decision about each command of a client: where it runs, and in which parts. */
 #include "server/base/clock.h"
 #include "server/base/ledger.h"
-#include "server/base/number.h"
 #include "server/base/standby.h"
 #include "server/cluster/routing/standby_redirect.h"
 #include "server/dispatch/session/tracking.h"
@@ -94,18 +93,6 @@ static bool take_slots(struct routing *routing) {
 
 /* -- one owner -- */
 
-static bool may_block(const struct command_request *request) {
-    const struct command *row = request->entry->row;
-    if (row->group != GROUP_STREAM && row->group != GROUP_MODULE) return true;
-    // XREAD has its options first, XREADGROUP after the names of the group and the consumer.
-    for (uint32_t i = (row->flags & COMMAND_WRITE) != 0 ? 4 : 1; i < request->argc; i++) {
-        if (row->group == GROUP_STREAM && bytes_equal_text_nocase(request->argv[i], "STREAMS"))
-            break;
-        if (bytes_equal_text_nocase(request->argv[i], "BLOCK")) return true;
-    }
-    return false;
-}
-
 /* As lane_prepare_script, for the lane of the command's slot. */
 static bool prepare_script(const struct routing *routing, const struct command_request *request,
                            struct buffer *out) {
@@ -127,13 +114,6 @@ static enum forward_verdict send_whole(struct routing *routing) {
         pipeline_add(routing->pipeline, &routing->command, routing->request->wire);
     }
     return FORWARD_SENT;
-}
-
-static enum forward_verdict send_scan(struct routing *routing) {
-    uint64_t cursor = 0;
-    if (number_parse_u64(routing->request->argv[1], &cursor))
-        routing->command.slot = cluster_scan_slot(cursor);
-    return send_whole(routing);
 }
 
 static enum forward_verdict send_publish(struct routing *routing) {
@@ -296,7 +276,8 @@ static enum forward_verdict send_by_way(struct routing *routing) {
                    ? FORWARD_SENT
                    : run_here(routing->session);
     case WAY_SCAN:
-        return send_scan(routing);
+        scan_add(routing->pipeline, &routing->command, routing->request);
+        return FORWARD_SENT;
     case WAY_WAIT:
         routing->pipeline->rounds_began_ms = clock_monotonic_ms();
         wait_add(routing->pipeline, &routing->command, routing->request->wire);
@@ -325,8 +306,8 @@ static enum forward_verdict send_away(struct routing *routing) {
     const struct command *row = routing->request->entry->row;
     enum forward_way way = routing->policy->way;
     struct pipeline *pipeline = routing->pipeline = pipeline_of(routing->worker, session);
-    bool blocks = way == WAY_WAIT ||
-                  (UNLIKELY((row->flags & COMMAND_BLOCKING) != 0) && may_block(routing->request));
+    bool blocks = way == WAY_WAIT || (UNLIKELY((row->flags & COMMAND_BLOCKING) != 0) &&
+                                      deadline_may_block(routing->request));
     // The others depend on what comes before them, or on more than their own slots.
     bool runs_alone = blocks || (way != WAY_OWNER && way != WAY_SPLIT) ||
                       routing->offer->key_count == 0 || (row->flags & COMMAND_PUBSUB) != 0 ||
@@ -341,6 +322,7 @@ static enum forward_verdict send_away(struct routing *routing) {
     routing->command.is_muted = session->reply.is_muted;
     routing->command.is_repeatable = routing->policy->is_repeatable;
     routing->command.is_blocking = blocks;
+    if (blocks) deadline_begin(pipeline, routing->request);
     enum forward_verdict verdict = send_by_way(routing);
     if (verdict != FORWARD_SENT) return verdict;
     routing->worker->stats.commands++;

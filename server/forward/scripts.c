@@ -72,17 +72,22 @@ size_t lane_send_with_scripts(struct lane *lane, struct bytes requests) {
     return sent_len;
 }
 
-bool scripts_vouch_for(struct pipeline *pipeline, const struct command_request *request) {
-    const struct forward_worker *worker = pipeline->worker;
-    const struct command_modules *modules = worker->forward->modules;
-    struct dispatch_worker *dispatch = network_dispatch_worker(modules->network, worker->index);
+bool scripts_vouch_for_one(struct pipeline *pipeline, struct bytes digest) {
+    const struct command_modules *modules = pipeline_modules(pipeline);
+    struct dispatch_worker *dispatch =
+        network_dispatch_worker(modules->network, pipeline->worker->index);
     struct bytes text;
-    for (uint32_t i = 2; i < request->argc; i++) {
-        if (!script_cache_find(modules->scripts, dispatch, request->argv[i], &text)) return false;
-    }
+    if (!script_cache_find(modules->scripts, dispatch, digest, &text)) return false;
     for (struct lane *lane = pipeline->lanes; lane != NULL; lane = lane->next)
         memset(lane->scripts, 0, sizeof(lane->scripts));
     const struct bytes eval[] = {command_table_name_now(modules->commands, BYTES_LITERAL("eval")),
                                  BYTES_LITERAL(""), BYTES_LITERAL("0")};
     return forward_may_run(modules, pipeline->session, eval, ARRAY_COUNT(eval));
+}
+
+bool scripts_vouch_for(struct pipeline *pipeline, const struct command_request *request) {
+    for (uint32_t i = 2; i < request->argc; i++) {
+        if (!scripts_vouch_for_one(pipeline, request->argv[i])) return false;
+    }
+    return true;
 }

@@ -34,6 +34,19 @@ static void add_for_others(struct pipeline *pipeline, struct forwarded part, str
     }
 }
 
+/* For SCRIPT EXISTS. A script that this node has cached exists, whatever the shards reply. */
+static struct merge *merge_create_for_digests(struct pipeline *pipeline,
+                                              const struct forwarded *part, struct bytes request) {
+    struct request words = {0};
+    bool is_parsed = forward_parse(request, &words);
+    ASSERT(is_parsed);
+    struct merge *merge = pipeline_merge_create(pipeline, part, words.argc - 2);
+    for (uint32_t i = 2; i < words.argc; i++)
+        merge->parts[i - 2] = scripts_vouch_for_one(pipeline, words.argv[i]);
+    request_deinit(&words);
+    return merge;
+}
+
 /* A part names its shard by a slot, so that it finds the successor of a primary that fails. */
 static void add_round(struct pipeline *pipeline, const struct forwarded *command, enum round round,
                       struct bytes request) {
@@ -43,7 +56,8 @@ static void add_round(struct pipeline *pipeline, const struct forwarded *command
                              .is_muted = command->is_muted,
                              .is_repeatable =
                                  command->policy->is_repeatable || round == ROUND_PROBE};
-    part.merge = pipeline_merge_create(pipeline, &part, 0);
+    part.merge = part.policy->names_scripts ? merge_create_for_digests(pipeline, &part, request)
+                                            : pipeline_merge_create(pipeline, &part, 0);
     bool reads = spread_reads_all_keys(part.policy);
     if (reads && round == ROUND_PROBE) part.merge->kind = MERGE_SUM;
     const uint16_t *shards;
@@ -219,7 +233,10 @@ void spread_next_round(struct pipeline *pipeline) {
     if (done.policy->way == WAY_SPLIT) {
         add_split(pipeline, &next, buffer_view(&request));
     } else if (done.policy->way == WAY_WAIT) {
-        wait_add(pipeline, &next, buffer_view(&request));
+        struct buffer shortened = {.account = LEDGER_CLIENTS};
+        deadline_append_request(pipeline, buffer_view(&request), &shortened);
+        wait_add(pipeline, &next, buffer_view(&shortened));
+        buffer_deinit(&shortened);
     } else if (done.policy->way == WAY_ALL) {
         add_for_nodes(pipeline, &next, buffer_view(&request));
     } else if (spread_reads_all_keys(done.policy)) {

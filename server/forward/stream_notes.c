@@ -134,9 +134,10 @@ const char *stream_take_note(struct session *session, const struct note *note) {
 void stream_tell_blocked(struct session *session) {
     const struct stream *stream = session->forwarding_state;
     const struct command_request request = blocking_request(session);
-    if (session->origin_id == 0 || (request.entry->row->flags & COMMAND_WRITE) != 0) return;
+    if (session->origin_id == 0) return;
     struct buffer text = {.account = LEDGER_CLIENTS};
-    request_append(&text, request.argv, request.argc);
+    if ((request.entry->row->flags & COMMAND_WRITE) == 0)
+        request_append(&text, request.argv, request.argc);
     note_send(stream->mux_stream, &(struct note){.type = NOTE_BLOCKED, .text = buffer_view(&text)});
     buffer_deinit(&text);
 }

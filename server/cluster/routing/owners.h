@@ -77,5 +77,10 @@ enum { CLUSTER_SCAN_PLACE_BITS = 24, CLUSTER_SCAN_MAKER_SHIFT = 38 };
 static inline uint16_t cluster_scan_slot(uint64_t cursor) {
     return (uint16_t)((cursor >> CLUSTER_SCAN_PLACE_BITS) % BUS_SLOT_COUNT);
 }
+/* Whether the owner has ended the page before it had looked at COUNT keys, because the next keys are
+ * elsewhere. Such a cursor is at the start of a slot, and has a maker all the same. */
+static inline bool cluster_scan_is_cut_short(uint64_t cursor) {
+    return cursor % (1 << CLUSTER_SCAN_PLACE_BITS) == 0 && cursor >> CLUSTER_SCAN_MAKER_SHIFT != 0;
+}
 void cluster_scan_forwarded(struct command_context *context);
 struct slot_span cluster_scan_forwarded_slots(struct command_context *context);

@@ -10,6 +10,8 @@
 #include "server/cluster/routing/owners.h"
 #include "server/types/generic/key_walk.h"
 
+enum { CURSOR_CUT_SHORT = 2 }; /* In place of CURSOR_BY_NOBODY: see cluster_scan_is_cut_short. */
+
 struct scan {
     struct key_walk walk;
     bool is_forwarded; /* It is a SCAN: no SLOT, and a number as its cursor (owners.h). */
@@ -145,7 +147,10 @@ static void reply_scan(const struct scan *scan, const struct cluster_cursor *cur
     if (cursor == NULL) {
         buffer_append_u8(&text, '0');
     } else if (scan->is_forwarded) {
-        buffer_append_i64(&text, (int64_t)number_of(cursor));
+        struct cluster_cursor marked = *cursor;
+        if (marked.maker == CURSOR_BY_NOBODY && scan->walk.seen < (uint64_t)scan->walk.count)
+            marked.maker = CURSOR_CUT_SHORT;
+        buffer_append_i64(&text, (int64_t)number_of(&marked));
     } else {
         cluster_cursor_write(cursor, &text);
     }
@@ -171,9 +176,9 @@ static struct slot_span slots_from(struct command_context *context, bool is_forw
                         .is_forwarded = is_forwarded};
     unsigned first;
     if (!take_options(context, &scan) || !find_bounds(&scan, &first, &scan.walk.last_slot) ||
-        slot < first)
+        (slot < first && !is_forwarded))
         return (struct slot_span){0};
-    return key_walk_slots(&scan.walk, slot);
+    return key_walk_slots(&scan.walk, slot < first ? first : slot);
 }
 
 struct slot_span cluster_clusterscan_slots(struct command_context *context) {
@@ -253,7 +258,12 @@ void cluster_scan_forwarded(struct command_context *context) {
         reply_scan(&scan, NULL, reply_begin(context->reply));
     } else if (cursor.slot < first) {
         cursor = (struct cluster_cursor){(uint16_t)first, CURSOR_BY_NOBODY, 0};
-        reply_scan(&scan, &cursor, reply_begin(context->reply));
+        const struct route *route = route_of(context, first);
+        if (route != NULL && route->owner != NULL && route->owner->is_me) {
+            run_scan(context, &scan, &cursor, last);
+        } else {
+            reply_scan(&scan, &cursor, reply_begin(context->reply));
+        }
     } else if (!redirect_or_refuse(context, &cursor)) {
         run_scan(context, &scan, &cursor, last);
     }

@@ -1,0 +1,201 @@
+"""What programs that were written for one server expect of cluster-forwarding-port: timeouts, pages of SCAN, and INFO."""
+import contextlib
+import time
+
+import pytest
+
+from forwarding import forwarding_node, join, keys_in, move_slots, pipeline, plain, wait_blocked
+from harness import Lab, Ports, wait_for
+from resp import slot_of
+
+RANGES = (0, 5000), (5001, 11000), (11001, 16383)
+OPTIONS = {'cluster-node-timeout': 600000, 'cluster-ping-interval': 200, 'cluster-databases': 4, 'cluster-unsharded-databases': 1,
+           'repl-diskless-sync-delay': 0, 'enable-debug-command': 'yes'}
+# K stands for a key, and S and MS for the timeout in seconds and in milliseconds.
+BLOCKING = ['BLPOP K K S', 'BRPOP K S', 'BRPOPLPUSH K K S', 'BLMOVE K K LEFT RIGHT S', 'BLMOVEM K K LEFT RIGHT S COUNT 2 BULK',
+            'BLMPOP S 1 K LEFT', 'BZPOPMIN K K K S', 'BZPOPMAX K S', 'BZMPOP S 1 K MIN COUNT 2', 'XREAD COUNT 1 BLOCK MS STREAMS K $',
+            'XREAD BLOCK 1 BLOCK MS STREAMS K $', 'XREADGROUP GROUP BLOCK STREAMS BLOCK MS STREAMS K >', 'TS.READ K $ BLOCK MS 1']
+
+
+@pytest.fixture(scope='module')
+def cluster():
+    lab = Lab(Ports(), 'forwarding-single-server')
+    try:
+        yield join([forwarding_node(lab, OPTIONS) for _ in RANGES], RANGES)
+    finally:
+        lab.close(False)
+
+
+@pytest.fixture
+def client(cluster):
+    with plain(cluster.nodes[0]) as connection:
+        connection.call('FLUSHALL')
+        yield connection
+
+
+def primary_with_replica(lab, options):
+    primary, replica = join([forwarding_node(lab, options) for _ in range(2)], [(0, 16383)]).nodes
+    wait_for(lambda: replica.call('CLUSTER', 'REPLICATE', primary.id), 'it is a replica')
+    wait_for(lambda: replica.info('replication').get('master_link_status') == 'up' and primary.call('CLUSTER', 'REPLICAS', primary.id),
+             'the replica follows')
+    return primary, replica
+
+
+def info(client, *sections):
+    return dict(line.split(':', 1) for line in client.call('INFO', *sections).decode().splitlines() if ':' in line)
+
+
+# -- timeouts --
+
+def block_all(stack, node, tag, seconds):
+    """Connections on which each of BLOCKING has been sent."""
+    connections = []
+    for number, command in enumerate(BLOCKING):
+        values = {'K': '{%s}%d' % (tag, number), 'S': seconds, 'MS': seconds * 1000}
+        connection = stack.enter_context(plain(node))
+        if command.startswith('XREADGROUP'):
+            connection.call('XGROUP', 'CREATE', values['K'], 'BLOCK', '$', 'MKSTREAM')
+        connection.send(*[values.get(word, word) for word in command.split()])
+        connections.append(connection)
+    return connections
+
+
+def timeouts_at(node):
+    """The timeouts in milliseconds with which the node has run commands, by the commands' names."""
+    found = {}
+    forms = [command.split() for command in BLOCKING + ['WAIT 9 MS', 'WAITAOF 0 9 MS']]
+    for words in [entry[3] for entry in node.call('SLOWLOG', 'GET', -1)]:
+        for form in forms:
+            for unit, factor in ('S', 1000), ('MS', 1):
+                if form[0].encode() == words[0] and len(form) == len(words) and unit in form:
+                    found[form[0]] = float(words[form.index(unit)]) * factor
+    return found
+
+
+def test_every_blocking_command_is_tried(client):
+    tried = {command.split()[0].lower().encode() for command in BLOCKING} | {b'wait', b'waitaof'}
+    names = client.call('COMMAND', 'LIST')
+    assert {row[0] for row in client.call('COMMAND', 'INFO', *names) if b'blocking' in row[2]} | {b'wait'} == tried
+
+
+def test_each_new_owner_gets_the_time_that_remains(cluster, client):
+    first, second, third = cluster.nodes
+    [tag] = keys_in(RANGES[1], 1)
+    with contextlib.ExitStack() as stack:
+        connections = block_all(stack, first, tag, 1000)
+        waited_ms = 0
+        for source, target in [(second, third), (third, second)] * 3:
+            wait_blocked(source, len(BLOCKING))
+            time.sleep(0.1)
+            waited_ms += 100
+            move_slots(cluster, source, target, slot_of(tag), slot_of(tag))
+        wait_blocked(second, len(BLOCKING))
+        second.call('CONFIG', 'SET', 'slowlog-log-slower-than', 0)
+        for number, command in enumerate(BLOCKING):
+            name = command.split()[0]
+            write = {'X': 'XADD K * a b', 'T': 'TS.ADD K 1 1'}.get(name[0], 'ZADD K 1 a' if name[1] == 'Z' else 'RPUSH K a b')
+            client.call(*write.replace('K', '{%s}%d' % (tag, number)).split())
+            assert connections[number].read(), command
+        timeouts = timeouts_at(second)
+        second.call('CONFIG', 'SET', 'slowlog-log-slower-than', -1)
+        assert set(timeouts) == {command.split()[0] for command in BLOCKING}
+        assert all(500000 < left_ms <= 1000000 - waited_ms for left_ms in timeouts.values()), timeouts
+
+
+def test_a_blocked_command_times_out_while_its_slot_has_no_owner(lab):
+    first, second = join([forwarding_node(lab, {**OPTIONS, 'cluster-forwarding-timeout': 600000}) for _ in range(2)],
+                         [(0, 8191), (8192, 16383)]).nodes
+    [key] = keys_in((8192, 16383), 1)
+    with plain(first) as popping, plain(first) as reading:
+        popping.send('BLPOP', key, 3)
+        reading.send('XREAD', 'BLOCK', 3000, 'STREAMS', key, '$')
+        wait_for(lambda: {'cmdstat_blpop', 'cmdstat_xread'} <= set(second.info('commandstats')) or
+                 second.info('clients')['blocked_clients'] == '2', 'both have arrived')
+        second.call('CLUSTER', 'DELSLOTS', slot_of(key))
+        assert popping.read() is None and reading.read() is None
+        assert popping.call('PING') == b'PONG'
+
+
+@pytest.mark.parametrize('words', [['WAIT', 9], ['WAITAOF', 0, 9]])
+def test_wait_keeps_its_timeout_through_a_planned_failover(lab, words):
+    primary, replica = primary_with_replica(lab, OPTIONS)
+    with plain(primary) as client:
+        client.call('SET', 'key', 1)
+        client.send(*words, 1000000)
+        wait_for(lambda: int(primary.info('clients')['blocked_clients']) > 0, 'it waits')
+        time.sleep(0.2)
+        replica.call('CONFIG', 'SET', 'slowlog-log-slower-than', 0)
+        replica.call('CLUSTER', 'FAILOVER')
+        assert 500000 < wait_for(lambda: timeouts_at(replica).get(words[0]), 'the successor has it') <= 999800
+
+
+# -- SCAN --
+
+@pytest.mark.parametrize('database', [0, 1])
+def test_one_large_page_has_all_keys(client, database):
+    client.call('SELECT', database)
+    assert client.call('SCAN', 0) == [b'0', []]
+    keys = sorted(b'page:%d' % number for number in range(50))
+    tagged = [b'{%s}' % keys_in(slots, 1)[0].encode() for slots in RANGES]
+    pipeline(client, [('SET', key, 1) for key in keys + tagged])
+    cursor, page = client.call('SCAN', 0, 'MATCH', 'page:*', 'COUNT', 1000)
+    assert (cursor, sorted(page)) == (b'0', keys)
+    for key in tagged:
+        assert client.call('SCAN', 0, 'MATCH', key + b'*', 'COUNT', 1000) == [b'0', [key]]
+    cursor, page = client.call('SCAN', 0, 'COUNT', 5)
+    assert cursor != b'0' and 5 <= len(page) < 50
+
+
+def test_shards_without_keys_cause_no_empty_page(client):
+    keys = [key.encode() for key in keys_in(RANGES[2], 30)]
+    pipeline(client, [('SET', key, 1) for key in keys])
+    found, cursor = [], 0
+    while len(found) < len(keys):
+        cursor, page = client.call('SCAN', cursor, 'COUNT', 4)
+        assert page
+        found += page
+    assert sorted(found) == sorted(keys)
+    client.send_raw(b'CLIENT REPLY SKIP\r\nSCAN 0\r\nSCAN 0 COUNT 0\r\nSCAN 0 TYPE list COUNT 99\r\n')
+    assert str(client.read()) == 'ERR syntax error' and client.read() == [b'0', []]
+
+
+# -- scripts --
+
+def test_script_exists_answers_for_each_digest_alone(cluster, client):
+    everywhere = [node.call('SCRIPT', 'LOAD', 'return 1') for node in cluster.nodes][0]
+    at_entry = cluster.nodes[0].call('SCRIPT', 'LOAD', 'return 2')
+    elsewhere = cluster.nodes[1].call('SCRIPT', 'LOAD', 'return 3')
+    digests = [elsewhere, at_entry, b'0' * 40, everywhere, b'short']
+    alone = [client.call('SCRIPT', 'EXISTS', digest)[0] for digest in digests]
+    assert client.call('SCRIPT', 'EXISTS', *digests) == alone == [0, 1, 0, 1, 0]
+    assert pipeline(client, [('MULTI',), ('SCRIPT', 'EXISTS', *digests), ('EXEC',)])[-1] == [alone]
+
+
+# -- INFO and ROLE --
+
+def test_every_port_shows_a_primary_without_replicas(lab):
+    primary, replica = primary_with_replica(lab, {**OPTIONS, 'repl-diskless-load': 'disabled'})
+    standalone = lab.node().info('all')
+
+    def check(node):
+        with plain(node) as client:
+            assert client.call('SET', 'key', 1) == b'OK' and client.call('PING') == b'PONG'
+            shown = info(client, 'all')
+            for name in 'role', 'connected_slaves', 'cluster_enabled', 'cluster_connections', 'redis_mode', 'loading', 'async_loading':
+                assert shown[name] == standalone[name], name
+            assert [name for name in shown if name not in standalone and
+                    not name.startswith(('forward', 'cmdstat_', 'latency_', 'errorstat_', 'db0'))] == []
+            assert shown['tcp_port'] == str(node.forwarding_port) and shown['listener0'].endswith(',port=%d' % node.forwarding_port)
+            role = client.call('ROLE')
+            assert (role[0], role[2]) == (b'master', [])
+
+    check(primary)
+    check(replica)
+    primary.call('DEBUG', 'POPULATE', 5000)
+    replica.kill()
+    replica.options['key-load-delay'] = 50000
+    replica.write_conf()
+    replica.start()
+    wait_for(lambda: replica.info('persistence')['loading'] == '1', 'the replica loads')
+    check(replica)
+    replica.kill()
