@@ -19,6 +19,7 @@ RATE = 2000  # GETs a second.
 CONNECTIONS = 16
 READ_KEYS = 20_000
 FILL_STEP = 20_000
+MARKER = encode(['ECHO', 'end-of-request'])
 END = b'$14\r\nend-of-request\r\n'
 P99, SLOW_RATE = 'p99 of the GETs, ms', 'requests a second of the slow client'
 
@@ -118,8 +119,12 @@ def fill(server: Server, data: Data) -> None:
 
 
 def run_request(connection: socket.socket, request: bytes, room: bytearray) -> None:
-    """Reads the replies up to that of a marker, and parses nothing, so that the client takes little CPU time."""
-    connection.sendall(request + encode(['ECHO', 'end-of-request']))
+    connection.sendall(request + MARKER)
+    skip_replies(connection, room)
+
+
+def skip_replies(connection: socket.socket, room: bytearray) -> None:
+    """Reads the replies up to that of MARKER, and parses nothing, so that the client takes little CPU time."""
     tail = b''
     while not tail.endswith(END):
         count = connection.recv_into(room)
