@@ -94,7 +94,7 @@ void answers_reply(struct cluster *cluster, uint64_t session_id, const struct bu
 }
 
 void answers_block_client(struct cluster *cluster, struct session *session) {
-    session->block = SESSION_BLOCKED_SAVE;
+    session->block = SESSION_BLOCKED_CLUSTER;
     answers_await(cluster, answers_reply, session->id);
 }
 

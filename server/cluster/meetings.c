@@ -85,7 +85,7 @@ bool meetings_await(struct command_context *context, const struct bus_command *c
     copy_ip(command->ip, meeting->ip);
     snprintf(meeting->address, sizeof(meeting->address), "%s:%lld", meeting->ip,
              (long long)command->port);
-    session->block = SESSION_BLOCKED_SAVE;
+    session->block = SESSION_BLOCKED_CLUSTER;
     session_host_block(context_modules(context)->host, session, ANSWER_MS, on_timeout, cluster);
     meeting->next = cluster->commands.meetings;
     cluster->commands.meetings = meeting;

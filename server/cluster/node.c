@@ -104,7 +104,7 @@ struct deferred_reply *deferred_reply_create(const struct cluster *cluster, uint
 /* On the session's worker. */
 static void send_reply(struct session *session, void *arg) {
     struct deferred_reply *reply = arg;
-    if (session != NULL && session->block == SESSION_BLOCKED_SAVE) {
+    if (session != NULL && session_awaits_work(session)) {
         if (reply->is_error)
             reply_error(&session->reply, reply->text);
         else

@@ -85,13 +85,14 @@ void cluster_run_when_told(struct command_context *context, struct replica_timeo
 void moves_postpone(struct slot_moves *moves, struct command_context *context) {
     ASSERT_PARKED();
     struct told_command *command = copy_command(context);
-    context->session->block = SESSION_BLOCKED_SAVE;
+    context->session->block = SESSION_BLOCKED_CLUSTER;
     command->next = moves->postponed;
     moves->postponed = command;
 }
 
 static void retry(struct session *client, void *command) {
-    on_told(client != NULL && client->block == SESSION_BLOCKED_SAVE ? client : NULL, command, true);
+    on_told(client != NULL && client->block == SESSION_BLOCKED_CLUSTER ? client : NULL, command,
+            true);
 }
 
 void moves_end_postponed(struct slot_moves *moves, bool should_retry) {

@@ -128,7 +128,7 @@ void sentinel_commands_answer(struct sentinel_node *node, const struct sentinel_
 static void send_to_core(struct command_context *context, enum sentinel_input_type type,
                          uint32_t from) {
     struct sent_command *command = copy_command(context, type, from);
-    context->session->block = SESSION_BLOCKED_SAVE;
+    context->session->block = SESSION_BLOCKED_SENTINEL;
     loop_post(command->node->modules->node_loop, on_command, command);
 }
 

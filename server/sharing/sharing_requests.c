@@ -350,7 +350,7 @@ void sharing_submit(struct sharing *sharing, struct command_context *context,
         request->argv[i] = bytes_of(at, context->argv[i].len);
         at = bytes_put(at, context->argv[i]);
     }
-    context->session->block = SESSION_BLOCKED_SAVE;
+    context->session->block = SESSION_BLOCKED_CLUSTER;
     pthread_mutex_lock(sharing->host.lock);
     sharing->is_due = true;
     pthread_mutex_unlock(sharing->host.lock);
@@ -365,7 +365,7 @@ struct late_reply {
 /* On the session's worker. */
 static void send_reply(struct session *session, void *arg) {
     struct late_reply *late = arg;
-    if (session != NULL && session->block == SESSION_BLOCKED_SAVE) {
+    if (session != NULL && session->block == SESSION_BLOCKED_CLUSTER) {
         if (late->request->effect != EFFECT_NONE) audit_log_note_doubt(session);
         if (has_failed(late->request)) {
             char *text = bytes_copy_text(failure_of(late->request));

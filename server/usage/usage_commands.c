@@ -147,7 +147,7 @@ static void write_reply(const struct question *question, struct session *session
 
 static void answer(struct session *session, void *arg) {
     struct question *question = arg;
-    if (session != NULL && session->block == SESSION_BLOCKED_SAVE) {
+    if (session != NULL && session->block == SESSION_BLOCKED_REPORT) {
         write_reply(question, session);
         session_host_unblock(question->modules->host, session);
     }
@@ -175,7 +175,7 @@ static void ask(struct command_context *context, struct question question) {
     question.waiter.answer = answer;
     struct question *copy = ledger_alloc(LEDGER_CLIENTS, sizeof(*copy));
     *copy = question;
-    context->session->block = SESSION_BLOCKED_SAVE;
+    context->session->block = SESSION_BLOCKED_REPORT;
     reporter_wait_take(question.modules->usage, &copy->waiter);
 }
 

@@ -147,7 +147,7 @@ void persist_reply_when_durable(struct command_context *context, uint64_t versio
         uint32_t worker = session_host_worker_of(context_modules(context)->host, session->id);
         // The worker reads its mailbox after this command, so the session is blocked by then.
         if (persist_post_when_durable(cluster, version, worker, deferred_reply_post, reply)) {
-            session->block = SESSION_BLOCKED_SAVE;
+            session->block = SESSION_BLOCKED_DISK;
             return;
         }
         mem_free(reply);

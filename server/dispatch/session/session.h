@@ -51,14 +51,21 @@ enum session_access {
     SESSION_ACCESS_ALL,     /* Nothing: its user may do everything, or it is the server's own. */
 };
 
+/* What a session waits for after its command has run. wait_reason.h is for requests that have not run. */
 enum session_block {
     SESSION_NOT_BLOCKED,
     SESSION_BLOCKED_WAIT,     /* WAIT */
-    SESSION_BLOCKED_PAUSE,    /* CLIENT PAUSE and everything built like it */
     SESSION_BLOCKED_SHUTDOWN, /* SHUTDOWN that waits for replicas */
-    SESSION_BLOCKED_SAVE,     /* SAVE, DEBUG RELOAD, MIGRATE, a fan-out: until the work is done */
     SESSION_BLOCKED_KEYS,     /* BLPOP and its like */
     SESSION_BLOCKED_OWNER,    /* The same, or WAIT, forwarded to another session */
+    /* From here on, the server is still doing the command's work: see session_awaits_work. */
+    SESSION_BLOCKED_SAVE,     /* SAVE is writing the dump. */
+    SESSION_BLOCKED_DISK,     /* A configuration file is being synced. */
+    SESSION_BLOCKED_CLUSTER,  /* The bus, the metadata log or other nodes must decide or confirm. */
+    SESSION_BLOCKED_MIGRATE,  /* MIGRATE is sending its keys. */
+    SESSION_BLOCKED_FANOUT,   /* Other shards are running their parts. */
+    SESSION_BLOCKED_REPORT,   /* The keyspace is being sampled for a usage report. */
+    SESSION_BLOCKED_SENTINEL, /* A sentinel's state machine has yet to answer. */
 };
 
 /* The session's part in forwarding (server/forward/forward.h). */
@@ -255,6 +262,12 @@ static inline void session_set_durability(struct session *session, uint8_t durab
 static inline void session_decline(struct session *session) {
     reply_raw(&session->reply, BYTES_LITERAL(SESSION_DECLINED));
     session->close_after_reply = true;
+}
+
+/* Whether the session is blocked until the server has finished its command. Unlike a wait for keys or
+ * replicas, that ends without any action of a client. */
+static inline bool session_awaits_work(const struct session *session) {
+    return session->block >= SESSION_BLOCKED_SAVE;
 }
 
 /* Whether it listens to anything: in RESP2 it may send little else then. */

@@ -821,7 +821,7 @@ static void migrate(struct command_context *context) {
                                 job->keys, job->count);
         struct cluster *cluster = context_modules(context)->cluster;
         if (cluster != NULL) atomic_fetch_add(&cluster->shared.key_moves, 1);
-        context->session->block = SESSION_BLOCKED_SAVE;
+        context->session->block = SESSION_BLOCKED_MIGRATE;
         loop_timer_start(job->timer, 0, 0); // Sends the values when nothing is locked any more.
     }
 }

@@ -31,8 +31,8 @@ static bool awaits_owners(const struct session *session) {
 
 void disconnect_close_if_done(struct client *client) {
     const struct session *session = &client->session;
-    bool is_delayed = client_is_put_aside(client) || session->block == SESSION_BLOCKED_SAVE ||
-                      awaits_owners(session);
+    bool is_delayed =
+        client_is_put_aside(client) || session_awaits_work(session) || awaits_owners(session);
     if (is_delayed) client->has_left_in_delay = true;
     if (awaits_owners(session)) client->worker->network->forwarding->drained(&client->session);
     if (is_delayed || client_is_scheduled(client) || client_has_input_behind_output(client))
@@ -66,7 +66,7 @@ void disconnect_end_input(struct client *client, bool has_failed) {
     if (client->is_dying) return;
     bool is_paused = client_is_put_aside(client) && dispatcher_writes_paused(network->dispatcher);
     if (session->kind != SESSION_NORMAL) {
-        if (session->block != SESSION_BLOCKED_SAVE) client_kill(client);
+        if (!session_awaits_work(session)) client_kill(client);
     } else if (awaits_owners(session) || client_is_scheduled(client) ||
                (!is_paused && (client->in.len > 0 || session->block != SESSION_NOT_BLOCKED))) {
         // Its wait may just have ended. The mailbox keeps the order, so that news comes first.

@@ -189,7 +189,7 @@ static NOINLINE void discard_output(struct client *client) {
 
 /* It has deleted its own shared user, and the other nodes have yet to confirm that. */
 static bool awaits_last_reply(const struct session *session) {
-    return session->block == SESSION_BLOCKED_SAVE && session->access == SESSION_ACCESS_NONE;
+    return session->block == SESSION_BLOCKED_CLUSTER && session->access == SESSION_ACCESS_NONE;
 }
 
 void client_flush(struct client *client) {

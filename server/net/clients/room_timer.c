@@ -32,7 +32,7 @@ static bool is_held_up(const struct client *client) {
     if (has_output(client))
         return client->room.is_waiting && client->room.wanted_bytes > 0 &&
                client->out.len < transaction_bytes(session);
-    if (session->block != SESSION_NOT_BLOCKED) return session->block == SESSION_BLOCKED_SAVE;
+    if (session->block != SESSION_NOT_BLOCKED) return session_awaits_work(session);
     return client->room.is_waiting || client_is_put_aside(client) || client_is_scheduled(client) ||
            session->awaits_owners;
 }
