@@ -31,7 +31,6 @@ struct audit_log {
     pthread_mutex_t lock; /* For the rest. It also keeps the lines in the order of their times. */
     struct audit_floods floods;
     uint64_t summarized_ms;
-    uint64_t reported_lost_count;
 };
 
 /* -- audit_log.c -- */
@@ -45,6 +44,8 @@ void audit_log_write(struct audit_log *log, const struct audit_event *event);
 /* Writes the summaries of floods and the line about lost lines, once a second. UINT64_MAX: for the last
  * time. */
 void audit_log_summarize(struct audit_log *log, uint64_t now_ms);
+/* Records a change of audit-log-events that no client of this node has made. */
+void audit_log_note_new_kinds(struct audit_log *log);
 /* Puts changed options in force. Call it in the exclusive section. */
 void audit_log_follow_options(struct audit_log *log);
 

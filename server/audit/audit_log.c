@@ -7,6 +7,7 @@
 #include "server/base/ledger.h"
 #include "server/base/mem.h"
 #include "server/base/turn.h"
+#include "server/base/varint.h"
 
 enum { SUMMARY_MS = 1000 };
 
@@ -19,13 +20,26 @@ static bool can_be_summarized(const struct audit_event *event) {
            event->outcome == AUDIT_DENIED;
 }
 
-/* The lock is held. While the file is slow, half of the queue is reserved for changes. */
-static void enqueue(void *arg, const struct audit_event *event) {
-    struct audit_log *log = arg;
+static struct audit_event event_of_server(enum audit_kind kind, bool is_success) {
+    return (struct audit_event){.kind = kind,
+                                .outcome = is_success ? AUDIT_SUCCESS : AUDIT_FAILURE,
+                                .user = BYTES_LITERAL(SERVER_AS_USER),
+                                .address = BYTES_LITERAL(SERVER_AS_ADDRESS)};
+}
+
+/* The caller deinits the line. */
+static struct buffer format_now(const struct audit_event *event) {
     struct buffer line = {.account = LEDGER_CLIENTS};
     struct timespec now;
     clock_gettime(CLOCK_REALTIME, &now);
     audit_event_format(event, now, &line);
+    return line;
+}
+
+/* The lock is held. While the file is slow, half of the queue is reserved for changes. */
+static void enqueue(void *arg, const struct audit_event *event) {
+    struct audit_log *log = arg;
+    struct buffer line = format_now(event);
     audit_writer_add(log->writer, buffer_view(&line),
                      can_be_summarized(event) ? AUDIT_QUEUE_BYTES / 2 : AUDIT_QUEUE_BYTES);
     buffer_deinit(&line);
@@ -49,11 +63,19 @@ void audit_log_add(struct audit_log *log, const struct audit_event *event) {
 
 void audit_log_add_own(struct audit_log *log, enum audit_kind kind, const char *reason,
                        bool is_success) {
-    audit_log_add(log, &(struct audit_event){.kind = kind,
-                                             .outcome = is_success ? AUDIT_SUCCESS : AUDIT_FAILURE,
-                                             .user = BYTES_LITERAL(SERVER_AS_USER),
-                                             .address = BYTES_LITERAL(SERVER_AS_ADDRESS),
-                                             .reason = reason});
+    struct audit_event event = event_of_server(kind, is_success);
+    event.reason = reason;
+    audit_log_add(log, &event);
+}
+
+void audit_log_note_new_kinds(struct audit_log *log) {
+    struct buffer arguments = {.account = LEDGER_CLIENTS};
+    varint_append_bytes(&arguments, BYTES_LITERAL("audit-log-events"));
+    struct audit_event event = event_of_server(AUDIT_OPTION, true);
+    event.reason = "shared-state";
+    event.arguments = buffer_view(&arguments);
+    audit_log_write(log, &event);
+    buffer_deinit(&arguments);
 }
 
 void audit_log_add_failed_login(struct audit_log *log, const char *address, const char *reason) {
@@ -64,23 +86,31 @@ void audit_log_add_failed_login(struct audit_log *log, const char *address, cons
                                              .reason = reason});
 }
 
+static bool changes_kinds(const struct audit_event *event) {
+    struct bytes rest = event->arguments;
+    for (struct bytes name; event->kind == AUDIT_OPTION && varint_take_bytes(&rest, &name);) {
+        if (bytes_equal_text(name, "audit-log-events")) return true;
+    }
+    return false;
+}
+
 void audit_log_add_shared(struct audit_log *log, struct bytes description, const char *node) {
     struct audit_event event;
     if (!audit_event_decode(description, &event)) return;
     event.node = bytes_of_text(node);
-    audit_log_add(log, &event);
+    // The change itself may be in force already, and must not hide its own line.
+    if (audit_log_wants(log, event.kind) || (log != NULL && log->is_on && changes_kinds(&event)))
+        audit_log_write(log, &event);
 }
 
-/* The lock is held. */
+/* The lock is held. While the file fails, each call tries again, so the line needs no later event. */
 static void report_losses(struct audit_log *log) {
-    struct audit_writer_status status = audit_writer_status(log->writer);
-    if (status.is_failing || status.lost_count == log->reported_lost_count) return;
-    enqueue(log, &(struct audit_event){.kind = AUDIT_LOST,
-                                       .outcome = AUDIT_FAILURE,
-                                       .user = BYTES_LITERAL(SERVER_AS_USER),
-                                       .address = BYTES_LITERAL(SERVER_AS_ADDRESS),
-                                       .count = status.lost_count - log->reported_lost_count});
-    log->reported_lost_count = status.lost_count;
+    struct audit_event event = event_of_server(AUDIT_LOST, false);
+    event.count = audit_writer_unreported_count(log->writer);
+    if (event.count == 0) return;
+    struct buffer line = format_now(&event);
+    audit_writer_add_report(log->writer, buffer_view(&line), event.count);
+    buffer_deinit(&line);
 }
 
 void audit_log_summarize(struct audit_log *log, uint64_t now_ms) {

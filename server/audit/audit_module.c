@@ -10,6 +10,7 @@
 #include "server/base/lock_order.h"
 #include "server/base/mem.h"
 #include "server/dispatch/dispatch.h"
+#include "server/dispatch/execution/running.h"
 #include "server/dispatch/module.h"
 
 /* -- options -- */
@@ -64,6 +65,10 @@ static bool apply(void *context, struct config_change *change) {
 /* A file is replaced only after the command has been recorded in it: see end_command. */
 static void follow(struct command_modules *modules, const struct config_change *change) {
     struct audit_log *log = modules->audit;
+    // A node that was away gets the shared options without the line that names their client.
+    if (change != NULL && log->is_on && log->kinds != modules->settings.audit->kinds &&
+        running_command() == NULL)
+        audit_log_note_new_kinds(log);
     if (change != NULL && (!log->is_on || !config_change_has(change, "audit-log-file")))
         audit_log_follow_options(log);
 }

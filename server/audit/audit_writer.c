@@ -48,9 +48,12 @@ struct audit_writer {
     pthread_cond_t is_drained;
     enum thread_state state;
     bool is_ending;
-    /* Lines, which contain no NUL, and changes of the destination: a path between two NULs. */
+    /* Lines, which contain no NUL, and between two NULs: the path of a new destination, or the line
+     * that reports losses. */
     struct buffer queue;
     size_t last_change_bytes; /* The size of the change that ends the queue; 0: there is none. */
+    uint64_t reported_count;  /* Of the lost lines, those that a written report covers, */
+    uint64_t reporting_count; /* and those of a report that is not written yet. 0: there is none. */
     pthread_t thread;
 
     struct destination file;
@@ -138,22 +141,23 @@ static bool write_some(struct audit_writer *writer, struct bytes *lines) {
     return is_written;
 }
 
-static void write_lines(struct audit_writer *writer, struct bytes lines) {
+/* Returns the number of lines that could not be written. */
+static uint64_t write_lines(struct audit_writer *writer, struct bytes lines) {
     struct destination *file = &writer->file;
-    if (file->path[0] == '\0') return;
+    if (file->path[0] == '\0') return 0;
     bool is_fine = reopen_file(file);
-    if (lines.len == 0) return;
+    if (lines.len == 0) return 0;
     while (is_fine && lines.len > 0)
         is_fine = write_some(writer, &lines);
     int error = is_fine ? 0 : errno;
     writer->is_failing = !is_fine;
-    writer->lost_count += count_lines(lines);
     if (error != 0 && file->error == 0)
         log_warning("Can't write the audit log %s: %s. Its lines are lost until this is repaired",
                     file->path, strerror(error));
     if (error == 0 && file->error != 0)
         log_notice("The audit log %s can be written again", file->path);
     file->error = error;
+    return count_lines(lines);
 }
 
 /* -- the thread -- */
@@ -170,13 +174,19 @@ static struct bytes take_lines(struct bytes *rest) {
     return lines;
 }
 
-/* Applies the change of the destination with which `rest` begins, and removes it. */
-static void change_destination(struct audit_writer *writer, struct bytes *rest) {
-    const char *path = (const char *)rest->data + 1;
+static void change_destination(struct audit_writer *writer, const char *path) {
     close_file(&writer->file);
     snprintf(writer->file.path, sizeof(writer->file.path), "%s", path);
     writer->is_failing = false;
-    *rest = bytes_from(*rest, strlen(path) + 2);
+}
+
+/* A report that can't be written is no further loss, because the next one covers its lines. */
+static void write_report(struct audit_writer *writer, const char *line) {
+    bool is_written = write_lines(writer, bytes_of_text(line)) == 0;
+    pthread_mutex_lock(&writer->lock);
+    if (is_written) writer->reported_count += writer->reporting_count;
+    writer->reporting_count = 0;
+    pthread_mutex_unlock(&writer->lock);
 }
 
 /* The lock is held, and released meanwhile. */
@@ -188,10 +198,12 @@ static void write_queue(struct audit_writer *writer) {
     pthread_mutex_unlock(&writer->lock);
 
     struct bytes rest = buffer_view(&queue);
-    write_lines(writer, take_lines(&rest));
+    writer->lost_count += write_lines(writer, take_lines(&rest));
     while (rest.len > 0) {
-        change_destination(writer, &rest);
-        write_lines(writer, take_lines(&rest));
+        const char *text = (const char *)rest.data + 1;
+        (text[0] == '{' ? write_report : change_destination)(writer, text);
+        rest = bytes_from(rest, strlen(text) + 2);
+        writer->lost_count += write_lines(writer, take_lines(&rest));
     }
     buffer_deinit(&queue);
 
@@ -313,6 +325,26 @@ void audit_writer_add(struct audit_writer *writer, struct bytes line, size_t lim
         buffer_append_bytes(&writer->queue, line);
         writer->last_change_bytes = 0;
     }
+    pthread_mutex_unlock(&writer->lock);
+}
+
+uint64_t audit_writer_unreported_count(struct audit_writer *writer) {
+    pthread_mutex_lock(&writer->lock);
+    uint64_t count = writer->reporting_count > 0 ? 0 : writer->lost_count - writer->reported_count;
+    pthread_mutex_unlock(&writer->lock);
+    return count;
+}
+
+void audit_writer_add_report(struct audit_writer *writer, struct bytes line, uint64_t count) {
+    ASSERT(line.data[0] == '{' && count > 0);
+    pthread_mutex_lock(&writer->lock);
+    ASSERT(writer->reporting_count == 0);
+    writer->reporting_count = count;
+    buffer_append_u8(&writer->queue, '\0');
+    buffer_append_bytes(&writer->queue, line);
+    buffer_append_u8(&writer->queue, '\0');
+    writer->last_change_bytes = 0;
+    pthread_cond_signal(&writer->has_work);
     pthread_mutex_unlock(&writer->lock);
 }
 

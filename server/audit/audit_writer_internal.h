@@ -35,6 +35,12 @@ void audit_writer_redirect(struct audit_writer *writer, const char *path);
 /* Queues a copy, unless the queue would then hold more than `limit_bytes`. */
 void audit_writer_add(struct audit_writer *writer, struct bytes line, size_t limit_bytes);
 
+/* The lost lines that no written report covers. 0 while a report waits in the queue. */
+uint64_t audit_writer_unreported_count(struct audit_writer *writer);
+/* Queues the line that reports that number, also if the queue is full. If the line can't be written, they
+ * count as unreported again. Only one thread at a time may use these two functions. */
+void audit_writer_add_report(struct audit_writer *writer, struct bytes line, uint64_t count);
+
 /* Waits until the queue is empty, for at most two seconds. False: it is not empty. */
 bool audit_writer_flush(struct audit_writer *writer);
 

@@ -167,6 +167,9 @@ def test_certificates(lab):
                 raise Closed()
     expect(node, event='failed-login', reason='tls-handshake')
     assert len(lines_of(node, reason='tls-handshake')) == 1
+    with socket.create_connection(('127.0.0.1', node.tls_port), 10) as unencrypted:
+        unencrypted.sendall(b'AUTH ann hunter2\r\n')
+        expect(node, event='failed-login', reason='tls-handshake', address='%s:%d' % unencrypted.getsockname())
 
 
 def test_refusals_on_the_thread_pool(lab):
@@ -332,9 +335,11 @@ def test_a_full_disk_leaves_no_broken_line(lab):
         wait_for(lambda: metric(node, 'lost_lines') == count, 'the line is counted')
     wait_for(lambda: "Can't write the audit log" in node.log_text(), 'the log says so')
     node.call('DEBUG', 'DISK-FAULT', 'off')
+    assert expect(node, event='lost')['count'] == 3  # Without a further event.
     node.call('FLUSHDB')
-    assert expect(node, event='lost')['count'] == 3
-    assert [line['event'] for line in lines_of(node)] == ['flush', 'lost']
+    expect(node, event='flush')
+    assert [line['event'] for line in lines_of(node)] == ['lost', 'flush']
+    assert (metric(node, 'lost_lines'), metric(node, 'last_write_status')) == ('3', 'ok')
 
 
 def test_a_pipe_without_a_reader_stalls_nothing(lab):
@@ -345,6 +350,7 @@ def test_a_pipe_without_a_reader_stalls_nothing(lab):
     wait_for(lambda: metric(node, 'lost_lines') == '1', 'the line is counted')
     reader = os.open(path, os.O_RDONLY | os.O_NONBLOCK)
     try:
+        assert parse(wait_for(lambda: os.read(reader, 8192), 'the pipe has the report'))[0]['event'] == 'lost'
         change_users(node, 100)
         assert parse(wait_for(lambda: os.read(reader, 8192), 'the pipe has lines'))[0]['event'] == 'user'
         assert node.stop() == 0
@@ -463,6 +469,24 @@ def test_a_shared_change_names_its_client_on_every_node(lab):
             node.resume()
         for node in others:
             expect(node, user='ann', arguments=['backdoor', 'on'], outcome='success')
+
+
+def test_a_shared_change_of_the_events_is_recorded_by_every_node(lab):
+    *present, absent = nodes = form(lab, 3, {**SHARED, **AUDITED, **ANN})
+    with as_ann(nodes[0].connect()) as ann:
+        ann.call('CLUSTER', 'CONFIG', 'SET', 'timeout', 600, 'audit-log-events', 'failed-login')
+        for node in nodes:
+            expect(node, user='ann', arguments=['SET', 'timeout', 'audit-log-events'])
+        ann.call('CLUSTER', 'CONFIG', 'RESET', 'audit-log-events')
+        for node in nodes:
+            expect(node, user='ann', arguments=['RESET', 'audit-log-events'])
+            wait_for(lambda: len(lines_of(node, reason='shared-state')) == 2, 'both changes are in force')
+        absent.kill()
+        wait_for(lambda: ann.call('CLUSTER', 'CONFIG', 'SET', 'audit-log-events', 'flush'), 'the change is made')
+    absent.start()
+    wait_for(lambda: len(lines_of(absent, user='(server)', arguments=['audit-log-events'])) == 3, 'it records what it has missed')
+    present[0].call('CONFIG', 'SET', 'slowlog-max-len', 5)
+    assert not lines_of(present[0], arguments=['slowlog-max-len'])
 
 
 def test_a_sentinel_has_an_audit_log(lab):
