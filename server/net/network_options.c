@@ -240,7 +240,8 @@ const struct option network_option_rows[] = {
         .live = true,
         .doc = "Serve clients through io_uring, which requires Linux 6.1. auto uses it while a "
                "worker serves several clients at a time, if the system allows it. yes uses it at "
-               "any load, and is an error if the system does not allow it.",
+               "any load, and is an error if the system does not allow it. Before Linux 6.15, the "
+               "kernel counts a worker's wait for clients in io_uring as iowait; no avoids that.",
     },
     {
         .name = "tcp-backlog",

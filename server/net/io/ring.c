@@ -7,6 +7,8 @@
 #include <sched.h>
 #include <sys/mman.h>
 #include <sys/queue.h>
+#include <sys/syscall.h>
+#include <unistd.h>
 
 #include <ev.h>
 
@@ -33,6 +35,12 @@ enum {
     SLEEP_MAX_NS = 1000000,
     QUIET_EXCHANGES_MAX = 64, /* After so many without input the loop sleeps by itself again. */
 };
+
+/* Linux 6.15. */
+#ifndef IORING_FEAT_NO_IOWAIT
+#define IORING_FEAT_NO_IOWAIT (1U << 17)
+#define IORING_ENTER_NO_IOWAIT (1U << 7)
+#endif
 
 /* The low bits of a submission's user data. The others are the address of the socket. */
 enum operation { OPERATION_CANCEL, OPERATION_RECEIVE, OPERATION_SEND, OPERATION_POLL };
@@ -201,16 +209,27 @@ static void collect(struct ring *ring) {
     io_uring_cq_advance(&ring->uring, count);
 }
 
+/* Returns the number of submissions, or -errno. A receive is always pending, so the kernel would count
+ * the sleep as iowait, as if for a disk. liburing has no way to pass the flag against that before 2.12. */
+static int submit_and_wait(struct io_uring *uring, uint32_t completion_count, uint32_t wait_ns) {
+    struct __kernel_timespec wait = {.tv_nsec = wait_ns};
+    struct io_uring_getevents_arg arg = {.ts = (uintptr_t)&wait};
+    unsigned flags = IORING_ENTER_GETEVENTS | IORING_ENTER_EXT_ARG;
+    if ((uring->features & IORING_FEAT_NO_IOWAIT) != 0) flags |= IORING_ENTER_NO_IOWAIT;
+    uring->sq.sqe_head = uring->sq.sqe_tail;
+    io_uring_smp_store_release(uring->sq.ktail, uring->sq.sqe_tail);
+    long result = syscall(__NR_io_uring_enter, uring->ring_fd, io_uring_sq_ready(uring),
+                          completion_count, flags, &arg, sizeof(arg));
+    return result < 0 ? -errno : (int)result;
+}
+
 /* Submits everything, waits up to `wait_ns` for an event, and collects all completions.
  * A send never waits for its socket, so it is complete afterwards. */
 static void enter_and_wait(struct ring *ring, uint32_t wait_ns) {
     struct io_uring *uring = &ring->uring;
     do {
-        struct __kernel_timespec wait = {.tv_nsec = wait_ns};
-        struct io_uring_cqe *first;
         int result = wait_ns == 0 ? io_uring_submit_and_get_events(uring)
-                                  : io_uring_submit_and_wait_timeout(
-                                        uring, &first, ring->sending_count + 1, &wait, NULL);
+                                  : submit_and_wait(uring, ring->sending_count + 1, wait_ns);
         ASSERT(result >= 0 || result == -ETIME || result == -EINTR || result == -EAGAIN ||
                result == -EBUSY || result == -ENOMEM);
         collect(ring);

@@ -3,6 +3,8 @@ import contextlib
 import ctypes
 import errno
 import os
+import pathlib
+import re
 import socket
 import struct
 import subprocess
@@ -166,3 +168,18 @@ def test_a_worker_sleeps_again_when_its_clients_are_silent(lab):
         return silent.is_silent(1) and counter(node, 'eventloop_cycles') - before < 200
     wait_for(sleeps, 'the worker sleeps')
     assert silent.call('PING') == b'PONG'
+
+
+@needs_ring
+@pytest.mark.skipif([int(part) for part in re.findall(r'\d+', os.uname().release)[:2]] < [6, 15], reason='the kernel lacks the flag')
+def test_a_wait_for_clients_does_not_count_as_iowait(lab):
+    io_uring_enter, no_iowait = '426', 1 << 7
+    node = lab.node(ALWAYS)
+    threads = list(pathlib.Path('/proc/%d/task' % node.process.pid).glob('*/syscall'))
+    connections = connect_many(node, 8)
+
+    def flags_of_waits():
+        ask_together(node, connections, b'')
+        calls = [thread.read_text().split() for thread in threads * 20]
+        return [int(call[4], 16) for call in calls if call[0] == io_uring_enter and int(call[3], 16) > 0]
+    assert all(flags & no_iowait for flags in wait_for(flags_of_waits, 'a worker sleeps in its ring', timeout=60, every=0))
