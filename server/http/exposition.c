@@ -67,8 +67,9 @@ static void write_text(void *arg) {
 bool exposition_start(struct exposition *exposition) {
     pthread_mutex_lock(&exposition->lock);
     if (exposition->loop == NULL && !exposition->is_frozen)
-        exposition->loop = loop_create("exposition", &exposition->turn);
-    bool is_started = exposition->is_frozen || loop_try_start(exposition->loop);
+        exposition->loop = loop_try_create("exposition", &exposition->turn);
+    bool is_started =
+        exposition->is_frozen || (exposition->loop != NULL && loop_try_start(exposition->loop));
     pthread_mutex_unlock(&exposition->lock);
     return is_started;
 }

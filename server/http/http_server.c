@@ -288,10 +288,15 @@ static struct MHD_Daemon *start_library(struct http_server *server) {
 struct http_server *http_server_create(const struct command_modules *modules,
                                        struct exposition *exposition, const char *addresses,
                                        uint16_t port, char *error, size_t cap) {
+    struct loop *loop = loop_try_create("http", NULL);
+    if (loop == NULL) {
+        snprintf(error, cap, "The HTTP server can't start: too many open files");
+        return NULL;
+    }
     struct http_server *server = mem_alloc_zero(sizeof(*server));
     server->modules = modules;
     server->exposition = exposition;
-    server->loop = loop_create("http", NULL);
+    server->loop = loop;
     server->again = loop_timer_create(server->loop, run, server);
     server->sweep = loop_timer_create(server->loop, sweep, server);
     server->patience = loop_timer_create(server->loop, on_patience_end, server);

@@ -57,7 +57,8 @@ struct greeter {
     void (*failed)(void *arg); /* May be NULL. */
     uint64_t handshake_max_ms;
     int niceness; /* Still to be added to the nice value of the thread. */
-    struct loop *loop;
+    const char *thread_name;
+    struct loop *loop; /* NULL before greeter_start. */
     struct loop_timer *tick;
     pthread_mutex_t greetings_lock; /* A leaf; of the states of greetings. */
     bool is_ending;
@@ -104,14 +105,15 @@ static void leave_plain(struct guest *guest) {
     ledger_free(LEDGER_CLIENTS, guest);
 }
 
-static void log_refusal(const struct guest *guest, const char *reason) {
+static void note_refusal(const struct guest *guest, const char *reason) {
     char peer[64];
     socket_format_peer(guest->transport.fd, peer, sizeof(peer));
     log_write_of_strangers(LOG_LEVEL_WARNING, "TLS: no handshake with %s: %s", peer, reason);
+    if (guest->greeter->failed != NULL) guest->greeter->failed(guest->arg);
 }
 
 static void refuse_plain(struct guest *guest) {
-    log_refusal(guest, "the client does not speak TLS");
+    note_refusal(guest, "the client does not speak TLS");
     socket_say(guest->transport.fd, "-ERR This port is for encrypted connections (TLS)\r\n");
     leave(guest, NULL);
 }
@@ -161,14 +163,14 @@ static void begin(struct guest *guest) {
     set_state(guest, GUEST_SHAKES_HANDS);
     // Clients that time out connect again. Answering their old hellos would keep the queue long.
     if (!TAILQ_EMPTY(&greeter->queue) && socket_has_hung_up(guest->transport.fd)) {
-        log_refusal(guest, "the peer closed the connection during the handshake");
+        note_refusal(guest, "the peer closed the connection during the handshake");
         leave(guest, NULL);
         return;
     }
     struct tls_context *context =
         greeter->context_for(greeter->certificates, CERTIFICATES_FOR_CLIENTS);
     if (context == NULL) {
-        log_refusal(guest, "no certificate is loaded");
+        note_refusal(guest, "no certificate is loaded");
         leave(guest, NULL);
         return;
     }
@@ -209,7 +211,7 @@ static void time_out(struct guest *guest) {
     const int fd = guest->transport.fd;
     if (guest->state == GUEST_SHAKES_HANDS) {
         if (!shake_hands(guest)) return;
-        log_refusal(guest, "the peer takes too long");
+        note_refusal(guest, "the peer takes too long");
     } else {
         int unread = (int)socket_unread_bytes(fd);
         if (unread > 0 && unread >= guest->awaited_bytes) return;
@@ -217,7 +219,7 @@ static void time_out(struct guest *guest) {
             leave_plain(guest);
             return;
         }
-        log_refusal(guest, "the client takes too long");
+        note_refusal(guest, "the client takes too long");
         socket_discard(fd, guest->awaited_bytes);
     }
     leave(guest, NULL);
@@ -282,8 +284,7 @@ static struct greeter *create(const char *thread_name, uint64_t handshake_max_ms
     TAILQ_INIT(&greeter->guests);
     TAILQ_INIT(&greeter->queue);
     mutex_init(&greeter->greetings_lock, LOCK_LEAF);
-    greeter->loop = loop_create(thread_name, NULL);
-    greeter->tick = loop_timer_create(greeter->loop, on_tick, greeter);
+    greeter->thread_name = thread_name;
     return greeter;
 }
 
@@ -295,7 +296,6 @@ struct greeter *greeter_create(const struct tls_options *options, greeter_contex
     struct greeter *greeter = create("handshakes", options->handshake_timeout_s * 1000, NICENESS);
     greeter->certificates = options->certificates;
     greeter->context_for = context_for;
-    loop_before_sleep(greeter->loop, serve_queue, greeter);
     return greeter;
 }
 
@@ -303,15 +303,23 @@ struct greeter *greeter_create_for_links(void) {
     return create("link-handshakes", LINK_MAX_MS, 0);
 }
 
+static bool create_loop(struct greeter *greeter) {
+    greeter->loop = loop_try_create(greeter->thread_name, NULL);
+    if (greeter->loop == NULL) return false;
+    greeter->tick = loop_timer_create(greeter->loop, on_tick, greeter);
+    loop_before_sleep(greeter->loop, serve_queue, greeter);
+    return true;
+}
+
 bool greeter_start(struct greeter *greeter) {
     pthread_mutex_lock(&greeter->greetings_lock);
-    bool has_thread = loop_try_start(greeter->loop);
+    bool has_thread =
+        (greeter->loop != NULL || create_loop(greeter)) && loop_try_start(greeter->loop);
     pthread_mutex_unlock(&greeter->greetings_lock);
     return has_thread;
 }
 
-void greeter_destroy(struct greeter *greeter) {
-    if (greeter == NULL) return;
+static void destroy_loop(struct greeter *greeter) {
     loop_stop(greeter->loop);
     loop_join(greeter->loop);
     greeter->is_ending = true;
@@ -320,6 +328,11 @@ void greeter_destroy(struct greeter *greeter) {
         leave(TAILQ_FIRST(&greeter->guests), NULL);
     loop_timer_destroy(greeter->tick);
     loop_destroy(greeter->loop);
+}
+
+void greeter_destroy(struct greeter *greeter) {
+    if (greeter == NULL) return;
+    if (greeter->loop != NULL) destroy_loop(greeter);
     pthread_mutex_destroy(&greeter->greetings_lock);
     mem_free(greeter);
 }

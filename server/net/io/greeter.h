@@ -27,11 +27,11 @@ typedef struct tls_context *greeter_context(struct certificates *certificates,
                                             enum certificate_use use);
 
 struct greeter *greeter_create(const struct tls_options *options, greeter_context *context_for);
-/* Before the start. `failed` precedes `greeted`, and gets its `arg`, if a handshake was begun and has
- * failed, as for a certificate that is not trusted. */
+/* Before the start. `failed` precedes `greeted`, and gets its `arg`, if a client is rejected, unless it
+ * has disconnected without sending anything. */
 void greeter_on_failure(struct greeter *greeter, void (*failed)(void *arg));
 /* Starts the thread, unless it runs already. Required before the first handshake. False: there is no
- * thread to be had, which was logged. Any thread. */
+ * thread or no descriptor to be had, which was logged. Any thread. */
 bool greeter_start(struct greeter *greeter);
 /* Ends the thread. For clients without a finished handshake `greeted` is called as for rejected
  * ones. */

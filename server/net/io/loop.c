@@ -5,6 +5,7 @@
 #include <sched.h>
 #include <stdatomic.h>
 #include <stdio.h>
+#include <sys/eventfd.h>
 #include <unistd.h>
 
 #include <ev.h>
@@ -224,10 +225,35 @@ void loop_charge_library(void) {
     ev_set_allocator(reallocate_for_libev);
 }
 
+/* libev aborts if the first ev_async of a loop gets no descriptor. It needs one, and other threads may
+ * take some in between. */
+static bool has_spare_descriptors(void) {
+    enum { WANTED = 3 };
+    int fds[WANTED];
+    int count = 0;
+    while (count < WANTED && (fds[count] = eventfd(0, EFD_CLOEXEC)) >= 0)
+        count++;
+    for (int i = 0; i < count; i++)
+        close(fds[i]);
+    return count == WANTED;
+}
+
 struct loop *loop_create(const char *thread_name, struct turn *turn) {
+    struct loop *loop = loop_try_create(thread_name, turn);
+    ASSERT(loop != NULL);
+    return loop;
+}
+
+struct loop *loop_try_create(const char *thread_name, struct turn *turn) {
+    struct ev_loop *ev = ev_loop_new(EVFLAG_NOENV | EVBACKEND_EPOLL);
+    if (ev == NULL || !has_spare_descriptors()) {
+        log_warning("Can't create the event loop of the thread %s: too many open files",
+                    thread_name);
+        if (ev != NULL) ev_loop_destroy(ev);
+        return NULL;
+    }
     struct loop *loop = mem_alloc_zero(sizeof(*loop));
-    loop->ev = ev_loop_new(EVFLAG_NOENV | EVBACKEND_EPOLL);
-    ASSERT(loop->ev != NULL);
+    loop->ev = ev;
     loop->turn = turn;
     snprintf(loop->name, sizeof(loop->name), "%s", thread_name);
     ev_set_userdata(loop->ev, loop);

@@ -30,6 +30,8 @@ void loop_charge_library(void);
 
 /* `turn` may be NULL for a loop that uses no shared data (tests). */
 struct loop *loop_create(const char *thread_name, struct turn *turn);
+/* For a running server. NULL: too few descriptors are free, which was logged. */
+struct loop *loop_try_create(const char *thread_name, struct turn *turn);
 void loop_destroy(struct loop *loop); /* To be called when the thread has ended. NULL is allowed. */
 
 /* Starts a thread that runs the loop until loop_stop. Only during the start of the server: the

@@ -104,3 +104,23 @@ def test_the_first_connection_may_take_the_last_descriptor(lab, listener):
             else:
                 tls_mode.client_context().wrap_socket(first, server_hostname='127.0.0.1').close()
         assert admin.call('PING') == b'PONG'
+
+
+@pytest.mark.parametrize('option', ['tls-port', 'metrics-port'])
+def test_a_new_listener_is_refused_while_descriptors_are_short(lab, option):
+    node = lab.node({**tls_mode.PLAIN, **tls_files.server_options()})
+    limits = resource.prlimit(node.process.pid, resource.RLIMIT_NOFILE)
+    port, replies = lab.ports.take(), []
+    with node.connect() as client:
+        client.call('PING')
+        while b'OK' not in replies:
+            assert len(replies) < 30, replies
+            used = set(map(int, os.listdir('/proc/%d/fd' % node.process.pid)))
+            free = [fd for fd in range(max(used) + 40) if fd not in used]
+            resource.prlimit(node.process.pid, resource.RLIMIT_NOFILE, (free[len(replies)], limits[1]))
+            client.send('CONFIG', 'SET', option, port)
+            replies.append(client.read())
+        resource.prlimit(node.process.pid, resource.RLIMIT_NOFILE, limits)
+    assert replies[0].code == 'ERR'
+    dial(port).close()
+    assert node.stop() == 0
