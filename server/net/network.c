@@ -22,6 +22,7 @@
 #include "server/net/clients/client_internal.h"
 #include "server/net/io/loop_yield.h"
 #include "server/net/io/socket.h"
+#include "server/net/tls_plain_clients.h"
 #include "server/upkeep/expiry.h"
 
 enum { CRON_MS = 1000 };
@@ -54,7 +55,7 @@ static void before_sleep(void *arg) {
     mem_arenas_rotate();
 }
 
-/* Closes idle clients, and checks soft limits. */
+/* Closes idle clients, checks soft limits, and notes the clients without TLS. */
 static void check_clients(struct worker *worker) {
     uint64_t now_ms = clock_monotonic_ms();
     uint64_t timeout_ms = worker->network->options->timeout_s * 1000;
@@ -64,6 +65,8 @@ static void check_clients(struct worker *worker) {
     for (struct client *client = worker->clients; client != NULL; client = next) {
         next = client->next;
         struct session *session = &client->session;
+        if (worker->network->options->tls.is_in_transition)
+            plain_clients_note(worker->network->plain_clients, session, false);
         if ((client->out.len > 0 || session->long_reply != NULL) &&
             client_is_over_output_limit(client)) {
             client_close_over_output_limit(client);
@@ -95,6 +98,7 @@ static void worker_cron(void *arg) {
     worker_free_spares(worker); // A burst may have left megabytes; refilling is cheap.
     if (worker->index != 0) return;
     worker->sums.must_look = true; // The bound may have been lowered.
+    if (!tls->is_in_transition) plain_clients_clear(worker->network->plain_clients);
     certificates_tick(tls->certificates, tls);
     tracking_sweep(worker->dispatch);
 }
@@ -151,6 +155,7 @@ struct network *network_create(struct network_options *options,
     network->options = options;
     network->resume = resume_posted;
     options->tls.certificates = certificates_create();
+    network->plain_clients = plain_clients_create();
     network->modules = modules;
     network->dispatcher = modules->dispatcher;
     network->types = modules->settings.types;
@@ -191,6 +196,7 @@ void network_destroy(struct network *network) {
     pthread_mutex_destroy(&network->adoptions_lock);
     pthread_mutex_destroy(&network->accept_lock);
     push_queues_deinit(&network->host);
+    plain_clients_destroy(network->plain_clients);
     certificates_destroy(network->options->tls.certificates);
     network->options->tls.certificates = NULL;
     mem_free(network->workers);

@@ -360,6 +360,8 @@ struct network {
     _Atomic uint64_t stream_count;  /* Also among those: FORWARDING_STREAM. */
     _Atomic uint64_t blocked_stream_count;
     _Atomic int64_t plain_count; /* See network_count_plain. */
+    _Atomic uint64_t plain_total;
+    struct plain_clients *plain_clients;
     uint64_t forwarding_id_base; /* Added to the ids of that port's clients. */
     const struct forwarding_calls *forwarding;
     uint16_t forwarding_port; /* 0: none. */

@@ -4,6 +4,7 @@
 #include "server/base/clock.h"
 #include "server/metrics/metric.h"
 #include "server/net/network_internal.h"
+#include "server/net/tls_plain_clients.h"
 
 struct certificate_sample {
     char serial[64];
@@ -17,10 +18,12 @@ struct tls_sample {
     bool is_in_use;
     bool is_in_transition;
     int64_t plain_connections;
+    uint64_t plain_total;
 };
 
 void network_count_plain(struct network *network, int change) {
     atomic_fetch_add_explicit(&network->plain_count, change, memory_order_relaxed);
+    if (change > 0) atomic_fetch_add_explicit(&network->plain_total, 1, memory_order_relaxed);
 }
 
 static void fill(struct certificate_sample *out, bool is_there,
@@ -41,6 +44,7 @@ static void read_certificates(void *state, struct metric_samples *out) {
     sample->is_in_use = tls_is_in_use(&network->options->tls);
     sample->is_in_transition = network->options->tls.is_in_transition;
     sample->plain_connections = atomic_load(&network->plain_count);
+    sample->plain_total = atomic_load(&network->plain_total);
 }
 
 #define OF(member) METRIC_VALUE(struct tls_sample, member)
@@ -75,6 +79,11 @@ static const struct metric rows[] = {
      .only_if = OF(is_in_use),
      .help = "Open TCP connections without TLS: those of clients, replicas and other nodes, and "
              "links of the cluster bus. Only on a server that uses TLS."},
+    {.name = "tls_plain_connections_received",
+     .value = OF(plain_total),
+     .type = METRIC_COUNTER,
+     .only_if = OF(is_in_use),
+     .help = "Such connections since the start, including those that have been closed."},
     METRIC_END,
 };
 #undef OF
@@ -86,4 +95,52 @@ static const struct metric_group group = {
     .read = read_certificates,
 };
 
-const struct metric_group *const network_metrics[] = {&group, NULL};
+struct client_sample {
+    struct plain_client client;
+    uint64_t idle_s;
+};
+
+static void read_plain_clients(void *state, struct metric_samples *out) {
+    const struct network *network = state;
+    if (!network->options->tls.is_in_transition) return;
+    struct plain_client clients[PLAIN_CLIENTS_MAX];
+    uint32_t count = plain_clients_list(network->plain_clients, clients);
+    uint64_t now_ms = clock_monotonic_ms();
+    for (uint32_t i = 0; i < count; i++) {
+        char label[16];
+        snprintf(label, sizeof(label), "%u", i);
+        struct client_sample *sample = metric_samples_add(out, label);
+        *sample = (struct client_sample){clients[i], (now_ms - clients[i].seen_ms) / 1000};
+    }
+}
+
+#define OF(member) METRIC_VALUE(struct client_sample, member)
+static const struct metric client_rows[] = {
+    {.name = "user",
+     .value = OF(client.user),
+     .help = "User of a client that has had a connection without TLS during the current "
+             "`tls-transition`, or `(unknown)` if it has not logged in."},
+    {.name = "address", .value = OF(client.host), .help = "IP address of that client."},
+    {.name = "closed_connections",
+     .value = OF(client.closed_count),
+     .help = "Its connections without TLS that have ended."},
+    {.name = "idle_seconds",
+     .value = OF(idle_s),
+     .unit = UNIT_SECONDS,
+     .help = "Time since it last had an open connection without TLS."},
+    METRIC_END,
+};
+#undef OF
+
+static const struct metric_group client_group = {
+    .section = METRIC_SECTION_TLS,
+    .order = 1,
+    .rows = client_rows,
+    .sample_size = sizeof(struct client_sample),
+    .read = read_plain_clients,
+    .line = "tls_plain_client*",
+    .label = "index",
+    .family = "tls_plain_client",
+};
+
+const struct metric_group *const network_metrics[] = {&group, &client_group, NULL};

@@ -68,6 +68,7 @@ bool tls_certificate_uri(const X509 *certificate, unsigned index, char *out, siz
 
 static bool is_for(X509 *certificate, struct bytes name) {
     char text[256];
+    name = tls_name_without_root(name);
     if (name.len >= sizeof(text)) return false;
     bytes_to_text(name, text, sizeof(text));
     return X509_check_host(certificate, text, 0, X509_CHECK_FLAG_NO_PARTIAL_WILDCARDS, NULL) == 1 ||

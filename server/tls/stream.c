@@ -11,6 +11,7 @@
 
 #include "server/base/check.h"
 #include "server/base/ledger.h"
+#include "server/base/mem.h"
 #include "server/tls/tls_internal.h"
 
 #define ERROR_TEXT_MAX 256
@@ -181,8 +182,11 @@ struct tls_stream *tls_stream_connect(struct tls_context *context, int fd, const
         if (checks_name)
             is_good = X509_VERIFY_PARAM_set1_ip_asc(SSL_get0_param(stream->ssl), name) == 1;
     } else {
-        is_good = SSL_set_tlsext_host_name(stream->ssl, name) == 1;
-        if (checks_name) is_good &= SSL_set1_host(stream->ssl, name) == 1;
+        char *host = bytes_copy_text(tls_name_without_root(bytes_of_text(name)));
+        is_good = SSL_set_tlsext_host_name(stream->ssl, host) == 1;
+        if (checks_name)
+            is_good &= X509_VERIFY_PARAM_set1_host(SSL_get0_param(stream->ssl), host, 0) == 1;
+        mem_free(host);
     }
     if (!is_good) fail(stream, "'%s' is no name of a server", name);
     return stream;

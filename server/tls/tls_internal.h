@@ -64,3 +64,9 @@ bool tls_certificate_has_name(X509 *certificate, const char *names);
 
 /* The reason of an entry of OpenSSL's error queue, for people. Never NULL. */
 const char *tls_reason(unsigned long error);
+
+/* "example.com." is the absolute form of a DNS name. Certificates and SNI have it without the last dot. */
+static inline struct bytes tls_name_without_root(struct bytes name) {
+    if (name.len > 1 && name.data[name.len - 1] == '.') name.len--;
+    return name;
+}

@@ -16,6 +16,7 @@
 #include "server/dispatch/session/long_reply.h"
 #include "server/keyspace/memory_options.h"
 #include "server/net/clients/client_internal.h"
+#include "server/net/tls_plain_clients.h"
 
 enum {
     LIMIT_MIN = 131072, /* A lower limit would close clients that only exist. */
@@ -91,6 +92,8 @@ void client_forget_memory(struct client *client) {
     client_count_connection(kind, -1);
     if (kind == CONNECTION_PLAIN && !client->session.is_unix_socket)
         network_count_plain(client->worker->network, -1);
+    if (UNLIKELY(client->worker->network->options->tls.is_in_transition))
+        plain_clients_note(client->worker->network->plain_clients, &client->session, true);
     room_end_wait(client);
     room_release(client);
 }

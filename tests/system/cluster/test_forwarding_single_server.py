@@ -13,8 +13,9 @@ OPTIONS = {'cluster-node-timeout': 600000, 'cluster-ping-interval': 200, 'cluste
            'repl-diskless-sync-delay': 0, 'enable-debug-command': 'yes'}
 # K stands for a key, and S and MS for the timeout in seconds and in milliseconds.
 BLOCKING = ['BLPOP K K S', 'BRPOP K S', 'BRPOPLPUSH K K S', 'BLMOVE K K LEFT RIGHT S', 'BLMOVEM K K LEFT RIGHT S COUNT 2 BULK',
-            'BLMPOP S 1 K LEFT', 'BZPOPMIN K K K S', 'BZPOPMAX K S', 'BZMPOP S 1 K MIN COUNT 2', 'XREAD COUNT 1 BLOCK MS STREAMS K $',
-            'XREAD BLOCK 1 BLOCK MS STREAMS K $', 'XREADGROUP GROUP BLOCK STREAMS BLOCK MS STREAMS K >', 'TS.READ K $ BLOCK MS 1']
+            'BLMPOP S 1 K LEFT', 'BZPOPMIN K K K S', 'BZPOPMAX K S', 'BZMPOP S 1 K MIN COUNT 2', 'TS.READ K $ BLOCK MS 1',
+            'XREAD COUNT 1 BLOCK MS STREAMS K $', 'XREAD BLOCK 1 BLOCK MS STREAMS K $',
+            'XREADGROUP GROUP BLOCK STREAMS BLOCK MS STREAMS K >']
 
 
 @pytest.fixture(scope='module')
@@ -36,8 +37,8 @@ def client(cluster):
 def primary_with_replica(lab, options):
     primary, replica = join([forwarding_node(lab, options) for _ in range(2)], [(0, 16383)]).nodes
     wait_for(lambda: replica.call('CLUSTER', 'REPLICATE', primary.id), 'it is a replica')
-    wait_for(lambda: replica.info('replication').get('master_link_status') == 'up' and primary.call('CLUSTER', 'REPLICAS', primary.id),
-             'the replica follows')
+    wait_for(lambda: replica.info('replication').get('master_link_status') == 'up', 'the replica follows')
+    wait_for(lambda: primary.call('CLUSTER', 'REPLICAS', primary.id), 'the primary knows that')
     return primary, replica
 
 
@@ -181,11 +182,12 @@ def test_every_port_shows_a_primary_without_replicas(lab):
         with plain(node) as client:
             assert client.call('SET', 'key', 1) == b'OK' and client.call('PING') == b'PONG'
             shown = info(client, 'all')
-            for name in 'role', 'connected_slaves', 'cluster_enabled', 'cluster_connections', 'redis_mode', 'loading', 'async_loading':
+            for name in 'role connected_slaves cluster_enabled cluster_connections redis_mode loading async_loading'.split():
                 assert shown[name] == standalone[name], name
             assert [name for name in shown if name not in standalone and
                     not name.startswith(('forward', 'cmdstat_', 'latency_', 'errorstat_', 'db0'))] == []
-            assert shown['tcp_port'] == str(node.forwarding_port) and shown['listener0'].endswith(',port=%d' % node.forwarding_port)
+            assert shown['tcp_port'] == str(node.forwarding_port)
+            assert shown['listener0'].endswith(',port=%d' % node.forwarding_port)
             role = client.call('ROLE')
             assert (role[0], role[2]) == (b'master', [])
 

@@ -339,6 +339,41 @@ def test_the_page_is_followed(lab, page):
         reader.read()
 
 
+def test_each_step_of_a_switch_of_tls_outlasts_a_restart_and_fails_without_a_node(lab):
+    with contextlib.closing(Reader(lab, 'docs/operations/switching-tls.md')) as reader:
+        shutil.copytree(tls_files.folder(), f'{reader.folder}/etc/dunlin')
+        *_, node = [reader.start(machine, CLUSTER + 'cluster-node-timeout 60000') for machine in (1, 2, 3)]
+        reader.create_cluster([1, 2, 3], '')
+
+        def restart(tool):
+            node.kill()
+            node.spawn(node.conf_path)
+            reader.wait(f'{tool} -h 10.0.0.3 PING', 'PONG')
+
+        def step(before, after, transition):
+            """Runs the next block without the node, then with a restart before it is saved, and then undisturbed."""
+            commands = reader.take()
+            node.kill()
+            with pytest.raises(AssertionError, match='status 1'):
+                reader.paste(commands)
+            restart(before)
+            *early, rewrite, confirm = commands.split('&&')
+            reader.paste('&&'.join(early))
+            restart(before)
+            with pytest.raises(AssertionError, match='status 1'):
+                reader.paste(f'{rewrite} && {confirm}')
+            reader.paste(commands)
+            restart(after)
+            reader.wait(f'{after} --cluster config 10.0.0.1:6379 get tls-transition', 'tls-transition ' + transition)
+            reader.wait(f'{after} --cluster check 10.0.0.3:6379', '...[OK] All 16384 slots covered.')
+
+        step('dunlin-cli', 'dunlin-cli', '...yes...')
+        reader.read_one()
+        step('cli', 'cli', '...no...')
+        step('cli', 'dunlin-cli', '...yes...')
+        step('dunlin-cli', 'dunlin-cli', '...no...')
+
+
 def is_run_or_excused(page, block):
     verb, _, rest = block.mark.partition(': ')
     if verb == 'run by':

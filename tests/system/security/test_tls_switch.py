@@ -1,6 +1,7 @@
 """Switching TLS on and off in a running cluster, by CONFIG SET and by rolling restarts."""
 import contextlib
 import itertools
+import re
 import ssl
 import threading
 
@@ -230,6 +231,47 @@ def test_config_set_switches_on_and_off_without_a_failed_request(lab, use_tls, o
     assert history(cluster) == before
 
 
+def test_check_names_plain_clients_whose_connections_are_short(lab, use_tls):
+    cluster = Cluster([lab.cluster_node({**CALM, 'user': 'cron,job on >pw +@all'}) for _ in range(3)]).create(0)
+    first, second, _ = cluster.nodes
+    with first.connect() as lasting:
+        lasting.call('ACL', 'SETUSER', 'pool', 'on', 'nopass', '+@all')
+        lasting.call('AUTH', 'pool', 'any')
+        for node in cluster.nodes:
+            configure(node, transition_options(node))
+        for node in first, second, second:
+            with node.connect() as brief:
+                brief.call('AUTH', 'cron,job', 'pw')
+        use_tls(True)
+        wait_for(lambda: 'user pool at 127.0.0.1, last seen' in tool('check', first.address), 'an open connection is named')
+        first.call('ACL', 'DELUSER', 'pool')
+    wait_no_plain(cluster.nodes)
+    assert re.search(r'user cron\\x2cjob at 127.0.0.1, last seen \d+ s ago, 3 closed connections', tool('check', first.address))
+
+    def is_reported():
+        use_tls(False)
+        second.call('PING')
+        use_tls(True)
+        return re.search(r'\(0 are open, and \d clients? ha(s|ve) used them in the last 10 seconds', tool('check', first.address))
+    received = int(second.info('tls')['tls_plain_connections_received'])
+    wait_for(is_reported, 'check does not say that there is none')
+    assert int(second.info('tls')['tls_plain_connections_received']) > received
+
+    for number in range(40):
+        first.call('ACL', 'SETUSER', number, 'on', 'nopass')
+        use_tls(False)
+        with first.connect() as brief:
+            brief.call('AUTH', number, 'any')
+        use_tls(True)
+
+    def listed():
+        return [value for name, value in first.info('tls').items() if name.startswith('tls_plain_client')]
+    wait_for(lambda: any(line.startswith('user=39,') for line in listed()), 'the latest one is listed')
+    assert len(listed()) == 32 and 'more, which INFO tls lists' in tool('check', first.address)
+    configure(first, strict_options(first))
+    assert listed() == []
+
+
 def test_links_of_a_forwarding_client_that_stays_connected_become_encrypted(lab, use_tls):
     cluster = cluster_with_series(lab, {})
     for node in cluster.nodes:
@@ -351,7 +393,7 @@ def certified_node(lab, certificate='server', **options):
 
 @pytest.mark.parametrize('names, is_accepted', [
     ('elsewhere.example', True), ('other ELSEWHERE.example', True), ('.example', True), ('example', False),
-    ('elsewhere', False), ('where.example', False), ('127.0.0.1', False)])
+    ('elsewhere', False), ('where.example', False), ('127.0.0.1', False), ('elsewhere.example.', True), ('.', False)])
 def test_a_primary_and_the_target_of_migrate_need_an_expected_name(lab, names, is_accepted):
     port = lab.ports.take()
     lab.node({**tls_files.server_options('elsewhere'), 'tls-port': port, **AT_ONCE})

@@ -6,6 +6,7 @@
 #include "server/base/mem.h"
 #include "server/base/releases.h"
 #include "tools/cluster/plan/node_readiness.h"
+#include "tools/cluster/plan/plain_clients.h"
 #include "tools/cluster/plan/primary_spread.h"
 
 #define DIAL_HINT "let the nodes reach each other's client ports, and check masterauth and TLS"
@@ -716,14 +717,11 @@ static void describe_unchecked(const struct cluster_node *node, struct buffer *o
 }
 
 static void describe_tls_transition(const struct finding *finding, struct buffer *out) {
-    uint64_t plain_count = 0;
-    for (size_t i = 0; i < finding->node_count; i++)
-        plain_count += finding->nodes[i]->facts.plain_connections;
-    buffer_append_format(out,
-                         "tls-transition is on, so plain connections are still accepted (%llu are "
-                         "open) by ",
-                         (unsigned long long)plain_count);
+    buffer_append_text(out, "tls-transition is on, so plain connections are still accepted (");
+    plain_clients_append_counts(finding->nodes, finding->node_count, out);
+    buffer_append_text(out, ") by ");
     append_nodes(finding, 0, finding->node_count, out);
+    plain_clients_append_names(finding->nodes, finding->node_count, out);
 }
 
 void finding_describe(const struct finding *finding, struct buffer *out) {

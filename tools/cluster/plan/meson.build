@@ -18,6 +18,7 @@ cluster_plan_lib = static_library(
   'log_summary.c',
   'membership.c',
   'memory_balance.c',
+  'plain_clients.c',
   'moment.c',
   'node_model.c',
   'node_readiness.c',

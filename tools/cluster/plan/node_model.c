@@ -13,6 +13,7 @@ void cluster_node_destroy(struct cluster_node *node) {
     mem_free(node->migrating.items);
     mem_free(node->importing.items);
     mem_free(node->signature);
+    mem_free(node->tls_info);
     mem_free(node->dial_failure);
     mem_free(node->slot_keys);
     mem_free(node);
@@ -22,6 +23,7 @@ struct cluster_node *cluster_node_copy(const struct cluster_node *from) {
     struct cluster_node *copy = mem_alloc(sizeof(*copy));
     *copy = *from;
     copy->signature = NULL;
+    copy->tls_info = NULL;
     copy->dial_failure = NULL;
     copy->slot_keys = NULL;
     struct open_slots *open[] = {&copy->migrating, &copy->importing};

@@ -119,6 +119,7 @@ struct cluster_node {
     /* What loading and planning add. */
     size_t replica_count;
     char *signature; /* Owned; of this node's view. NULL before it is known. */
+    char *tls_info; /* Owned; the reply to INFO tls. NULL unless the node is in a TLS transition. */
     bool is_reachable;
     bool has_open_bus;           /* False also if the node was not asked. */
     bool admits_any_certificate; /* Only a CA guards its bus. False also if it was not asked. */
@@ -143,7 +144,7 @@ struct node_list {
 
 void cluster_node_destroy(struct cluster_node *node);
 
-/* A copy that outlives the node's view, without `signature`, `dial_failure` and `slot_keys`. */
+/* A copy that outlives the node's view, without `signature`, `tls_info`, `dial_failure` and `slot_keys`. */
 struct cluster_node *cluster_node_copy(const struct cluster_node *from);
 
 /* Keys that the node holds of the slot; 0 when that was not asked for. */

@@ -192,6 +192,8 @@ static void learn_tls(const struct member *member) {
     }
     facts->is_in_tls_transition = info_number(info->text, "tls_transition") != 0;
     facts->plain_connections = info_number(info->text, "tls_plain_connections");
+    mem_free(member->node->tls_info);
+    member->node->tls_info = facts->is_in_tls_transition ? bytes_copy_text(info->text) : NULL;
     reply_destroy(info);
 }
 
