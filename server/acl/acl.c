@@ -6,6 +6,7 @@
 #include "server/base/compiler.h"
 #include "server/base/mem.h"
 #include "server/dispatch/dispatch.h"
+#include "server/dispatch/session/file_save.h"
 #include "server/dispatch/session/read_filter.h"
 #include "server/dispatch/session/tracking.h"
 #include "server/pubsub/pubsub.h"
@@ -484,8 +485,13 @@ void acl_note_saved(struct acl *acl) {
     acl->saved_digest = digest_users(acl);
 }
 
-void acl_note_config_rewritten(struct acl *acl) {
-    if (!acl_has_file(acl)) acl_note_saved(acl);
+void acl_track_save(struct acl *acl, struct file_save *save) {
+    save->saved_tag = &acl->saved_digest;
+    save->tag = digest_users(acl);
+}
+
+void acl_track_config_rewrite(struct acl *acl, struct file_save *save) {
+    if (!acl_has_file(acl)) acl_track_save(acl, save);
 }
 
 /* -- metrics -- */

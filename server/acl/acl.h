@@ -94,8 +94,10 @@ bool acl_user_exists(const struct acl *acl, struct bytes name);
 /* The default user needs no password, and is on or off. */
 bool acl_default_has_no_password(const struct acl *acl);
 
-/* CONFIG REWRITE has succeeded. It saves the users unless there is an `aclfile`. */
-void acl_note_config_rewritten(struct acl *acl);
+/* CONFIG REWRITE saves the users unless there is an `aclfile`. They then count as saved once `save` has
+ * succeeded. */
+struct file_save;
+void acl_track_config_rewrite(struct acl *acl, struct file_save *save);
 
 /* The memory that it takes to write all users as text, or to read them. */
 size_t acl_text_bytes(const struct acl *acl);

@@ -1,14 +1,13 @@
 /* ACL and its subcommands. */
-#include <errno.h>
 #include <stdio.h>
 
 #include "server/acl/acl_internal.h"
-#include "server/base/log.h"
 #include "server/base/mem.h"
 #include "server/base/rng.h"
 #include "server/command/command_words.h"
 #include "server/dispatch/dispatch.h"
 #include "server/dispatch/execution/command_room.h"
+#include "server/dispatch/session/file_save.h"
 
 enum { PASSWORD_BITS = 256, PASSWORD_BITS_MAX = 4096, LOG_SHOWN = 10 };
 
@@ -99,16 +98,21 @@ void acl_command_load(struct command_context *context) {
     buffer_deinit(&error);
 }
 
+static void reply_save_failure(struct reply_writer *reply, int error UNUSED) {
+    reply_error(reply, "ERR There was an error trying to save the ACLs. Please check the server "
+                       "logs for more information");
+}
+
+/* It runs beside other workers. Users can't change before it has queued the text, so the order of the
+ * saves is that of the changes. */
 void acl_command_save(struct command_context *context) {
     if (!require_file(context) || !require_room_for_text(context)) return;
-    if (acl_save(context_modules(context)->acl)) {
-        reply_ok(context->reply);
-        return;
-    }
-    log_warning("ACL SAVE could not write '%s': %s", context_modules(context)->acl->options->file,
-                strerror(errno));
-    reply_error(context->reply, "ERR There was an error trying to save the ACLs. Please check the "
-                                "server logs for more information");
+    struct acl *acl = context_modules(context)->acl;
+    struct file_save save = {
+        .name = "ACL SAVE", .path = acl->options->file, .reply_failure = reply_save_failure};
+    acl_format_file(acl, &save.text);
+    acl_track_save(acl, &save);
+    file_save_begin(context, &save);
 }
 
 /* -- showing users -- */

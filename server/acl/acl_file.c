@@ -8,6 +8,8 @@
 #include "server/base/mem.h"
 #include "server/base/text.h"
 #include "server/base/words.h"
+#include "server/config/file_writer.h"
+#include "server/dispatch/modules.h"
 
 static const char duplicate_text[] =
     "Duplicate user found. A user can only be defined once in config files";
@@ -261,7 +263,9 @@ static void load_lines(struct acl *acl, struct loaded *loaded, struct bytes text
 
 bool acl_load(struct acl *acl, const struct session *me, struct buffer *error) {
     struct buffer text = {0};
-    if (config_file_io.read(acl->options->file, &text) != STATUS_OK) {
+    struct file_writer *writer = acl->modules == NULL ? NULL : acl->modules->file_writer;
+    bool is_pending = writer != NULL && file_writer_read_pending(writer, acl->options->file, &text);
+    if (!is_pending && config_file_io.read(acl->options->file, &text) != STATUS_OK) {
         buffer_append_format(error, "Error loading ACLs, opening file '%s': %s", acl->options->file,
                              strerror(errno));
         buffer_deinit(&text);
@@ -273,7 +277,7 @@ bool acl_load(struct acl *acl, const struct session *me, struct buffer *error) {
     bool is_fine = error->len == error_start;
     if (is_fine) {
         replace_users(acl, &loaded, me);
-        acl_note_saved(acl);
+        if (!is_pending) acl_note_saved(acl); // The save may still fail.
     } else {
         buffer_append_text(error, "WARNING: ACL errors detected, no change to the previously "
                                   "active ACL rules was performed");
@@ -283,16 +287,9 @@ bool acl_load(struct acl *acl, const struct session *me, struct buffer *error) {
     return is_fine;
 }
 
-bool acl_save(struct acl *acl) {
-    struct buffer text = {0};
+void acl_format_file(const struct acl *acl, struct buffer *out) {
     for (uint32_t i = 0; i < acl->user_count; i++) {
-        user_describe(acl->users[i], &text);
-        buffer_append_u8(&text, '\n');
+        user_describe(acl->users[i], out);
+        buffer_append_u8(out, '\n');
     }
-    enum status status = config_file_io.replace(acl->options->file, buffer_view(&text));
-    int reason = errno;
-    buffer_deinit(&text);
-    if (status == STATUS_OK) acl_note_saved(acl);
-    errno = reason;
-    return status == STATUS_OK;
 }

@@ -47,8 +47,9 @@ struct acl {
     struct acl_user **users; /* In the order of their names. */
     uint32_t user_count;
     struct acl_user *default_user;
-    size_t rules_len;      /* Sum over the other users. */
-    uint64_t saved_digest; /* Of the users when they were last read from or written to a file. */
+    size_t rules_len; /* Sum over the other users. */
+    /* Of the users that were last read from or written to a file. The file writer sets it, too. */
+    _Atomic uint64_t saved_digest;
     struct text_list declared; /* The `user` lines of the configuration, until acl_start. */
     struct name_set declared_names;
     struct acl_user *default_before; /* As it was before requirepass was set, to go back to. */
@@ -70,6 +71,8 @@ bool acl_has_room(const struct acl *acl, const struct acl_user *user, const stru
                   const char **out_problem);
 /* Records that a restart would bring back the present users. */
 void acl_note_saved(struct acl *acl);
+/* The same, but only once `save` has succeeded. */
+void acl_track_save(struct acl *acl, struct file_save *save);
 /* Puts it among the users; there is none of its name. */
 void acl_add_take(struct acl *acl, struct acl_user *user);
 /* Everything parked, for what follows. Closes the users' sessions, `me` after its reply, and
@@ -99,10 +102,11 @@ bool acl_declare(struct acl *acl, const struct bytes *words, size_t count, struc
 bool acl_line_is_current(struct acl *acl, const struct bytes *words, size_t count);
 /* Cuts at blanks; nothing is quoted in the file. mem_free the array. */
 struct bytes *acl_cut_line(struct bytes line, uint32_t *out_count);
-/* Reads the file; on failure nothing has changed and `error` has all reasons. */
+/* Reads the file, or the contents that a pending ACL SAVE will give it. On failure nothing has changed
+ * and `error` has all reasons. */
 bool acl_load(struct acl *acl, const struct session *me, struct buffer *error);
-/* Replaces the file. errno says why not. */
-bool acl_save(struct acl *acl);
+/* Appends the contents of the file for the present users. */
+void acl_format_file(const struct acl *acl, struct buffer *out);
 /* Appends the index-th `user` line for CONFIG REWRITE, without its first word. False: no more. */
 bool acl_format_line(const struct acl *acl, size_t index, struct buffer *out);
 

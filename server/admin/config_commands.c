@@ -1,11 +1,15 @@
 /* CONFIG: the registry of options, as clients see it. */
+#include <string.h>
+
 #include "server/acl/acl.h"
 #include "server/admin/admin_internal.h"
 #include "server/base/number.h"
 #include "server/config/config.h"
+#include "server/config/file_writer.h"
 #include "server/dispatch/dispatch.h"
 #include "server/dispatch/execution/command_room.h"
 #include "server/dispatch/module.h"
+#include "server/dispatch/session/file_save.h"
 #include "server/waiting/ack_gate.h"
 
 struct get_reply {
@@ -69,15 +73,28 @@ void admin_config_set(struct command_context *context) {
     buffer_deinit(&error);
 }
 
+static void reply_rewrite_failure(struct reply_writer *reply, int error) {
+    reply_error_format(reply, "ERR " CONFIG_REWRITE_ERROR, strerror(error));
+}
+
 void admin_config_rewrite(struct command_context *context) {
-    if (!command_room_require(context, acl_text_bytes(context_modules(context)->acl))) return;
+    const struct command_modules *modules = context_modules(context);
+    if (!command_room_require(context, acl_text_bytes(modules->acl))) return;
+    struct file_save save = {.name = "CONFIG REWRITE",
+                             .path = config_path(modules->config),
+                             .reply_failure = reply_rewrite_failure};
+    struct buffer pending = {0};
     struct buffer error = {0};
-    if (config_rewrite(context_modules(context)->config, &error) == STATUS_OK) {
-        acl_note_config_rewritten(context_modules(context)->acl);
-        reply_ok(context->reply);
+    bool is_pending =
+        save.path != NULL && file_writer_read_pending(modules->file_writer, save.path, &pending);
+    if (config_rewrite(modules->config, is_pending ? &pending : NULL, &save.text, &error) ==
+        STATUS_OK) {
+        acl_track_config_rewrite(modules->acl, &save);
+        file_save_begin(context, &save);
     } else {
         reply_config_error(context, &error);
     }
+    buffer_deinit(&pending);
     buffer_deinit(&error);
 }
 

@@ -181,9 +181,17 @@ static void end_command(struct audit_log *log, struct audit_record *record,
     if (may_change_file) audit_log_follow_options(log);
 }
 
+static void end_late(struct audit_log *log, struct audit_record *record, bool has_failed) {
+    struct audit_event event = event_of_record(record, has_failed ? AUDIT_FAILURE : AUDIT_SUCCESS);
+    if (has_failed) event.error = "ERR";
+    audit_log_write(log, &event);
+    audit_record_destroy(record);
+}
+
 const struct audit_hooks audit_hooks = {
     .begin_command = begin_command,
     .end_command = end_command,
+    .end_late = end_late,
     .note_unauthenticated = note_unauthenticated,
 };
 

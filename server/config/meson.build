@@ -1,7 +1,7 @@
 config_lib = static_library(
   'config',
-  'bytes_option.c', 'config.c', 'value.c', 'includes.c', 'load.c', 'set.c', 'rewrite.c', 'describe.c', 'file.c', 'foreign_options.c',
-  'foreign_search_options.c', 'loadmodule.c', 'redis_version.c',
+  'bytes_option.c', 'config.c', 'value.c', 'includes.c', 'load.c', 'set.c', 'rewrite.c', 'describe.c', 'file.c', 'file_writer.c',
+  'foreign_options.c', 'foreign_search_options.c', 'loadmodule.c', 'redis_version.c',
   c_args: cold_args,
   dependencies: base_dep)
 config_dep = declare_dependency(link_with: config_lib, dependencies: base_dep)

@@ -248,28 +248,30 @@ void config_rewrite_text(const struct config *config, struct bytes old_text, str
     document_deinit(&doc);
 }
 
-enum status config_rewrite(struct config *config, struct buffer *error) {
+enum status config_rewrite(const struct config *config, const struct buffer *pending,
+                           struct buffer *out, struct buffer *error) {
     if (config->path == NULL || config->io == NULL) {
         buffer_append_text(error, "The server is running without a config file");
         return STATUS_NOT_FOUND;
     }
     struct buffer old_text = {0};
-    struct buffer new_text = {0};
-    enum status status = config->io->read(config->path, &old_text);
+    enum status status = STATUS_OK;
+    if (pending != NULL) {
+        buffer_append_bytes(&old_text, buffer_view(pending));
+    } else {
+        status = config->io->read(config->path, &old_text);
+    }
     // A file that has been deleted meanwhile is written anew.
     if (status == STATUS_IO_ERROR && errno == ENOENT) status = STATUS_OK;
     const char *reason = status == STATUS_OK ? text_normalize(&old_text, TEXT_WORDS) : NULL;
     if (reason != NULL) status = STATUS_BAD_FORMAT;
     if (status == STATUS_OK) {
-        config_rewrite_text(config, buffer_view(&old_text), &new_text);
-        status = config->io->replace(config->path, buffer_view(&new_text));
-    }
-    if (status != STATUS_OK) {
+        config_rewrite_text(config, buffer_view(&old_text), out);
+    } else {
         if (reason == NULL)
             reason = status == STATUS_IO_ERROR ? strerror(errno) : status_text(status);
-        buffer_append_format(error, "Rewriting config file: %s", reason);
+        buffer_append_format(error, CONFIG_REWRITE_ERROR, reason);
     }
     buffer_deinit(&old_text);
-    buffer_deinit(&new_text);
     return status;
 }

@@ -3,12 +3,24 @@
 #include "server/base/clock.h"
 #include "server/base/log.h"
 #include "server/command/rename.h"
+#include "server/config/file_writer.h"
 #include "server/dispatch/dispatch.h"
 #include "server/dispatch/readiness.h"
 #include "server/dispatch/session/transaction.h"
 
 static void prepare(struct command_modules *modules) {
     modules->settings.rename->commands = modules->commands;
+}
+
+static bool create(struct command_modules *modules, struct start_error *error UNUSED) {
+    modules->file_writer = file_writer_create(modules->background_cpus);
+    return true;
+}
+
+/* Pending saves are completed. The network stops later, and frees their requests. */
+static void stop(struct command_modules *modules) {
+    file_writer_destroy(modules->file_writer);
+    modules->file_writer = NULL;
 }
 
 static void add_readiness(const struct command_modules *modules, struct readiness *readiness) {
@@ -47,5 +59,7 @@ const struct module dispatch_module = {
     .commands = (const struct command *const[]){transaction_commands, NULL},
     .tasks = tasks,
     .prepare = prepare,
+    .create = create,
+    .stop = stop,
     .readiness = add_readiness,
 };

@@ -18,7 +18,7 @@ dispatch_lib = static_library(
 
   # What a session holds from one command to the next.
   'session/blocking.c', 'session/delays.c', 'session/exec_conditions.c', 'session/kept_bytes.c', 'session/long_reply.c', 'session/monitor.c', 'session/noted_keys.c',
-  'session/queue.c', 'session/read_filter.c', 'session/session.c', 'session/tracking.c', 'session/transaction.c',
+  'session/file_save.c', 'session/queue.c', 'session/read_filter.c', 'session/session.c', 'session/tracking.c', 'session/transaction.c',
 
   # A primary's stream or a file, on several threads.
   'replay/helpers.c', 'replay/lane.c', 'replay/origin.c', 'replay/plan.c', 'replay/replay.c',

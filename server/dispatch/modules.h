@@ -30,6 +30,7 @@ struct record;
 struct compression_options;
 struct background;
 struct exclusive;
+struct file_writer;
 struct loop;
 struct metrics;
 struct module;
@@ -105,6 +106,7 @@ struct command_modules {
     struct databases *databases;
     struct dispatcher *dispatcher;
     struct background *background;        /* Frees what nobody waits for. */
+    struct file_writer *file_writer;      /* For CONFIG REWRITE and ACL SAVE. */
     struct loop *node_loop;               /* Of the node's thread, */
     struct dispatch_worker *node_worker;  /* which runs commands, too. */
     const struct data_type *const *types; /* By type code; NULL: it holds no data. */

@@ -177,11 +177,11 @@ struct dispatch_worker {
     int64_t data_before_bytes;     /* Its ledger_thread_bytes of data before the command. */
     int64_t
         released_bytes; /* Data that its commands have freed since it last raised release_count. */
-    struct worker_eviction *eviction;   /* NULL: it has never asked for room. */
-    struct buffer invalidations;        /* Changes for broadcasting sessions (tracking.c). */
-    struct plan *waiting_plan;          /* Of the command that may be parked before its handler. */
-    const struct transaction *executed; /* Inside EXEC: its queue, */
-    uint32_t executed_index;            /* and the command that runs. */
+    struct worker_eviction *eviction; /* NULL: it has never asked for room. */
+    struct buffer invalidations;      /* Changes for broadcasting sessions (tracking.c). */
+    struct plan *waiting_plan;        /* Of the command that may be parked before its handler. */
+    struct transaction *executed;     /* Inside EXEC: its queue, */
+    uint32_t executed_index;          /* and the command that runs. */
     struct worker_room room;
     enum ledger_account own_account; /* Of this struct and its statistics. */
     bool serves_clients;             /* It has an event loop, so it may offload requests. */

@@ -5,6 +5,8 @@
 #include "server/dispatch/session/transaction.h"
 #include "server/structs/blob.h"
 
+struct save_request;
+
 /* One command of a transaction. */
 struct queued_command {
     const struct command_entry *entry;
@@ -29,6 +31,8 @@ struct transaction {
     size_t write_bytes;
     size_t growth_bytes; /* By how much its values exceed the arguments that they replace. */
     size_t value_bytes;  /* The peak of that, while a command has both. */
+    struct save_request
+        *saves; /* During EXEC: the files that it is saving (file_save.h), or NULL. */
     bool is_failed;
     bool is_exclusive; /* One of its commands needs everything parked. */
     bool has_scripts;

@@ -9,6 +9,7 @@
 #include "server/dispatch/execution/linked_keys.h"
 #include "server/dispatch/execution/resolve_internal.h"
 #include "server/dispatch/session/exec_conditions.h"
+#include "server/dispatch/session/file_save.h"
 #include "server/dispatch/session/queue_internal.h"
 #include "server/dispatch/stats/account_internal.h"
 #include "server/dispatch/stats/key_usage.h"
@@ -199,6 +200,8 @@ static void exec(struct command_context *context) {
             bool was_whole = !session->reply.is_cut;
             context->worker->executed_index = i;
             uint64_t ticks = invoke_queued(&inner, queued);
+            if (UNLIKELY(session->block == SESSION_BLOCKED_DISK))
+                file_save_continue_transaction(transaction, session);
             if (UNLIKELY(session->reply.lacking_bytes > 0) && was_whole && inner.changes == 0 &&
                 !session->reply.may_repeat)
                 replace_by_error(&session->reply, reply_from, lent_bytes);
@@ -212,6 +215,7 @@ static void exec(struct command_context *context) {
                 transaction_release_command(&transaction->commands[i]);
         }
     }
+    if (UNLIKELY(transaction->saves != NULL)) session->block = SESSION_BLOCKED_DISK;
     context->worker->executed = NULL;
     session->command = context->command;
     context_propagate_nothing(context); // The commands have noted their own effects.

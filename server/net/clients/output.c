@@ -3,6 +3,7 @@
 
 #include "server/acl/user_stats.h"
 #include "server/base/clock.h"
+#include "server/dispatch/session/file_save.h"
 #include "server/dispatch/session/long_reply.h"
 #include "server/net/clients/client_internal.h"
 
@@ -198,7 +199,7 @@ void client_flush(struct client *client) {
         discard_output(client);
         return;
     }
-    if (UNLIKELY(client->session.holds_output)) {
+    if (UNLIKELY(client->session.holds_output || file_save_holds_output(&client->session))) {
         transport_watch_output(&client->transport, false);
         return;
     }

@@ -1,0 +1,35 @@
+/* Commands that replace a configuration file: CONFIG REWRITE and ACL SAVE. The handler composes the text,
+ * and the file writer's thread makes it durable (config/file_writer.h). Only the caller waits for that.
+ *
+ * A transaction can't wait between its commands. There the command writes a provisional OK, and the
+ * session is blocked at the end of EXEC. Its output is held until all its files are written, and the OK
+ * of a save that has failed is replaced by the error.
+ *
+ * A save is completed even if its client disconnects, or the server shuts down.
+ */
+#pragma once
+
+#include "server/command/entry.h"
+#include "server/dispatch/context.h"
+#include "server/dispatch/session/transaction.h"
+
+struct file_save {
+    const char *name; /* Of the command, for the log. A literal. */
+    const char *path;
+    struct buffer text;
+    void (*reply_failure)(struct reply_writer *reply, int error); /* `error` is an errno. */
+    _Atomic uint64_t *saved_tag;                                  /* As in struct file_write. */
+    uint64_t tag;
+};
+
+/* The last step of a handler: takes the text, and replies when the file is durable or the save has failed.
+ * A session that has no client can't be blocked, so it waits in place. */
+void file_save_begin(struct command_context *context, struct file_save *described);
+
+/* For EXEC, after a command that has called file_save_begin: lets the next command run. */
+void file_save_continue_transaction(struct transaction *transaction, struct session *session);
+
+/* Whether the session's output contains a provisional OK, and so must not be sent. */
+static inline bool file_save_holds_output(const struct session *session) {
+    return session->block == SESSION_BLOCKED_DISK && command_is_exec(session->command);
+}
