@@ -3,6 +3,7 @@
 
 #include "server/acl/acl.h"
 #include "server/admin/admin_internal.h"
+#include "server/aof/aof.h"
 #include "server/base/number.h"
 #include "server/config/config.h"
 #include "server/config/file_writer.h"
@@ -62,13 +63,17 @@ void admin_config_set(struct command_context *context) {
         admin_allows_guarded_options(context_modules(context)->settings.admin, context->session);
     const struct ack_gate *gate = dispatcher_acks(context_modules(context)->dispatcher);
     bool was_confirming = ack_gate_holds(gate, DURABILITY_DEFAULT);
+    struct aof *aof = context_modules(context)->aof;
+    bool had_aof = aof != NULL && aof_is_on(aof);
     struct buffer error = {0};
     enum status status = config_set(context_modules(context)->config, context->argv + 2, words / 2,
                                     guarded_allowed, &error);
     bool begins_to_confirm = !was_confirming && ack_gate_holds(gate, DURABILITY_DEFAULT);
+    bool switches_aof = aof != NULL && aof_is_on(aof) != had_aof;
     if (status != STATUS_OK)
         reply_config_error(context, &error);
-    else if (!begins_to_confirm || !dispatch_await_log(context))
+    else if (!(begins_to_confirm && dispatch_await_log(context)) &&
+             !(switches_aof && aof_await_switch(aof, context)))
         reply_ok(context->reply);
     buffer_deinit(&error);
 }

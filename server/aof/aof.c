@@ -1,6 +1,7 @@
 #include "server/aof/aof.h"
 
 #include <errno.h>
+#include <stdio.h>
 #include <string.h>
 #include <unistd.h>
 
@@ -13,22 +14,39 @@
 #include "server/base/log.h"
 #include "server/base/mem.h"
 #include "server/base/page_cache.h"
+#include "server/base/storage_invariant.h"
 #include "server/base/thread.h"
 #include "server/journal/annotation.h"
 
-static enum aof_state state_of(const struct aof *aof) {
-    return (enum aof_state)atomic_load(&aof->state);
+bool aof_is_on(const struct aof *aof) {
+    return aof_state_of(aof) != AOF_OFF;
 }
 
-bool aof_is_on(const struct aof *aof) {
-    return state_of(aof) != AOF_OFF;
+void aof_set_state(struct aof *aof, enum aof_state state) {
+    ASSERT_PARKED();
+    STORAGE_INVARIANT(4, journal_is_logged(aof->journal) == (state != AOF_OFF));
+    STORAGE_INVARIANT(5, state != AOF_ON || (aof->file >= 0 && aof->manifest.increments.count > 0));
+    STORAGE_INVARIANT(6, state != AOF_ON ||
+                             !aof_is_marked_outdated(aof, aof->manifest.increment_sequence));
+    pthread_mutex_lock(&aof->file_lock); // The log's thread may be noting a failure.
+    atomic_store(&aof->state, state);
+    aof_apply_refusal(aof);
+    pthread_mutex_unlock(&aof->file_lock);
+    aof_apply_sync(aof);
+}
+
+void aof_note_failed_base(struct aof *aof) {
+    ASSERT_PARKED();
+    atomic_store(&aof->is_scheduled, true);
+    if (aof_state_of(aof) != AOF_STARTING) return;
+    pthread_mutex_lock(&aof->file_lock);
+    snprintf(aof->error_text, sizeof(aof->error_text),
+             "MISCONF Errors writing to the AOF file: its first base can't be written");
+    pthread_mutex_unlock(&aof->file_lock);
+    aof_set_state(aof, AOF_REBUILDING);
 }
 
 /* -- life -- */
-
-static void on_saved(void *state) {
-    aof_record_recency(state);
-}
 
 struct aof *aof_create(const struct aof_create_options *options) {
     struct aof *aof = mem_alloc_zero(sizeof(*aof));
@@ -39,15 +57,17 @@ struct aof *aof_create(const struct aof_create_options *options) {
     aof->network = options->modules->network;
     aof->folder = aof->file = -1;
     aof->last_seconds = -1;
+    aof->gate_limit = UINT64_MAX;
     ledger_charge_buffer(LEDGER_AOF, &aof->pending);
     mutex_init(&aof->manifest_lock, LOCK_AOF_MANIFEST);
     mutex_init(&aof->file_lock, LOCK_AOF_FILE);
     mutex_init(&aof->sync_lock, LOCK_AOF_SYNC);
+    mutex_init(&aof->folder_lock, LOCK_LEAF);
     mutex_init(&aof->gate_lock, LOCK_LEAF);
     mutex_init(&aof->wake_lock, LOCK_LEAF);
     pthread_cond_init(&aof->wake, NULL);
     network_before_replies(aof->network, aof_before_replies, aof);
-    snapshot_on_saved(options->modules->snapshotter, on_saved, aof);
+    snapshot_on_saved(options->modules->snapshotter, aof_recency_note_save, aof);
     return aof;
 }
 
@@ -64,6 +84,7 @@ void aof_stop(struct aof *aof) {
     thread_group_wait(&aof->threads);
     aof_end_thread(aof);
     if (aof_is_on(aof)) aof_sync_now(aof);
+    aof_await_requests(aof);
 }
 
 void aof_destroy(struct aof *aof) {
@@ -75,6 +96,7 @@ void aof_destroy(struct aof *aof) {
     pthread_cond_destroy(&aof->wake);
     pthread_mutex_destroy(&aof->wake_lock);
     pthread_mutex_destroy(&aof->gate_lock);
+    pthread_mutex_destroy(&aof->folder_lock);
     pthread_mutex_destroy(&aof->sync_lock);
     pthread_mutex_destroy(&aof->file_lock);
     pthread_mutex_destroy(&aof->manifest_lock);
@@ -141,13 +163,14 @@ static enum status open_increment(struct aof *aof, struct aof_manifest *manifest
     uint64_t bytes = 0;
     enum status status = aof_file_open(aof, name, is_new, &file);
     if (status == STATUS_OK) status = aof_file_bytes(aof, name, &bytes);
-    if (status == STATUS_OK) aof_switch_file(aof, file, bytes);
+    if (status == STATUS_OK) aof_switch_file(aof, file, manifest->increment_sequence, bytes);
     return status;
 }
 
 bool aof_start(struct aof *aof) {
     enum status status = aof_folder_open(aof, true);
     if (status != STATUS_OK) return false;
+    if (aof_manifest_is_empty(&aof->manifest)) aof_parent_sync(aof->folder);
     status = aof_manifest_begin(aof);
     if (status != STATUS_OK) return false;
     struct aof_manifest fresh = aof_manifest_copy(&aof->manifest);
@@ -158,7 +181,11 @@ bool aof_start(struct aof *aof) {
     // From now on the next start loads these files, however new the dump file may be.
     if (status == STATUS_OK) {
         aof_drop_first_increment(aof);
-        aof_drop_mark(aof, aof->manifest.increment_sequence);
+        aof_recency_open(aof, fresh.increment_sequence);
+    }
+    if (status == STATUS_OK && aof_is_marked_outdated(aof, fresh.increment_sequence)) {
+        log_warning("Can't remove the file that marks the append-only file as outdated");
+        status = STATUS_IO_ERROR;
     }
     if (status == STATUS_OK) status = aof_folder_sync(aof);
     if (status == STATUS_OK && has_new_files) status = aof_manifest_replace(aof, &fresh);
@@ -166,81 +193,64 @@ bool aof_start(struct aof *aof) {
     if (status != STATUS_OK) return false;
     aof_drop_history(aof);
     aof_drop_temporary_base(aof);
-    // A crash just after the manifest was replaced leaves the mark of the previous files.
-    aof_drop_mark(aof, aof->manifest.increment_sequence - 1);
+    aof->link_state = aof->loaded.link;
     journal_stamp_log(aof->journal, aof->options->has_timestamps);
     journal_open_log(aof->journal);
-    aof_note_log_open(aof);
-    if (aof->is_of_valkey) journal_annotate(aof->journal, AOF_WRITER_ANNOTATION, BYTES_LITERAL(""));
+    if (aof->loaded.is_of_valkey)
+        journal_annotate(aof->journal, AOF_WRITER_ANNOTATION, BYTES_LITERAL(""));
     const struct unsharded *unsharded = databases_unsharded(aof->made_of.modules->databases);
-    if (!unsharded_equal(unsharded, &aof->loaded_unsharded))
+    if (!unsharded_equal(unsharded, &aof->loaded.unsharded))
         journal_annotate(aof->journal, UNSHARDED_ANNOTATION,
                          bytes_of_text(unsharded_format(unsharded).text));
-    atomic_store(&aof->state, AOF_ON);
-    aof_apply_sync(aof);
+    aof_set_state(aof, AOF_ON);
     return aof_start_thread(aof);
 }
 
 /* -- switching on and off; everything parked -- */
 
-static void forget_errors(struct aof *aof) {
-    atomic_store(&aof->has_write_error, false);
-    atomic_store(&aof->has_sync_error, false);
-    atomic_store(&aof->has_base_error, false);
-    aof->needs_base = aof->is_copying_dump = false;
-    dispatcher_set_admission(aof->dispatcher, ADMISSION_LOG_ERROR, false);
-}
-
 static void close_log(struct aof *aof) {
     aof_rewrite_cancel(aof);
-    aof_switch_file(aof, -1, 0);
-    journal_close_log(aof->journal);
-    aof_note_log_closed(aof);
+    aof_close_file(aof);
+    aof_recency_close(aof);
+    aof->base_needs &= ~(unsigned)AOF_BASE_COPIES_DUMP;
 }
 
 static void turn_off(struct aof *aof) {
-    if (aof->file >= 0) aof_sync_now(aof);
     close_log(aof);
-    aof_close_retired(aof); // Now, or its failure would refuse writes while the log is off.
-    atomic_store(&aof->state, AOF_OFF);
+    journal_close_log(aof->journal);
+    bool was_waiting = aof_lacks_base(aof);
+    aof_set_state(aof, AOF_OFF);
     // Else the rewrite that is running does it at its end.
     if (aof->rewrite == NULL) aof_drop_first_increment(aof);
-    forget_errors(aof);
-    aof_apply_sync(aof);
+    aof_recency_record(aof);
+    if (was_waiting && aof->folder >= 0) aof_request_folder_sync(aof);
+}
+
+/* The journal's log is open in each of these states, so that every write has a position to wait for.
+ * Its bytes are dropped until a scan begins. False: no rewrite could be started or scheduled. */
+static bool wait_for_base(struct aof *aof, enum aof_state state) {
+    if (aof_state_of(aof) == AOF_OFF) journal_open_log(aof->journal);
+    aof_set_state(aof, state);
+    return aof_rewrite_start_first(aof);
 }
 
 static bool turn_on(struct aof *aof) {
     if (!aof_start_thread(aof)) return false;
-    atomic_store(&aof->state, AOF_WAITING);
-    if (!aof_rewrite_start_first(aof)) {
-        atomic_store(&aof->state, AOF_OFF);
-        aof_drop_first_increment(aof);
-        return false;
-    }
-    aof_apply_sync(aof);
-    return true;
-}
-
-static void wait_for_base(struct aof *aof) {
-    atomic_store(&aof->state, AOF_WAITING);
-    // The next ticks try again after a failure.
-    if (aof_rewrite_start_first(aof)) return;
-    atomic_store(&aof->is_scheduled, true);
-    aof_note_first_base(aof, false);
+    if (wait_for_base(aof, AOF_AWAITING_BASE)) return true;
+    turn_off(aof);
+    return false;
 }
 
 bool aof_start_waiting(struct aof *aof, bool is_from_dump) {
     if (!aof_start_thread(aof)) return false;
     exclusive_begin(aof->made_of.exclusive, NULL);
     journal_stamp_log(aof->journal, aof->options->has_timestamps);
-    aof->needs_base = true;
-    aof->is_copying_dump = is_from_dump && aof->made_of.modules->is_cluster;
-    wait_for_base(aof);
-    aof_apply_sync(aof);
+    if (is_from_dump && aof->made_of.modules->is_cluster) aof->base_needs |= AOF_BASE_COPIES_DUMP;
+    if (!wait_for_base(aof, AOF_STARTING)) aof_note_failed_base(aof);
     exclusive_end(aof->made_of.exclusive, NULL);
     thread_group_wait(&aof->threads);
     exclusive_begin(aof->made_of.exclusive, NULL);
-    aof_note_first_base(aof, false); // Does nothing when the base is there.
+    if (aof_state_of(aof) == AOF_STARTING) aof_note_failed_base(aof);
     exclusive_end(aof->made_of.exclusive, NULL);
     return true;
 }
@@ -248,27 +258,27 @@ bool aof_start_waiting(struct aof *aof, bool is_from_dump) {
 /* After a failed fsync: gives up the files, and refuses writes until there is a new base. Nothing is
  * listed after the damaged increment, so a start can still cut off its lost end. */
 static void abandon_files(struct aof *aof) {
-    if (state_of(aof) == AOF_ON) aof_flag_set(aof, AOF_FLAG_UNSYNCED, true);
-    close_log(aof);
-    aof_close_retired(aof);
-    aof->needs_base = true;
-    atomic_store(&aof->has_base_error, true);
-    atomic_store(&aof->has_sync_error, false);
-    aof_note_first_base(aof, false);
-    atomic_store(&aof->state, AOF_WAITING);
+    if (aof_state_of(aof) == AOF_ON) aof_flag_set(aof, AOF_FLAG_UNSYNCED, true);
+    aof_rewrite_cancel(aof);
+    aof_close_file(aof);
+    aof_recency_close(aof);
+    aof_set_state(aof, AOF_REBUILDING);
     atomic_store(&aof->is_scheduled, true);
 }
 
 void aof_begin_anew(struct aof *aof, bool is_dumped) {
     ASSERT_PARKED();
-    if (state_of(aof) != AOF_OFF) close_log(aof);
+    if (aof_is_on(aof)) close_log(aof);
     // The old offsets belong to another history, also if the log is switched on later.
     atomic_store(&aof->written_offset, 0);
     atomic_store(&aof->synced_offset, 0);
-    if (is_dumped) aof_note_received_dump(aof);
-    if (state_of(aof) == AOF_OFF) return;
-    forget_errors(aof);
-    wait_for_base(aof);
+    if (is_dumped) aof_recency_adopt_dump(aof);
+    if (aof_is_on(aof) && !wait_for_base(aof, AOF_AWAITING_BASE)) aof_note_failed_base(aof);
+}
+
+void aof_note_role(struct aof *aof) {
+    ASSERT_PARKED();
+    aof_apply_sync(aof);
 }
 
 static bool apply_switch(struct aof *aof, struct config_change *change) {
@@ -293,13 +303,13 @@ bool aof_apply_options(void *context, struct config_change *change) {
 /* -- the end of the process -- */
 
 bool aof_is_beginning(const struct aof *aof) {
-    return state_of(aof) == AOF_WAITING || atomic_load(&aof->has_sync_error);
+    return aof_lacks_base(aof) || aof_has_failed(aof, AOF_FAILED_SYNC);
 }
 
 bool aof_prepare_end(struct aof *aof, bool is_forced) {
     ASSERT_PARKED();
-    if (state_of(aof) == AOF_OFF) return true;
-    if (state_of(aof) == AOF_WAITING) {
+    if (aof_state_of(aof) == AOF_OFF) return true;
+    if (aof_lacks_base(aof)) {
         log_warning("Writing initial AOF, %s.", is_forced ? "exiting anyway" : "can't exit");
         return is_forced;
     }
@@ -329,7 +339,7 @@ static bool has_grown(const struct aof *aof) {
 static void start_on_thread(void *arg) {
     struct aof *aof = arg;
     exclusive_begin(aof->made_of.exclusive, NULL);
-    if (atomic_load(&aof->has_sync_error)) abandon_files(aof);
+    if (aof_has_failed(aof, AOF_FAILED_SYNC)) abandon_files(aof);
     aof_rewrite_start(aof);
     exclusive_end(aof->made_of.exclusive, NULL);
 }
@@ -337,8 +347,8 @@ static void start_on_thread(void *arg) {
 void aof_tick(struct aof *aof, uint64_t monotonic_ms) {
     enum { RETRY_MS = 1000 };
     if (atomic_load(&aof->is_rewriting) || monotonic_ms < atomic_load(&aof->not_before_ms)) return;
-    bool is_due = atomic_load(&aof->is_scheduled) || atomic_load(&aof->has_sync_error) ||
-                  (state_of(aof) == AOF_ON && has_grown(aof));
+    bool is_due = atomic_load(&aof->is_scheduled) || aof_has_failed(aof, AOF_FAILED_SYNC) ||
+                  (aof_state_of(aof) == AOF_ON && has_grown(aof));
     if (!is_due) return;
     atomic_store(&aof->not_before_ms, monotonic_ms + RETRY_MS);
     // The node's loop must not wait, so a thread of its own asks for the exclusive section.

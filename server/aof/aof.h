@@ -9,16 +9,15 @@
  * A *rewrite* makes the files short again: a snapshot pass writes a new *base*, and changes since
  * its beginning go to a new increment. The manifest (manifest.h) lists the files that count.
  *
- * *Waiting* means that the log was switched on and its first base is not complete. Changes then go
- * to an increment that no manifest lists yet. After a crash the next start finds that increment and
- * loads what was saved last: the dump file, or the older log. After a full synchronisation through
- * the dump file there is no doubt: a *mark* says that the listed files are of the past.
+ * A log that was switched on *waits* until its first base is listed. If the process ends before that,
+ * the next start loads what was saved last: the dump file, or the older log. *Marks* record which
+ * that is (aof_recency.c). enum aof_state says what a write can rely on in each state.
  *
  * A failed fsync is never retried. Writes are refused, and the log waits for a new base, which is
  * written from memory (adr/0071).
  *
  * Threads: states change while everything is parked, or before the workers start. Figures are
- * atomics.
+ * atomics. While clients are served, a change of state leaves its fsyncs to this module's threads.
  *
  * Source: docs/internals/spec/aof.md.
  */
@@ -35,6 +34,7 @@
 #include "server/dispatch/dispatch.h"
 #include "server/metrics/metric.h"
 
+struct command_context;
 struct module;
 struct aof;
 
@@ -157,6 +157,13 @@ uint64_t aof_offset_after_loaded(const struct aof *aof);
  * Everything is parked. */
 void aof_begin_anew(struct aof *aof, bool is_dumped);
 
+/* The node's role has changed. The world is stopped. */
+void aof_note_role(struct aof *aof);
+
+/* After a command has switched the log on or off: blocks its client, which gets OK when that change is
+ * durable. False: there is nothing to wait for, or the client can't wait, and the caller replies. */
+bool aof_await_switch(struct aof *aof, struct command_context *context);
+
 /* Appends the note after all changes so far. Everything is parked. */
 void aof_note_history(struct aof *aof, const struct history_note *note);
 /* The same while other workers run, for the first one. False, and there is no note: the journal has
@@ -178,6 +185,11 @@ bool aof_has(const struct aof *aof, uint64_t position);
 /* On a replica: the primary's replication offset up to which its data is durable here. */
 uint64_t aof_synced_offset(const struct aof *aof);
 bool aof_is_on(const struct aof *aof); /* appendonly; also while waiting. */
+/* True if the log is on with appendfsync always. Any thread. */
+bool aof_syncs_always(const struct aof *aof);
+/* With appendfsync always: the log position that the disk has reached, whether or not replies wait for
+ * a base as well. Otherwise UINT64_MAX. Any thread. */
+uint64_t aof_disk_position(const struct aof *aof);
 
 extern const struct metric_group *const aof_metrics[]; /* Their state is the aof. */
 uint64_t aof_buffer_bytes(const struct aof *aof);      /* Bytes not written yet. */

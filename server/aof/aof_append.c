@@ -14,10 +14,13 @@
 #include "server/base/ledger.h"
 #include "server/base/log.h"
 #include "server/base/mem.h"
+#include "server/base/minmax.h"
 #include "server/base/page_cache.h"
 #include "server/base/pressure/pressure.h"
 #include "server/base/processor.h"
+#include "server/base/storage_invariant.h"
 #include "server/base/thread.h"
+#include "server/waiting/session_host.h"
 
 enum {
     TICK_MS = 1000,      /* The thread wakes up at least this often. */
@@ -44,55 +47,50 @@ static uint64_t unwritten_max(void) {
  * With always the process exits: the change is in memory and perhaps on replicas, so an error reply
  * would be false. */
 
-static void set_refusing(struct aof *aof) {
-    bool refuses = atomic_load(&aof->has_write_error) || atomic_load(&aof->has_sync_error) ||
-                   atomic_load(&aof->has_base_error);
-    dispatcher_set_admission(aof->dispatcher, ADMISSION_LOG_ERROR, refuses);
+void aof_apply_refusal(struct aof *aof) {
+    dispatcher_set_admission(aof->dispatcher, ADMISSION_LOG_ERROR, aof_refuses_writes(aof));
 }
 
-static void note_error(struct aof *aof, _Atomic bool *which, int error) {
+static void note_error(struct aof *aof, enum aof_failure failure, int error) {
     snprintf(aof->error_text, sizeof(aof->error_text), "MISCONF Errors writing to the AOF file: %s",
              strerror(error));
-    atomic_store(which, true);
-    set_refusing(aof);
+    atomic_fetch_or(&aof->failed, failure);
+    aof_apply_refusal(aof);
 }
 
 static void note_written(struct aof *aof) {
-    if (LIKELY(!atomic_load_explicit(&aof->has_write_error, memory_order_relaxed))) return;
-    atomic_store(&aof->has_write_error, false);
-    set_refusing(aof);
+    if (LIKELY(!aof_has_failed(aof, AOF_FAILED_WRITE))) return;
+    atomic_fetch_and(&aof->failed, ~(unsigned)AOF_FAILED_WRITE);
+    aof_apply_refusal(aof);
     log_warning("AOF write error looks solved. The server can write again.");
 }
 
-/* aof_tick sees the error and starts the log anew. */
-static void fail_sync(struct aof *aof, int error) {
+static bool is_draining(struct aof *aof) {
+    pthread_mutex_lock(&aof->gate_lock);
+    bool is = aof->drain_position != 0;
+    pthread_mutex_unlock(&aof->gate_lock);
+    return is;
+}
+
+/* The fsync was for the log that began when closed_count had the value `era`. If that log is still
+ * open, aof_tick sees the failure and starts it anew. */
+static void fail_sync(struct aof *aof, uint64_t era, int error) {
     pthread_mutex_lock(&aof->file_lock);
-    if (atomic_load(&aof->state) == AOF_ON) aof_flag_set(aof, AOF_FLAG_UNSYNCED, true);
-    if (policy_of(aof) == AOF_SYNC_ALWAYS) {
+    bool is_open = era == aof->closed_count;
+    if (!is_open || aof_state_of(aof) == AOF_ON) aof_flag_set(aof, AOF_FLAG_UNSYNCED, true);
+    if (policy_of(aof) == AOF_SYNC_ALWAYS || is_draining(aof)) {
         log_warning("Can't persist AOF for fsync error when the AOF fsync policy is 'always': %s. "
                     "Exiting...",
                     strerror(error));
         _exit(1);
     }
     // The delay after failed rewrites may be an hour.
-    if (!atomic_load(&aof->has_base_error)) atomic_store(&aof->not_before_ms, 0);
-    note_error(aof, &aof->has_sync_error, error);
+    if (is_open && aof_state_of(aof) != AOF_REBUILDING) atomic_store(&aof->not_before_ms, 0);
+    if (is_open) note_error(aof, AOF_FAILED_SYNC, error);
     pthread_mutex_unlock(&aof->file_lock);
-    log_warning("Fail to fsync the AOF file: %s. Writes are refused until it has been rewritten.",
-                strerror(error));
-}
-
-void aof_note_first_base(struct aof *aof, bool is_written) {
-    ASSERT_PARKED();
-    if (!aof->needs_base) return;
-    aof->needs_base = !is_written;
-    pthread_mutex_lock(&aof->file_lock); // The log's thread may be noting an error.
-    bool was_refusing = atomic_exchange(&aof->has_base_error, !is_written);
-    if (!is_written && !was_refusing) // Else the text has the cause already.
-        snprintf(aof->error_text, sizeof(aof->error_text),
-                 "MISCONF Errors writing to the AOF file: its first base can't be written");
-    set_refusing(aof);
-    pthread_mutex_unlock(&aof->file_lock);
+    log_warning("Fail to fsync the AOF file: %s. %s", strerror(error),
+                is_open ? "Writes are refused until it has been rewritten."
+                        : "It had been closed already, and may lack its last writes.");
 }
 
 const char *aof_error_text(const struct aof *aof) {
@@ -138,7 +136,7 @@ static bool fail_write(struct aof *aof, size_t done, int error) {
         _exit(1);
     }
     take_back_short_write(aof, done);
-    note_error(aof, &aof->has_write_error, error);
+    note_error(aof, AOF_FAILED_WRITE, error);
     return false;
 }
 
@@ -150,6 +148,43 @@ static void note_late_sync(struct aof *aof) {
     atomic_fetch_add(&aof->delayed_count, 1);
     log_notice("Asynchronous AOF fsync is taking too long (disk is busy?). Writing the AOF buffer "
                "without waiting for fsync to complete, this may slow down the server.");
+}
+
+static bool write_line(struct aof *aof, struct bytes line) {
+    size_t done = 0;
+    bool is_written = disk_write(aof->file, line, &done);
+    int error = errno;
+    if (!is_written && disk_truncate(aof->file, aof->file_bytes)) done = 0;
+    aof->file_bytes += done;
+    atomic_fetch_add(&aof->current_bytes, done);
+    errno = error;
+    return is_written;
+}
+
+static bool write_link_if_due(struct aof *aof) {
+    if (LIKELY(aof->link_state != AOF_LINK_DUE)) return true;
+    struct buffer line = {0};
+    increment_link_write(&aof->link, &line);
+    bool is_written = write_line(aof, buffer_view(&line));
+    int error = errno;
+    buffer_deinit(&line);
+    errno = error;
+    if (is_written) aof->link_state = AOF_LINK_WRITTEN;
+    return is_written;
+}
+
+/* All earlier increments are durable. Without the confirmation, later damage to the previous increment
+ * would be taken for a power cut, so a failed one is tried again before the next fsync. */
+static void confirm_link(struct aof *aof) {
+    if (aof->link_state == AOF_LINK_WRITTEN &&
+        (aof->pending.len > 0 ||
+         !write_line(aof, BYTES_LITERAL(INCREMENT_LINK_CONFIRMATION "\r\n"))))
+        return;
+    aof->link_state = AOF_LINK_NONE;
+}
+
+bool aof_write_annotation(struct aof *aof, struct bytes line) {
+    return write_link_if_due(aof) && write_line(aof, line);
 }
 
 static bool write_pending(struct aof *aof) {
@@ -166,6 +201,7 @@ static bool write_pending(struct aof *aof) {
         return true;
     }
     note_late_sync(aof);
+    if (!write_link_if_due(aof)) return fail_write(aof, 0, errno);
     size_t done = 0;
     if (!disk_write(aof->file, buffer_view(&aof->pending), &done))
         return fail_write(aof, done, errno);
@@ -195,54 +231,125 @@ static bool may_sync(const struct aof *aof) {
     return !aof->options->pauses_sync || !atomic_load(&aof->is_rewriting);
 }
 
+bool aof_syncs_always(const struct aof *aof) {
+    return policy_of(aof) == AOF_SYNC_ALWAYS;
+}
+
+uint64_t aof_disk_position(const struct aof *aof) {
+    if (!aof_syncs_always(aof)) return UINT64_MAX;
+    return atomic_load(may_sync(aof) ? &aof->synced : &aof->written);
+}
+
+/* gate_lock is held. */
+static void set_gate(struct aof *aof) {
+    if (aof_syncs_always(aof) || atomic_load(&aof->synced) >= aof->drain_position)
+        aof->drain_position = 0;
+    if (aof->drain_position != 0) return;
+    network_set_gate(aof->network, min_u64(aof_disk_position(aof), aof->gate_limit));
+}
+
 /* Releases the replies that wait for positions that are durable now. Every thread that fsyncs calls
  * it, since the log's thread then finds nothing left to do. */
 static void move_gate(struct aof *aof) {
     pthread_mutex_lock(&aof->gate_lock);
-    uint64_t safe = atomic_load(may_sync(aof) ? &aof->synced : &aof->written);
-    if (policy_of(aof) == AOF_SYNC_ALWAYS) network_set_gate(aof->network, safe);
+    if (aof_syncs_always(aof) || aof->drain_position != 0) set_gate(aof);
     pthread_mutex_unlock(&aof->gate_lock);
 }
 
-/* sync_lock is held. `file` may be -1. False from the first failure on. */
-static bool sync_file(struct aof *aof, int file) {
-    if (atomic_load(&aof->has_sync_error)) return false;
+/* A client that has switched the log on or off. */
+struct aof_waiter {
+    struct aof_waiter *next;
+    struct session_host *host;
+    uint64_t session_id;
+    uint64_t request; /* It waits until served_requests has reached this. */
+};
+
+static void answer_waiter(struct session *session, void *arg) {
+    struct aof_waiter *waiter = arg;
+    if (session != NULL) {
+        reply_ok(&session->reply);
+        session_host_unblock(waiter->host, session);
+    }
+    mem_free(waiter);
+}
+
+/* file_lock is held. */
+static void note_served(struct aof *aof, uint64_t request) {
+    aof->served_requests = request;
+    for (struct aof_waiter **link = &aof->waiters; *link != NULL;) {
+        struct aof_waiter *waiter = *link;
+        if (waiter->request > request) {
+            link = &waiter->next;
+            continue;
+        }
+        *link = waiter->next;
+        session_host_post(waiter->host, waiter->session_id, answer_waiter, waiter);
+    }
+}
+
+/* sync_lock is held. `file` may be -1. */
+static bool sync_file(struct aof *aof, int file, uint64_t era) {
     if (file < 0 || disk_sync_data(file)) return true;
-    fail_sync(aof, errno);
+    fail_sync(aof, era, errno);
     return false;
 }
 
-/* Fsyncs everything written so far, including files that were written before. */
-static bool sync_files_locked(struct aof *aof) {
-    int retired[RETIRED_MAX];
+/* The oldest retired increment stays in the list until its fsync has returned. sync_lock and file_lock
+ * are held; the latter is released meanwhile. */
+static void sync_oldest_retired(struct aof *aof) {
+    struct aof_retired oldest = aof->retired[0];
+    uint64_t era = oldest.reason == AOF_RETIRED_REPLACED ? aof->closed_count : UINT64_MAX;
+    bool is_futile =
+        oldest.reason == AOF_RETIRED_DISCARDED ||
+        (oldest.reason == AOF_RETIRED_REPLACED && aof_has_failed(aof, AOF_FAILED_SYNC));
+    pthread_mutex_unlock(&aof->file_lock);
+    if (!is_futile) sync_file(aof, oldest.file, era);
+    page_cache_drop(oldest.file, PAGE_CACHE_WHOLE_FILE);
+    close(oldest.file);
     pthread_mutex_lock(&aof->file_lock);
-    uint32_t count = aof->retired_count;
-    memcpy(retired, aof->retired, count * sizeof(*retired));
-    aof->retired_count = 0;
-    // A file that is retired meanwhile is closed by the next call.
-    int file = aof->file;
-    // The last page stays cached, or the next write would have to read it from the disk first.
-    uint64_t old_bytes = aof->file_bytes - aof->file_bytes % PAGE_CACHE_STEP;
+    aof->retired_count--;
+    memmove(aof->retired, aof->retired + 1, aof->retired_count * sizeof(*aof->retired));
+}
+
+/* Fsyncs everything written so far, the older increments first. */
+static bool sync_files_locked(struct aof *aof) {
+    atomic_store(&aof->sync_began_ms, clock_monotonic_ms());
+    pthread_mutex_lock(&aof->file_lock);
+    while (aof->retired_count >
+           0) // Each rewrite adds one at most, after the previous one has ended.
+        sync_oldest_retired(aof);
+    bool is_synced = !aof_has_failed(aof, AOF_FAILED_SYNC);
+    if (is_synced) confirm_link(aof);
+    STORAGE_INVARIANT(3, !is_synced || aof->link_state != AOF_LINK_DUE);
+    uint64_t request = aof->sync_requests;
+    bool syncs_folder = aof->folder_request > aof->served_requests;
+    uint64_t era = aof->closed_count;
+    int file = aof->file; // A file that is retired meanwhile is closed by the next call.
+    uint64_t bytes = aof->file_bytes;
     uint64_t position = atomic_load(&aof->written);
     uint64_t offset = atomic_load(&aof->written_offset);
     pthread_mutex_unlock(&aof->file_lock);
 
-    atomic_store(&aof->sync_began_ms, clock_monotonic_ms());
-    bool is_synced = true;
-    for (uint32_t i = 0; i < count; i++) {
-        is_synced = sync_file(aof, retired[i]);
-        page_cache_drop(retired[i], PAGE_CACHE_WHOLE_FILE);
-        close(retired[i]);
-    }
-    is_synced = is_synced && sync_file(aof, file);
+    if (syncs_folder) aof_names_sync(aof);
+    is_synced = is_synced && sync_file(aof, file, era);
     atomic_store(&aof->sync_began_ms, 0);
+
+    pthread_mutex_lock(&aof->file_lock);
+    STORAGE_INVARIANT(2, atomic_load(&aof->synced) <= position &&
+                             position <= atomic_load(&aof->written));
+    bool has_advanced = is_synced && position > atomic_load(&aof->synced);
+    if (has_advanced) atomic_store(&aof->synced, position);
+    // After a full synchronization the offset is one of another history.
+    if (is_synced && era == aof->closed_count) atomic_store(&aof->synced_offset, offset);
+    if (is_synced && file == aof->file) aof->file_synced_bytes = bytes;
+    note_served(aof, request);
+    pthread_mutex_unlock(&aof->file_lock);
     if (!is_synced) return false;
 
-    bool has_advanced = position > atomic_load(&aof->synced);
-    if (has_advanced) atomic_store(&aof->synced, position);
-    atomic_store(&aof->synced_offset, offset);
     if (has_advanced) move_gate(aof);
     if (has_advanced && aof->on_synced != NULL) aof->on_synced(aof->on_synced_state);
+    // The last page stays cached, or the next write would have to read it from the disk first.
+    uint64_t old_bytes = bytes - bytes % PAGE_CACHE_STEP;
     if (old_bytes > 0 && old_bytes != aof->uncached_bytes) page_cache_drop(file, old_bytes);
     aof->uncached_bytes = old_bytes;
     return true;
@@ -257,11 +364,11 @@ static bool sync_files(struct aof *aof) {
 
 /* Without its first base the log can't restore anything. */
 bool aof_has(const struct aof *aof, uint64_t position) {
-    return atomic_load(&aof->state) == AOF_ON && atomic_load(&aof->synced) >= position;
+    return aof_state_of(aof) == AOF_ON && atomic_load(&aof->synced) >= position;
 }
 
 uint64_t aof_synced_offset(const struct aof *aof) {
-    return atomic_load(&aof->state) == AOF_ON ? atomic_load(&aof->synced_offset) : 0;
+    return aof_state_of(aof) == AOF_ON ? atomic_load(&aof->synced_offset) : 0;
 }
 
 /* Group commit: writes everything that gathered while the last fsync ran. */
@@ -273,9 +380,9 @@ static void commit_group(struct aof *aof) {
         move_gate(aof);
 }
 
-static bool has_retired(struct aof *aof) {
+static bool has_requests(struct aof *aof) {
     pthread_mutex_lock(&aof->file_lock);
-    bool has = aof->retired_count > 0;
+    bool has = aof->served_requests < aof->sync_requests;
     pthread_mutex_unlock(&aof->file_lock);
     return has;
 }
@@ -286,7 +393,7 @@ static void look_after(struct aof *aof) {
         while (journal_log_position(aof->journal) != atomic_load(&aof->synced)) {
             commit_group(aof);
             if (!may_sync(aof) || policy_of(aof) != AOF_SYNC_ALWAYS ||
-                atomic_load(&aof->has_sync_error))
+                aof_has_failed(aof, AOF_FAILED_SYNC))
                 break;
         }
     } else {
@@ -298,7 +405,7 @@ static void look_after(struct aof *aof) {
     bool is_all_synced = atomic_load(&aof->written) == atomic_load(&aof->synced);
     if (is_all_synced) atomic_store(&aof->synced_offset, atomic_load(&aof->written_offset));
     pthread_mutex_unlock(&aof->file_lock);
-    if (is_due || has_retired(aof)) sync_files(aof);
+    if (is_due || has_requests(aof)) sync_files(aof);
 }
 
 /* -- the thread -- */
@@ -306,11 +413,11 @@ static void look_after(struct aof *aof) {
 /* False when the thread shall end. */
 static bool wait_for_work(struct aof *aof, uint64_t until_ms) {
     pthread_mutex_lock(&aof->wake_lock);
-    while (!aof->is_woken && !aof->is_ending &&
+    while (aof->thread_state == AOF_THREAD_IDLE &&
            thread_wait_until(&aof->wake, &aof->wake_lock, until_ms * 1000)) {
     }
-    aof->is_woken = false;
-    bool goes_on = !aof->is_ending;
+    bool goes_on = aof->thread_state != AOF_THREAD_ENDING;
+    if (goes_on) aof->thread_state = AOF_THREAD_IDLE;
     pthread_mutex_unlock(&aof->wake_lock);
     return goes_on;
 }
@@ -324,29 +431,47 @@ static void *run(void *arg) {
         if (is_tick) next_ms = clock_monotonic_ms() + TICK_MS;
         if (is_tick && aof_buffer_bytes(aof) == 0) aof_write_out(aof); // Frees a buffer.
         // A retired file is fsynced at once: no later file may be durable before it.
-        if (is_tick || policy_of(aof) == AOF_SYNC_ALWAYS || has_retired(aof)) look_after(aof);
+        if (is_tick || policy_of(aof) == AOF_SYNC_ALWAYS || has_requests(aof)) look_after(aof);
     }
     return NULL;
 }
 
-static void wake_thread(struct aof *aof, bool ends) {
+/* Changes the thread's state if it is `from`, and returns whether it was. */
+static bool change_thread_state(struct aof *aof, enum aof_thread_state from,
+                                enum aof_thread_state to) {
     pthread_mutex_lock(&aof->wake_lock);
-    aof->is_woken = true;
-    aof->is_ending = ends;
-    pthread_cond_signal(&aof->wake);
+    bool is_changed = aof->thread_state == from;
+    if (is_changed) {
+        aof->thread_state = to;
+        pthread_cond_signal(&aof->wake);
+    }
     pthread_mutex_unlock(&aof->wake_lock);
+    return is_changed;
+}
+
+static void wake_thread(struct aof *aof) {
+    change_thread_state(aof, AOF_THREAD_IDLE, AOF_THREAD_WOKEN);
 }
 
 bool aof_start_thread(struct aof *aof) {
-    if (!aof->has_thread) aof->has_thread = thread_start(&aof->thread, "aof", run, aof);
-    return aof->has_thread;
+    if (!change_thread_state(aof, AOF_THREAD_NONE, AOF_THREAD_WOKEN)) return true;
+    if (thread_start(&aof->thread, "aof", run, aof)) return true;
+    change_thread_state(aof, AOF_THREAD_WOKEN, AOF_THREAD_NONE);
+    return false;
 }
 
 void aof_end_thread(struct aof *aof) {
-    if (!aof->has_thread) return;
-    wake_thread(aof, true);
-    pthread_join(aof->thread, NULL);
-    aof->has_thread = false;
+    pthread_mutex_lock(&aof->wake_lock);
+    bool has_thread = aof->thread_state != AOF_THREAD_NONE;
+    aof->thread_state = AOF_THREAD_ENDING;
+    pthread_cond_signal(&aof->wake);
+    pthread_mutex_unlock(&aof->wake_lock);
+    if (has_thread) pthread_join(aof->thread, NULL);
+    while (aof->waiters != NULL) { // No worker is left to answer them.
+        struct aof_waiter *waiter = aof->waiters;
+        aof->waiters = waiter->next;
+        mem_free(waiter);
+    }
 }
 
 /* -- the workers' turns -- */
@@ -375,10 +500,10 @@ static void write_up_to(struct aof *aof, uint64_t position) {
  * given up as after a failed fsync: aof_tick drops the buffer and starts the log anew. */
 static COLD void give_up_at_bound(struct aof *aof, uint64_t unwritten) {
     if (unwritten < pressure_cap(SHARE_AOF_GIVE_UP, UINT64_MAX) ||
-        atomic_load(&aof->has_sync_error) ||
+        aof_has_failed(aof, AOF_FAILED_SYNC) ||
         (dispatcher_admission(aof->dispatcher) & ADMISSION_REPLICA) == 0)
         return;
-    if (atomic_exchange(&aof->has_sync_error, true)) return;
+    if ((atomic_fetch_or(&aof->failed, AOF_FAILED_SYNC) & AOF_FAILED_SYNC) != 0) return;
     atomic_store(&aof->not_before_ms, 0);
     log_warning("The writes that wait for the append-only file have used up their memory. They are "
                 "dropped, and the file will be rewritten.");
@@ -391,7 +516,7 @@ void aof_before_replies(void *state) {
     if (LIKELY(position == written)) return;
     // The thread tries again once a second. On a nearly full disk each try may write most of what
     // has gathered, and take it back.
-    if (UNLIKELY(atomic_load_explicit(&aof->has_write_error, memory_order_relaxed))) {
+    if (UNLIKELY(aof_has_failed(aof, AOF_FAILED_WRITE))) {
         if (written < position) give_up_at_bound(aof, position - written);
         return;
     }
@@ -401,16 +526,16 @@ void aof_before_replies(void *state) {
         uint64_t requested = atomic_load_explicit(&aof->requested, memory_order_relaxed);
         if (requested >= position) return;
         atomic_store_explicit(&aof->requested, position, memory_order_relaxed);
-        wake_thread(aof, false);
+        wake_thread(aof);
         return;
     }
     write_up_to(aof, position);
 }
 
 void aof_flush(struct aof *aof) {
-    if (aof_buffer_bytes(aof) == 0 || atomic_load(&aof->has_write_error)) return;
+    if (aof_buffer_bytes(aof) == 0 || aof_has_failed(aof, AOF_FAILED_WRITE)) return;
     aof_write_out(aof);
-    if (policy_of(aof) == AOF_SYNC_ALWAYS) wake_thread(aof, false);
+    if (policy_of(aof) == AOF_SYNC_ALWAYS) wake_thread(aof);
 }
 
 /* -- files and policies -- */
@@ -419,40 +544,113 @@ bool aof_sync_now(struct aof *aof) {
     return aof_write_out(aof) && sync_files(aof);
 }
 
-void aof_close_retired(struct aof *aof) {
-    sync_files(aof);
+bool aof_await_requests(struct aof *aof) {
+    return !has_requests(aof) || sync_files(aof);
 }
 
-void aof_switch_file(struct aof *aof, int file, uint64_t bytes) {
+bool aof_await_switch(struct aof *aof, struct command_context *context) {
+    ASSERT_PARKED();
+    if (context->in_transaction || context->session->kind != SESSION_NORMAL) return false;
+    pthread_mutex_lock(&aof->file_lock);
+    bool waits = aof->served_requests < aof->sync_requests;
+    if (waits) {
+        struct aof_waiter *waiter = mem_alloc(sizeof(*waiter));
+        *waiter = (struct aof_waiter){.next = aof->waiters,
+                                      .host = aof->made_of.modules->host,
+                                      .session_id = context->session->id,
+                                      .request = aof->sync_requests};
+        aof->waiters = waiter;
+        context->session->block = SESSION_BLOCKED_DISK;
+    }
+    pthread_mutex_unlock(&aof->file_lock);
+    return waits;
+}
+
+void aof_request_folder_sync(struct aof *aof) {
+    pthread_mutex_lock(&aof->file_lock);
+    aof->folder_request = ++aof->sync_requests;
+    pthread_mutex_unlock(&aof->file_lock);
+    wake_thread(aof);
+}
+
+/* One place is for the increment that is being replaced, and one for the new one. */
+bool aof_may_begin_file(struct aof *aof) {
+    pthread_mutex_lock(&aof->file_lock);
+    bool may = aof->retired_count + 2 <= RETIRED_MAX;
+    pthread_mutex_unlock(&aof->file_lock);
+    return may;
+}
+
+/* file_lock is held. */
+static void retire_file(struct aof *aof, enum aof_retirement reason) {
+    if (aof->file < 0) return;
+    ASSERT(aof->retired_count < RETIRED_MAX);
+    aof->retired[aof->retired_count++] = (struct aof_retired){aof->file, reason};
+    aof->sync_requests++;
+    aof->file = -1;
+    aof->file_bytes = aof->file_synced_bytes = 0;
+    aof->link_state = AOF_LINK_NONE;
+}
+
+void aof_switch_file(struct aof *aof, int file, uint64_t sequence, uint64_t bytes) {
     ASSERT_PARKED();
     pthread_mutex_lock(&aof->file_lock);
     write_pending(aof);
-    int old = aof->file;
-    bool is_full = aof->retired_count == RETIRED_MAX;
-    if (old >= 0 && !is_full) aof->retired[aof->retired_count++] = old;
+    // A link names one increment, so all before that one are durable.
+    STORAGE_INVARIANT(3, aof->file < 0 || aof->retired_count == 0);
+    bool needs_link = aof->file_synced_bytes < aof->file_bytes;
+    aof->link = (struct increment_link){aof->file_sequence, aof->file_bytes};
+    retire_file(aof, AOF_RETIRED_REPLACED);
+    if (needs_link) aof->link_state = AOF_LINK_DUE;
     aof->file = file;
-    aof->file_bytes = bytes;
+    aof->file_sequence = sequence;
+    aof->file_bytes = aof->file_synced_bytes = bytes;
     pthread_mutex_unlock(&aof->file_lock);
-    if (old >= 0 && !is_full) wake_thread(aof, false);
-    if (old < 0 || !is_full) return;
-    // The thread has not run for long, so this worker writes itself.
-    pthread_mutex_lock(&aof->sync_lock);
-    sync_file(aof, old);
-    close(old);
-    pthread_mutex_unlock(&aof->sync_lock);
+    wake_thread(aof);
+}
+
+void aof_close_file(struct aof *aof) {
+    ASSERT_PARKED();
+    pthread_mutex_lock(&aof->file_lock);
+    write_pending(aof);
+    bool is_sound = aof_state_of(aof) == AOF_ON && !aof_has_failed(aof, AOF_FAILED_SYNC);
+    enum aof_retirement reason = is_sound ? AOF_RETIRED_CLOSED : AOF_RETIRED_DISCARDED;
+    for (uint32_t i = 0; i < aof->retired_count; i++) {
+        if (aof->retired[i].reason == AOF_RETIRED_REPLACED) aof->retired[i].reason = reason;
+    }
+    retire_file(aof, reason);
+    aof->closed_count++;
+    atomic_store(&aof->failed, 0); // The caller applies that with the next state.
+    write_pending(aof);            // Drops the bytes of a failed write.
+    pthread_mutex_unlock(&aof->file_lock);
+    wake_thread(aof);
 }
 
 void aof_apply_sync(struct aof *aof) {
     ASSERT_PARKED();
-    enum aof_sync wanted = (enum aof_sync)aof->options->sync;
-    bool is_open = atomic_load(&aof->state) != AOF_OFF;
-    bool is_gated = is_open && wanted == AOF_SYNC_ALWAYS;
-    // Makes what was acknowledged under the old policy durable before the new one applies.
-    if (is_gated && policy_of(aof) != AOF_SYNC_ALWAYS) aof_sync_now(aof);
+    // While the log is closed no new reply waits for it, whatever the options say.
+    enum aof_sync wanted = aof_is_on(aof) ? (enum aof_sync)aof->options->sync : AOF_SYNC_NO;
+    bool is_gated = wanted == AOF_SYNC_ALWAYS;
+    bool is_primary = (dispatcher_admission(aof->dispatcher) & ADMISSION_REPLICA) == 0;
     pthread_mutex_lock(&aof->gate_lock);
-    // While the log is closed no reply waits for it, whatever the options say.
-    atomic_store(&aof->sync, (int)(is_open ? wanted : AOF_SYNC_NO));
+    // Replies that wait already are released by the last fsync of the closed log.
+    if (!aof_is_on(aof) && aof_syncs_always(aof)) aof->drain_position = atomic_load(&aof->written);
+    // A replica acknowledges no writes of the stream to clients, so its reads need not wait.
+    if (!is_gated || aof_state_of(aof) != AOF_AWAITING_BASE)
+        aof->gate_limit = UINT64_MAX;
+    else if (is_primary && aof->gate_limit == UINT64_MAX)
+        aof->gate_limit = journal_log_position(aof->journal);
+    bool begins = is_gated && !aof_syncs_always(aof);
+    atomic_store(&aof->sync, (int)wanted);
     dispatcher_set_admission(aof->dispatcher, ADMISSION_GATE, is_gated);
-    network_set_gate(aof->network, is_gated ? atomic_load(&aof->synced) : UINT64_MAX);
+    set_gate(aof);
+    bool drains = aof->drain_position != 0;
     pthread_mutex_unlock(&aof->gate_lock);
+    if (drains) {
+        pthread_mutex_lock(&aof->file_lock);
+        aof->sync_requests++;
+        pthread_mutex_unlock(&aof->file_lock);
+    }
+    // The caller's reply waits at the gate, until what was acknowledged before is durable.
+    if (begins || drains) wake_thread(aof);
 }

@@ -2,7 +2,6 @@
 #include <dirent.h>
 #include <errno.h>
 #include <fcntl.h>
-#include <inttypes.h>
 #include <limits.h>
 #include <stdio.h>
 #include <string.h>
@@ -20,9 +19,15 @@ enum { MANIFEST_BYTES_MAX = 16 << 20 };
 
 /* -- files -- */
 
-enum status aof_file_open(struct aof *aof, const char *name, bool truncates, int *out_file) {
-    int flags = O_WRONLY | O_CREAT | O_APPEND | (truncates ? O_TRUNC : 0);
-    int file = disk_open(aof->folder, name, flags);
+bool aof_file_exists(const struct aof *aof, const char *name) {
+    struct stat status;
+    return aof->folder >= 0 && fstatat(aof->folder, name, &status, 0) == 0;
+}
+
+enum status aof_file_open(struct aof *aof, const char *name, bool is_new, int *out_file) {
+    // A power cut could undo a truncation, and the old file may be a second name of a listed one.
+    if (is_new && aof_file_exists(aof, name)) disk_clean_up(aof->folder, name);
+    int file = disk_open(aof->folder, name, O_WRONLY | O_CREAT | O_APPEND | (is_new ? O_EXCL : 0));
     if (file < 0) {
         log_warning("Can't open the append-only file %s: %s", name, strerror(errno));
         return STATUS_IO_ERROR;
@@ -54,36 +59,53 @@ static bool folder_exists(const char *name) {
     return stat(name, &status) == 0 && S_ISDIR(status.st_mode);
 }
 
-/* The folder's own name must be durable as well. */
-static void sync_folder_above(void) {
-    if (!disk_sync_folder_of(".")) log_warning("Can't fsync the data folder: %s", strerror(errno));
+void aof_parent_sync(int folder) {
+    int parent = openat(folder, "..", O_RDONLY | O_DIRECTORY | O_CLOEXEC);
+    if (parent < 0 || !disk_sync_folder(parent))
+        log_warning("Can't fsync the data folder: %s", strerror(errno));
+    if (parent >= 0) close(parent);
+}
+
+bool aof_names_sync(struct aof *aof) {
+    pthread_mutex_lock(&aof->folder_lock);
+    int folder = fcntl(aof->folder, F_DUPFD_CLOEXEC, 0);
+    pthread_mutex_unlock(&aof->folder_lock);
+    bool is_synced = folder >= 0 && disk_sync_folder(folder);
+    if (is_synced)
+        aof_parent_sync(folder);
+    else
+        log_warning("Fail to fsync AOF directory %s: %s.", aof->options->folder, strerror(errno));
+    if (folder >= 0) close(folder);
+    return is_synced;
+}
+
+static enum status open_folder(struct aof *aof, bool makes) {
+    const char *name = aof->options->folder;
+    bool is_there = !makes || folder_exists(name) || mkdir(name, 0755) == 0;
+    int folder = is_there ? open(name, O_RDONLY | O_DIRECTORY | O_CLOEXEC) : -1;
+    if (folder < 0 && !makes && errno == ENOENT) return STATUS_NOT_FOUND;
+    if (folder < 0) {
+        log_warning("Can't open or create append-only dir %s: %s", name, strerror(errno));
+        return STATUS_IO_ERROR;
+    }
+    pthread_mutex_lock(&aof->file_lock); // The log's thread may be setting a flag there.
+    pthread_mutex_lock(&aof->folder_lock);
+    if (aof->folder >= 0) close(aof->folder);
+    aof->folder = folder;
+    pthread_mutex_unlock(&aof->folder_lock);
+    pthread_mutex_unlock(&aof->file_lock);
+    return STATUS_OK;
 }
 
 enum status aof_folder_open(struct aof *aof, bool makes) {
-    const char *name = aof->options->folder;
-    if (aof->folder >= 0) return STATUS_OK;
-    if (makes && !folder_exists(name)) {
-        if (mkdir(name, 0755) != 0) {
-            log_warning("Can't open or create append-only dir %s: %s", name, strerror(errno));
-            return STATUS_IO_ERROR;
-        }
-        sync_folder_above();
-    }
-    aof->folder = open(name, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
-    if (aof->folder >= 0) return STATUS_OK;
-    if (!makes && errno == ENOENT) return STATUS_NOT_FOUND;
-    log_warning("Can't open or create append-only dir %s: %s", name, strerror(errno));
-    return STATUS_IO_ERROR;
+    return aof->folder >= 0 ? STATUS_OK : open_folder(aof, makes);
 }
 
-void aof_folder_forget(struct aof *aof) {
+enum status aof_folder_reopen(struct aof *aof) {
     ASSERT_PARKED();
-    pthread_mutex_lock(&aof->file_lock); // The log's thread may be setting a flag there.
-    if (aof->folder >= 0) close(aof->folder);
-    aof->folder = -1;
-    pthread_mutex_unlock(&aof->file_lock);
     aof_manifest_deinit(&aof->manifest);
     aof->has_manifest = false;
+    return open_folder(aof, true);
 }
 
 /* -- the manifest -- */
@@ -224,12 +246,25 @@ enum status aof_manifest_load(struct aof *aof) {
     return status;
 }
 
-/* -- a log from before manifests: one file in the data folder -- */
-
-static bool is_in_folder(const struct aof *aof, const char *name) {
-    struct stat status;
-    return aof->folder >= 0 && fstatat(aof->folder, name, &status, 0) == 0;
+static bool sync_listed_file(struct aof *aof, const char *name) {
+    // The load reports a file that can't be opened.
+    if (disk_sync_name(aof->folder, name) || errno == ENOENT) return true;
+    log_warning("Can't fsync the append-only file %s: %s", name, strerror(errno));
+    return false;
 }
+
+bool aof_listed_sync(struct aof *aof) {
+    const struct aof_manifest *manifest = &aof->manifest;
+    if (aof_manifest_is_empty(manifest)) return true;
+    char name[NAME_MAX_BYTES];
+    manifest_name(aof, false, name, sizeof(name));
+    bool is_synced = manifest->base.name == NULL || sync_listed_file(aof, manifest->base.name);
+    for (size_t i = 0; is_synced && i < manifest->increments.count; i++)
+        is_synced = sync_listed_file(aof, manifest->increments.items[i].name);
+    return is_synced && sync_listed_file(aof, name) && aof_names_sync(aof);
+}
+
+/* -- a log from before manifests: one file in the data folder -- */
 
 /* The file exists, and the manifest is empty or was written by an upgrade that did not finish. */
 static bool has_old_file(const struct aof *aof) {
@@ -239,7 +274,7 @@ static bool has_old_file(const struct aof *aof) {
     const struct aof_manifest *manifest = &aof->manifest;
     if (aof_manifest_is_empty(manifest)) return true;
     return manifest->base.name != NULL && manifest->increments.count == 0 &&
-           strcmp(manifest->base.name, name) == 0 && !is_in_folder(aof, name);
+           strcmp(manifest->base.name, name) == 0 && !aof_file_exists(aof, name);
 }
 
 enum status aof_adopt_old_file(struct aof *aof) {
@@ -253,15 +288,18 @@ enum status aof_adopt_old_file(struct aof *aof) {
         if (status != STATUS_OK) aof_manifest_deinit(&fresh);
     }
     if (status != STATUS_OK) return status;
+    aof_parent_sync(aof->folder);
     if (!disk_rename(AT_FDCWD, name, aof->folder, name)) {
         log_warning("Error trying to move the old AOF file %s into dir %s: %s", name,
                     aof->options->folder, strerror(errno));
         return STATUS_IO_ERROR;
     }
-    sync_folder_above();
+    // The new name is durable before the removal of the old one.
+    status = aof_folder_sync(aof);
+    aof_parent_sync(aof->folder);
     log_notice("Successfully migrated an old-style AOF file (%s) into the AOF directory (%s).",
                name, aof->options->folder);
-    return aof_folder_sync(aof);
+    return status;
 }
 
 /* -- flags -- */
@@ -276,7 +314,7 @@ static void flag_name(const struct aof *aof, enum aof_flag flag, char *out, size
 bool aof_flag_is_set(const struct aof *aof, enum aof_flag flag) {
     char name[NAME_MAX_BYTES];
     flag_name(aof, flag, name, sizeof(name));
-    return is_in_folder(aof, name);
+    return aof_file_exists(aof, name);
 }
 
 void aof_flag_set(struct aof *aof, enum aof_flag flag, bool is_set) {
@@ -296,7 +334,7 @@ bool aof_has_failed_sync(const struct aof *aof) {
 }
 
 bool aof_is_copy_of_dump(const struct aof *aof) {
-    return aof_flag_is_set(aof, AOF_FLAG_FROM_DUMP) && !aof->has_loaded_changes;
+    return aof_flag_is_set(aof, AOF_FLAG_FROM_DUMP) && !aof->loaded.has_changes;
 }
 
 /* -- the base that a rewrite is writing -- */
@@ -308,7 +346,7 @@ void aof_temporary_base_name(const struct aof *aof, char *out, size_t cap) {
 void aof_drop_temporary_base(struct aof *aof) {
     char name[NAME_MAX_BYTES];
     aof_temporary_base_name(aof, name, sizeof(name));
-    if (is_in_folder(aof, name)) disk_clean_up(aof->folder, name);
+    if (aof_file_exists(aof, name)) disk_clean_up(aof->folder, name);
 }
 
 /* -- a log that was switched on and has no base yet -- */
@@ -320,35 +358,11 @@ void aof_first_increment_name(const struct aof *aof, char *out, size_t cap) {
 void aof_drop_first_increment(struct aof *aof) {
     char name[NAME_MAX_BYTES];
     aof_first_increment_name(aof, name, sizeof(name));
-    if (aof->folder >= 0) disk_clean_up(aof->folder, name);
-    aof_flag_set(aof, AOF_FLAG_NEWER_THAN_DUMP, false);
+    if (aof_file_exists(aof, name)) disk_clean_up(aof->folder, name);
 }
 
 bool aof_has_files(const struct aof *aof) {
     return !aof_manifest_is_empty(&aof->manifest) || has_old_file(aof);
-}
-
-static void mark_name(const struct aof *aof, uint64_t sequence, char *out, size_t cap) {
-    snprintf(out, cap, "temp-%s.outdated.%" PRIu64, aof->options->file_prefix, sequence);
-}
-
-void aof_mark_outdated(struct aof *aof) {
-    char name[NAME_MAX_BYTES];
-    int file = -1;
-    bool is_marked = aof_folder_open(aof, true) == STATUS_OK;
-    mark_name(aof, aof->manifest.increment_sequence, name, sizeof(name));
-    if (is_marked && is_in_folder(aof, name)) return;
-    is_marked = is_marked && aof_file_open(aof, name, true, &file) == STATUS_OK;
-    if (file >= 0) close(file);
-    if (is_marked && aof_folder_sync(aof) == STATUS_OK) return;
-    log_warning("If the server ends before the new append-only file has its first base, the next "
-                "start may load the old data");
-}
-
-void aof_drop_mark(struct aof *aof, uint64_t increment_sequence) {
-    char name[NAME_MAX_BYTES];
-    mark_name(aof, increment_sequence, name, sizeof(name));
-    if (aof->folder >= 0) disk_clean_up(aof->folder, name);
 }
 
 /* When the file was last written, in nanoseconds since 1970; -1 when there is no such file. */
@@ -390,17 +404,17 @@ static bool has_unlisted_increment(const struct aof *aof) {
 }
 
 bool aof_is_outdated(struct aof *aof, const char *dump_name) {
-    char mark[NAME_MAX_BYTES];
     int64_t dumped_ns = written_ns(AT_FDCWD, dump_name);
     if (dumped_ns < 0 || aof_manifest_load(aof) != STATUS_OK) return false;
-    mark_name(aof, aof->manifest.increment_sequence, mark, sizeof(mark));
-    if (is_in_folder(aof, mark)) return true;
+    if (aof_is_marked_outdated(aof, aof->manifest.increment_sequence)) return true;
     if (!aof_has_files(aof)) return true;
     // The log was on until it failed, and may have writes from after the dump began.
     if (aof_has_failed_sync(aof)) return false;
-    if (aof_flag_is_set(aof, AOF_FLAG_NEWER_THAN_DUMP)) return false;
+    if (aof_has_mark(aof, AOF_MARK_NEWER) || aof_flag_is_set(aof, AOF_FLAG_NEWER_THAN_DUMP))
+        return false;
     // No order was recorded: the last process wrote neither of them, or was of an older release.
-    return has_unlisted_increment(aof) && dumped_ns > log_written_ns(aof);
+    return (aof_has_mark(aof, AOF_MARK_UNORDERED) || has_unlisted_increment(aof)) &&
+           dumped_ns > log_written_ns(aof);
 }
 
 bool aof_is_replaced(struct aof *aof) {
@@ -425,7 +439,7 @@ bool aof_is_replaced(struct aof *aof) {
 /* -- originals that have data of modules -- */
 
 bool aof_has_skipped(const struct aof *aof) {
-    return aof->has_skipped;
+    return aof->loaded.has_skipped;
 }
 
 static bool keep_files(struct aof *aof, int folder) {

@@ -3,7 +3,6 @@
 
 #include "server/aof/aof_internal.h"
 #include "server/base/check.h"
-#include "server/base/disk.h"
 #include "server/base/minmax.h"
 #include "server/base/number.h"
 #include "server/journal/annotation.h"
@@ -15,19 +14,14 @@
  * is held. */
 static void write_note(struct aof *aof, const struct history_note *note) {
     struct buffer text = {0};
-    size_t done = 0;
     history_note_write(note, &text);
-    if (aof->file >= 0 && !disk_write(aof->file, buffer_view(&text), &done) &&
-        disk_truncate(aof->file, aof->file_bytes))
-        done = 0;
-    aof->file_bytes += done;
-    atomic_fetch_add(&aof->current_bytes, done);
+    if (aof->file >= 0) aof_write_annotation(aof, buffer_view(&text));
     buffer_deinit(&text);
 }
 
 /* A note must follow all commands that it describes, and none that may be missing. */
 static bool write_commands(struct aof *aof) {
-    return !atomic_load(&aof->has_sync_error) && aof_write_out(aof);
+    return !aof_has_failed(aof, AOF_FAILED_SYNC) && aof_write_out(aof);
 }
 
 static void append_note(struct aof *aof, const struct history_note *note) {
@@ -73,16 +67,16 @@ void aof_repeat_history(struct aof *aof) {
 
 bool aof_read_history(struct aof *aof, struct bytes text) {
     if (bytes_start_with(text, OFFSET_PREFIX))
-        return number_parse_u64(bytes_from(text, strlen(OFFSET_PREFIX)), &aof->loaded_offset);
+        return number_parse_u64(bytes_from(text, strlen(OFFSET_PREFIX)), &aof->loaded.named_offset);
     if (!history_note_parse(text, &aof->history)) return false;
-    if (aof->history.has_offset) aof->loaded_offset = aof->history.offset;
+    if (aof->history.has_offset) aof->loaded.named_offset = aof->history.offset;
     return true;
 }
 
 uint64_t aof_offset_after_loaded(const struct aof *aof) {
-    bool has_replicated = aof->loaded_offset > 0 || aof->history.id[0] != '\0';
-    if (!has_replicated || aof->loaded_offset > INT64_MAX / 2) return 0;
-    return aof->loaded_offset + atomic_load(&aof->current_bytes) + UNLOGGED_BYTES;
+    bool has_replicated = aof->loaded.named_offset > 0 || aof->history.id[0] != '\0';
+    if (!has_replicated || aof->loaded.named_offset > INT64_MAX / 2) return 0;
+    return aof->loaded.named_offset + atomic_load(&aof->current_bytes) + UNLOGGED_BYTES;
 }
 
 struct history_note aof_loaded_history(const struct aof *aof) {
@@ -91,9 +85,10 @@ struct history_note aof_loaded_history(const struct aof *aof) {
 
 uint64_t aof_loaded_end_offset(const struct aof *aof) {
     if (aof->history.has_offset) return aof->history.offset > 0 ? aof->history.offset : 1;
-    return aof->has_positions ? aof->end_offset : 0;
+    return aof->loaded.has_positions ? aof->loaded.end_offset : 0;
 }
 
 uint64_t aof_loaded_idle_bytes(const struct aof *aof) {
-    return aof->history.has_offset ? sub_or_zero(aof->history.offset, aof->last_write_offset) : 0;
+    return aof->history.has_offset ? sub_or_zero(aof->history.offset, aof->loaded.last_write_offset)
+                                   : 0;
 }

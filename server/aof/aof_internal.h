@@ -5,6 +5,7 @@
 #include <stdatomic.h>
 
 #include "server/aof/aof.h"
+#include "server/aof/increment_link.h"
 #include "server/aof/manifest.h"
 #include "server/base/hold_timer.h"
 #include "server/base/thread_group.h"
@@ -17,24 +18,109 @@
 #define AOF_WRITER_ANNOTATION "#WRITER:dunlin"
 
 enum {
-    RETIRED_MAX = 16, /* Files to fsync and close; each rewrite retires one. */
+    RETIRED_MAX = 16, /* Increments that await their last fsync. */
     NAME_MAX_BYTES = 512,
     /* After this many failures in a row automatic rewrites are delayed. */
     REWRITE_FAILURES_FREE = 3,
     REWRITE_DELAY_MAX_MIN = 60,
 };
 
-enum aof_state { AOF_OFF, AOF_WAITING, AOF_ON };
+/* Each state says what an acknowledged write can rely on. It changes while the world is stopped.
+ *
+ *     OFF -- switched on --> AWAITING_BASE -------- the base is listed --------> ON
+ *      |                       ^                                                ^ |
+ *      |                       '-- a full synchronization, in any state but OFF | | an fsync fails
+ *      '-- the start --> STARTING -- the base is listed ------------------------+ v
+ *                            '------ the base fails ------------------------> REBUILDING
+ *
+ * A start that can append to the loaded files goes from OFF to ON. Every state can be followed by OFF.
+ */
+enum aof_state {
+    /* Nothing: writes are not logged. */
+    AOF_OFF,
+    /* A restart loads the dump or the previous log, and has none of the writes of this state. They go
+     * to an increment that no manifest lists yet. WAITAOF confirms none of them, and with appendfsync
+     * always a primary acknowledges none. */
+    AOF_AWAITING_BASE,
+    /* There are no writes: the start writes a base of the loaded data before it serves clients. */
+    AOF_STARTING,
+    /* Writes of clients are refused until there is a new base. Those that were acknowledged before
+     * are durable up to the last successful fsync. */
+    AOF_REBUILDING,
+    /* An acknowledged write survives the end of the process. It survives a power cut once `synced`
+     * has reached it, which with appendfsync always is before its reply. */
+    AOF_ON,
+};
+
+/* What has failed on the current files. Any thread may add a bit, and each bit refuses writes. */
+enum aof_failure {
+    AOF_FAILED_WRITE = 1 << 0, /* The bytes stay in memory, and are written again. */
+    /* The kernel may have dropped the pages, and a later fsync would succeed without them. So nothing
+     * is fsynced, and `synced` stands still, until aof_tick enters AOF_REBUILDING. */
+    AOF_FAILED_SYNC = 1 << 1,
+};
+
+enum aof_thread_state { AOF_THREAD_NONE, AOF_THREAD_IDLE, AOF_THREAD_WOKEN, AOF_THREAD_ENDING };
+
+/* What the current increment says about the previous one (increment_link.h). */
+enum aof_link_state {
+    AOF_LINK_NONE,    /* The previous increment is durable. */
+    AOF_LINK_DUE,     /* It is not, so the link must precede the first write. */
+    AOF_LINK_WRITTEN, /* The confirmation is due after its fsync. */
+};
+
+/* Why an increment receives no more writes. */
+enum aof_retirement {
+    AOF_RETIRED_REPLACED,  /* The log continues in a later increment. */
+    AOF_RETIRED_CLOSED,    /* The log was closed, and the manifest lists this file. */
+    AOF_RETIRED_DISCARDED, /* It is not listed, or its fsync has failed. It is only closed. */
+};
+
+struct aof_retired {
+    int file;
+    enum aof_retirement reason;
+};
+
+/* How recent the data of a log is, compared with the dumps of this process (aof_recency.c). */
+struct aof_age {
+    enum {
+        AOF_AGE_ABSENT,  /* There is no such log. */
+        AOF_AGE_UNKNOWN, /* An earlier process wrote it, and it was not loaded. */
+        AOF_AGE_CURRENT, /* It receives every write. */
+        AOF_AGE_ENDED,   /* It is at least as new as the save `save_number`. */
+    } kind;
+    uint64_t save_number;
+};
+
+struct aof_recency {
+    uint64_t sequence;     /* Of the last listed increment, before the running rewrite. */
+    struct aof_age listed; /* The files that the manifest lists up to that increment. */
+    struct aof_age next;   /* The files that the running rewrite may list, with the next number. */
+    uint64_t dump_number;  /* The last save that is durable in the dump file; 0: none. */
+};
+
+/* What a load has found in the files. */
+struct aof_contents {
+    struct unsharded unsharded; /* The list at the end of the files. */
+    bool is_of_valkey;          /* Valkey wrote the last commands. */
+    bool has_skipped;           /* Data of modules was left out. */
+    bool has_changes;           /* An increment had a command, not only annotations. */
+    bool has_positions;         /* The files name each jump of the offset. */
+    struct aof_position position;
+    uint64_t named_offset;      /* The last replication offset that the files named. */
+    uint64_t end_offset;        /* The replication offset at the end of the files. */
+    uint64_t last_write_offset; /* The offset behind the last write before the last note. */
+    enum aof_link_state link;   /* Of the last increment. */
+};
+
+/* What is special about the next base. */
+enum aof_base_need {
+    AOF_BASE_COPIES_DUMP = 1 << 0, /* In a cluster: it may be behind the replicas, as a dump is. */
+    AOF_BASE_NEEDS_RDB = 1 << 1, /* The last rewrite had no memory to write a value as commands. */
+};
 
 struct aof_rewrite;
-
-/* What this process knows about the age of the files that the manifest lists. */
-enum aof_recency {
-    AOF_RECENCY_UNKNOWN,       /* An earlier process wrote them, and they were not loaded. */
-    AOF_RECENCY_LOG_OPEN,      /* They receive every write. */
-    AOF_RECENCY_LOG_ENDED,     /* They are as new as the save older_save_number, or newer. */
-    AOF_RECENCY_DUMP_RECEIVED, /* A full synchronization has replaced the dump file since. */
-};
+struct aof_waiter;
 
 struct aof {
     struct aof_create_options made_of;
@@ -46,60 +132,55 @@ struct aof {
     struct network *network;
 
     /* Changed while everything is parked, or before the workers start. */
-    _Atomic int state; /* enum aof_state */
-    _Atomic int sync;  /* enum aof_sync; the policy in force. */
-    bool has_stamps;
-    bool needs_rdb_base; /* The last rewrite had no memory to write a value as commands. */
-    struct unsharded loaded_unsharded; /* The list at the end of the loaded files. */
-    bool is_of_valkey;                 /* Valkey wrote the commands that were loaded last. */
-    bool has_skipped;                  /* The load left out data of modules. */
-    struct aof_position loaded;
-    bool has_loaded_changes;     /* An increment had a command, not only annotations. */
+    _Atomic int state;   /* enum aof_state */
+    _Atomic int sync;    /* enum aof_sync; the policy in force. */
+    unsigned base_needs; /* enum aof_base_need */
+    struct aof_contents loaded;
     struct history_note history; /* The last one that was loaded or noted. */
-    uint64_t loaded_offset;      /* The last replication offset that the files named. */
-    uint64_t end_offset;         /* The replication offset at the end of the loaded files. */
-    uint64_t last_write_offset;  /* The offset behind the last write before the last note. */
-    bool has_positions;          /* The loaded files name each jump of the offset. */
 
     /* The files. The folder stays open, so the log stays in place when `dir` changes. */
-    /* A thread that holds this lock does not ask for an exclusive section. */
+    /* Held across fsyncs, so no thread takes it on a worker or while the world is stopped. */
     pthread_mutex_t manifest_lock;
     struct aof_manifest manifest;
     bool has_manifest; /* The manifest was read or created. */
-    int folder;        /* -1: not open yet. */
+    pthread_mutex_t
+        folder_lock; /* Covers `recency`, and changes of `folder`. Never held for an fsync. */
+    int folder;      /* -1: not open yet. */
+    struct aof_recency recency;
 
-    pthread_mutex_t sync_lock; /* Serialises fsyncs. Taken before file_lock. */
+    pthread_mutex_t
+        sync_lock; /* Serialises fsyncs, so the same rule holds. Taken before file_lock. */
     uint64_t
         uncached_bytes; /* Under sync_lock: the part of the increment that left the page cache. */
-    pthread_mutex_t gate_lock; /* Covers changes of the gate together with the policy. */
+
+    pthread_mutex_t gate_lock; /* Covers changes of the gate together with the policy, and these: */
+    uint64_t gate_limit;       /* Later positions wait for the first base; UINT64_MAX: none does. */
+    uint64_t drain_position;   /* The log was switched off, and replies wait up to here; 0: none. */
 
     /* Appending. Covered by file_lock, which is held during a write but never during an fsync. */
     pthread_mutex_t file_lock;
     _Atomic int writer_cpu;        /* Where a worker last began to write. */
     struct hold_timer write_timer; /* For the writes of workers. */
     int file;                      /* The current increment; -1: none. */
+    uint64_t file_sequence;
     uint64_t file_bytes;
+    uint64_t file_synced_bytes;
+    enum aof_link_state link_state;
+    struct increment_link link;
     struct buffer pending;           /* Bytes taken from the journal and not written. */
     struct journal_mark pending_end; /* Positions after these bytes. */
-    int retired[RETIRED_MAX];
-    uint32_t retired_count;
-    uint64_t complained_ms; /* When a failed write was last logged. */
+    uint64_t complained_ms;          /* When a failed write was last logged. */
     char error_text[256];
-    _Atomic bool has_write_error;
-    /* An fsync has failed. The kernel may have dropped those pages, and a later fsync would succeed
-     * without them. So nothing is fsynced, and `synced` stands still, until these files are given
-     * up for a new base. */
-    _Atomic bool has_sync_error;
-    /* needs_base is set, and clients are served: their writes are refused. */
-    _Atomic bool has_base_error;
-    /* The log waits, after the start or after a failed fsync: writes would be in no file. */
-    bool needs_base;
-    bool is_copying_dump; /* In a cluster: the awaited base has the data of the dump file. */
+    _Atomic unsigned failed; /* enum aof_failure */
 
-    /* Covered by manifest_lock. */
-    enum aof_recency recency;
-    uint64_t
-        older_save_number; /* The last save that began before the listed files ended; 0: none. */
+    /* Fsyncs that were left to the log's thread. Covered by file_lock. */
+    struct aof_retired retired[RETIRED_MAX];
+    uint32_t retired_count;
+    uint64_t closed_count;    /* How often the log was closed. */
+    uint64_t sync_requests;   /* Counts the requests, */
+    uint64_t folder_request;  /* the last of which for the folder has this number, */
+    uint64_t served_requests; /* and those that are done. */
+    struct aof_waiter *waiters;
 
     _Atomic uint64_t written; /* Log positions. */
     _Atomic uint64_t synced;
@@ -113,11 +194,9 @@ struct aof {
 
     /* The thread that fsyncs. Created when the log is first opened. */
     pthread_t thread;
-    bool has_thread;
     pthread_mutex_t wake_lock;
     pthread_cond_t wake;
-    bool is_woken;
-    bool is_ending;
+    enum aof_thread_state thread_state; /* Covered by wake_lock. */
 
     /* Rewriting. All fields before the figures change while everything is parked. */
     struct aof_rewrite *rewrite; /* The running rewrite, or NULL. */
@@ -134,17 +213,48 @@ struct aof {
     _Atomic uint64_t base_bytes;    /* Size after the last rewrite. */
 };
 
+static inline enum aof_state aof_state_of(const struct aof *aof) {
+    return (enum aof_state)atomic_load(&aof->state);
+}
+
+/* True if the log is switched on, and no manifest lists it yet. */
+static inline bool aof_lacks_base(const struct aof *aof) {
+    enum aof_state state = aof_state_of(aof);
+    return state != AOF_OFF && state != AOF_ON;
+}
+
+/* True if no write is accepted before the base exists. */
+static inline bool aof_needs_base(const struct aof *aof) {
+    enum aof_state state = aof_state_of(aof);
+    return state == AOF_STARTING || state == AOF_REBUILDING;
+}
+
+static inline bool aof_has_failed(const struct aof *aof, unsigned failures) {
+    return (atomic_load_explicit(&aof->failed, memory_order_acquire) & failures) != 0;
+}
+
+static inline bool aof_refuses_writes(const struct aof *aof) {
+    return atomic_load(&aof->failed) != 0 || aof_state_of(aof) == AOF_REBUILDING;
+}
+
+/* -- aof.c -- */
+
+/* Also applies what depends on the state: the refusal of writes, and the gate. The world is stopped. */
+void aof_set_state(struct aof *aof, enum aof_state state);
+/* The first base could not be written, and will be tried again. The world is stopped. */
+void aof_note_failed_base(struct aof *aof);
+
 /* -- aof_files.c: the folder and its manifest -- */
 
 /* Opens the folder, and with `makes` creates it if it is missing. Errors are logged and leave
- * errno. */
+ * errno. The name of a new folder is durable after aof_parent_sync. */
 enum status aof_folder_open(struct aof *aof, bool makes);
 void aof_temporary_base_name(const struct aof *aof, char *out, size_t cap);
 /* Removes what a killed rewrite has left. No rewrite may be running. */
 void aof_drop_temporary_base(struct aof *aof);
-/* Closes the folder and forgets the manifest, so that the next use looks for them in the current
- * `dir`. Everything is parked, no rewrite runs, and the log is off. */
-void aof_folder_forget(struct aof *aof);
+/* Opens or creates the folder in the current `dir`, and forgets the manifest. The world is stopped,
+ * no rewrite runs, and the state is not AOF_ON. */
+enum status aof_folder_reopen(struct aof *aof);
 /* Reads the manifest, if there is one. */
 enum status aof_manifest_load(struct aof *aof);
 /* Moves a single file from before manifests into the folder, as the base, if the manifest lists
@@ -162,33 +272,31 @@ enum status aof_manifest_replace(struct aof *aof, struct aof_manifest *fresh);
 bool aof_keep_originals(struct aof *aof);
 /* Deletes the history files and removes them from the manifest. manifest_lock is held. */
 void aof_drop_history(struct aof *aof);
-enum status aof_file_open(struct aof *aof, const char *name, bool truncates, int *out_file);
+/* Opens the file for appending. With `is_new` it replaces any file of that name. */
+enum status aof_file_open(struct aof *aof, const char *name, bool is_new, int *out_file);
+bool aof_file_exists(const struct aof *aof, const char *name);
 enum status aof_file_bytes(struct aof *aof, const char *name, uint64_t *out_bytes);
 enum status aof_folder_sync(struct aof *aof);
+void aof_parent_sync(int folder); /* A failure is logged. */
+/* Fsyncs the folder and its parent, on a thread that may run beside aof_folder_reopen. */
+bool aof_names_sync(struct aof *aof);
+/* Fsyncs the listed files and their names, which a killed process may have left in the page cache. */
+bool aof_listed_sync(struct aof *aof);
 
 /* The name of the increment that is written beside the first base, until the manifest lists both.
- * If a start finds it, the last process ended before that. */
+ * No start reads its contents. */
 void aof_first_increment_name(const struct aof *aof, char *out, size_t cap);
-/* Also clears AOF_FLAG_NEWER_THAN_DUMP. */
 void aof_drop_first_increment(struct aof *aof);
 /* True when the loaded manifest lists files, or there is a single file from before manifests. */
 bool aof_has_files(const struct aof *aof);
-
-/* The mark: an empty file whose name has the number of the last listed increment. The dump file
- * has newer data than the listed files, until the manifest lists an increment with a higher number.
- * manifest_lock is held, or no other thread runs. */
-void aof_mark_outdated(struct aof *aof);
-void aof_drop_mark(struct aof *aof, uint64_t increment_sequence);
 
 /* Flags: empty files in the folder that tell the next start something about the listed files. */
 enum aof_flag {
     /* An fsync has failed. The files may look whole only because they are still in the page cache,
      * so nothing may be appended to them. */
     AOF_FLAG_UNSYNCED,
-    AOF_FLAG_FROM_DUMP, /* The base is a copy of the dump file that a start has loaded. */
-    /* While the log waits for its first base: modification times must not decide for the dump file.
-     * The mark takes precedence. */
-    AOF_FLAG_NEWER_THAN_DUMP,
+    AOF_FLAG_FROM_DUMP,       /* The base is a copy of the dump file that a start has loaded. */
+    AOF_FLAG_NEWER_THAN_DUMP, /* Releases up to 0.7 wrote it in place of AOF_MARK_NEWER. */
 };
 /* A failure is logged. The change becomes durable with the folder's next fsync. */
 void aof_flag_set(struct aof *aof, enum aof_flag flag, bool is_set);
@@ -196,15 +304,47 @@ bool aof_flag_is_set(const struct aof *aof, enum aof_flag flag);
 
 /* -- aof_recency.c: whether the dump file or the listed files have the newer data -- */
 
-/* For these two, manifest_lock is held, or no other thread runs. */
-void aof_note_log_open(struct aof *aof);
-void aof_note_log_end(struct aof *aof, uint64_t save_number);
-/* Call it after the journal's log was closed. Everything is parked. */
-void aof_note_log_closed(struct aof *aof);
-/* The log is closed. Everything is parked. */
-void aof_note_received_dump(struct aof *aof);
-/* If the log waits for its first base, records the order for the next start. Everything is parked. */
-void aof_record_recency(struct aof *aof);
+/* A mark is an empty file that says that the log was waiting for its first base. Its name has the
+ * number of an increment, and it holds only while that is the last one in the manifest. */
+enum aof_mark {
+    AOF_MARK_OUTDATED, /* The dump has newer data than the listed files. It overrides the others. */
+    AOF_MARK_NEWER,    /* The listed files have newer data than the dump. */
+    AOF_MARK_UNORDERED,    /* Earlier processes wrote both. */
+    AOF_MARK_OLD_OUTDATED, /* Releases up to 0.7 wrote it in place of AOF_MARK_OUTDATED. */
+    AOF_MARK_COUNT,
+};
+/* Whether the mark holds for the loaded manifest. */
+bool aof_has_mark(const struct aof *aof, enum aof_mark mark);
+/* Whether a mark prefers the dump to a manifest whose last increment has this number. */
+bool aof_is_marked_outdated(const struct aof *aof, uint64_t sequence);
+
+/* These are called while the world is stopped, or before the workers start. Marks that they write
+ * become durable with the folder's next fsync. */
+
+/* The start appends to the listed files, up to the increment with this number. Removes all marks. */
+void aof_recency_open(struct aof *aof, uint64_t sequence);
+/* The listed files were loaded. */
+void aof_recency_loaded(struct aof *aof);
+/* The journal's log was closed. */
+void aof_recency_close(struct aof *aof);
+/* The dump file has the data that is in memory now. */
+void aof_recency_adopt_dump(struct aof *aof);
+/* A rewrite is about to start, and the manifest is loaded. */
+void aof_recency_begin_rewrite(struct aof *aof);
+/* Its scan has begun. `has_increment`: later writes will be listed with the base. */
+void aof_recency_begin_scan(struct aof *aof, bool has_increment);
+/* It has ended, and changes the manifest no more. */
+enum aof_listing {
+    AOF_LISTING_NONE,     /* The manifest does not list its base. */
+    AOF_LISTING_UNSYNCED, /* It does, but a power cut may bring back the previous manifest. */
+    AOF_LISTING_DURABLE,
+};
+void aof_recency_end_rewrite(struct aof *aof, enum aof_listing listing);
+/* Brings the marks up to date after a change of the state. */
+void aof_recency_record(struct aof *aof);
+
+/* A save is durable (see snapshot_on_saved). It waits for the disk if it writes a mark. */
+bool aof_recency_note_save(void *state, uint64_t save_number);
 
 /* -- aof_conversion.c: from the RDB of a pass to a base of commands -- */
 
@@ -228,18 +368,25 @@ enum status aof_conversion_run(struct aof_conversion *conversion);
 
 /* Writes the gathered bytes. False when that failed; with `always` a failure ends the process. */
 bool aof_write_out(struct aof *aof);
-/* Records how an attempt to write the first base went. When the log needs that base, a failure
- * makes the server refuse writes until there is one. Everything is parked. */
-void aof_note_first_base(struct aof *aof, bool is_written);
+/* Appends an annotation, bypassing the journal. False with errno. file_lock is held. */
+bool aof_write_annotation(struct aof *aof, struct bytes line);
+/* Refuses or accepts writes, as aof_refuses_writes says. file_lock is held. */
+void aof_apply_refusal(struct aof *aof);
 /* Writes, then fsyncs on the caller's thread. False when either failed, or an earlier fsync has. */
 bool aof_sync_now(struct aof *aof);
-/* Switches to another file (taken; -1: none) of that length. The old one is fsynced and closed in
- * the background. Everything is parked, or the workers have not started. */
-void aof_switch_file(struct aof *aof, int file, uint64_t bytes);
-/* Applies the policy of the options. Everything is parked. */
+/* Continues the log in the increment `file` (taken), which has that number and length. The log's
+ * thread fsyncs and closes the previous one. The world is stopped, or the workers have not started. */
+void aof_switch_file(struct aof *aof, int file, uint64_t sequence, uint64_t bytes);
+/* Ends the log in the same way, and forgets its failures. The world is stopped. */
+void aof_close_file(struct aof *aof);
+/* Asks the log's thread to fsync the folder. */
+void aof_request_folder_sync(struct aof *aof);
+/* False while so many increments await their fsync that no further one may begin. */
+bool aof_may_begin_file(struct aof *aof);
+/* Waits for the fsyncs that were left to the log's thread. False if an fsync has failed. */
+bool aof_await_requests(struct aof *aof);
+/* Applies the policy of the options, the state and the role to the gate. The world is stopped. */
 void aof_apply_sync(struct aof *aof);
-/* Closes the files that the log no longer writes to, after an fsync if they can still be trusted. */
-void aof_close_retired(struct aof *aof);
 bool aof_start_thread(struct aof *aof); /* False: there is none to be had, which was logged. */
 void aof_end_thread(struct aof *aof);
 void aof_before_replies(void *aof); /* See network_before_replies. */

@@ -37,7 +37,8 @@ struct load {
     const char *name; /* The current file's name. */
     int file;
     bool is_base;
-    bool is_last;   /* No later file has data, so this one may lack its tail. */
+    size_t index; /* Among the increments. */
+    struct increment_end tail;
     uint64_t end;   /* Offset of the last byte that was written, */
     bool has_zeros; /* and the end of the file, after it. */
     bool knows_writer;
@@ -55,8 +56,8 @@ struct load {
     uint64_t unchecked_bytes;      /* Arguments since then. */
     uint64_t module_commands;      /* Those that were left out. */
     struct aof_position annotated; /* The last one, also if commands follow it. */
-    uint64_t named_at;             /* The place in this file that aof->end_offset belongs to. */
-    uint64_t noted_commands;       /* `commands` at the last note that had an offset. */
+    uint64_t named_at;       /* The place in this file that aof->loaded.end_offset belongs to. */
+    uint64_t noted_commands; /* `commands` at the last note that had an offset. */
 };
 
 static enum status read_some(struct load *load, uint8_t *out, size_t cap, size_t *out_len) {
@@ -97,7 +98,7 @@ static enum status set_unsharded(struct load *load, const struct unsharded *list
 
 static void note_writer(struct load *load, bool is_valkey) {
     load->knows_writer = true;
-    load->aof->is_of_valkey = load->session.is_of_valkey = is_valkey;
+    load->aof->loaded.is_of_valkey = load->session.is_of_valkey = is_valkey;
 }
 
 /* Only valkey-json rewrites a document as a command; Dunlin writes a RESTORE. An old-style file has
@@ -157,7 +158,7 @@ static enum status load_rdb(struct load *load, uint64_t *out_end) {
     snapshot_data_adopt(snapshotter, &fresh);
     if (!load->is_parked) exclusive_end(exclusive, NULL);
     *out_end = loaded.bytes;
-    load->aof->has_skipped |= loaded.has_skipped;
+    load->aof->loaded.has_skipped |= loaded.has_skipped;
     note_writer(load, loaded.is_of_valkey);
     if (lseek(load->file, (off_t)loaded.bytes, SEEK_SET) >= 0) return STATUS_OK;
     log_warning("Can't go on reading the append-only file %s: %s", load->name, strerror(errno));
@@ -259,7 +260,7 @@ static enum status judge_failure(struct load *load, const struct replay_failure 
     if (row != NULL && (row->categories & CATEGORY_SEARCH) != 0 &&
         module_data_may_skip(load->aof->made_of.modules->snapshotter)) {
         log_warning("Left out the command %s of a module: %.*s", name, BYTES_PRINTED(text));
-        load->aof->has_skipped = true;
+        load->aof->loaded.has_skipped = true;
         return STATUS_OK;
     }
     log_warning("== CRITICAL == This server is sending an error to its AOF-loading-client: '%.*s' "
@@ -287,7 +288,7 @@ static bool skip_module_command(struct load *load, const struct aof_event *event
                     name);
         return false;
     }
-    load->aof->has_skipped = true;
+    load->aof->loaded.has_skipped = true;
     if (load->module_commands++ >= MODULE_DATA_LISTED_MAX) return true;
     char key[200] = "";
     if (event->argc > 1) bytes_to_text(event->argv[1], key, sizeof(key));
@@ -312,8 +313,8 @@ static void delete_target(struct load *load, const struct aof_event *event) {
 
 static void note_commands(struct load *load, uint64_t count) {
     load->commands += count;
-    load->aof->has_loaded_changes |= !load->is_base;
-    load->aof->loaded.term_id = 0;
+    load->aof->loaded.has_changes |= !load->is_base;
+    load->aof->loaded.position.term_id = 0;
     load->aof->history.has_offset = false;
 }
 
@@ -332,13 +333,13 @@ static enum status run_command(struct load *load, const struct aof_event *event)
                     load->name, event->offset);
         return STATUS_BAD_FORMAT;
     }
-    if (UNLIKELY(load->aof->has_skipped)) delete_target(load, event);
+    if (UNLIKELY(load->aof->loaded.has_skipped)) delete_target(load, event);
     uint64_t failures = dispatch_last_failure(load->worker)->count;
     buffer_clear(&load->error);
     struct bytes deletion[SKIPPED_KEYS_DELETION_ARGC];
     if (skipped_keys_filter(load->aof->made_of.modules->snapshotter, &load->session, event->argv,
                             (uint32_t)event->argc, deletion)) {
-        load->aof->has_skipped = true;
+        load->aof->loaded.has_skipped = true;
         dispatch_run(load->worker, &load->session, deletion, ARRAY_COUNT(deletion));
     } else {
         dispatch_run(load->worker, &load->session, event->argv, (uint32_t)event->argc);
@@ -355,7 +356,7 @@ static enum status run_command(struct load *load, const struct aof_event *event)
 }
 
 static void note_offset(struct load *load, uint64_t offset, uint64_t at) {
-    load->aof->end_offset = offset;
+    load->aof->loaded.end_offset = offset;
     load->named_at = at;
 }
 
@@ -370,8 +371,8 @@ static void read_position(struct load *load, struct bytes text, uint64_t end) {
     if (!number_parse_u64(bytes_of(text.data, id_len), &position.term_id) ||
         !number_parse_u64(bytes_from(text, id_len + 1), &position.offset))
         return;
-    load->aof->loaded = load->annotated = position;
-    load->aof->has_positions = position.offset != 0;
+    load->aof->loaded.position = load->annotated = position;
+    load->aof->loaded.has_positions = position.offset != 0;
     note_offset(load, position.offset, end);
 }
 
@@ -390,10 +391,10 @@ static void note_last_write(struct load *load, uint64_t note_at) {
     struct aof *aof = load->aof;
     bool has_new_commands = load->commands != load->noted_commands;
     load->noted_commands = load->commands;
-    if (has_new_commands && aof->has_positions)
-        aof->last_write_offset = aof->end_offset + note_at - load->named_at;
-    else if (has_new_commands || aof->last_write_offset == 0)
-        aof->last_write_offset = aof->history.offset;
+    if (has_new_commands && aof->loaded.has_positions)
+        aof->loaded.last_write_offset = aof->loaded.end_offset + note_at - load->named_at;
+    else if (has_new_commands || aof->loaded.last_write_offset == 0)
+        aof->loaded.last_write_offset = aof->history.offset;
 }
 
 static void note_history(struct load *load, struct bytes text, uint64_t end) {
@@ -405,7 +406,18 @@ static void note_history(struct load *load, struct bytes text, uint64_t end) {
     if (note->id[0] != '\0' && !note->has_own_writes) note_own_file(load);
 }
 
+/* These lines are not a part of the replication stream. False: it is another annotation. */
+static bool read_link(struct load *load, struct bytes text) {
+    struct increment_link link;
+    bool is_link = increment_link_parse(text, &link);
+    if (!is_link && !bytes_equal_text(text, INCREMENT_LINK_CONFIRMATION)) return false;
+    load->aof->loaded.link = is_link ? AOF_LINK_WRITTEN : AOF_LINK_NONE;
+    load->named_at += text.len + strlen("\r\n");
+    return true;
+}
+
 static enum status read_annotation(struct load *load, struct bytes text, uint64_t end) {
+    if (read_link(load, text)) return STATUS_OK;
     if (bytes_start_with(text, UNSHARDED_ANNOTATION))
         return read_unsharded(load, bytes_from(text, strlen(UNSHARDED_ANNOTATION)));
     if (bytes_start_with(text, SLOT_LABEL_ANNOTATION))
@@ -461,7 +473,7 @@ static void note_failure(void *arg, const struct replay_failure *failure) {
 
 /* Runs the next commands on several threads, as far as they allow it. */
 static enum status run_many(struct load *load, struct aof_reader *reader) {
-    if (load->replay == NULL || load->aof->has_skipped ||
+    if (load->replay == NULL || load->aof->loaded.has_skipped ||
         load->aof->made_of.modules->settings.snapshot->load_delay_us != 0)
         return STATUS_OK;
     load->replay_offset = aof_reader_valid_bytes(reader);
@@ -547,6 +559,15 @@ static enum status cut_tail(struct load *load, const struct aof_verdict *verdict
     log_warning("!!! Warning: short read while loading the AOF file %s!!!", load->name);
     log_warning("!!! Truncating the AOF %s at offset %" PRIu64 " !!!", load->name,
                 verdict->valid_bytes);
+    if (load->tail.expected_bytes > 0) {
+        log_warning("Discarding the writes in the next increment: they follow the lost ones, and "
+                    "were not durable yet");
+        if (!increment_empty_later(load->aof->folder, &load->aof->manifest.increments,
+                                   load->index)) {
+            log_warning("Error truncating the AOF file after %s: %s", load->name, strerror(errno));
+            return STATUS_IO_ERROR;
+        }
+    }
     int file = disk_open(load->aof->folder, load->name, O_WRONLY);
     bool is_cut = file >= 0 && disk_truncate(file, verdict->valid_bytes) && disk_sync(file);
     int error = errno;
@@ -558,17 +579,19 @@ static enum status cut_tail(struct load *load, const struct aof_verdict *verdict
     log_warning("AOF %s loaded anyway because %s is enabled", load->name,
                 verdict->outcome == AOF_CORRUPT ? "aof-load-corrupt-tail-max-size"
                                                 : "aof-load-truncated");
-    load->aof->loaded = load->annotated; // Only a part of the torn write follows it.
+    load->aof->loaded.position = load->annotated; // Only a part of the torn write follows it.
     return STATUS_OK;
 }
 
 static enum status judge(struct load *load, const struct aof_reader *reader) {
     struct aof_verdict verdict;
     aof_reader_end(reader, &verdict);
-    note_offset(load, load->aof->end_offset + verdict.valid_bytes - load->named_at, 0);
+    note_offset(load, load->aof->loaded.end_offset + verdict.valid_bytes - load->named_at, 0);
+    if (verdict.outcome == AOF_COMPLETE && verdict.valid_bytes < load->tail.expected_bytes)
+        verdict.outcome = AOF_TRUNCATED;
     if (verdict.outcome == AOF_COMPLETE)
         return load->has_zeros ? cut_tail(load, &verdict) : STATUS_OK;
-    if (verdict.outcome == AOF_CORRUPT && load->is_last &&
+    if (verdict.outcome == AOF_CORRUPT && load->tail.may_be_lost &&
         load->end - verdict.valid_bytes <= load->aof->options->corrupt_tail_max_bytes)
         return cut_tail(load, &verdict);
     if (verdict.outcome == AOF_CORRUPT) {
@@ -589,7 +612,7 @@ static enum status judge(struct load *load, const struct aof_reader *reader) {
                     load->name);
         return STATUS_BAD_FORMAT;
     }
-    if (!load->is_last) {
+    if (!load->tail.may_be_lost) {
         log_warning("Fatal error: the truncated file is not the last file");
         return STATUS_BAD_FORMAT;
     }
@@ -605,7 +628,7 @@ static enum status find_end(struct load *load) {
     if (fstat(load->file, &status) != 0) return STATUS_IO_ERROR;
     load->end = (uint64_t)status.st_size;
     load->has_zeros = false;
-    bool may_cut = load->is_last && !load->is_base && load->aof->options->loads_truncated;
+    bool may_cut = load->tail.may_be_lost && !load->is_base && load->aof->options->loads_truncated;
     while (may_cut && load->end > 0) {
         size_t len = load->end < PIECE_BYTES ? (size_t)load->end : PIECE_BYTES;
         if (pread(load->file, load->piece, len, (off_t)(load->end - len)) != (ssize_t)len)
@@ -626,7 +649,7 @@ static void begin_session(struct load *load) {
     session_init(&load->session, 0, &load->out);
     load->session.kind = SESSION_LOADER;
     load->session.is_aof_base = load->is_base;
-    load->session.is_of_valkey = load->aof->is_of_valkey;
+    load->session.is_of_valkey = load->aof->loaded.is_of_valkey;
     session_trust(&load->session);
     load->session.reply.is_muted = true;
     load->session.reply.muted_error = &load->error;
@@ -651,24 +674,16 @@ static enum status load_content(struct load *load) {
     return status;
 }
 
-/* The next file may be started, and be in the manifest, before the last writes to this one are
- * durable. So a missing tail is accepted as long as no later file has data. */
-static bool is_followed(struct aof *aof, const struct aof_file *file, bool is_base) {
-    const struct aof_file_list *increments = &aof->manifest.increments;
-    if (is_base) return increments->count > 0; // A base got its name when it was complete.
-    for (size_t i = (size_t)(file - increments->items) + 1; i < increments->count; i++) {
-        uint64_t bytes = 0;
-        if (aof_file_bytes(aof, increments->items[i].name, &bytes) != STATUS_OK || bytes > 0)
-            return true;
-    }
-    return false;
-}
-
 static enum status load_file(struct load *load, const struct aof_file *file, bool is_base) {
     uint64_t began_ms = clock_monotonic_ms();
     load->name = file->name;
     load->is_base = is_base;
-    load->is_last = !is_followed(load->aof, file, is_base);
+    const struct aof_file_list *increments = &load->aof->manifest.increments;
+    load->index = is_base ? 0 : (size_t)(file - increments->items);
+    // A base got its name when it was complete.
+    load->tail = is_base ? (struct increment_end){.may_be_lost = increments->count == 0}
+                         : increment_end_read(load->aof->folder, increments, load->index);
+    load->aof->loaded.link = AOF_LINK_NONE;
     load->file = disk_open(load->aof->folder, file->name, O_RDONLY);
     if (load->file < 0) {
         log_warning("Fatal error: can't open the append log file %s for reading: %s", file->name,
@@ -714,7 +729,7 @@ static enum status load_all(struct load *load) {
         status = load_file(load, &manifest->base, true);
     for (size_t i = 0; status == STATUS_OK && i < manifest->increments.count; i++)
         status = load_file(load, &manifest->increments.items[i], false);
-    load->aof->loaded_unsharded = *databases_unsharded(databases);
+    load->aof->loaded.unsharded = *databases_unsharded(databases);
     return status == STATUS_OK ? set_unsharded(load, &configured, NULL) : status;
 }
 
@@ -740,7 +755,7 @@ static enum status load_all_with_threads(struct load *load) {
 static enum status load_through(struct aof *aof, struct dispatch_worker *worker, bool is_parked) {
     struct load *load = mem_alloc_zero(sizeof(*load));
     load->aof = aof;
-    aof->is_of_valkey = false;
+    aof->loaded.is_of_valkey = false;
     replay_origin_set(aof->made_of.modules->dispatcher, REPLAY_ORIGIN_UNKNOWN);
     load->worker = worker;
     load->is_parked = is_parked;
@@ -779,13 +794,15 @@ static bool load_files(struct aof *aof, struct dispatch_worker *worker, bool is_
 
 bool aof_load(struct aof *aof, struct dispatch_worker *worker) {
     if (aof_manifest_load(aof) != STATUS_OK || aof_adopt_old_file(aof) != STATUS_OK) return false;
+    // Later writes must not become durable before those that are loaded now.
+    if (!aof_listed_sync(aof)) aof_flag_set(aof, AOF_FLAG_UNSYNCED, true);
     bool is_loaded = load_files(aof, worker, false);
     const struct databases *databases = aof->made_of.modules->databases;
     DATABASES_EACH (databases, db)
         atomic_fetch_add(&aof->loaded_keys, databases_key_count(databases, db));
     snapshot_forget_changes(aof->made_of.modules->snapshotter);
-    aof_note_log_end(aof, 0); // Nothing is saved before the data is loaded.
-    return is_loaded && (!aof->has_skipped || aof_keep_originals(aof));
+    aof_recency_loaded(aof);
+    return is_loaded && (!aof->loaded.has_skipped || aof_keep_originals(aof));
 }
 
 bool aof_is_empty(const struct aof *aof) {
@@ -793,14 +810,14 @@ bool aof_is_empty(const struct aof *aof) {
 }
 
 struct aof_position aof_loaded_position(const struct aof *aof) {
-    return aof->loaded;
+    return aof->loaded.position;
 }
 
 bool aof_reload(struct aof *aof, struct dispatch_worker *worker) {
     ASSERT_PARKED();
     struct snapshotter *snapshotter = aof->made_of.modules->snapshotter;
     struct snapshot_data nothing;
-    if (atomic_load(&aof->state) != AOF_ON) {
+    if (aof_state_of(aof) != AOF_ON) {
         log_warning("There is no complete append-only file to load");
         return false;
     }

@@ -37,8 +37,7 @@ static void read_aof(void *state, struct metric_samples *out) {
         .is_rewritten = !atomic_load(&aof->last_failed),
         .rewrites = atomic_load(&aof->rewrites),
         .failures = atomic_load(&aof->failures),
-        .is_written = !atomic_load(&aof->has_write_error) && !atomic_load(&aof->has_sync_error) &&
-                      !atomic_load(&aof->has_base_error),
+        .is_written = !aof_refuses_writes(aof),
         .has_log = aof_is_on(aof) || aof->options->is_on,
     };
     if (!sample->has_log) return;

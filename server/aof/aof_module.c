@@ -28,6 +28,10 @@ static void tick(struct command_modules *modules, uint64_t monotonic_ms) {
     aof_tick(modules->aof, monotonic_ms);
 }
 
+static void role_changed(const struct command_modules *modules) {
+    aof_note_role(modules->aof);
+}
+
 static void stop(struct command_modules *modules) {
     aof_stop(modules->aof);
 }
@@ -61,6 +65,7 @@ const struct module aof_module = {
     .metrics = metrics,
     .create = create,
     .tick = tick,
+    .role_changed = role_changed,
     .stop = stop,
     .destroy = destroy,
 };

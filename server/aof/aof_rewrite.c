@@ -25,6 +25,7 @@
 #include "server/base/log.h"
 #include "server/base/mem.h"
 #include "server/base/page_cache.h"
+#include "server/base/storage_invariant.h"
 #include "server/base/thread.h"
 
 enum { PIECE_BYTES = 4 << 20, MINUTE_MS = 60000, NEEDED_RETRY_MAX_S = 5 };
@@ -36,11 +37,12 @@ struct aof_rewrite {
     enum kind kind;
     enum aof_base_format format;
     struct aof_conversion *conversion; /* NULL: the base is an RDB. */
-    bool is_needed;                    /* Writes are refused until this base exists. */
+    enum aof_listing listing;
+    bool is_needed; /* Writes are refused until this base exists. */
     bool is_from_dump;
-    bool is_abandoned;    /* It failed before its thread took over, which only frees it. */
-    bool has_begun;       /* The pass. */
-    uint64_t save_number; /* The last save that began before the pass. */
+    bool is_abandoned; /* It failed before its thread took over, which only frees it. */
+    bool has_begun;    /* The pass. */
+    uint64_t sequence; /* Of its increment. */
     /* Increment for the time from the pass's beginning on; -1: none, or the log has taken it. */
     int increment;
     int base;                       /* -1: none. */
@@ -100,17 +102,18 @@ static enum status make_increment(struct aof_rewrite *rewrite) {
     if (rewrite->kind == REWRITE_OFF) return STATUS_OK;
     if (rewrite->kind == REWRITE_FIRST) {
         aof_first_increment_name(aof, name, sizeof(name));
-        // Durable, since it tells the next start that older files are no longer the log.
-        enum status status = aof_file_open(aof, name, true, &rewrite->increment);
         // The listed files are of the past now, whatever happened to them.
         if (!rewrite->is_needed) aof_flag_set(aof, AOF_FLAG_UNSYNCED, false);
-        return status == STATUS_OK ? aof_folder_sync(aof) : status;
+        return aof_file_open(aof, name, true, &rewrite->increment);
     }
+    if (!aof_await_requests(aof)) return STATUS_IO_ERROR;
     pthread_mutex_lock(&aof->manifest_lock);
     struct aof_manifest fresh = aof_manifest_copy(&aof->manifest);
     const char *added = aof_manifest_add_increment(&fresh, aof->options->file_prefix);
     log_notice("Creating AOF incr file %s on background rewrite", added);
     enum status status = aof_file_open(aof, added, true, &rewrite->increment);
+    // The file's name is durable before the manifest that lists it.
+    if (status == STATUS_OK) status = aof_folder_sync(aof);
     if (status == STATUS_OK) status = aof_manifest_replace(aof, &fresh);
     aof_manifest_deinit(&fresh);
     pthread_mutex_unlock(&aof->manifest_lock);
@@ -140,10 +143,11 @@ static enum status begin_pass(struct aof_rewrite *rewrite) {
         .cpus = aof->options->cpus,
     };
     bool fits = atomic_load(&rewrite->is_cancelled) == false &&
-                (rewrite->kind == REWRITE_OF_LOG) == (atomic_load(&aof->state) == AOF_ON);
+                (rewrite->kind == REWRITE_OF_LOG) == (aof_state_of(aof) == AOF_ON);
     if (!fits) return STATUS_CLOSED;
     // A change must be in the base or in the new increment, not in both.
     if (rewrite->kind == REWRITE_OF_LOG && !aof_write_out(aof)) return STATUS_IO_ERROR;
+    if (rewrite->kind != REWRITE_OFF && !aof_may_begin_file(aof)) return STATUS_BUSY;
     rewrite->pass = snapshot_begin_base(aof->made_of.modules->snapshotter, &sink);
     if (rewrite->pass == NULL) {
         // With room for a pass, a thread is missing, which was logged.
@@ -152,30 +156,26 @@ static enum status begin_pass(struct aof_rewrite *rewrite) {
         return STATUS_BUSY;
     }
     rewrite->has_begun = true;
-    rewrite->save_number = snapshot_last_save_number(aof->made_of.modules->snapshotter);
+    aof_recency_begin_scan(aof, rewrite->kind != REWRITE_OFF);
     if (rewrite->kind == REWRITE_OFF) return STATUS_OK;
-    aof_switch_file(aof, rewrite->increment, 0);
+    aof_switch_file(aof, rewrite->increment, rewrite->sequence, 0);
     rewrite->increment = -1;
-    if (rewrite->kind == REWRITE_FIRST) {
-        atomic_store(&aof->current_bytes, 0);
-        journal_open_log(aof->journal);
-    } else {
-        journal_forget_log_database(aof->journal);
-    }
+    if (rewrite->kind == REWRITE_FIRST) atomic_store(&aof->current_bytes, 0);
+    journal_forget_log_database(aof->journal);
     aof_repeat_history(aof);
     return STATUS_OK;
 }
 
 static enum status prepare(struct aof_rewrite *rewrite) {
-    enum status status = aof_folder_open(rewrite->aof, true);
-    if (status == STATUS_OK) status = make_base(rewrite);
+    enum status status = make_base(rewrite);
     if (status == STATUS_OK) status = make_increment(rewrite);
     return status;
 }
 
 /* -- the end -- */
 
-/* Shows that the disk takes an fsync of the increment, before writes are accepted again. */
+/* The listed files replace a dump that may have been saved meanwhile, so they must have its writes.
+ * The fsync also shows that the disk works, before writes are accepted again. */
 static enum status sync_increment(struct aof *aof, const char *name) {
     int file = -1;
     if (aof_file_open(aof, name, false, &file) != STATUS_OK) return STATUS_IO_ERROR;
@@ -190,9 +190,13 @@ static enum status sync_increment(struct aof *aof, const char *name) {
 static enum status list_base(struct aof_rewrite *rewrite) {
     struct aof *aof = rewrite->aof;
     const char *prefix = aof->options->file_prefix;
+    if (aof_is_marked_outdated(aof, rewrite->sequence)) {
+        log_warning("The new base of the append-only file is not used: it is marked as outdated");
+        return STATUS_CLOSED;
+    }
     enum status status = aof_manifest_begin(aof);
     if (status != STATUS_OK) return status;
-    uint64_t last_sequence = aof->manifest.increment_sequence;
+    if (rewrite->kind != REWRITE_OF_LOG) aof_parent_sync(aof->folder);
     struct aof_manifest fresh = aof_manifest_copy(&aof->manifest);
     char temporary[NAME_MAX_BYTES];
     aof_first_increment_name(aof, temporary, sizeof(temporary));
@@ -203,7 +207,7 @@ static enum status list_base(struct aof_rewrite *rewrite) {
         if (rewrite->kind == REWRITE_OFF) {
             status = aof_file_open(aof, increment, true, &file);
             if (file >= 0) close(file);
-        } else if (!disk_link(aof->folder, temporary, increment)) {
+        } else if (!disk_rename(aof->folder, temporary, aof->folder, increment)) {
             status = STATUS_IO_ERROR;
         }
     }
@@ -214,7 +218,8 @@ static enum status list_base(struct aof_rewrite *rewrite) {
     if (status == STATUS_OK)
         log_notice("Successfully renamed the temporary AOF base file %s into %s",
                    rewrite->temporary, base);
-    if (status == STATUS_OK && rewrite->is_needed) status = sync_increment(aof, increment);
+    if (status == STATUS_OK && rewrite->kind == REWRITE_FIRST)
+        status = sync_increment(aof, increment);
     if (rewrite->is_from_dump) aof_flag_set(aof, AOF_FLAG_FROM_DUMP, true);
     // The files' names are durable before the manifest that lists them.
     if (status == STATUS_OK) status = aof_folder_sync(aof);
@@ -223,14 +228,10 @@ static enum status list_base(struct aof_rewrite *rewrite) {
     bool is_listed = fresh.base.name == NULL;
     if (!is_listed) disk_clean_up(aof->folder, base);
     if (!is_listed && increment != NULL) disk_clean_up(aof->folder, increment);
-    // Only now: this name means that there is no log yet, which was true until the manifest was
-    // written.
-    if (is_listed && rewrite->kind == REWRITE_FIRST) {
-        aof_drop_first_increment(aof);
-        aof_note_log_open(aof);
-    }
-    if (is_listed && rewrite->kind == REWRITE_OFF) aof_note_log_end(aof, rewrite->save_number);
-    if (is_listed && rewrite->kind != REWRITE_OF_LOG) aof_drop_mark(aof, last_sequence);
+    if (is_listed)
+        rewrite->listing = status == STATUS_OK ? AOF_LISTING_DURABLE : AOF_LISTING_UNSYNCED;
+    // The marks of a cancelled rewrite rely on this number.
+    STORAGE_INVARIANT(7, !is_listed || aof->manifest.increment_sequence == rewrite->sequence);
     if (is_listed && !rewrite->is_from_dump) aof_flag_set(aof, AOF_FLAG_FROM_DUMP, false);
     // If the fsync that failed was the new increment's, abandon_files sets the flag again.
     if (status == STATUS_OK && rewrite->kind != REWRITE_OF_LOG)
@@ -249,7 +250,7 @@ static enum status complete(struct aof_rewrite *rewrite) {
     page_cache_drop(rewrite->base, PAGE_CACHE_WHOLE_FILE);
     log_notice("Background AOF rewrite terminated with success");
     pthread_mutex_lock(&aof->manifest_lock);
-    // With the lock held: after a full synchronisation this base is of the past.
+    // A rewrite that is cancelled from here on is listed with a mark: see aof_recency.c.
     enum status status = atomic_load(&rewrite->is_cancelled) ? STATUS_CLOSED : list_base(rewrite);
     if (status == STATUS_OK) {
         pthread_mutex_lock(&aof->file_lock);
@@ -266,7 +267,8 @@ static enum status complete(struct aof_rewrite *rewrite) {
 static void note_failure(struct aof *aof) {
     uint32_t failures = atomic_fetch_add(&aof->failures, 1) + 1;
     atomic_store(&aof->last_failed, true);
-    if (aof->needs_base || atomic_load(&aof->has_sync_error)) { // Writes are refused until then.
+    if (aof_needs_base(aof) ||
+        aof_has_failed(aof, AOF_FAILED_SYNC)) { // Writes are refused until then.
         uint64_t seconds = failures < NEEDED_RETRY_MAX_S ? failures : NEEDED_RETRY_MAX_S;
         atomic_store(&aof->not_before_ms, clock_monotonic_ms() + seconds * 1000);
         return;
@@ -285,13 +287,15 @@ static void note_outcome(struct aof *aof, const struct aof_rewrite *rewrite, enu
     if (atomic_load(&rewrite->is_cancelled) && status != STATUS_OK) return;
     uint64_t began_ms = atomic_load(&aof->rewrite_began_ms);
     atomic_store(&aof->last_seconds, (int64_t)((clock_monotonic_ms() - began_ms) / 1000));
-    aof->needs_rdb_base = status == STATUS_TOO_BIG && rewrite->conversion != NULL;
+    bool needs_rdb = status == STATUS_TOO_BIG && rewrite->conversion != NULL;
+    aof->base_needs &= ~(unsigned)AOF_BASE_NEEDS_RDB;
     if (status == STATUS_OK) {
         atomic_store(&aof->failures, 0);
         atomic_store(&aof->last_failed, false);
         atomic_store(&aof->not_before_ms, 0);
         log_notice("Background AOF rewrite finished successfully");
-    } else if (aof->needs_rdb_base) {
+    } else if (needs_rdb) {
+        aof->base_needs |= AOF_BASE_NEEDS_RDB;
         log_warning(
             "A value is too large to be written and loaded as a command within the memory limit. "
             "This base of the append-only file will have the RDB format instead");
@@ -310,21 +314,21 @@ static void end_rewrite(struct aof_rewrite *rewrite, enum status status) {
     struct aof *aof = rewrite->aof;
     bool is_ours = !atomic_load(&rewrite->is_cancelled);
     note_outcome(aof, rewrite, status);
+    aof_recency_end_rewrite(aof, rewrite->listing);
+    aof->rewrite = NULL;
     if (is_ours && rewrite->kind == REWRITE_FIRST && status == STATUS_OK) {
-        atomic_store(&aof->state, AOF_ON);
-        aof->is_copying_dump = false;
-        aof_note_first_base(aof, true);
+        aof->base_needs &= ~(unsigned)AOF_BASE_COPIES_DUMP;
+        aof_set_state(aof, AOF_ON);
         if (aof->on_synced != NULL) aof->on_synced(aof->on_synced_state);
     } else if (is_ours && rewrite->kind == REWRITE_FIRST) {
         // The bytes logged meanwhile follow no base, so the next try starts anew.
-        journal_close_log(aof->journal);
-        aof_switch_file(aof, -1, 0);
-        aof_note_log_closed(aof);
-        atomic_store(&aof->is_scheduled, true);
-        aof_note_first_base(aof, false);
+        bool has_failed_sync = aof_has_failed(aof, AOF_FAILED_SYNC);
+        aof_close_file(aof);
+        aof_recency_close(aof);
+        aof_set_state(aof, has_failed_sync ? AOF_REBUILDING : aof_state_of(aof));
+        aof_note_failed_base(aof);
     }
-    aof_record_recency(aof); // The manifest may list other files now.
-    aof->rewrite = NULL;
+    aof_recency_record(aof); // The manifest may list other files now.
     atomic_store(&aof->is_rewriting, false);
 }
 
@@ -334,8 +338,7 @@ static void clean_up(struct aof_rewrite *rewrite, enum status status) {
     if (rewrite->increment >= 0) close(rewrite->increment);
     if (status != STATUS_OK && rewrite->temporary[0] != '\0')
         disk_clean_up(aof->folder, rewrite->temporary);
-    // While the log waits, this file tells the next start that there is no base yet.
-    if (status != STATUS_OK && atomic_load(&aof->state) == AOF_OFF) aof_drop_first_increment(aof);
+    if (status != STATUS_OK && rewrite->kind != REWRITE_OF_LOG) aof_drop_first_increment(aof);
 }
 
 static void rewrite_destroy(struct aof_rewrite *rewrite) {
@@ -390,11 +393,13 @@ static struct aof_rewrite *rewrite_create(struct aof *aof, enum kind kind) {
     struct aof_rewrite *rewrite = mem_alloc_zero(sizeof(*rewrite));
     rewrite->aof = aof;
     rewrite->kind = kind;
-    rewrite->is_needed = kind == REWRITE_FIRST && aof->needs_base;
-    rewrite->is_from_dump = aof->is_copying_dump;
+    rewrite->is_needed = kind == REWRITE_FIRST && aof_needs_base(aof);
+    rewrite->is_from_dump = (aof->base_needs & AOF_BASE_COPIES_DUMP) != 0;
+    rewrite->sequence = aof->manifest.increment_sequence + 1;
     rewrite->increment = rewrite->base = -1;
-    rewrite->format =
-        aof->options->has_rdb_base || aof->needs_rdb_base ? AOF_BASE_RDB : AOF_BASE_COMMANDS;
+    rewrite->format = aof->options->has_rdb_base || (aof->base_needs & AOF_BASE_NEEDS_RDB) != 0
+                          ? AOF_BASE_RDB
+                          : AOF_BASE_COMMANDS;
     if (rewrite->format == AOF_BASE_COMMANDS)
         rewrite->conversion = aof_conversion_create((struct rdb_sink){write_base, rewrite},
                                                     aof->options->has_timestamps);
@@ -415,7 +420,7 @@ static void note_start(struct aof *aof, struct aof_rewrite *rewrite) {
 /* With `begins_now` the pass begins in this exclusive section. The thread comes first, because a pass
  * that has begun can't end without it. */
 static enum status start(struct aof *aof, enum kind kind, bool begins_now) {
-    aof_record_recency(aof);
+    aof_recency_begin_rewrite(aof);
     struct aof_rewrite *rewrite = rewrite_create(aof, kind);
     pthread_mutex_lock(&rewrite->lock);
     if (!thread_group_start(&aof->threads, "aof-rewrite", run, rewrite)) {
@@ -438,15 +443,13 @@ static enum status start(struct aof *aof, enum kind kind, bool begins_now) {
 }
 
 static enum kind kind_now(const struct aof *aof) {
-    static const enum kind kinds[] = {
-        [AOF_OFF] = REWRITE_OFF, [AOF_WAITING] = REWRITE_FIRST, [AOF_ON] = REWRITE_OF_LOG};
-    return kinds[atomic_load(&aof->state)];
+    return aof_lacks_base(aof) ? REWRITE_FIRST : aof_is_on(aof) ? REWRITE_OF_LOG : REWRITE_OFF;
 }
 
 /* A log that exists already stays in its folder. */
 static bool find_folder(struct aof *aof) {
-    if (atomic_load(&aof->state) != AOF_ON) aof_folder_forget(aof);
-    if (aof_manifest_load(aof) == STATUS_OK) return true;
+    if (aof_state_of(aof) == AOF_ON) return true;
+    if (aof_folder_reopen(aof) == STATUS_OK && aof_manifest_load(aof) == STATUS_OK) return true;
     atomic_store(&aof->last_failed, true);
     return false;
 }
@@ -461,7 +464,7 @@ bool aof_rewrite_start(struct aof *aof) {
 bool aof_rewrite_start_first(struct aof *aof) {
     ASSERT_PARKED();
     if (aof->rewrite != NULL) { // An aborted rewrite may still be finishing.
-        aof_record_recency(aof);
+        aof_recency_record(aof);
         atomic_store(&aof->is_scheduled, true);
         return true;
     }

@@ -115,6 +115,16 @@ static bool is_unsupported(int error) {
     return error == EINVAL || error == ENOTSUP || error == ENOSYS;
 }
 
+bool disk_sync_name(int folder, const char *name) {
+    int file = openat(folder, name, O_RDONLY | O_NONBLOCK | O_CLOEXEC);
+    if (file < 0) return false;
+    bool is_synced = disk_sync(file) || is_unsupported(errno) || errno == EROFS;
+    int error = errno;
+    close(file);
+    errno = error;
+    return is_synced;
+}
+
 bool disk_sync_folder(int folder) {
     struct disk_fault fault = fault_of(DISK_SYNC_FOLDER, folder, NULL);
     if (!may_go_on(&fault)) return false;
@@ -147,15 +157,6 @@ bool disk_rename(int from_folder, const char *from, int to_folder, const char *t
     struct disk_fault fault = fault_of(DISK_RENAME, -1, to);
     return may_go_on(&fault) &&
            end(&fault, DISK_RENAME, -1, renameat(from_folder, from, to_folder, to) == 0);
-}
-
-bool disk_link(int folder, const char *name, const char *second) {
-    struct disk_fault fault = fault_of(DISK_RENAME, -1, second);
-    if (!may_go_on(&fault)) return false;
-    unlinkat(folder, second, 0);
-    bool is_done =
-        linkat(folder, name, folder, second, 0) == 0 || renameat(folder, name, folder, second) == 0;
-    return end(&fault, DISK_RENAME, -1, is_done);
 }
 
 enum status disk_lock(int file) {

@@ -34,16 +34,16 @@ MUST_USE bool disk_truncate(int file, uint64_t len);
 MUST_USE bool disk_sync(int file);
 MUST_USE bool disk_sync_data(int file);
 
+/* The same for a file that another process may have written. A read-only file system counts as
+ * success. */
+MUST_USE bool disk_sync_name(int folder, const char *name);
+
 /* Makes the names in an open folder durable, or those in the folder that holds `path`. A file
  * system that has no fsync for folders counts as success: there is nothing more to ask of it. */
 MUST_USE bool disk_sync_folder(int folder);
 MUST_USE bool disk_sync_folder_of(const char *path);
 
 MUST_USE bool disk_rename(int from_folder, const char *from, int to_folder, const char *to);
-
-/* Gives the file a second name and replaces whatever had that name. Where the file system has no
- * second names, the file loses its first one. Ordered faults treat it as a rename. */
-MUST_USE bool disk_link(int folder, const char *name, const char *second);
 
 /* Takes an exclusive flock without waiting. STATUS_BUSY: another process has it.
  * STATUS_UNSUPPORTED: the file system has no locks. */

@@ -1,6 +1,5 @@
 #include "server/base/disk_fault.h"
 
-#include <dirent.h>
 #include <errno.h>
 #include <limits.h>
 #include <pthread.h>
@@ -215,30 +214,11 @@ static struct bytes base_name(const char *path) {
     return bytes_of_text(slash == NULL ? path : slash + 1);
 }
 
-/* The system knows only the name by which a file was opened. If that is gone, and the file has
- * another one in the same folder (disk_link), this puts it into `path`. */
-static void find_second_name(int file, char path[PATH_MAX]) {
-    struct stat status;
-    char *slash = strrchr(path, '/');
-    if (slash == NULL || access(path, F_OK) == 0 || fstat(file, &status) != 0) return;
-    *slash = '\0';
-    DIR *folder = opendir(path);
-    *slash = '/';
-    if (folder == NULL) return;
-    for (const struct dirent *entry; (entry = readdir(folder)) != NULL;) {
-        if (entry->d_ino != status.st_ino) continue;
-        snprintf(path, PATH_MAX, "%s", entry->d_name);
-        break;
-    }
-    closedir(folder);
-}
-
 static struct bytes name_of(int file, char path[PATH_MAX]) {
     char link[64];
     snprintf(link, sizeof(link), "/proc/self/fd/%d", file);
     ssize_t len = readlink(link, path, PATH_MAX - 1);
     path[len < 0 ? 0 : len] = '\0';
-    find_second_name(file, path);
     return base_name(path);
 }
 

@@ -17,8 +17,7 @@
  *   OPERATION  open (for writing), write, truncate, sync (both kinds), sync-folder, rename, remove,
  *              any
  *   NTH        the first operation that is affected, 1 ..: only matching ones are counted
- *   PATTERN    a glob for the file's name, without its folder; of a rename the new one. A file that
- *              got its name by disk_link has the one that it was made with until that is removed
+ *   PATTERN    a glob for the file's name, without its folder; of a rename the new one
  *
  * Without an order each operation of disk.h looks at one word. Any thread.
  */

@@ -50,9 +50,8 @@ Test(disk, does_what_the_system_does_without_an_order) {
     cr_expect(replace("b.rdb"));
     cr_expect(size_of("b.rdb") == 10);
     cr_expect(replace("c.rdb"));
-    cr_expect(disk_link(AT_FDCWD, "b.rdb", "c.rdb"), "whatever had the name");
-    struct stat status;
-    cr_expect(stat("b.rdb", &status) == 0 && status.st_nlink == 2);
+    cr_expect(disk_sync_name(AT_FDCWD, "c.rdb"));
+    cr_expect(!disk_sync_name(AT_FDCWD, "nothing") && errno == ENOENT);
     cr_expect(disk_remove(AT_FDCWD, "c.rdb"));
     cr_expect(size_of("b.rdb") == 10);
     cr_expect(!disk_rename(AT_FDCWD, "nothing", AT_FDCWD, "b.rdb"));

@@ -26,7 +26,8 @@ struct dump_file {
     char temporary[TEMP_FILE_NAME_SIZE];
     char name[512]; /* `dbfilename` when it began. */
     size_t unsynced_bytes;
-    bool is_awaited; /* A client waits in SAVE and gets the result. */
+    bool is_awaited;    /* A client waits in SAVE and gets the result. */
+    bool is_superseded; /* A newer file has the name. */
     snapshot_saved *fn;
     void *arg;
 };
@@ -66,16 +67,41 @@ static enum status write_file(void *state, struct bytes bytes) {
     return STATUS_IO_ERROR;
 }
 
+static void raise_named_number(struct snapshotter *snapshotter, uint64_t number) {
+    uint64_t old = atomic_load(&snapshotter->named_save_number);
+    while (old < number &&
+           !atomic_compare_exchange_weak(&snapshotter->named_save_number, &old, number)) {
+    }
+}
+
+uint64_t snapshot_supersede_saves(struct snapshotter *snapshotter) {
+    uint64_t number = ++snapshotter->last_save_number;
+    raise_named_number(snapshotter, number);
+    return number;
+}
+
+bool snapshot_install_dump(struct snapshotter *snapshotter, int folder, const char *temporary,
+                           const char *name) {
+    pthread_mutex_lock(&snapshotter->name_lock);
+    bool is_installed = snapshot_replace_dump(snapshotter, folder, temporary, name);
+    int error = errno;
+    if (is_installed) snapshot_supersede_saves(snapshotter);
+    pthread_mutex_unlock(&snapshotter->name_lock);
+    errno = error;
+    return is_installed;
+}
+
 /* Renames the file, unless a younger one has the name: a pass must not replace what SHUTDOWN has
- * just written. */
-static enum status put_in_place(const struct dump_file *file) {
+ * just written, or what a full synchronization has received. */
+static enum status put_in_place(struct dump_file *file) {
     struct snapshotter *snapshotter = file->snapshotter;
     enum status status = STATUS_OK;
     pthread_mutex_lock(&snapshotter->name_lock);
-    if (snapshotter->named_save_number > file->number) {
+    file->is_superseded = snapshotter->named_save_number > file->number;
+    if (file->is_superseded) {
         disk_clean_up(file->folder, file->temporary);
     } else if (snapshot_replace_dump(snapshotter, file->folder, file->temporary, file->name)) {
-        snapshotter->named_save_number = file->number;
+        raise_named_number(snapshotter, file->number);
     } else {
         status = STATUS_IO_ERROR;
     }
@@ -84,12 +110,15 @@ static enum status put_in_place(const struct dump_file *file) {
     if (status != STATUS_OK)
         log_warning("Error moving temp DB file %s to the final destination %s: %s", file->temporary,
                     file->name, strerror(errno));
+    else if (!file->is_superseded && snapshotter->on_saved != NULL &&
+             !snapshotter->on_saved(snapshotter->on_saved_state, file->number))
+        status = STATUS_IO_ERROR;
     return status;
 }
 
 /* Makes the file durable before it gets its name. May wait for the disk, with nothing parked. */
 static enum status finish_file(void *state) {
-    const struct dump_file *file = state;
+    struct dump_file *file = state;
     if (!disk_sync(file->fd)) {
         log_warning("Error syncing temp DB file %s: %s", file->temporary, strerror(errno));
         return STATUS_IO_ERROR;
@@ -124,7 +153,6 @@ static void note_saved(struct snapshotter *snapshotter, uint64_t changes, uint64
     snapshotter->last_save_ms = clock_monotonic_ms();
     snapshotter->last_failed = false;
     snapshotter->failures = 0;
-    if (snapshotter->on_saved != NULL) snapshotter->on_saved(snapshotter->on_saved_state);
     log_notice("DB saved on disk");
     dump_file_apply_options(snapshotter);
 }
@@ -157,6 +185,7 @@ static void note_outcome(struct snapshotter *snapshotter, enum status status, bo
 static void done_file(void *state, enum status status) {
     struct dump_file *file = state;
     struct snapshotter *snapshotter = file->snapshotter;
+    if (file->is_superseded) snapshotter->moves_at_begin = 0; // The dump file has another header.
     note_outcome(snapshotter, status, file->is_awaited);
     if (file->fn != NULL)
         file->fn(file->arg, status,
@@ -226,27 +255,17 @@ bool snapshot_save_for_client(struct snapshotter *snapshotter, snapshot_saved *f
 }
 
 bool snapshot_dump_is(struct snapshotter *snapshotter, uint64_t number) {
-    pthread_mutex_lock(&snapshotter->name_lock);
-    bool is = snapshotter->named_save_number == number;
-    pthread_mutex_unlock(&snapshotter->name_lock);
-    return is;
+    return atomic_load(&snapshotter->named_save_number) == number;
 }
 
-void snapshot_on_saved(struct snapshotter *snapshotter, void (*fn)(void *state), void *state) {
+void snapshot_on_saved(struct snapshotter *snapshotter, bool (*fn)(void *state, uint64_t number),
+                       void *state) {
     snapshotter->on_saved = fn;
     snapshotter->on_saved_state = state;
 }
 
 uint64_t snapshot_last_save_number(const struct snapshotter *snapshotter) {
-    ASSERT_PARKED();
-    return snapshotter->last_save_number;
-}
-
-bool snapshot_dump_is_after(struct snapshotter *snapshotter, uint64_t number) {
-    pthread_mutex_lock(&snapshotter->name_lock);
-    bool is_after = snapshotter->named_save_number > number;
-    pthread_mutex_unlock(&snapshotter->name_lock);
-    return is_after;
+    return atomic_load(&snapshotter->last_save_number);
 }
 
 /* -- saving at once -- */

@@ -178,12 +178,19 @@ bool snapshot_save_for_client(struct snapshotter *snapshotter, snapshot_saved *f
 
 /* True when the save with this number was the last one to replace the dump file. Any thread. */
 bool snapshot_dump_is(struct snapshotter *snapshotter, uint64_t number);
-/* `fn` runs after each successful save, before the save is reported, while everything is parked. */
-void snapshot_on_saved(struct snapshotter *snapshotter, void (*fn)(void *state), void *state);
-/* The number of the last save that has begun; 0: none. Everything is parked. */
+/* `fn` runs when the save with that number is durable, on the thread that has written it and before the
+ * save is reported. If it returns false, the save has failed. */
+void snapshot_on_saved(struct snapshotter *snapshotter, bool (*fn)(void *state, uint64_t number),
+                       void *state);
+/* The number of the last save that has begun; 0: none. Any thread. */
 uint64_t snapshot_last_save_number(const struct snapshotter *snapshotter);
-/* True when a save with a greater number has replaced the dump file. Any thread. */
-bool snapshot_dump_is_after(struct snapshotter *snapshotter, uint64_t number);
+/* The dump file has newer data than all saves that have begun, so none of them may replace it. Returns
+ * the number that the dump has now. Any thread. */
+uint64_t snapshot_supersede_saves(struct snapshotter *snapshotter);
+/* Renames a received snapshot to the dump file `name`, and supersedes all saves. False with errno. Any
+ * thread. */
+bool snapshot_install_dump(struct snapshotter *snapshotter, int folder, const char *temporary,
+                           const char *name);
 
 /* Saves to the dump file at once. Everything is parked. */
 enum status snapshot_save_now(struct snapshotter *snapshotter);

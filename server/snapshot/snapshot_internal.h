@@ -133,15 +133,15 @@ struct snapshotter {
     uint64_t save_began_ms;
     _Atomic uint64_t changes_at_save; /* INFO also reads it while a load ends. */
     uint64_t changes_at_begin;
-    uint64_t last_save_number;
-    void (*on_saved)(void *state); /* May be NULL. */
+    _Atomic uint64_t last_save_number;
+    bool (*on_saved)(void *state, uint64_t number); /* May be NULL. */
     void *on_saved_state;
-    _Atomic uint64_t moves;       /* Numbers of snapshot_set_moves: the latest, */
-    uint64_t moves_at_begin;      /* that of the running save, */
-    _Atomic uint64_t moves_saved; /* and that of the dump file. */
-    _Atomic bool has_dump;        /* There is a dump file, or will be soon. */
-    pthread_mutex_t name_lock;    /* A leaf lock, for: */
-    uint64_t named_save_number;   /* Number of the save that has written the dump file. */
+    _Atomic uint64_t moves;             /* Numbers of snapshot_set_moves: the latest, */
+    uint64_t moves_at_begin;            /* that of the running save, */
+    _Atomic uint64_t moves_saved;       /* and that of the dump file. */
+    _Atomic bool has_dump;              /* There is a dump file, or will be soon. */
+    pthread_mutex_t name_lock;          /* A leaf lock. Serialises the renames to the dump file. */
+    _Atomic uint64_t named_save_number; /* Number of the save that has written the dump file. */
 
     _Atomic bool is_loading;
     _Atomic uint64_t loading_bytes;

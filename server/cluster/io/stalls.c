@@ -7,12 +7,12 @@
  */
 #include <time.h>
 
+#include "server/aof/aof.h"
 #include "server/base/clock.h"
 #include "server/base/log.h"
 #include "server/cluster/node.h"
 #include "server/dispatch/progress.h"
 #include "server/journal/journal.h"
-#include "server/net/network.h"
 #include "server/replication/replication.h"
 #include "server/waiting/session_host.h"
 
@@ -39,7 +39,7 @@ static void probe_if_due(struct cluster *cluster, uint64_t now_ms) {
     if (facts.offset == watch->repl_offset && now_ms - watch->progress_ms < idle_ms) return;
     watch->repl_offset = facts.offset;
     watch->progress_ms = now_ms;
-    watch->durable_position = network_gate(modules->network);
+    watch->durable_position = aof_disk_position(modules->aof);
     watch->awaits_disk = watch->durable_position < journal_log_position(modules->journal);
     atomic_store(&watch->unanswered, modules->host->worker_count);
     for (uint32_t i = 0; i < modules->host->worker_count; i++)
@@ -50,7 +50,7 @@ static bool is_probe_answered(const struct cluster *cluster) {
     const struct stall_watch *watch = &cluster->io.stalls;
     return atomic_load(&watch->unanswered) == 0 &&
            (!watch->awaits_disk ||
-            network_gate(cluster->made_of.modules->network) != watch->durable_position);
+            aof_disk_position(cluster->made_of.modules->aof) != watch->durable_position);
 }
 
 static bool is_stalled(struct cluster *cluster) {

@@ -31,7 +31,8 @@ void dispatch_commit_unit(struct dispatch_worker *worker, struct session *sessio
     ledger_set_aside(0); // It was for these copies.
     journal_append(journal, &worker->unit, targets, &mark);
     session->write_offset = mark.offset;
-    session->write_position = mark.log_position;
+    // A write that is not logged must not wait for the last fsync of a log that was switched off.
+    if (journal_is_logged(journal)) session->write_position = mark.log_position;
     if (UNLIKELY((admission & (ADMISSION_GATE | ADMISSION_ACKS)) != 0)) {
         mark_slots(worker, &mark);
         if (targets == JOURNAL_FOR_ALL) session->needs.written = mark.offset;

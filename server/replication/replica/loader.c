@@ -18,10 +18,10 @@
 #include "server/base/temp_file.h"
 #include "server/base/thread.h"
 #include "server/dispatch/session/tracking.h"
+#include "server/keyspace/passes.h"
 #include "server/replication/lost_found/lost_found_internal.h"
 #include "server/replication/primary/primary_internal.h"
 #include "server/replication/replica/replica_internal.h"
-#include "server/snapshot/dump_origin.h"
 #include "server/waiting/watches.h"
 
 enum {
@@ -224,7 +224,7 @@ static enum status receive_to_file(struct loader *loader) {
     if (status == STATUS_OK) status = save_own_writes(loader);
     if (status == STATUS_OK &&
         (!disk_sync(loader->file) ||
-         !snapshot_replace_dump(loader->replication->modules->snapshotter, loader->folder,
+         !snapshot_install_dump(loader->replication->modules->snapshotter, loader->folder,
                                 temporary, loader->file_name) ||
          !disk_sync_folder(loader->folder) || lseek(loader->file, 0, SEEK_SET) != 0)) {
         log_warning("Failed trying to rename the temp DB into %s in MASTER <-> REPLICA "
@@ -283,6 +283,8 @@ static bool enter_loading(struct loader *loader, uint32_t bit) {
     pthread_mutex_unlock(&loader->lock);
     if (is_wanted && loader->drops_old) {
         log_notice("MASTER <-> REPLICA sync: Flushing old data");
+        // A save of the old data may have begun since the received file got its name.
+        if (loader->is_through_file) snapshot_supersede_saves(replication->modules->snapshotter);
         replicas_drop_all(replication, "the data set is replaced by the primary's");
         struct snapshot_data nothing;
         snapshot_data_init(replication->modules->snapshotter, &nothing);
@@ -306,7 +308,7 @@ static bool pause_briefly(struct loader *loader) {
 }
 
 static bool is_pass_running(const struct loader *loader) {
-    return (dispatcher_admission(loader->replication->modules->dispatcher) & ADMISSION_PASS) != 0;
+    return databases_pass_count(loader->replication->modules->databases) > 0;
 }
 
 static bool has_free_pages(void) {

@@ -132,7 +132,7 @@ def test_old_files_stay_while_the_new_manifest_is_not_durable(lab):
     node = lab.node(AOF)
     set_durably(node, 'k')
     increment = Increment(node)
-    order(node, 'EIO', 'sync-folder', 3, '*')  # The first lists the increment, the second has the name of the base.
+    order(node, 'EIO', 'sync-folder', 4, '*')  # Two list the increment, and the third has the name of the base.
     node.call('BGREWRITEAOF')
     wait_for(lambda: node.info('persistence')['aof_rewrite_in_progress'] == '0', 'the rewrite ends')
     assert node.info('persistence')['aof_last_bgrewrite_status'] == 'err' and os.path.exists(increment.path)
