@@ -19,8 +19,8 @@ Stop the server and make a copy before you change a file.
 # OPTIONS
 
 *--fix*
-	Truncates the last file after its last valid command, after asking for confirmation. Corruption in an earlier file is not
-	repaired.
+	Truncates the last file after its last valid command, after asking for confirmation. An earlier increment is truncated only if no
+	later one has a write that was durable; those are then emptied, and kept with the suffix _.discarded_.
 
 *--yes*
 	Does not ask for confirmation.

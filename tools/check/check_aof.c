@@ -4,7 +4,6 @@
 #include <fcntl.h>
 #include <stdlib.h>
 #include <string.h>
-#include <sys/stat.h>
 #include <unistd.h>
 
 #include <json-c/json.h>
@@ -141,19 +140,6 @@ static char *path_beside(const char *manifest_path, const char *name) {
     return text;
 }
 
-/* True when the files after the index-th increment are empty (see server/aof/aof_load.c). */
-static bool may_lose_tail(const struct check_aof *check, const struct aof_manifest *manifest,
-                          size_t index) {
-    for (size_t i = index + 1; i < manifest->increments.count; i++) {
-        char *path = path_beside(check->options.path, manifest->increments.items[i].name);
-        struct stat facts;
-        bool is_empty = stat(path, &facts) == 0 && facts.st_size == 0;
-        mem_free(path);
-        if (!is_empty) return false;
-    }
-    return true;
-}
-
 static bool check_base(struct check_aof *check, const struct aof_manifest *manifest) {
     const char *name = manifest->base.name;
     if (name == NULL) return true;
@@ -169,7 +155,7 @@ static bool check_base(struct check_aof *check, const struct aof_manifest *manif
                                            .role = AOF_ROLE_BASE,
                                            .has_rdb = kind == KIND_RDB,
                                            .is_last = manifest->increments.count == 0,
-                                           .may_lose_tail = manifest->increments.count == 0,
+                                           .tail.may_be_lost = manifest->increments.count == 0,
                                        });
     }
     print_result(check, "BASE ", name, result);
@@ -181,19 +167,27 @@ static bool check_increments(struct check_aof *check, const struct aof_manifest 
     size_t count = manifest->increments.count;
     enum aof_part_result result = AOF_PART_VALID;
     if (count > 0) fprintf(check->out, "Start to check INCR files.\n");
+    char *folder_path = path_beside(check->options.path, ".");
+    int folder = open(folder_path, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
+    mem_free(folder_path);
     for (size_t i = 0; i < count && result != AOF_PART_FAILED; i++) {
         const char *name = manifest->increments.items[i].name;
         char *path = path_beside(check->options.path, name);
-        result = check_aof_part(check, &(struct aof_part){
-                                           .path = path,
-                                           .name = name,
-                                           .role = AOF_ROLE_INCREMENT,
-                                           .is_last = i + 1 == count,
-                                           .may_lose_tail = may_lose_tail(check, manifest, i),
-                                       });
+        result =
+            check_aof_part(check, &(struct aof_part){
+                                      .path = path,
+                                      .name = name,
+                                      .role = AOF_ROLE_INCREMENT,
+                                      .is_last = i + 1 == count,
+                                      .tail = increment_end_read(folder, &manifest->increments, i),
+                                      .folder = folder,
+                                      .increments = &manifest->increments,
+                                      .index = i,
+                                  });
         print_result(check, "INCR ", name, result);
         mem_free(path);
     }
+    if (folder >= 0) close(folder);
     return result != AOF_PART_FAILED;
 }
 
@@ -236,7 +230,7 @@ static bool check_file(struct check_aof *check, enum kind kind) {
                                                             .role = AOF_ROLE_ALONE,
                                                             .has_rdb = kind == KIND_RDB,
                                                             .is_last = true,
-                                                            .may_lose_tail = true,
+                                                            .tail.may_be_lost = true,
                                                         });
     print_result(check, "", path, result);
     return result != AOF_PART_FAILED;

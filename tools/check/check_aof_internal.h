@@ -5,6 +5,7 @@
 #include <stdint.h>
 #include <stdio.h>
 
+#include "server/aof/increment_link.h"
 #include "tools/check/aof_scan.h"
 #include "tools/check/check_aof.h"
 
@@ -38,9 +39,13 @@ struct aof_part {
     const char *path;
     const char *name; /* What reports call it. */
     enum aof_role role;
-    bool has_rdb;       /* It begins with a snapshot. */
-    bool is_last;       /* No file follows it, so it may be cut at a time, */
-    bool may_lose_tail; /* and, when no later file has data, a damaged end. */
+    bool has_rdb; /* It begins with a snapshot. */
+    bool is_last; /* No file follows it, so it may be cut at a time. */
+    struct increment_end tail;
+    /* Of an increment: the manifest's folder and list, and its place in that. */
+    int folder;
+    const struct aof_file_list *increments;
+    size_t index;
 };
 
 enum aof_part_result { AOF_PART_VALID, AOF_PART_EMPTY, AOF_PART_CUT, AOF_PART_FAILED };

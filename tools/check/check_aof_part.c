@@ -2,11 +2,13 @@
 #include <errno.h>
 #include <fcntl.h>
 #include <inttypes.h>
+#include <limits.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/stat.h>
 #include <unistd.h>
 
+#include "server/base/disk.h"
 #include "server/base/text.h"
 #include "tools/check/check_aof_internal.h"
 
@@ -123,6 +125,47 @@ static bool is_told_to_go_on(struct check_aof *check) {
     return is_yes;
 }
 
+static bool create_empty(const struct aof_part *part, const char *name) {
+    int file = disk_open(part->folder, name, O_WRONLY | O_CREAT | O_EXCL);
+    if (file >= 0) close(file);
+    return file >= 0 && disk_sync_folder(part->folder);
+}
+
+/* The index-th increment, if it has data, with its name for after it was set aside. */
+static bool has_later_data(const struct aof_part *part, size_t index, char aside[static PATH_MAX]) {
+    const char *name = part->increments->items[index].name;
+    struct stat facts;
+    snprintf(aside, PATH_MAX, "%s.discarded", name);
+    return fstatat(part->folder, name, &facts, 0) == 0 && facts.st_size > 0;
+}
+
+static void announce_later(const struct check_aof *check, const struct aof_part *part) {
+    char aside[PATH_MAX];
+    for (size_t i = part->index + 1; part->increments != NULL && i < part->increments->count; i++) {
+        if (has_later_data(part, i, aside))
+            fprintf(
+                check->out,
+                "This will empty the AOF %s, whose writes follow lost ones. They are kept in %s\n",
+                part->increments->items[i].name, aside);
+    }
+}
+
+/* It precedes the cut, or an interruption would leave a log with a gap that looks complete. */
+static bool set_later_aside(const struct check_aof *check, const struct aof_part *part) {
+    char aside[PATH_MAX];
+    for (size_t i = part->index + 1; part->increments != NULL && i < part->increments->count; i++) {
+        const char *name = part->increments->items[i].name;
+        if (!has_later_data(part, i, aside)) continue;
+        errno = EEXIST;
+        if (faccessat(part->folder, aside, F_OK, 0) != 0 &&
+            disk_rename(part->folder, name, part->folder, aside) && create_empty(part, name))
+            continue;
+        fprintf(check->out, "Failed to move AOF %s to %s: %s\n", name, aside, strerror(errno));
+        return false;
+    }
+    return true;
+}
+
 static enum aof_part_result fix_part(struct check_aof *check, const struct aof_part *part, int file,
                                      const struct aof_part_report *report) {
     if (!check->options.is_fixing) {
@@ -130,7 +173,7 @@ static enum aof_part_result fix_part(struct check_aof *check, const struct aof_p
                 part->name);
         return AOF_PART_FAILED;
     }
-    if (!part->may_lose_tail) {
+    if (!part->tail.may_be_lost) {
         fprintf(check->out, "Failed to truncate AOF %s because it is not the last file\n",
                 part->name);
         return AOF_PART_FAILED;
@@ -139,7 +182,8 @@ static enum aof_part_result fix_part(struct check_aof *check, const struct aof_p
             "This will shrink the AOF %s from %" PRIu64 " bytes, with %" PRIu64
             " bytes, to %" PRIu64 " bytes\n",
             part->name, report->size, report->size - report->valid_bytes, report->valid_bytes);
-    if (!is_told_to_go_on(check)) return AOF_PART_FAILED;
+    announce_later(check, part);
+    if (!is_told_to_go_on(check) || !set_later_aside(check, part)) return AOF_PART_FAILED;
     if (!cut_file(file, report->valid_bytes)) {
         fprintf(check->out, "Failed to truncate AOF %s\n", part->name);
         return AOF_PART_FAILED;
@@ -233,6 +277,13 @@ enum aof_part_result check_aof_part(struct check_aof *check, const struct aof_pa
     int file = open_part(check, part, &report);
     if (file >= 0) {
         result = report.size == 0 ? AOF_PART_EMPTY : check_content(check, part, file, &report);
+        if ((result == AOF_PART_VALID || result == AOF_PART_EMPTY) &&
+            report.size < part->tail.expected_bytes) {
+            fprintf(check->out,
+                    "AOF %s has %" PRIu64 " bytes, and the next one expects %" PRIu64 "\n",
+                    part->name, report.size, part->tail.expected_bytes);
+            result = fix_part(check, part, file, &report);
+        }
         close(file);
     }
     check->command_count += report.scan.command_count;
