@@ -75,7 +75,7 @@ struct databases {
     struct slot_mark *marks;       /* By slot. */
     struct sparse_array keyspaces; /* By number; NULL for unused ones. */
     struct keyspace_pass *passes[PASS_MAX];
-    uint32_t pass_count;
+    _Atomic uint32_t pass_count;
     bool is_cluster;
     bool is_served;          /* Other threads use the databases, too. */
     _Atomic bool has_census; /* `censuses` is not empty. */

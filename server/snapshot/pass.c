@@ -247,8 +247,6 @@ static void retire(struct snapshot_pass *pass) {
     pass_output_deinit(pass);
     ledger_free(LEDGER_SNAPSHOT, pass);
     atomic_fetch_sub(&snapshotter->pass_count, 1);
-    if (databases_pass_count(snapshotter->options.databases) == 0)
-        dispatcher_set_admission(snapshotter->options.modules->dispatcher, ADMISSION_PASS, false);
 }
 
 /* When the workers use all cores, they have priority, and the pass gets a quarter of a core. With
@@ -369,7 +367,6 @@ static struct snapshot_pass *begin(struct snapshotter *snapshotter,
     snapshotter->passes[turn] = pass;
     show_pass(snapshotter, pass, keys);
     atomic_fetch_add(&snapshotter->pass_count, 1);
-    dispatcher_set_admission(snapshotter->options.modules->dispatcher, ADMISSION_PASS, true);
     if (start_threads(pass)) return pass;
     image_store_deinit(&pass->store);
     retire(pass); // No command has run since it was attached, so no record has its mark.
