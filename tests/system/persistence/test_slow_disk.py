@@ -143,7 +143,7 @@ def test_a_file_from_before_a_full_synchronization_does_not_replace_its_dump(stu
     stuck_disk.hold('sync', 'no other file')
     replica.follow(primary)
     stuck_disk.release(1)
-    wait_for(lambda: not is_rewriting(replica) and replica.info('persistence')['rdb_bgsave_in_progress'] == '0', 'it has ended', 60)
+    wait_for(lambda: not is_rewriting(replica) and replica.info('persistence')['rdb_bgsave_in_progress'] == '0', 'it has ended')
     stuck_disk.hold('sync', log_path(replica, 'temp-rewriteaof*'))
     replica.call('CONFIG', 'SET', 'appendonly', 'yes')
     replica.kill()
