@@ -2,6 +2,7 @@
 
 #include "server/base/check.h"
 #include "server/base/clock.h"
+#include "server/base/cpu_budget.h"
 #include "server/base/lock_order.h"
 #include "server/base/mem.h"
 #include "server/base/minmax.h"
@@ -32,13 +33,15 @@ struct pool_thread {
     uint64_t work_us;    /* Of the job in this run. */
     uint64_t trial_us;   /* Its time slice. 0: this run is no trial. */
     bool has_long_job;
+    struct cpu_meter meter;
 };
 
 struct pool {
     uint32_t worker_count;
     bool (*work)(void *arg, struct turn *turn);
     void *work_arg;
-    pthread_mutex_t mutex; /* For the rest. */
+    struct cpu_budget budget; /* For long and slow jobs, and background work. */
+    pthread_mutex_t mutex;    /* For the rest. */
     pthread_cond_t woken;
     struct pool_job *first;
     struct pool_job **last_link;
@@ -63,6 +66,7 @@ struct pool *pool_create(struct exclusive *exclusive, uint32_t worker_count) {
     struct pool *pool = mem_alloc_zero(sizeof(*pool) + most_threads * sizeof(struct pool_thread));
     pool->worker_count = worker_count;
     pool->last_link = &pool->first;
+    cpu_budget_init(&pool->budget, "");
     mutex_init(&pool->mutex, LOCK_LEAF);
     pthread_cond_init(&pool->woken, NULL);
     for (uint32_t i = 0; i < most_threads; i++) {
@@ -127,10 +131,12 @@ static void run_job(struct pool *pool, struct pool_thread *thread, struct pool_j
     wake_thread(pool);
     pthread_mutex_unlock(&pool->mutex);
     job->thread = thread;
+    if (thread->has_long_job) cpu_budget_begin(&pool->budget, &thread->meter);
     thread->job_began_us = thread->checked_us = clock_monotonic_us();
     thread->work_us = 0;
     bool has_finished = job->run(job->arg, &thread->turn);
     thread->owed_us = min_u64(clock_monotonic_us() - thread->job_began_us, OWED_US_MAX);
+    cpu_budget_end(&thread->meter);
     pthread_mutex_lock(&pool->mutex);
     pool->long_count -= thread->has_long_job;
     thread->has_long_job = false;
@@ -156,9 +162,11 @@ static void run_trial(struct pool *pool, struct pool_thread *thread, struct pool
 
 static void run_work(struct pool *pool, struct pool_thread *thread) {
     pthread_mutex_unlock(&pool->mutex);
+    cpu_budget_begin_step(&pool->budget, &thread->meter);
     uint64_t began_us = clock_monotonic_us();
     bool has_worked = pool->work(pool->work_arg, &thread->turn);
     thread->owed_us = sub_or_zero(thread->owed_us, clock_monotonic_us() - began_us);
+    cpu_budget_end(&thread->meter);
     pthread_mutex_lock(&pool->mutex);
     pool->has_work = has_worked;
 }
@@ -209,6 +217,7 @@ static void *serve(void *arg) {
         pool->busy_count--;
     }
     pthread_mutex_unlock(&pool->mutex);
+    cpu_meter_deinit(&thread->meter);
     return NULL;
 }
 
@@ -290,6 +299,8 @@ bool pool_job_should_stop(struct pool_job *job) {
     } else if (!thread->has_long_job && now_us > thread->job_began_us + LONG_JOB_US) {
         note_long_job(thread->pool, job);
     }
+    if (thread->work_us > TRIAL_US_MAX || thread->has_long_job)
+        cpu_budget_begin(&thread->pool->budget, &thread->meter);
     thread->work_us += min_u64(now_us - thread->checked_us, CHECK_GAP_US_MAX);
     thread->checked_us = now_us;
     return job->is_stopped;

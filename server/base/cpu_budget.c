@@ -1,0 +1,153 @@
+#include "server/base/cpu_budget.h"
+
+#include <errno.h>
+#include <pthread.h>
+#include <signal.h>
+#include <unistd.h>
+
+#include "server/base/cgroup.h"
+#include "server/base/clock.h"
+#include "server/base/cpu_quota.h"
+#include "server/base/minmax.h"
+
+enum {
+    /* The rest of the quota absorbs bursts of the workers, and the ticks by which charges lag. */
+    USED_PERCENT = 85,
+    /* Other clients may wait for the slots of a long job, so busy workers must not starve it. */
+    LEAST_PERCENT = 30,
+    BURST_US = 5000,       /* Unused budget is saved for so long. */
+    CHARGE_US_MAX = 20000, /* Only a thread without a timer comes with more. */
+    SAMPLE_US = 50000,
+    QUOTA_AGE_US_MAX = 1000000,
+    TIMER_NS = 1000000, /* The kernel rounds it up to its tick. */
+};
+
+uint32_t cpu_budget_rate(uint32_t quota, uint32_t others_rate) {
+    uint64_t left = sub_or_zero((uint64_t)quota * USED_PERCENT / 100, others_rate);
+    return (uint32_t)max_u64(left, max_u64((uint64_t)quota * LEAST_PERCENT / 100, 1));
+}
+
+/* -- charging; all of it is async-signal-safe -- */
+
+static void sample_others(struct cpu_budget *budget, uint64_t now_us) {
+    if (atomic_exchange(&budget->is_sampling, true)) return;
+    if (now_us >= budget->sampled_us + SAMPLE_US) {
+        uint64_t others_us = sub_or_zero(clock_process_us(), budget->charged_us);
+        uint64_t used_us = sub_or_zero(others_us, budget->sampled_others_us);
+        budget->others_rate = (uint32_t)(used_us * CPU_QUOTA_UNIT / (now_us - budget->sampled_us));
+        budget->sampled_us = now_us;
+        budget->sampled_others_us = others_us;
+    }
+    budget->is_sampling = false;
+}
+
+/* Returns when the budget will have covered `used_us` and all earlier charges. So threads that are ahead
+ * of the budget continue in turn. */
+static uint64_t charge(struct cpu_budget *budget, uint64_t used_us, uint64_t now_us) {
+    budget->charged_us += used_us;
+    sample_others(budget, now_us);
+    uint32_t quota = budget->quota;
+    if (quota == 0) return now_us;
+    used_us = min_u64(used_us, CHARGE_US_MAX);
+    uint64_t cost_us = used_us * CPU_QUOTA_UNIT / cpu_budget_rate(quota, budget->others_rate);
+    uint64_t earliest_us = sub_or_zero(now_us, used_us + BURST_US);
+    uint64_t before_us = budget->paid_until_us;
+    uint64_t after_us;
+    do {
+        after_us = max_u64(before_us, earliest_us) + cost_us;
+    } while (!atomic_compare_exchange_weak(&budget->paid_until_us, &before_us, after_us));
+    return after_us;
+}
+
+static void charge_and_sleep(struct cpu_budget *budget, struct cpu_meter *meter) {
+    uint64_t thread_us = clock_thread_us();
+    uint64_t used_us = thread_us - atomic_exchange(&meter->charged_until_us, thread_us);
+    uint64_t now_us = clock_monotonic_us();
+    uint64_t sleep_us = sub_or_zero(charge(budget, used_us, now_us), now_us);
+    struct timespec span = {(time_t)(sleep_us / 1000000), (long)(sleep_us % 1000000 * 1000)};
+    if (sleep_us > 0) nanosleep(&span, NULL); // If it is interrupted, the next sleep is longer.
+}
+
+static void on_timer(int number, siginfo_t *info, void *context) {
+    (void)number;
+    (void)context;
+    if (info->si_code != SI_TIMER) return;
+    struct cpu_meter *meter = info->si_value.sival_ptr;
+    struct cpu_budget *budget = meter->budget;
+    int error = errno;
+    if (budget != NULL) charge_and_sleep(budget, meter);
+    errno = error;
+}
+
+/* -- the timer -- */
+
+static bool create_timer(struct cpu_meter *meter) {
+    const struct sigaction action = {.sa_sigaction = on_timer, .sa_flags = SA_SIGINFO | SA_RESTART};
+    struct sigevent event = {
+        .sigev_notify = SIGEV_THREAD_ID, .sigev_signo = SIGVTALRM, .sigev_value.sival_ptr = meter};
+    event._sigev_un._tid = gettid(); // glibc has no public name for this member.
+    sigset_t signals;
+    sigemptyset(&signals);
+    sigaddset(&signals, SIGVTALRM);
+    return sigaction(SIGVTALRM, &action, NULL) == 0 &&
+           pthread_sigmask(SIG_UNBLOCK, &signals, NULL) == 0 &&
+           timer_create(CLOCK_THREAD_CPUTIME_ID, &event, &meter->timer) == 0;
+}
+
+static void set_timer(const struct cpu_meter *meter, long interval_ns) {
+    const struct itimerspec times = {.it_interval.tv_nsec = interval_ns,
+                                     .it_value.tv_nsec = interval_ns};
+    if (meter->has_timer) timer_settime(meter->timer, 0, &times, NULL);
+}
+
+void cpu_meter_deinit(struct cpu_meter *meter) {
+    if (meter->has_timer) timer_delete(meter->timer);
+    meter->has_timer = false;
+}
+
+/* -- jobs -- */
+
+/* A quota that can't be read now, as without free descriptors, stays as it was. */
+static void read_quota(struct cpu_budget *budget) {
+    struct cgroup_failure failure;
+    uint32_t quota = cpu_quota_read_exact(budget->root, &failure);
+    if (quota == 0 && failure.error != 0) return;
+    budget->quota = quota < (uint64_t)cpu_count_allowed() * CPU_QUOTA_UNIT ? quota : 0;
+}
+
+void cpu_budget_init(struct cpu_budget *budget, const char *root) {
+    uint64_t now_us = clock_monotonic_us();
+    *budget = (struct cpu_budget){.root = root,
+                                  .quota_read_us = now_us,
+                                  .sampled_us = now_us,
+                                  .sampled_others_us = clock_process_us()};
+    read_quota(budget);
+}
+
+void cpu_budget_begin_step(struct cpu_budget *budget, struct cpu_meter *meter) {
+    uint64_t now_us = clock_monotonic_us();
+    uint64_t read_us = budget->quota_read_us;
+    if (now_us > read_us + QUOTA_AGE_US_MAX &&
+        atomic_compare_exchange_strong(&budget->quota_read_us, &read_us, now_us))
+        read_quota(budget);
+    if (budget->quota == 0) return;
+    meter->charged_until_us = clock_thread_us();
+    meter->budget = budget;
+}
+
+void cpu_budget_begin(struct cpu_budget *budget, struct cpu_meter *meter) {
+    if (meter->budget != NULL) return;
+    cpu_budget_begin_step(budget, meter);
+    if (meter->budget == NULL) return;
+    // Without a timer, the thread still sleeps at the end of each job.
+    if (!meter->has_timer) meter->has_timer = create_timer(meter);
+    set_timer(meter, TIMER_NS);
+}
+
+void cpu_budget_end(struct cpu_meter *meter) {
+    struct cpu_budget *budget = meter->budget;
+    if (budget == NULL) return;
+    meter->budget = NULL;
+    set_timer(meter, 0);
+    charge_and_sleep(budget, meter);
+}
