@@ -39,6 +39,14 @@ static const struct json *value_now(const struct json_write *write, size_t index
                              : json_write_match(write, index)->value;
 }
 
+/* Of the order's matches from `first` to before `end`, the index of the one that the path yields last. */
+static size_t find_last_match(const struct json_write *write, size_t first, size_t end) {
+    size_t last = first;
+    for (size_t i = first + 1; i < end; i++)
+        if (json_write_match(write, i) > json_write_match(write, last)) last = i;
+    return last;
+}
+
 /* Leaves the matches of this kind in the order; JSON_INTEGER stands for all numbers. `no_match` is the
  * error of a legacy path without one; NULL: every path is taken as a JSONPath. */
 static const char *begin(struct json_write *write, uint32_t path_argument, enum json_kind kind,
@@ -59,7 +67,10 @@ static const char *begin(struct json_write *write, uint32_t path_argument, enum 
     size_t len = json_match_count(&call->matches) * sizeof(size_t);
     memset(json_buffer_extend(&write->results, len), 0, len);
     if (no_match == NULL) call->path.is_legacy = false;
-    return call->path.is_legacy && count == 0 ? no_match : NULL;
+    if (!call->path.is_legacy) return NULL;
+    if (count == 0) return no_match;
+    write->answered_match = json_write_match(write, find_last_match(write, 0, count));
+    return NULL;
 }
 
 static void reply_result(struct json_write *write, const struct json_match *match,
@@ -72,20 +83,10 @@ static void reply_result(struct json_write *write, const struct json_match *matc
     }
 }
 
-/* The match whose result a legacy path answers: the first for ARRPOP and ARRTRIM, else the last. */
-static const struct json_match *legacy_match(const struct json_write *write) {
-    const char *name = write->call.context->command->name;
-    bool wants_first = strcmp(name, "json.arrpop") == 0 || strcmp(name, "json.arrtrim") == 0;
-    const struct json_match *found = json_write_match(write, 0);
-    for (size_t i = 1; i < json_write_count(write); i++)
-        if ((json_write_match(write, i) < found) == wants_first) found = json_write_match(write, i);
-    return found;
-}
-
 static void reply_results(struct json_write *write, enum json_format format) {
     const struct json_matches *matches = &write->call.matches;
     if (write->call.path.is_legacy) {
-        reply_result(write, legacy_match(write), format);
+        reply_result(write, write->answered_match, format);
         return;
     }
     reply_array(write->call.reply, json_match_count(matches));
@@ -326,6 +327,33 @@ static const char *begin_moving_elements(struct json_write *write, uint32_t path
     return error;
 }
 
+/* ARRPOP and ARRTRIM answer a legacy path for the match that Redis changes last. It takes the members of
+ * an object in their order, the elements of an array from the highest index down, and a match before one
+ * that contains it. The order is sorted by address, so the matches below one value are adjacent. */
+static const struct json_match *find_changed_last(const struct json_write *write) {
+    size_t first = 0;
+    size_t end = json_write_count(write);
+    for (uint32_t depth = 0; end - first > 1 && json_write_address(write, first).depth > depth;
+         depth++) {
+        const struct json_address parent = {json_write_address(write, first).positions, depth};
+        bool is_array = json_kind(json_resolve(write->editor.root, parent)) == JSON_ARRAY;
+        size_t chosen = is_array ? first : find_last_match(write, first, end);
+        uint32_t position = json_write_address(write, chosen).positions[depth];
+        while (json_write_address(write, first).positions[depth] != position)
+            first++;
+        while (json_write_address(write, end - 1).positions[depth] != position)
+            end--;
+    }
+    return json_write_match(write, first);
+}
+
+static const char *begin_removing_elements(struct json_write *write, uint32_t path_argument) {
+    const char *error = begin_moving_elements(write, path_argument);
+    if (error == NULL && write->call.path.is_legacy)
+        write->answered_match = find_changed_last(write);
+    return error;
+}
+
 /* `index` NULL: at the end. Negative: it is out of bounds. */
 static int64_t insert_position(const struct json_call *call, const int64_t *index, uint32_t count) {
     if (index == NULL || (call->is_of_valkey && count == 0)) return count;
@@ -431,7 +459,7 @@ static const char *pop_from_arrays(struct json_write *write) {
     if (error == NULL && path_argument + 1 < context->argc &&
         !parse_pop_index(call, context->argv[path_argument + 1], &index))
         error = "ERR value is not an integer or out of range";
-    if (error == NULL) error = begin_moving_elements(write, path_argument);
+    if (error == NULL) error = begin_removing_elements(write, path_argument);
     if (error == NULL) error = json_write_require(write, popped_bytes(write, index));
     if (error != NULL) return error;
     size_t offsets_len = write->results.len;
@@ -462,7 +490,7 @@ static const char *trim_arrays(struct json_write *write) {
     if (!context_integer(call->context, 3, &start, JSON_NO_INTEGER) ||
         !context_integer(call->context, 4, &stop, JSON_NO_INTEGER))
         return JSON_ANSWERED;
-    const char *error = begin_moving_elements(write, 2);
+    const char *error = begin_removing_elements(write, 2);
     if (error != NULL) return error;
     // valkey-json does not count from the end.
     if (call->is_of_valkey) start = stop < 0 ? INT64_MAX : start < 0 ? 0 : start;

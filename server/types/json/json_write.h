@@ -24,8 +24,9 @@ struct json_write {
     struct json_call call;
     struct json_buffer
         order; /* Of struct sort_item: the matches, to be changed from the last item on. */
-    struct json_buffer entries; /* On their way into the document. */
-    struct json_buffer results; /* For the command. */
+    struct json_buffer entries;              /* On their way into the document. */
+    struct json_buffer results;              /* For the command. */
+    const struct json_match *answered_match; /* Also: its result is the reply to a legacy path. */
 
     /* From json_write_open to json_write_commit: */
     struct key key;

@@ -94,10 +94,17 @@ def test_what_is_stored(call):
         assert call('JSON.GET', 'k').decode() == text
 
 
-def test_legacy_pop_and_trim_answer_for_the_first_match(call):
-    for words, reply in (['ARRPOP', 'k', '..t'], b'1'), (['ARRTRIM', 'k', '..t', 0, 1], 1), (['ARRAPPEND', 'k', '..t', 0], 4):
-        call('JSON.SET', 'k', '$', '[{"t":[1]},{"t":[2,3,4]}]')
-        assert call('JSON.' + words[0], *words[1:]) == reply
+@pytest.mark.parametrize('document, popped, trimmed, appended', [
+    pytest.param('[{"t":[1]},{"t":[2,3,4]}]', b'1', 1, 4, id='first-index'),
+    pytest.param('{"a":{"t":[1]},"b":{"t":[2,3,4]}}', b'4', 2, 4, id='last-name'),
+    pytest.param('{"t":[1],"u":{"t":[2,3,4]},"v":{"t":5}}', b'4', 2, 4, id='last-array'),
+    pytest.param('{"a":{"t":[1]},"b":[{"t":[]},{"t":[2,3,4]}]}', None, 0, 4, id='name-then-index'),
+    pytest.param('[{"a":{"t":[1]},"b":{"t":[2,3]}},{"t":[4]}]', b'3', 2, 2, id='index-then-name'),
+    pytest.param('{"t":[{"t":[1]},5,6]}', b'6', 2, 2, id='outer')])
+def test_a_legacy_path_with_several_matches_answers_for_one(call, document, popped, trimmed, appended):
+    for words, reply in (['ARRPOP'], popped), (['ARRTRIM', 0, 1], trimmed), (['ARRAPPEND', 0], appended):
+        call('JSON.SET', 'k', '$', document)
+        assert call('JSON.' + words[0], 'k', '..t', *words[1:]) == reply
     check_refused(call, "Couldn't parse as integer", 'JSON.ARRTRIM', 'k', '$', 'a', 1)
     check_refused(call, 'invalid FPHA type', 'JSON.SET', 'k', '$', '[0.5]', 'FPHA', 'FP8')
 
