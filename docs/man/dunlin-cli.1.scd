@@ -28,7 +28,7 @@ Options must precede the command. Everything after the command's name is an argu
 	Connect to a Unix socket instead of a host and port.
 
 *-u* _uri_
-	Server URI: *redis://user:password@host:port/db*, or *unix:///path*.
+	Server URI: *redis://user:password@host:port/db*, or *unix:///path*. In the password, only *%* needs an escape: *%25*.
 
 *--tls*
 	Encrypt connections with TLS. A URI such as *rediss://host:port* has the same effect. Unix sockets are not encrypted.

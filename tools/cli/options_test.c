@@ -202,6 +202,9 @@ Test(uri, reads_all_parts) {
         {"redis://bob:pw@host:7000/3", "bob", "pw", "host", 7000, 3},
         {"valkey://:pw@[::1]:7000", NULL, "pw", "::1", 7000, -1},
         {"dunlin://b%40b:p%2Fw@host", "b@b", "p/w", "host", -1, -1},
+        {"redis://:a/b+c==@host:7000/3", NULL, "a/b+c==", "host", 7000, 3},
+        {"redis://bob:12/34@host", "bob", "12/34", "host", -1, -1},
+        {"redis:///a?b#c@d@[::1]?db=2", NULL, "/a?b#c@d", "::1", -1, 2},
         {"redis://host?db=2&protocol=3", NULL, NULL, "host", -1, 2},
         {"redis://", NULL, NULL, NULL, -1, -1},
     };

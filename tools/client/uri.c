@@ -110,15 +110,19 @@ static const char *parse_query(struct bytes query, struct uri *uri) {
     return NULL;
 }
 
+/* As in redis-cli, the password may contain "/" and "?" without an escape. It ends at the last "@". */
+static const char *take_userinfo(struct bytes *rest, struct uri *uri) {
+    size_t len = rest->len;
+    while (len > 0 && rest->data[len - 1] != '@')
+        len--;
+    const char *error = len > 0 ? parse_userinfo(bytes_of(rest->data, len - 1), uri) : NULL;
+    *rest = bytes_from(*rest, len);
+    return error;
+}
+
 static const char *parse_network(struct bytes rest, struct uri *uri) {
     bool found;
-    struct bytes authority = cut(&rest, '/', &found);
-    size_t at = authority.len;
-    while (at > 0 && authority.data[at - 1] != '@')
-        at--;
-    const char *error = NULL;
-    if (at > 0) error = parse_userinfo(bytes_of(authority.data, at - 1), uri);
-    if (error == NULL) error = parse_host_port(bytes_from(authority, at), uri);
+    const char *error = parse_host_port(cut(&rest, '/', &found), uri);
     if (error == NULL && rest.len > 0 && !parse_int(rest, INT32_MAX, &uri->db)) error = ERROR_DB;
     return error;
 }
@@ -148,9 +152,11 @@ const char *uri_parse(const char *text, struct uri *out) {
     struct bytes rest = bytes_of_text(text);
     bool is_unix = false;
     if (!parse_scheme(&rest, &uri, &is_unix)) return ERROR_SCHEME;
+    const char *error = is_unix ? NULL : take_userinfo(&rest, &uri);
     bool has_query;
     struct bytes address = cut(&rest, '?', &has_query);
-    const char *error = is_unix ? decode(address, &uri.socket_path) : parse_network(address, &uri);
+    if (error == NULL)
+        error = is_unix ? decode(address, &uri.socket_path) : parse_network(address, &uri);
     if (error == NULL) error = parse_query(rest, &uri);
     if (error != NULL) {
         uri_deinit(&uri);

@@ -3,7 +3,8 @@
  *   (redis|rediss|valkey|valkeys|dunlin|dunlins)://[[user:]password@]host[:port][/db][?query]
  *   unix:///path[?query]                 query: db=, protocol=2|3, timeout=, sni=
  *
- * User, password, host and path are percent-decoded; IPv6 hosts stand in brackets.
+ * User, password, host and path are percent-decoded; IPv6 hosts stand in brackets. In a password, only
+ * "%" needs an escape.
  */
 #pragma once
 
