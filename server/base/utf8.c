@@ -26,6 +26,14 @@ size_t utf8_printable_length(struct bytes text) {
     return is_control || is_separator ? 0 : len;
 }
 
+/* The characters with Unicode's property Bidi_Control make a terminal reorder the rest of the line. */
+static bool changes_direction(struct bytes text) {
+    if (text.len < 3 || text.data[0] != 0xe2) return bytes_start_with(text, "\xd8\x9c"); // U+061C
+    unsigned code = 0x2000 | (text.data[1] & 0x3f) << 6 | (text.data[2] & 0x3f);
+    return code == 0x200e || code == 0x200f || (code >= 0x202a && code <= 0x202e) ||
+           (code >= 0x2066 && code <= 0x2069);
+}
+
 static void append_printable(struct buffer *out, struct bytes text, bool keeps_lines) {
     size_t plain = 0;
     while (plain < text.len && text.data[plain] >= ' ' && text.data[plain] <= '~')
@@ -38,6 +46,7 @@ static void append_printable(struct buffer *out, struct bytes text, bool keeps_l
         bool is_layout =
             text.data[0] == '\n' || text.data[0] == '\t' || bytes_start_with(text, "\r\n");
         size_t len = keeps_lines && is_layout ? 1 : utf8_printable_length(text);
+        if (changes_direction(text)) len = 0;
         if (len == 0) {
             buffer_append_format(out, "\\x%02x", text.data[0]);
         } else {

@@ -16,6 +16,11 @@ Test(utf8, only_printable_characters_stay) {
         {"\xe2\x80\xa8", "\\xe2\\x80\\xa8", NULL},                   // A line separator.
         {"\xc0\xaf\xed\xa0\x80", "\\xc0\\xaf\\xed\\xa0\\x80", NULL}, // Overlong; a surrogate.
         {"\xe2\x82", "\\xe2\\x82", NULL},                            // Cut short.
+        // An override, an isolate and two marks of direction; then a Hebrew letter and a joiner.
+        {"a\xe2\x80\xaez\xe2\x80\xac", "a\\xe2\\x80\\xaez\\xe2\\x80\\xac", NULL},
+        {"\xe2\x81\xa7z\xe2\x81\xa9", "\\xe2\\x81\\xa7z\\xe2\\x81\\xa9", NULL},
+        {"\xe2\x80\x8f\xd8\x9c", "\\xe2\\x80\\x8f\\xd8\\x9c", NULL},
+        {"\xd7\x90\xe2\x80\x8d", "\xd7\x90\xe2\x80\x8d", NULL},
         {"x\r\ny\rz\t", "x\\x0d\\x0ay\\x0dz\\x09", "x\r\ny\\x0dz\t"},
     };
     for (size_t i = 0; i < ARRAY_COUNT(cases); i++) {
