@@ -183,8 +183,11 @@ enum { METRIC_LABEL_SIZE = 96 };
 
 /* Adds a sample of the group's `sample_size`, all zero, for its function to fill. Valid until the
  * next one is added. `label` is copied; NULL in a group without lines. A label that is too long
- * is cut and ends with a checksum, so that different labels stay different. */
+ * is cut and ends with a checksum, so that different labels stay different. For the same reason a
+ * backslash that looks like the escape \xNN of an unprintable byte is itself written as \x5c. */
 void *metric_samples_add(struct metric_samples *samples, const char *label);
+/* The same for a label in which \xNN is such an escape already. */
+void *metric_samples_add_escaped(struct metric_samples *samples, const char *label);
 
 /* Adds a value to a series; beyond METRIC_POINTS_MAX nothing happens. `label` is copied and cut to
  * fit. */

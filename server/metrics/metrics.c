@@ -1,5 +1,6 @@
 #include "server/metrics/metrics.h"
 
+#include <ctype.h>
 #include <math.h>
 #include <stdalign.h>
 #include <stdio.h>
@@ -26,7 +27,7 @@ static void copy_label(struct bytes label, char out[METRIC_LABEL_SIZE]) {
                  (uint32_t)crc64(0, label));
 }
 
-void *metric_samples_add(struct metric_samples *samples, const char *label) {
+void *metric_samples_add_escaped(struct metric_samples *samples, const char *label) {
     if (samples->count == samples->cap) {
         samples->cap = samples->cap == 0 ? 1 : samples->cap * 2;
         samples->items = mem_realloc(samples->items, samples->cap * samples->stride);
@@ -35,6 +36,25 @@ void *metric_samples_add(struct metric_samples *samples, const char *label) {
     memset(item, 0, samples->stride);
     if (label != NULL) copy_label(bytes_of_text(label), item);
     return item + METRIC_LABEL_SIZE;
+}
+
+static bool looks_like_escape(const char *text) {
+    return text[0] == '\\' && text[1] == 'x' && isxdigit((unsigned char)text[2]) &&
+           isxdigit((unsigned char)text[3]);
+}
+
+void *metric_samples_add(struct metric_samples *samples, const char *label) {
+    if (label == NULL || strchr(label, '\\') == NULL)
+        return metric_samples_add_escaped(samples, label);
+    struct buffer escaped = {0};
+    for (; *label != '\0'; label++) {
+        buffer_append_u8(&escaped, (uint8_t)*label);
+        if (looks_like_escape(label)) buffer_append_text(&escaped, "x5c");
+    }
+    buffer_append_u8(&escaped, '\0');
+    void *sample = metric_samples_add_escaped(samples, (const char *)escaped.data);
+    buffer_deinit(&escaped);
+    return sample;
 }
 
 void metric_series_add(struct metric_series *series, const char *label, double value) {

@@ -43,7 +43,7 @@ static void read_patterns(void *state, struct metric_samples *out) {
         buffer_clear(&label);
         utf8_append_printable(&label, patterns[i].glob);
         buffer_append_u8(&label, '\0');
-        struct pattern_sample *sample = metric_samples_add(out, (const char *)label.data);
+        struct pattern_sample *sample = metric_samples_add_escaped(out, (const char *)label.data);
         for (uint32_t k = i; k < count; k++) {
             if (!bytes_equal(patterns[k].glob, patterns[i].glob)) continue;
             add_point(sample, &patterns[k], report->knows_growth);

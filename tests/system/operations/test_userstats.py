@@ -79,6 +79,17 @@ def test_counters_survive_a_change_of_rules_and_go_with_their_user(lab):
     assert set(users(node)['alice'].values()) == {0}
 
 
+def test_a_name_that_looks_like_an_escape_has_a_label_of_its_own(lab):
+    node, names = lab.node(), [b'\xff', b'\\xff', b'\\x5cxff', b'a:b', b'a\\x3ab', b'corp\\xavier']
+    with node.connect() as connection:
+        for name in names:
+            connection.call('ACL', 'SETUSER', name, 'on', '>secret', '+@all')
+            log_in(connection, name)
+        assert set(users(connection)) == {'default', '\\xff', '\\x5cxff', '\\x5cx5cxff', 'a\\x3ab', 'a\\x5cx3ab', 'corp\\xavier'}
+        labels = re.findall(rb'^dunlin_user_calls_total(\S*) ', connection.call('INFO', 'prometheus'), re.M)
+        assert len(labels) == len(set(labels)) >= len(names) + 1
+
+
 def test_the_metrics_have_a_bounded_number_of_users(lab):
     node = lab.node()
     node.connect().call_all([('ACL', 'SETUSER', f'user{i}') for i in range(2000)])
