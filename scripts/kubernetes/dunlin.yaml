@@ -602,7 +602,7 @@ data:
     #!/bin/sh
     # Runs before a pod stops, and its server waits for it. If the StatefulSet has shrunk without the Job `prepare`, the pods that go
     # hand their slots over now. If they can't, the StatefulSet gets its size back (adr/0168).
-    # In a rollout, the last copy of a shard waits until another one is ready.
+    # In a rollout or a rollback, the last copy of a shard waits until another one is ready.
     # shellcheck source=/dev/null
     set -eu
     . /etc/dunlin/job
@@ -627,11 +627,13 @@ data:
     }
 
     # The controller may delete pods before it publishes the new revision.
+    # When an unfinished rollout is rolled back, both revisions of the StatefulSet are the earlier one. Only the pod has another.
     is_rollout() {
         sleep 2
-        stateful_set=$(api "statefulsets/$SERVICE") || return
-        [ "$(field "$stateful_set" replicas)" -gt 0 ] &&
-            [ "$(field "$stateful_set" currentRevision)" != "$(field "$stateful_set" updateRevision)" ]
+        stateful_set=$(api "statefulsets/$SERVICE") && [ "$(field "$stateful_set" replicas)" -gt 0 ] || return
+        wanted=$(field "$stateful_set" updateRevision)
+        [ "$(field "$stateful_set" currentRevision)" = "$wanted" ] || return 0
+        own_pod=$(api "pods/$POD_NAME" --retry 2) && [ "$(field "$own_pod" controller-revision-hash)" != "$wanted" ]
     }
 
     # Prints the other pods of this pod's shard. Replicas restart first, so it prints none for a replica whose primary is up.
@@ -1732,9 +1734,11 @@ spec:
                       [ -z "$(field "$1" deletionTimestamp)" ] && printf %s "$1" | grep -q '"type":"Ready",[^}]*"status":"True"'
                   }
 
+                  # In the rollback of an unfinished rollout, the revisions are equal while pods are still being replaced.
                   is_at_rest() {
                       stateful_set=$(api "statefulsets/$SERVICE") &&
                           [ "$(field "$stateful_set" readyReplicas)" = "$(field "$stateful_set" replicas)" ] &&
+                          [ "$(field "$stateful_set" updatedReplicas)" = "$(field "$stateful_set" replicas)" ] &&
                           [ "$(field "$stateful_set" currentRevision)" = "$(field "$stateful_set" updateRevision)" ] && ! is_reshaping -h "$SERVICE"
                   }
 
@@ -1814,4 +1818,4 @@ spec:
               configMap: {name: dunlin, defaultMode: 0555}
             - name: auth
               secret: {secretName: "dunlin", defaultMode: 0440, optional: false}
-# sha256 d7367aa3304a4545ee7f970c6b5299b25aef2a9557d4dd1bc452a214d795e549
+# sha256 2ba36a60ff4b3e30bd7733329860924a66834cc87c78aba32f98d68f2ae6448b

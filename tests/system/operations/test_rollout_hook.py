@@ -18,7 +18,8 @@ def endpoints(*ready):
                        for pod in ('d-1', 'd-2')], separators=(',', ':'))
 
 
-def start_hook(folder, members, ready, revision='new'):
+def start_hook(folder, members, ready, revision='new', own_revision='old'):
+    (folder / 'pods').write_text('{"metadata":{"labels":{"controller-revision-hash":"%s"}}}' % own_revision)
     (folder / 'members').write_text(members)
     (folder / 'endpointslices').write_text(endpoints(*ready))
     (folder / 'statefulsets').write_text('{"replicas":4,"currentRevision":"old","updateRevision":"%s"}' % revision)
@@ -30,8 +31,9 @@ def start_hook(folder, members, ready, revision='new'):
 
 
 @pytest.mark.parametrize('members', [PRIMARY, ORPHANED_REPLICA], ids=['primary', 'replica'])
-def test_the_last_copy_waits_for_another(tmp_path, members):
-    with start_hook(tmp_path, members, ['d-2']) as hook:
+@pytest.mark.parametrize('revisions', [('new', 'old'), ('old', 'new')], ids=['rollout', 'rollback'])
+def test_the_last_copy_waits_for_another(tmp_path, members, revisions):
+    with start_hook(tmp_path, members, ['d-2'], *revisions) as hook:
         assert WAITS in hook.stdout.readline() and hook.poll() is None
         (tmp_path / 'endpointslices').write_text(endpoints('d-1'))
         assert hook.wait(30) == 0

@@ -1,7 +1,7 @@
 #!/bin/sh
 # Runs before a pod stops, and its server waits for it. If the StatefulSet has shrunk without the Job `prepare`, the pods that go
 # hand their slots over now. If they can't, the StatefulSet gets its size back (adr/0168).
-# In a rollout, the last copy of a shard waits until another one is ready.
+# In a rollout or a rollback, the last copy of a shard waits until another one is ready.
 # shellcheck source=/dev/null
 set -eu
 . /etc/dunlin/job
@@ -26,11 +26,13 @@ is_member() {
 }
 
 # The controller may delete pods before it publishes the new revision.
+# When an unfinished rollout is rolled back, both revisions of the StatefulSet are the earlier one. Only the pod has another.
 is_rollout() {
     sleep 2
-    stateful_set=$(api "statefulsets/$SERVICE") || return
-    [ "$(field "$stateful_set" replicas)" -gt 0 ] &&
-        [ "$(field "$stateful_set" currentRevision)" != "$(field "$stateful_set" updateRevision)" ]
+    stateful_set=$(api "statefulsets/$SERVICE") && [ "$(field "$stateful_set" replicas)" -gt 0 ] || return
+    wanted=$(field "$stateful_set" updateRevision)
+    [ "$(field "$stateful_set" currentRevision)" = "$wanted" ] || return 0
+    own_pod=$(api "pods/$POD_NAME" --retry 2) && [ "$(field "$own_pod" controller-revision-hash)" != "$wanted" ]
 }
 
 # Prints the other pods of this pod's shard. Replicas restart first, so it prints none for a replica whose primary is up.

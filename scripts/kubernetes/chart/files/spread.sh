@@ -16,9 +16,11 @@ is_ready() {
     [ -z "$(field "$1" deletionTimestamp)" ] && printf %s "$1" | grep -q '"type":"Ready",[^}]*"status":"True"'
 }
 
+# In the rollback of an unfinished rollout, the revisions are equal while pods are still being replaced.
 is_at_rest() {
     stateful_set=$(api "statefulsets/$SERVICE") &&
         [ "$(field "$stateful_set" readyReplicas)" = "$(field "$stateful_set" replicas)" ] &&
+        [ "$(field "$stateful_set" updatedReplicas)" = "$(field "$stateful_set" replicas)" ] &&
         [ "$(field "$stateful_set" currentRevision)" = "$(field "$stateful_set" updateRevision)" ] && ! is_reshaping -h "$SERVICE"
 }
 
