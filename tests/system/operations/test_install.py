@@ -132,3 +132,26 @@ def test_the_changelog_decides_the_version_of_packages(tmp_path):
 def test_the_changelog_names_the_commit_of_each_earlier_release():
     _, *earlier = re.findall('^## .*\n\n(.*)', pathlib.Path(ROOT, 'CHANGELOG.md').read_text(), re.M)
     assert earlier and [line for line in earlier if not re.search(r'commit [0-9a-f]{8}\b', line)] == []
+
+
+def test_a_cross_build_upgrades_its_root_with_security_updates(tmp_path):
+    """A script stands in for unshare, so the root is not entered. It fails at the first step after the upgrade."""
+    scripts, apt = tmp_path / 'scripts', tmp_path / 'build-roots/bookworm/etc/apt'
+    for folder in scripts, apt:
+        folder.mkdir(parents=True)
+    (apt / 'sources.list').write_text('deb http://mirror.example/debian/ bookworm main\n')
+    for name in 'in-debian', 'package':
+        shutil.copy(os.path.join(ROOT, 'scripts', name), scripts)
+    for name, text in {'id': 'echo 0', 'uname': 'echo x86_64',
+                       'unshare': 'shift 5; echo "$*" >>calls; case $* in *scripts/setup*) exit 9 ;; esac'}.items():
+        (scripts / name).write_text('#!/bin/sh\n%s\n' % text)
+        (scripts / name).chmod(0o755)
+
+    def source_after_build(**environment):
+        environment['PATH'] = '%s:/usr/bin:/bin' % scripts
+        assert subprocess.run([scripts / 'package', '--arm64'], env=environment, timeout=60).returncode == 9
+        return (apt / 'sources.list.d/security.list').read_text()
+    assert source_after_build() == 'deb http://mirror.example/debian-security bookworm-security main\n'
+    update, upgrade, _ = (tmp_path / 'calls').read_text().splitlines()
+    assert 'apt-get update' in update and 'apt-get upgrade' in upgrade
+    assert source_after_build(DUNLIN_SECURITY_MIRROR='http://other.example').startswith('deb http://other.example bookworm-sec')
