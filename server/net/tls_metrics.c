@@ -83,7 +83,8 @@ static const struct metric rows[] = {
      .value = OF(plain_total),
      .type = METRIC_COUNTER,
      .only_if = OF(is_in_use),
-     .help = "Such connections since the start, including those that have been closed."},
+     .help = "TCP connections without TLS since the start, including closed ones. Only on a server "
+             "that uses TLS."},
     METRIC_END,
 };
 #undef OF
@@ -120,14 +121,14 @@ static const struct metric client_rows[] = {
      .value = OF(client.user),
      .help = "User of a client that has had a connection without TLS during the current "
              "`tls-transition`, or `(unknown)` if it has not logged in."},
-    {.name = "address", .value = OF(client.host), .help = "IP address of that client."},
+    {.name = "address", .value = OF(client.host), .help = "IP address of a client without TLS."},
     {.name = "closed_connections",
      .value = OF(client.closed_count),
-     .help = "Its connections without TLS that have ended."},
+     .help = "Connections without TLS from this user and address that have ended."},
     {.name = "idle_seconds",
      .value = OF(idle_s),
      .unit = UNIT_SECONDS,
-     .help = "Time since it last had an open connection without TLS."},
+     .help = "Time since a connection without TLS from this user and address was last open."},
     METRIC_END,
 };
 #undef OF
