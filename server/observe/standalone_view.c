@@ -16,6 +16,7 @@ static const struct change {
     {.start = "role:", .value = "master"},
     // A client that discovers replicas would read from nodes that have only one shard.
     {.start = "connected_slaves:", .value = "0"},
+    {.start = "mem_clients_slaves:", .value = "0"},
     {.start = "min_slaves_good_slaves:"},
     {.start = "master_failover_state:", .value = "no-failover"},
     {.start = "master_host:"},

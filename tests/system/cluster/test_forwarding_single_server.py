@@ -182,7 +182,8 @@ def test_every_port_shows_a_primary_without_replicas(lab):
         with plain(node) as client:
             assert client.call('SET', 'key', 1) == b'OK' and client.call('PING') == b'PONG'
             shown = info(client, 'all')
-            for name in 'role connected_slaves cluster_enabled cluster_connections redis_mode loading async_loading'.split():
+            for name in ('role', 'connected_slaves', 'mem_clients_slaves', 'cluster_enabled', 'cluster_connections', 'redis_mode',
+                         'loading', 'async_loading'):
                 assert shown[name] == standalone[name], name
             assert [name for name in shown if name not in standalone and
                     not name.startswith(('forward', 'cmdstat_', 'latency_', 'errorstat_', 'db0'))] == []
