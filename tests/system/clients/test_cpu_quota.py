@@ -26,7 +26,7 @@ def set_quota(container):
 
 def commands(node):
     for index in range(CLIENTS):
-        node.call('MSET', f'a{index}', os.urandom(3000).hex(), f'b{index}', os.urandom(3000).hex())
+        node.call('MSET', f'a{index}', 'abc' * 2000, f'b{index}', 'acbd' * 1500)
     return [['LCS', f'a{index}', f'b{index}', 'LEN'] for index in range(CLIENTS)]
 
 

@@ -1,6 +1,5 @@
 """CONFIG REWRITE and ACL SAVE on a disk that hangs or fails: only the caller waits, and OK means that the file is durable."""
 import contextlib
-import os
 import pathlib
 import signal
 import socket
@@ -144,7 +143,7 @@ def test_a_failure_is_reported(lab, command, operation):
 
 @both_commands
 def test_a_transaction_reports_each_failure_in_its_place(lab, command):
-    node, value = start(lab, {'audit-log-file': 'audit.log'}), os.urandom(100000)  # It is sent without a copy.
+    node, value = start(lab, {'audit-log-file': 'audit.log'}), bytes(range(250)) * 400  # It is sent without a copy.
     other, = set(FILES) - {command}
     node.call('SET', 'long', value)
     node.call('DEBUG', 'DISK-FAULT', 'EIO', 'sync', 1, FILES[command] + '*')
