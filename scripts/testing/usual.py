@@ -82,8 +82,8 @@ def keys(stage: Stage) -> None:
 def together(stage: Stage) -> None:
     if stage.build(PLAIN, *PROGRAMS):
         # Without further peers, which would give the seeds other layouts.
-        stage.check(sys.executable, 'tests/together/run.py', *map(str, TOGETHER_SEEDS), DUNLIN_BUILD=PLAIN.folder,
-                    VALKEY_SERVER='', REDIS88_SERVER='', DUNLIN_PORTS=OTHER_PORTS)
+        stage.check(sys.executable, 'tests/together/run.py', '--all-coincidences', *map(str, TOGETHER_SEEDS),
+                    DUNLIN_BUILD=PLAIN.folder, VALKEY_SERVER='', REDIS88_SERVER='', DUNLIN_PORTS=OTHER_PORTS)
 
 
 def quick(stage: Stage) -> None:

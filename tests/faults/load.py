@@ -13,6 +13,7 @@ from resp import Closed, Connection, ReplyError, slot_of
 
 TAGS = 'abcdfg'  # Two slots of each shard.
 MOVING_TAGS = {'whole': 'abc', 'keys': 'cdfg'}  # The two ways compete for one slot.
+BURDENED_TIMEOUT_S = 10  # A node with a slow command or a hanging disk may delay the operator's commands.
 # These errors promise that the command had no effect.
 REFUSALS = ('MOVED', 'ASK', 'TRYAGAIN', 'CLUSTERDOWN', 'LOADING', 'READONLY', 'MISCONF', 'NOREPLICAS Not enough good replicas')
 
@@ -48,11 +49,11 @@ class Route:
 
     def __init__(self, cluster, timeout_s):
         self.cluster, self.timeout_s = cluster, timeout_s
-        self.connection = None
+        self.connection = self.address = None
 
     def connect(self, address):
         self.close()
-        self.connection = Connection(PORT, address, timeout=self.timeout_s)
+        self.connection, self.address = Connection(PORT, address, timeout=self.timeout_s), address
 
     def close(self):
         if self.connection:
@@ -88,11 +89,13 @@ class Client(Worker):
         self.route, self.tag, self.waits_for = Route(cluster, timeout_s), tag, waits_for
         self.round = 0
         self.histories = collections.defaultdict(list)  # By round and key.
+        self.acknowledged_by = {}  # The node's address, by value.
         self.served_at = 0  # When the last acknowledged append began.
 
     def append(self, key, value):
         try:
             self.route.call('RPUSH', key, value)
+            self.acknowledged_by[value] = self.route.address
         except NO_ANSWER as error:
             return REFUSED if str(error).startswith(REFUSALS) else UNKNOWN
         with contextlib.suppress(*NO_ANSWER):
@@ -125,6 +128,8 @@ class Mover(Worker):
         self.move = {'whole': self.move_whole, 'keys': self.move_keys}[way]
         self.count = 0
         self.needs_fix = False
+        self.focus = None  # The id of a node that must be the source or the target.
+        self.begun = []  # For each move: when it was requested and when accepted, and the ids of the two nodes.
 
     def step(self):
         slot = slot_of(random.choice(MOVING_TAGS[self.way]))
@@ -132,21 +137,33 @@ class Mover(Worker):
             ranges = random.choice(self.cluster.nodes).call('CLUSTER', 'SLOTS', timeout=0.3)
             sources = {owner[2].decode() for first, last, owner, *_ in ranges if first <= slot <= last}
             targets = {owner[2].decode() for _, _, owner, *_ in ranges} - sources
+            if (focus := self.focus) and focus not in sources:
+                targets &= {focus}
             if sources and targets and not self.needs_fix:
                 self.move(slot, sources.pop(), random.choice(sorted(targets)))
 
-    def move_whole(self, slot, source_id, target_id):
-        self.cluster.by_id[source_id].call('CLUSTER', 'MIGRATESLOTS', 'SLOTSRANGE', slot, slot, 'NODE', target_id, timeout=0.3)
+    def timeout_s(self, usual_s):
+        return BURDENED_TIMEOUT_S if self.focus else usual_s
+
+    def note_begun(self, requested, *ids):
         self.count += 1
+        self.begun.append((requested, time.monotonic(), ids))
+
+    def move_whole(self, slot, source_id, target_id):
+        requested = time.monotonic()
+        self.cluster.by_id[source_id].call('CLUSTER', 'MIGRATESLOTS', 'SLOTSRANGE', slot, slot, 'NODE', target_id,
+                                           timeout=self.timeout_s(0.3))
+        self.note_begun(requested, source_id, target_id)
 
     def move_keys(self, slot, source_id, target_id):
         """As the tools do it: on one connection to each of the two, and no further after an error."""
         addresses = [self.cluster.by_id[each].host.address for each in (source_id, target_id)]
-        with Connection(PORT, addresses[0], timeout=2) as source, Connection(PORT, addresses[1], timeout=2) as target:
+        requested, timeout = time.monotonic(), self.timeout_s(2)
+        with Connection(PORT, addresses[0], timeout=timeout) as source, Connection(PORT, addresses[1], timeout=timeout) as target:
             try:
                 target.call('CLUSTER', 'SETSLOT', slot, 'IMPORTING', source_id)
                 source.call('CLUSTER', 'SETSLOT', slot, 'MIGRATING', target_id)
-                self.count += 1
+                self.note_begun(requested, source_id, target_id)
                 while keys := source.call('CLUSTER', 'GETKEYSINSLOT', slot, 50):
                     source.call('MIGRATE', addresses[1], PORT, '', 0, 1000, 'KEYS', *keys)
                 for node in (target, source):

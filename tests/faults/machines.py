@@ -111,6 +111,9 @@ class Machines(harness.Cluster):
         return [[self.by_id[primary], *[self.by_id[row[0]] for row in picture if row[2] == primary]]
                 for primary, role, *_ in picture if role == 'primary']
 
+    def is_even(self, shards):
+        return all(len(shard) == 1 + self.replicas for shard in shards)
+
     def has_half_open_slot(self):
         """Whether a slot is migrating that no node imports."""
         views = b''.join(node.call('CLUSTER', 'NODES', timeout=1) for node in self.nodes)

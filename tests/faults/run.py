@@ -6,12 +6,15 @@ repaired, and the cluster must recover by itself. A fault that the cluster shoul
 Meanwhile clients append to lists and read them, and slots move.
 With an odd seed the cluster confirms writes, and one metadata log must last. With an even seed it runs by gossip, and no
 log may start. A failover may then lose the latest writes, but no key that all replicas had before the fault ("vanished").
-The status is 0 if the history has no other anomaly, no server has ended by itself, and the cluster has always recovered.
-Otherwise the logs stay. A seed repeats the order of the faults, not the timing of the processes.
+Further rounds fail over and move slots beside a slow read, a slow script or a hanging disk, until each pair has coincided.
+There a replaced primary that hears the other nodes must not go on acknowledging writes, in either mode ("late").
+The status is 0 if each of these coincidences has occurred, the history has no other anomaly, no server has ended by itself,
+and the cluster has always recovered. Otherwise the logs stay. A seed repeats the order of the faults, not the timing of the processes.
 SIGUSR1 ends the run after the current round, with the usual check.
 """
 import argparse
 import collections
+import itertools
 import os
 import random
 import shutil
@@ -24,6 +27,8 @@ sys.path.append(os.path.join(os.path.dirname(os.path.abspath(__file__)), '..', '
 os.environ.pop('DUNLIN_TLS', None)
 
 import harness  # noqa: E402
+import slow_work  # noqa: E402
+from burdened import ATTEMPTS, LATE_S, BurdenedRound  # noqa: E402
 from faults import FAULTS, LOST_AOF_BYTES, SURVIVABLE  # noqa: E402
 from list_history import ACKNOWLEDGED, ANOMALIES, Read, anomalies  # noqa: E402
 from load import MOVING_TAGS, TAGS, Client, Mover, Route, say  # noqa: E402
@@ -49,7 +54,7 @@ def names(nodes):
 
 
 class Trial:
-    def __init__(self, cluster, options, is_dunlin):
+    def __init__(self, cluster, options, is_dunlin, disk):
         self.cluster, self.options = cluster, options
         self.random = random.Random(options.seed)
         self.must_survive = is_dunlin and options.confirm == 'yes' and options.acks < options.replicas
@@ -63,6 +68,8 @@ class Trial:
             self.kinds += self.random.sample(options.faults, len(options.faults))
         self.counts = collections.defaultdict(collections.Counter)  # By fault.
         self.lost_by_tag = collections.Counter()
+        self.disk, self.coincidences = disk, collections.Counter()
+        self.replaced = {}  # By round: the address of a primary that was not cut off, and when it had a successor.
         self.is_stopping = False
         signal.signal(signal.SIGUSR1, lambda *_: setattr(self, 'is_stopping', True))
 
@@ -146,20 +153,69 @@ class Trial:
         self.counts[kind].update(rounds=1, failovers=len({shard[0] for shard in after} - {shard[0] for shard in shards}))
         return after
 
+    def wanted_coincidences(self):
+        changes = [change for change in slow_work.CHANGES if (self.movers if change == 'slot move' else self.options.replicas)]
+        return list(itertools.product(changes, slow_work.BURDENS)) if self.options.coincidences else []
+
+    def missed_coincidences(self):
+        return [(change, burden) for change, burden in self.wanted_coincidences()
+                if self.coincidences['%s beside a %s' % (change, burden)] < self.options.coincidences]
+
+    def run_burdened_round(self, change, burden, shards):
+        number, kind = len(self.kinds), burden.replace(' ', '-')
+        self.kinds.append(kind)
+        for client in self.clients:
+            client.round = number
+        self.write_to_all_replicas(number)
+        self.random.shuffle(shards)
+        say('round %d: %s beside a %s; shards: %s' % (number, change, burden, ', '.join(map(names, shards))))
+        burdened = BurdenedRound(self.cluster, shards[0], burden, self.disk, self.random)
+        has_coincided = burdened.fail_over() if change == 'failover' else burdened.move_slots(self.movers)
+        self.coincidences['%s beside a %s' % (change, burden)] += has_coincided
+        if burdened.replaced_at:
+            self.replaced[number] = shards[0][0].host.address, burdened.replaced_at
+        after = self.recover(self.counts[kind])
+        self.counts[kind].update(rounds=1, failovers=len({shard[0] for shard in after} - {shard[0] for shard in shards}))
+        return after if self.cluster.is_even(after) else self.restore_layout(self.counts[kind])
+
+    def restore_layout(self, counts):
+        """By gossip, a primary that is replaced while it imports a slot keeps that slot, and later follows it to another shard."""
+        def restored():
+            shards = sorted(self.recover(counts), key=len)
+            if len(shards[-1]) > 1 + self.options.replicas:
+                say('%s returns to the shard of %s' % (shards[-1][-1].name, shards[0][0].name))
+                shards[-1][-1].call('CLUSTER', 'REPLICATE', shards[0][0].id)
+            return self.cluster.is_even(shards) and shards
+
+        assert not self.cluster.has_log, 'a node has left its shard'
+        return harness.wait_for(restored, 'each shard has its replicas', RECOVERY_S, 1)
+
     def run(self):
         for worker in (*self.clients, *self.movers):
             worker.start()
-        shards = self.recover(self.counts[self.kinds[0]])
+        shards = self.recover(self.counts[self.kinds[0]] if self.kinds else collections.Counter())
         for number in range(self.options.rounds):
             shards = self.run_round(number, shards)
             if self.is_stopping:
                 break
+        del self.kinds[self.options.rounds:]
+        for _ in range(ATTEMPTS * self.options.coincidences):
+            for change, burden in self.missed_coincidences():
+                if not self.is_stopping:
+                    shards = self.run_burdened_round(change, burden, shards)
         for mover in self.movers:
             mover.finish()
-        self.recover(self.counts[self.kinds[number]])
+        self.recover(self.counts[self.kinds[self.clients[0].round]])
         harness.wait_for(self.cluster.agree_on_slots, 'all nodes agree on the slots', RECOVERY_S)
         for client in self.clients:
             client.finish()
+
+    def is_late(self, number, append):
+        if number not in self.replaced:
+            return False
+        address, replaced_at = self.replaced[number]
+        return append.began > replaced_at + LATE_S and any(client.acknowledged_by.get(append.value) == address
+                                                           for client in self.clients)
 
     def check(self):
         histories, route = collections.defaultdict(list), Route(self.cluster, 5)
@@ -169,6 +225,7 @@ class Trial:
         for (number, key), history in sorted(histories.items()):
             final, = harness.wait_for(lambda each=key: [route.call('LRANGE', each, 0, -1)], 'a list is read', RECOVERY_S)
             pairs = list(anomalies(history, final))
+            pairs += [('late', what) for kind, what in pairs if kind == 'lost' and self.is_late(number, what)]
             found = collections.Counter(kind for kind, _ in pairs)
             self.lost_by_tag[key[1]] += found['lost']
             pairs = [pair for pair in pairs if pair[0] not in self.allowed]
@@ -186,7 +243,7 @@ class Trial:
 
     def report(self):
         """Prints a table, and returns whether all was well."""
-        bad = (*ANOMALIES, 'vanished', 'exits', 'outages')
+        bad = (*ANOMALIES, 'late', 'vanished', 'exits', 'outages')
         columns = ('rounds', 'failovers', ACKNOWLEDGED, 'reads', 'survived', *bad)
         total = sum(self.counts.values(), collections.Counter())
         print('%-15s %s' % ('fault', '  '.join(columns)))
@@ -197,6 +254,11 @@ class Trial:
                 mover.count, mover.way, {tag: self.lost_by_tag[tag] for tag in MOVING_TAGS[mover.way]}))
         if len(self.cluster.generations) > 1:
             print('the metadata log was founded %d times' % len(self.cluster.generations))
+        if self.options.coincidences:
+            slow_work.report(self.coincidences)
+        if self.missed_coincidences() and not self.is_stopping:
+            print('occurred too rarely:', ', '.join('%s beside a %s' % pair for pair in self.missed_coincidences()))
+            return False
         return not any(total[column] for column in bad if column not in self.allowed) and len(self.cluster.generations) <= 1
 
 
@@ -211,7 +273,8 @@ def parse_arguments():
     parser.add_argument('--workers', type=int, default=2, help='worker-threads of each node (2)')
     parser.add_argument('--acks', type=int, default=0, help='min-replicas-to-ack (0); other servers get a WAIT after each write')
     parser.add_argument('--moves', choices=WAYS_TO_MOVE, default='both', help='whole by MIGRATESLOTS, keys by MIGRATE (both)')
-    parser.add_argument('--faults', nargs='+', choices=FAULTS, default=list(FAULTS))
+    parser.add_argument('--faults', nargs='+', choices=FAULTS)
+    parser.add_argument('--coincidences', type=int, help='how often each must occur (1; with --faults or another server 0)')
     parser.add_argument('--keep-logs', action='store_true', help='also if all is well')
     parser.add_argument('--inside', action='store_true', help=argparse.SUPPRESS)
     options = parser.parse_args()
@@ -224,6 +287,9 @@ def main():
     if not options.inside:
         os.execvp('unshare', ['unshare', '--net', '--mount', sys.executable, *sys.argv, '--inside'])
     is_dunlin = not harness.is_stand_in(shutil.which(options.server))
+    if options.coincidences is None:
+        options.coincidences = int(is_dunlin and not options.faults)
+    options.faults = options.faults or list(FAULTS)
     own_options = {'worker-threads': options.workers, 'confirm-writes': options.confirm, 'min-replicas-to-ack': options.acks}
     drawn = {'repl-compression': random.Random(options.seed).choice(['no', 'yes'])}
     lines = {**OPTIONS, **drawn, **own_options} if is_dunlin else OPTIONS
@@ -231,11 +297,12 @@ def main():
     random.seed(options.seed)
     has_log = is_dunlin and (options.confirm == 'yes' or options.acks > 0)
     say('seed %d, %s, logs in %s' % (options.seed, 'with the metadata log' if has_log else 'by gossip', folder))
+    disk = slow_work.prepare_disks(folder) if options.coincidences else None
     cluster = Machines(folder, options.server, lines, options.replicas, has_log)
     try:
         cluster.form()
         say('ids: ' + ', '.join('%s %.6s' % (node.name, node_id) for node_id, node in cluster.by_id.items()))
-        trial = Trial(cluster, options, is_dunlin)
+        trial = Trial(cluster, options, is_dunlin, disk)
         trial.run()
         trial.check()
     except AssertionError:

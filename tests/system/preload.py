@@ -20,7 +20,10 @@ SOURCE = r'''
 #include <sys/syscall.h>
 #include <time.h>
 #include <unistd.h>
-static struct { _Atomic int64_t wall_ns, ahead_seconds, begun, allowed; char call[8], pattern[512]; } *control;
+static struct {
+    _Atomic int64_t wall_ns, ahead_seconds, begun, allowed, includes_subfolders;
+    char call[8], pattern[512];
+} *control;
 static int (*real_clock)(clockid_t, struct timespec *);
 __attribute__((constructor)) static void attach(void) {
     int fd = open(getenv("PRELOAD_CONTROL"), O_RDWR);
@@ -40,7 +43,8 @@ static void hang(const char *call, int fd) {
     char link[64], path[512] = "";
     if (control == NULL || strcmp(control->call, call) != 0) return;
     snprintf(link, sizeof(link), "/proc/self/fd/%d", fd);
-    if (readlink(link, path, sizeof(path) - 1) < 0 || fnmatch(control->pattern, path, FNM_PATHNAME) != 0) return;
+    int flags = FNM_PATHNAME | (control->includes_subfolders ? FNM_LEADING_DIR : 0);
+    if (readlink(link, path, sizeof(path) - 1) < 0 || fnmatch(control->pattern, path, flags) != 0) return;
     int64_t number = ++control->begun;
     for (int i = 0; i < 30000 && number > control->allowed; i++) usleep(10000);
 }
@@ -54,7 +58,8 @@ class Control(ctypes.Structure):
     """The memory that the test shares with the library."""
 
     _fields_ = [('wall_ns', ctypes.c_int64), ('ahead_seconds', ctypes.c_int64), ('begun', ctypes.c_int64),
-                ('allowed', ctypes.c_int64), ('call', ctypes.c_char * 8), ('pattern', ctypes.c_char * 512)]
+                ('allowed', ctypes.c_int64), ('includes_subfolders', ctypes.c_int64), ('call', ctypes.c_char * 8),
+                ('pattern', ctypes.c_char * 512)]
 
 
 def build(path, source=SOURCE):
@@ -97,6 +102,14 @@ class StuckDisk:
         """Each `call` (write or sync) of a file whose path matches the glob hangs from now on."""
         self.control.pattern = pattern.encode()
         self.control.call = call.encode()
+
+    def hold_all_syncs(self, folder):
+        """Each sync in or below the folder hangs from now on, also after a release. Returns the count before that."""
+        self.control.call = b''
+        self.control.includes_subfolders = 1
+        self.control.allowed = count = self.count
+        self.hold('sync', folder)
+        return count
 
     @property
     def count(self):

@@ -1,17 +1,21 @@
 """What an operator does while the clients work. Saves, rewrites and synchronisations only begin here, so they overlap."""
+import collections
 import contextlib
 import pathlib
 import tempfile
 import time
 
+from burdens import Burdens
 from commands import TAGS
 from deployment import SHAPING, cli, option, wait_for
 from plan import PATIENCE_S
 from resp import Closed, ReplyError, slot_of
+from slow_work import BURDENS
 from values import pairs
 
 # The checks rely on what the plan says of these, or the server accepts them only together with others.
 SET_ONCE = (*SHAPING, 'maxmemory-policy', 'audit-log-file', 'dbfilename', 'cluster-metadata-log', 'cluster-shared-state')
+ATTEMPTS = 5  # A change can fall between two slow requests.
 
 
 def begin(node, *words):
@@ -38,11 +42,16 @@ def back_up(deployment):
     return folder
 
 
+def no_burden(*_nodes):
+    return contextlib.nullcontext()
+
+
 class Operator:
-    def __init__(self, deployment, registry):
+    def __init__(self, deployment, registry, disk):
         self.deployment, self.registry, self.plan = deployment, registry, deployment.plan
         self.rng = self.plan.random('operator')
         self.history = []
+        self.disk, self.coincidences = disk, collections.Counter()
 
     def actions(self):
         """Every action that fits the layout, in a random order."""
@@ -53,7 +62,34 @@ class Operator:
         actions += [self.move_slot, self.move_slot, self.move_keys] * plan.is_cluster
         actions += [self.swap_databases, self.reload] * (not plan.is_cluster)
         actions += [self.flush] * plan.may_flush
-        return self.rng.sample(actions, len(actions))
+        actions = self.rng.sample(actions, len(actions))
+        rng = self.plan.random('burdens')
+        for action in self.burdened_actions(rng):
+            actions.insert(rng.randrange(len(actions) + 1), action)
+        return actions
+
+    def burdened_actions(self, rng):
+        """Each change that fits the layout meets every burden: one of them alone, and the other two together."""
+        changes = [('failover', self.fail_over, self.fail_over)] * (self.plan.has_replicas and not self.plan.peer)
+        changes += [('slot move', self.move_slot, rng.choice([self.move_slot, self.move_keys]))] * self.plan.is_cluster
+        for change, *ways in changes:
+            alone, *others = rng.sample(BURDENS, len(BURDENS))
+            for way, kinds in zip(rng.sample(ways, 2), ([alone], others)):
+                yield self.burdened(change, way, kinds, rng)
+
+    def burdened(self, change, way, kinds, rng):
+        def action():
+            missing = kinds
+            for _ in range(ATTEMPTS):
+                burdens = Burdens(self.deployment, self.disk, missing, rng)
+                way(burdens.beside)
+                self.coincidences.update(f'{change} beside a {kind}' for kind in burdens.overlapped)
+                if not (missing := [kind for kind in missing if kind not in burdens.overlapped]):
+                    return
+            raise AssertionError(f'no {change} has coincided with: {missing}')
+
+        action.__name__ = f'{way.__name__} beside a {" and a ".join(kinds)}'
+        return action
 
     def carry_out(self, action):
         self.history.append(f'{time.strftime("%T")} {action.__name__}')
@@ -128,18 +164,18 @@ class Operator:
         if has_whole_aof(node) and (not may_fail_over or 'confirm-writes' in self.plan.options):
             self.start_again(node, node.kill)
 
-    def fail_over(self):
+    def fail_over(self, beside=no_burden):
         self.deployment.wait_healthy()
         primary, replica = self.rng.choice(self.deployment.shards)
-        with self.deployment.interrupting(primary):
+        with self.deployment.interrupting(primary), beside([primary], [primary, replica]):
             if self.plan.is_cluster:
-                replica.call('CLUSTER', 'FAILOVER')
+                replica.call('CLUSTER', 'FAILOVER', timeout=PATIENCE_S)
             else:
                 primary.call('FAILOVER')
             wait_for(lambda: replica.role() == 'master', f'{replica.name} has taken over')
 
     @contextlib.contextmanager
-    def moving(self):
+    def moving(self, beside):
         """Yields a slot with keys, its owner, and another primary."""
         self.deployment.wait_healthy()
         tag = self.rng.choice(TAGS)
@@ -147,12 +183,13 @@ class Operator:
         target = self.rng.choice([shard for shard in self.deployment.shards if shard is not source])
         limit = option(target[0], 'maxmemory')
         target[0].call('CONFIG', 'SET', 'maxmemory', 0)  # A full target refuses the keys.
-        yield slot_of(tag), source[0], target[0]
+        with beside([source[0], target[0]], [source[0], target[0]]):
+            yield slot_of(tag), source[0], target[0]
         self.deployment.shard_of[tag] = target
         target[0].call('CONFIG', 'SET', 'maxmemory', limit)
         self.deployment.wait_healthy()
 
-    def move_slot(self):
+    def move_slot(self, beside=no_burden):
         def outcome():
             self.deployment.assert_running()
             move = next(move for move in moves() if move[b'name'] not in earlier)
@@ -161,21 +198,21 @@ class Operator:
         def moves():
             return map(pairs, source.call('CLUSTER', 'GETSLOTMIGRATIONS'))
 
-        with self.moving() as (slot, source, target):
+        with self.moving(beside) as (slot, source, target):
             earlier = [move[b'name'] for move in moves()]
             source.call('CLUSTER', 'MIGRATESLOTS', 'SLOTSRANGE', slot, slot, 'NODE', target.id)
             self.rng.choice([self.save, self.rewrite])()
             move = wait_for(outcome, 'the move has ended')
             assert move[b'state'] == b'success', move
 
-    def move_keys(self):
+    def move_keys(self, beside=no_burden):
         def has_moved_all():
             keys = connection.call('CLUSTER', 'GETKEYSINSLOT', slot, 8)
             if keys:
                 connection.call('MIGRATE', '127.0.0.1', target.port, '', database, PATIENCE_S * 1000, 'KEYS', *keys)
             return not keys
 
-        with self.moving() as (slot, source, target), source.connect(timeout=PATIENCE_S) as connection:
+        with self.moving(beside) as (slot, source, target), source.connect(timeout=PATIENCE_S) as connection:
             target.call('CLUSTER', 'SETSLOT', slot, 'IMPORTING', source.id)
             source.call('CLUSTER', 'SETSLOT', slot, 'MIGRATING', target.id)
             self.rng.choice([self.save, self.rewrite])()

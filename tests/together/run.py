@@ -1,8 +1,10 @@
 #!/usr/bin/python3
-"""usage: tests/together/run.py [--seconds N] [--limit-mb N] [--workers N] [--offload-all] [SEED...]
+"""usage: tests/together/run.py [--seconds N] [--limit-mb N] [--workers N] [--offload-all] [--all-coincidences] [SEED...]
 
 Tests all features at once. Each seed is one round: it draws a layout, options from the server's registry and commands
 from its command table, while an operator saves, rewrites, synchronises, moves slots, backs up and restarts.
+Failovers and slot moves also happen beside slow reads, slow scripts and hanging disks. A round fails if it misses such a
+coincidence that its layout allows.
 Without seeds, fresh ones are drawn for so many seconds. A seed repeats the choices, though not the order of threads.
 With --limit-mb, each round runs commands on large values in a real control group of that size; as root.
 VALKEY_SERVER and REDIS88_SERVER name further peers beside redis-server 7.0.
@@ -13,6 +15,7 @@ import itertools
 import pathlib
 import random
 import sys
+import tempfile
 import time
 import traceback
 
@@ -20,6 +23,7 @@ sys.path += [str(pathlib.Path(__file__).resolve().parents[1] / folder) for folde
 
 import at_the_limit  # noqa: E402
 import harness  # noqa: E402
+import slow_work  # noqa: E402
 from actions import Operator  # noqa: E402
 from checks import Checks  # noqa: E402
 from commands import Table  # noqa: E402
@@ -31,9 +35,9 @@ from registry import Registry  # noqa: E402
 PHASES = 3  # Later writes can cover a difference, so the copies are compared several times.
 
 
-def run_round(lab, plan, registry, table):
+def run_round(lab, plan, registry, table, disk):
     deployment = Deployment(lab, plan)
-    checks, load, operator = Checks(deployment), Load(deployment, table), Operator(deployment, registry)
+    checks, load, operator = Checks(deployment), Load(deployment, table), Operator(deployment, registry, disk)
     actions = operator.actions()
     try:
         for phase in range(PHASES):
@@ -49,7 +53,7 @@ def run_round(lab, plan, registry, table):
         error.add_note('after ' + ', '.join(operator.history))
         deployment.assert_running()
         raise
-    return load.counts + checks.counts
+    return load.counts + checks.counts + operator.coincidences
 
 
 def fresh_seeds(seconds):
@@ -63,6 +67,7 @@ def main():
     parser.add_argument('--limit-mb', type=int)
     parser.add_argument('--workers', type=int, help='worker-threads, instead of a drawn number; not with --limit-mb')
     parser.add_argument('--offload-all', action='store_true', help='run every command on data on the pool; not with --limit-mb')
+    parser.add_argument('--all-coincidences', action='store_true', help='fail unless the layouts allow every coincidence')
     parser.add_argument('seeds', type=int, nargs='*')
     arguments = parser.parse_args()
     if (arguments.workers or arguments.offload_all) and arguments.limit_mb:
@@ -76,6 +81,8 @@ def main():
         table = Table(connection)
     lab.close(False)
 
+    folder = tempfile.TemporaryDirectory(prefix='dunlin-preload-')  # It is removed at the exit.
+    disk = None if arguments.limit_mb else slow_work.prepare_disks(folder.name)
     counts, failed = collections.Counter(), []
     for seed in arguments.seeds or fresh_seeds(arguments.seconds):
         plan = at_the_limit.Round(seed, arguments.limit_mb << 20) if arguments.limit_mb else Plan(seed, registry)
@@ -86,15 +93,18 @@ def main():
         lab = harness.Lab(ports, f'together-{seed}')
         print(time.strftime('%T'), plan, flush=True)
         try:
-            counts.update(plan.run(lab, table) if arguments.limit_mb else run_round(lab, plan, registry, table), rounds=1)
+            counts.update(plan.run(lab, table) if arguments.limit_mb else run_round(lab, plan, registry, table, disk), rounds=1)
         except Exception:
             failed.append(seed)
             print(f'{traceback.format_exc()}FAILED with seed {seed}; options, logs and files are in {lab.folder}', flush=True)
         lab.close(seed in failed)
-    print('passed:', ', '.join(f'{count} {name}' for name, count in sorted(counts.items())))
+    print('passed:', ', '.join(f'{count} {name}' for name, count in sorted(counts.items()) if name not in slow_work.COINCIDENCES))
+    missing = [] if arguments.limit_mb else slow_work.report(counts)
+    if missing and arguments.all_coincidences:
+        print('never occurred:', ', '.join(missing))
     if failed:
         print('failed seeds:', *failed)
-    return 1 if failed else 0
+    return 1 if failed or (missing and arguments.all_coincidences) else 0
 
 
 if __name__ == '__main__':

@@ -8,6 +8,7 @@ import pytest
 import box
 from harness import ROOT, is_stand_in, run
 from list_history import ACKNOWLEDGED, REFUSED, UNKNOWN, Append, Read, anomalies
+from slow_work import COINCIDENCES
 
 A, B = Append(0, 1, 'a', ACKNOWLEDGED), Append(2, 3, 'b', ACKNOWLEDGED)
 
@@ -33,8 +34,9 @@ def test_the_checker_names_what_is_wrong(history, final, expected):
 @pytest.mark.skipif(not box.is_possible() or not os.path.exists('/dev/net/tun') or is_stand_in(), reason='needs root, TUN and Dunlin')
 @pytest.mark.parametrize('seed', [1, 2], ids=['log', 'gossip'])
 def test_a_cluster_keeps_its_promises_in_thirty_rounds_of_faults(seed):
-    done = run(sys.executable, os.path.join(ROOT, 'tests', 'faults', 'run.py'), '--rounds', 30, '--seed', seed, timeout=600,
+    done = run(sys.executable, os.path.join(ROOT, 'tests', 'faults', 'run.py'), '--rounds', 30, '--seed', seed, timeout=900,
                check=False)
     assert done.returncode == 0, done.stdout + done.stderr
-    failovers, acknowledged = map(int, re.search(r'^all +30 +(\d+) +(\d+)', done.stdout, re.M).groups())
+    rounds, failovers, acknowledged = map(int, re.search(r'^all +(\d+) +(\d+) +(\d+)', done.stdout, re.M).groups())
+    assert rounds >= 30 + len(COINCIDENCES)
     assert failovers > 3 and acknowledged > 500 and '\n0 moves' not in done.stdout
