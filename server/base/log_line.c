@@ -68,7 +68,7 @@ size_t log_line_escape(struct bytes *text, enum log_format format, char *out, si
     while (text->len > 0) {
         char escaped[8];
         size_t count = escape((char)text->data[0], format, escaped);
-        size_t printable = count == 0 ? utf8_printable_length(*text) : 0;
+        size_t printable = count == 0 ? utf8_displayable_length(*text) : 0;
         if (printable > 0) {
             memcpy(escaped, text->data, printable);
             count = printable;

@@ -39,6 +39,12 @@ Test(log_line, has_three_forms, .init = use_utc) {
                      "\"level\":\"notice\",\"message\":\"a\\\"b\\\\c\\td\\ne\\u0001 f\"}");
 }
 
+Test(log_line, escapes_a_change_of_direction, .init = use_utc) {
+    char out[LOG_LINE_BYTES];
+    cr_expect_str_eq(format("x\xe2\x80\xaez\xe2\x80\xac", LOG_FORMAT_LEGACY, LOG_TIME_ISO8601, out),
+                     "77:M 2026-12-17T20:12:38.065+00:00 * x\\xe2\\x80\\xaez\\xe2\\x80\\xac");
+}
+
 Test(log_line, has_three_forms_of_time, .init = use_utc) {
     char out[LOG_LINE_BYTES];
     cr_expect_str_eq(format("x", LOG_FORMAT_LEGACY, LOG_TIME_ISO8601, out),

@@ -34,6 +34,10 @@ static bool changes_direction(struct bytes text) {
            (code >= 0x2066 && code <= 0x2069);
 }
 
+size_t utf8_displayable_length(struct bytes text) {
+    return changes_direction(text) ? 0 : utf8_printable_length(text);
+}
+
 static void append_printable(struct buffer *out, struct bytes text, bool keeps_lines) {
     size_t plain = 0;
     while (plain < text.len && text.data[plain] >= ' ' && text.data[plain] <= '~')
@@ -45,8 +49,7 @@ static void append_printable(struct buffer *out, struct bytes text, bool keeps_l
     while (text.len > 0) {
         bool is_layout =
             text.data[0] == '\n' || text.data[0] == '\t' || bytes_start_with(text, "\r\n");
-        size_t len = keeps_lines && is_layout ? 1 : utf8_printable_length(text);
-        if (changes_direction(text)) len = 0;
+        size_t len = keeps_lines && is_layout ? 1 : utf8_displayable_length(text);
         if (len == 0) {
             buffer_append_format(out, "\\x%02x", text.data[0]);
         } else {

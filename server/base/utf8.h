@@ -13,8 +13,11 @@ size_t utf8_character_length(struct bytes text);
 /* The same, but also 0 for a control character (C0, DEL, C1) or a line or paragraph separator. */
 size_t utf8_printable_length(struct bytes text);
 
-/* Appends `text` with \xNN for each byte that is not part of a printable character, or that is part
- * of one that changes the direction of the text, such as U+202E. */
+/* For text that people read: also 0 for a character that changes the direction of the text, such as
+ * U+202E. */
+size_t utf8_displayable_length(struct bytes text);
+
+/* Appends `text` with \xNN for each byte that is not part of a displayable character. */
 void utf8_append_printable(struct buffer *out, struct bytes text);
 
 /* The same, but line feeds and tabs stay, and so does a CR before a line feed. */

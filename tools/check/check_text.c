@@ -5,7 +5,7 @@
 void check_append_readable(struct buffer *out, struct bytes text, size_t max_bytes) {
     size_t at = 0;
     while (at < text.len && at < max_bytes) {
-        size_t len = utf8_printable_length(bytes_from(text, at));
+        size_t len = utf8_displayable_length(bytes_from(text, at));
         if (len == 0)
             buffer_append_format(out, "\\x%02x", text.data[at]);
         else
