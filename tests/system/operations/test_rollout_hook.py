@@ -1,4 +1,4 @@
-"""The chart's preStop hook in a rollout. Files stand in for the Kubernetes API and for CLUSTER NODES."""
+"""The chart's preStop hook and spread job in a rollout. Files stand in for the Kubernetes API and for CLUSTER NODES."""
 import json
 import pathlib
 import subprocess
@@ -47,3 +47,17 @@ def test_the_last_copy_waits_for_another(tmp_path, members, revisions):
 def test_other_pods_stop_at_once(tmp_path, members, ready, revision):
     with start_hook(tmp_path, members, ready, revision) as hook:
         assert (hook.stdout.read(), hook.wait(30)) == ('', 0)
+
+
+@pytest.mark.parametrize('updated, last_words', [(4, 'No machine is a single point'), (3, 'the cluster is changing')],
+                         ids=['at-rest', 'rollback'])
+def test_the_spread_job_does_nothing_during_a_rollback(tmp_path, updated, last_words):
+    stateful_set = {'replicas': 4, 'readyReplicas': 4, 'updatedReplicas': updated,
+                    'currentRevision': 'old', 'updateRevision': 'old'}
+    (tmp_path / 'statefulsets').write_text(json.dumps(stateful_set, separators=(',', ':')))
+    stand_ins = 'api() { cat statefulsets; }; is_reshaping() { false; }; wait_for_password() { :; }; single_points() { false; }\n'
+    (tmp_path / 'api').write_text((FILES / 'api.sh').read_text() + stand_ins)
+    script = (FILES / 'spread.sh').read_text().replace('/etc/dunlin/', './')
+    job = subprocess.run(['sh', '-c', script], cwd=tmp_path, env={'PATH': '/usr/bin:/bin', 'SERVICE': 'd'}, capture_output=True,
+                         text=True, timeout=30, check=True)
+    assert last_words in job.stdout
