@@ -64,6 +64,18 @@ static uint64_t parse_timeout_ms(struct bytes text, bool is_in_seconds) {
     return ms > 0 && ms < TIMEOUT_MAX_MS ? (uint64_t)ms : 0;
 }
 
+/* WAIT and WAITAOF confirm nothing without an owner. TS.READ returns the samples that there are, and it
+ * is known to have none only if it waits for a single one. */
+static const char *find_timeout_reply(const struct pipeline *pipeline,
+                                      const struct command_request *request, uint32_t index) {
+    const struct command *row = request->entry->row;
+    if (row->forwarding.way == WAY_WAIT)
+        return strcmp(row->name, "wait") == 0 ? ":0\r\n" : "*2\r\n:0\r\n:0\r\n";
+    if (row->group != GROUP_MODULE) return pipeline_null_array(pipeline);
+    bool wants_one = index + 1 < request->argc && bytes_equal_text(request->argv[index + 1], "1");
+    return wants_one ? "*0\r\n" : NULL;
+}
+
 void deadline_begin(struct pipeline *pipeline, const struct command_request *request) {
     const struct timeout_argument timeout = find_timeout(request);
     uint64_t ms = parse_timeout_ms(request->argv[timeout.index], timeout.is_in_seconds);
@@ -71,7 +83,7 @@ void deadline_begin(struct pipeline *pipeline, const struct command_request *req
         .end_ms = ms == 0 ? 0 : clock_monotonic_ms() + ms,
         .argument = timeout.index,
         .is_in_seconds = timeout.is_in_seconds,
-        .is_null_at_end = request->entry->row->group != GROUP_MODULE,
+        .reply = find_timeout_reply(pipeline, request, timeout.index),
     };
 }
 

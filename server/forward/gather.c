@@ -223,6 +223,11 @@ bool gather_reply(struct pipeline *pipeline) {
         read_again_later(pipeline);
         return true;
     }
+    if (command->round == ROUND_PAUSE && clock_monotonic_ms() >= deadline_of(pipeline, command)) {
+        if (!command->is_muted) buffer_append_text(session->out, pipeline->deadline.reply);
+        pipeline_answered(pipeline);
+        return true;
+    }
     if (command->round == ROUND_PAUSE && pipeline->state == PIPELINE_PAUSED) {
         pipeline_set_waiting(pipeline);
         return false;

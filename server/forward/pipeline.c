@@ -114,10 +114,6 @@ static void take_piece(struct pipeline *pipeline, const struct forwarded *comman
 
 /* -- failures -- */
 
-static const char *null_array(const struct pipeline *pipeline) {
-    return pipeline->session->reply.resp == 2 ? "*-1\r\n" : "_\r\n";
-}
-
 /* The end of the last write that the owner may have run, as a position in the lane's requests. */
 static size_t end_of_writes(const struct pipeline *pipeline, const struct lane *lane, size_t sent) {
     size_t end = 0;
@@ -210,7 +206,7 @@ static void pause_or_time_out(struct pipeline *pipeline) {
     pipeline->head.redirects = 0;
     uint64_t now_ms = clock_monotonic_ms();
     if (now_ms >= deadline_of(pipeline, command)) {
-        finish_with(pipeline, bytes_of_text(null_array(pipeline)));
+        finish_with(pipeline, bytes_of_text(pipeline->deadline.reply));
     } else if (now_ms >= command->end_ms) {
         time_out(pipeline);
     } else {
@@ -330,7 +326,8 @@ static void send_kept(struct pipeline *pipeline, struct forwarded *command, stru
 static bool send_to_watch(struct pipeline *pipeline, struct forwarded *command) {
     const struct watch *watch = &pipeline->watch;
     if (watch->state == WATCH_CHANGED || watch->state == WATCH_LOST) {
-        const char *of_exec = watch->state == WATCH_LOST ? WATCH_IS_LOST : null_array(pipeline);
+        const char *of_exec =
+            watch->state == WATCH_LOST ? WATCH_IS_LOST : pipeline_null_array(pipeline);
         finish_with(pipeline, bytes_of_text(command->kind == KIND_EXEC ? of_exec : "+OK\r\n"));
         return true;
     }
@@ -479,7 +476,7 @@ void pipeline_unblock(struct session *session, bool wants_error) {
         if (command->lane != NULL) restart_head(pipeline, 0);
         command->stage = STAGE_ANSWERED;
         command->node = NULL;
-        command->reply = wants_error ? "-" UNBLOCKED_ERROR "\r\n" : null_array(pipeline);
+        command->reply = wants_error ? "-" UNBLOCKED_ERROR "\r\n" : pipeline_null_array(pipeline);
         pipeline_set_due(pipeline);
     }
     for (struct lane *lane = pipeline->lanes; lane != NULL; lane = lane->next) {

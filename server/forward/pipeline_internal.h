@@ -235,8 +235,8 @@ struct deadline {
     uint64_t end_ms;   /* Monotonic. 0: it has none. */
     uint32_t argument; /* The index of its timeout. */
     bool is_in_seconds;
-    bool is_null_at_end; /* Its reply to a timeout does not depend on the data. */
-    bool has_waited;     /* An owner has found no result and has blocked it. */
+    bool has_waited;   /* An owner has found no result and has blocked it. */
+    const char *reply; /* To a timeout, in RESP. NULL: only an owner knows it. */
 };
 
 /* The keys that earlier rounds of a SCAN have found. They lie at the start of `gathered` (scan.c). */
@@ -305,6 +305,10 @@ static inline struct forwarded *pipeline_at(const struct pipeline *pipeline, uin
     return &pipeline->ring[(pipeline->first + index) & (pipeline->cap - 1)];
 }
 
+static inline const char *pipeline_null_array(const struct pipeline *pipeline) {
+    return pipeline->session->reply.resp == 2 ? "*-1\r\n" : "_\r\n";
+}
+
 static inline const struct command_modules *pipeline_modules(const struct pipeline *pipeline) {
     return pipeline->worker->forward->modules;
 }
@@ -361,7 +365,8 @@ void deadline_append_request(const struct pipeline *pipeline, struct bytes reque
 static inline uint64_t deadline_of(const struct pipeline *pipeline,
                                    const struct forwarded *command) {
     const struct deadline *deadline = &pipeline->deadline;
-    bool is_known = command->is_blocking && deadline->has_waited && deadline->is_null_at_end;
+    bool is_known = command->policy->way == WAY_WAIT ||
+                    (command->is_blocking && deadline->has_waited && deadline->reply != NULL);
     return is_known && deadline->end_ms != 0 ? deadline->end_ms : UINT64_MAX;
 }
 

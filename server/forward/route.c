@@ -2,6 +2,7 @@
 #include "server/base/clock.h"
 #include "server/base/ledger.h"
 #include "server/base/standby.h"
+#include "server/base/unsharded.h"
 #include "server/cluster/routing/standby_redirect.h"
 #include "server/dispatch/session/tracking.h"
 #include "server/dispatch/session/transaction.h"
@@ -180,13 +181,32 @@ static bool has_one_shard(const struct routing *routing) {
     return nodes_find_shards(routing->worker, &shards) == 1;
 }
 
+/* A queued SCAN needs one node with all keys. The transaction goes to the owner of the database in which it
+ * begins, so it must not have selected another. */
+static bool may_queue_scan(const struct routing *routing) {
+    const struct databases *databases = routing->worker->forward->modules->databases;
+    uint32_t db = routing->session->db;
+    return unsharded_has(databases_unsharded(databases), db) &&
+           transaction_view(routing->session).db == db;
+}
+
+/* Sends a transaction with SCAN to the owner of its database. False: it has keys of another node. */
+static bool follow_database(struct routing *routing) {
+    const struct watch *watch = &routing->pipeline->watch;
+    uint16_t slot = routing->command.slot = slot_of_database(routing->session->db);
+    return are_with(routing, slot) &&
+           (watch->state == WATCH_NONE || cluster_slot_owner(routing->cluster, watch->slot) ==
+                                              cluster_slot_owner(routing->cluster, slot));
+}
+
 /* The transaction is queued here and sent with its EXEC. Returns why the command can't be in it. */
 static const char *check_queued(const struct routing *routing) {
     const struct forward_policy *policy = routing->policy;
     if (routing->offer->key_count > 0)
         return are_with(routing, routing->offer->keys[0].slot) ? NULL : CROSS_SLOT;
-    if (policy->way == WAY_SCAN)
-        return "ERR SCAN is not allowed inside a transaction on the forwarding port";
+    if (policy->way == WAY_SCAN && !may_queue_scan(routing))
+        return "ERR SCAN is not allowed inside a transaction on the forwarding port, unless the "
+               "transaction begins in this database and the database is unsharded";
     if (policy->way == WAY_SHARDS && !administers_nodes(policy) && !has_one_shard(routing))
         return "CROSSSLOT The command needs several shards, so it can't be in a transaction. See "
                "cluster-unsharded-databases";
@@ -228,6 +248,7 @@ static enum forward_verdict send_exec(struct routing *routing) {
     bool may_stay = !needs_owner;
     bool sets_tracking = false;
     bool needs_nodes = false;
+    bool scans = false;
     routing->command.is_repeatable = true;
     for (uint32_t i = 0; i < view.count; i++) {
         const struct command_request queued = transaction_command_at(session, i);
@@ -237,6 +258,7 @@ static enum forward_verdict send_exec(struct routing *routing) {
             policy->way == WAY_HERE || policy->way == WAY_PUBLISH || administers_nodes(policy);
         needs_nodes |= administers_nodes(policy);
         needs_owner |= policy->way != WAY_HERE;
+        scans |= policy->way == WAY_SCAN;
         may_travel &= may_go_along(routing, policy);
         routing->command.is_repeatable &= policy->is_repeatable;
     }
@@ -249,6 +271,7 @@ static enum forward_verdict send_exec(struct routing *routing) {
     if (!may_travel)
         return refuse(routing, "EXECABORT Transaction discarded because of: it has both keys and a "
                                "command that can't be forwarded");
+    if (scans && !follow_database(routing)) return refuse(routing, CROSS_SLOT);
     if (!join_watch(routing, KIND_EXEC) || !take_slots(routing)) return refuse(routing, CROSS_SLOT);
     send_transaction(routing, &view);
     transaction_discard(session);

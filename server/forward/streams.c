@@ -2,6 +2,7 @@
 #include "server/acl/acl.h"
 #include "server/audit/audit_log.h"
 #include "server/base/ledger.h"
+#include "server/base/unsharded.h"
 #include "server/cluster/routing/transfers.h"
 #include "server/dispatch/session/transaction.h"
 #include "server/forward/forward_internal.h"
@@ -182,6 +183,9 @@ static const char *find_obstacle(const struct forward *forward, struct session *
         return "TRYAGAIN This node is a replica";
     struct stream *stream = stream_of(session);
     enum forward_way way = entry->row->forwarding.way;
+    if (way == WAY_SCAN && session->transaction != NULL &&
+        !cluster_has_all_keys(forward->modules->cluster, slot_of_database(session->db)))
+        return SLOT_IS_MOVING;
     if ((way == WAY_WAIT || way == WAY_WATCH || way == WAY_EXEC) && stream != NULL) {
         stream_follow_transfers(stream);
         if (way == WAY_WAIT) return stream_lacks_writes(stream) ? WRITES_LOST : NULL;

@@ -6,6 +6,7 @@
 #include "server/dispatch/execution/command_room.h"
 #include "server/dispatch/execution/cost_models.h"
 #include "server/dispatch/execution/offload.h"
+#include "server/dispatch/execution/scripted.h"
 #include "server/dispatch/modules.h"
 #include "server/rdb/rdb_module.h"
 #include "server/types/generic/generic_internal.h"
@@ -221,8 +222,9 @@ static bool begin_scan(struct key_walk *walk, struct scan_position *out_position
     return true;
 }
 
+/* A transaction uses the cursors of the cluster too, so that a client can continue its scan outside. */
 static bool is_forwarded(const struct command_context *context) {
-    return context->session->forwarding == FORWARDING_STREAM && !context->in_transaction;
+    return context->session->forwarding == FORWARDING_STREAM && !context->in_script;
 }
 
 struct slot_span generic_scan_slots(struct command_context *context) {
@@ -235,6 +237,9 @@ struct slot_span generic_scan_slots(struct command_context *context) {
 
 void generic_scan(struct command_context *context) {
     if (is_forwarded(context)) {
+        // The keys have begun to move since it was queued, and a running EXEC can't be redirected.
+        if (context->in_transaction && scripted_sees_one_shard(context))
+            return reply_error(context->reply, "TRYAGAIN The keys of the database are moving");
         context_modules(context)->scan_cluster(context);
         return;
     }

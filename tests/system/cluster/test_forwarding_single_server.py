@@ -107,14 +107,26 @@ def test_a_blocked_command_times_out_while_its_slot_has_no_owner(lab):
     first, second = join([forwarding_node(lab, {**OPTIONS, 'cluster-forwarding-timeout': 600000}) for _ in range(2)],
                          [(0, 8191), (8192, 16383)]).nodes
     [key] = keys_in((8192, 16383), 1)
-    with plain(first) as popping, plain(first) as reading:
+    with plain(first) as popping, plain(first) as reading, plain(first) as sampling:
         popping.send('BLPOP', key, 3)
         reading.send('XREAD', 'BLOCK', 3000, 'STREAMS', key, '$')
-        wait_for(lambda: {'cmdstat_blpop', 'cmdstat_xread'} <= set(second.info('commandstats')) or
-                 second.info('clients')['blocked_clients'] == '2', 'both have arrived')
+        sampling.send('TS.READ', key, '$', 'BLOCK', 3000, 1)
+        wait_for(lambda: {'cmdstat_blpop', 'cmdstat_xread', 'cmdstat_ts.read'} <= set(second.info('commandstats')) or
+                 second.info('clients')['blocked_clients'] == '3', 'all have arrived')
         second.call('CLUSTER', 'DELSLOTS', slot_of(key))
-        assert popping.read() is None and reading.read() is None
+        assert popping.read() is None and reading.read() is None and sampling.read() == []
         assert popping.call('PING') == b'PONG'
+
+
+def test_wait_times_out_while_its_owner_is_down(lab):
+    first, second = join([forwarding_node(lab, {**OPTIONS, 'cluster-forwarding-timeout': 600000}) for _ in range(2)],
+                         [(0, 8191), (8192, 16383)]).nodes
+    first.kill()
+    with plain(second) as client:
+        waits = [('WAIT', 1, 100), ('WAITAOF', 0, 1, 100), ('PING',)]
+        assert pipeline(client, waits) == [0, [0, 0], b'PONG']
+        second.call('CLUSTER', 'DELSLOTS', 0)
+        assert pipeline(client, waits) == [0, [0, 0], b'PONG']
 
 
 @pytest.mark.parametrize('words', [['WAIT', 9], ['WAITAOF', 0, 9]])
@@ -158,6 +170,40 @@ def test_shards_without_keys_cause_no_empty_page(client):
     assert sorted(found) == sorted(keys)
     client.send_raw(b'CLIENT REPLY SKIP\r\nSCAN 0\r\nSCAN 0 COUNT 0\r\nSCAN 0 TYPE list COUNT 99\r\n')
     assert str(client.read()) == 'ERR syntax error' and client.read() == [b'0', []]
+
+
+def in_transaction(client, *commands):
+    return pipeline(client, [('MULTI',), *commands, ('EXEC',)])[-1]
+
+
+def test_a_transaction_scans_an_unsharded_database(cluster, client):
+    assert in_transaction(client, ('SCAN', 0)).code == 'EXECABORT'
+    client.call('SELECT', 1)
+    assert in_transaction(client, ('SELECT', 0), ('SCAN', 0)).code == 'EXECABORT'
+    assert in_transaction(client, ('SET', 'a', 1), ('SCAN', 0), ('DEL', 'a')) == [b'OK', [b'0', [b'a']], 1]
+    with cluster.nodes[0].connect() as control:
+        slot = control.call_all([('SELECT', 1), ('CLUSTER', 'KEYSLOT', 'a')])[1]
+    assert in_transaction(client, ('SCAN', 0), ('SELECT', 0), ('GET', keys_in(RANGES[1], 1)[0])).code == 'CROSSSLOT'
+
+    keys = sorted(b'page:%d' % number for number in range(200))
+    pipeline(client, [('SET', key, 1) for key in keys])
+    found, cursor = [], 0
+    for page_number in range(len(keys)):
+        cursor, page = client.call('SCAN', cursor) if page_number % 2 else in_transaction(client, ('SCAN', cursor))[0]
+        found += page
+        if cursor == b'0':
+            break
+    assert sorted(found) == keys
+
+    # A node that has given the slot up must not answer with an empty page.
+    owner = cluster.owner_of(slot)
+    client.call('FLUSHDB')
+    owner.call('CLUSTER', 'DELSLOTS', slot)
+    client.send_raw(b'MULTI\r\nSCAN 0 COUNT 1000\r\nEXEC\r\n')
+    assert [client.read(), client.read()] == [b'OK', b'QUEUED'] and client.is_silent()
+    owner.call('CLUSTER', 'ADDSLOTS', slot)
+    assert client.read() == [[b'0', []]]
+    cluster.wait_ok()
 
 
 # -- scripts --
