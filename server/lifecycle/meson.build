@@ -5,6 +5,8 @@ lifecycle_lib = static_library(
 lifecycle_dep = declare_dependency(link_with: lifecycle_lib, dependencies: [aof_log_dep, audit_dep, cluster_dep, config_dep, net_dep, replication_dep, snapshot_dep])
 
 if criterion_dep.found()
+  unit = executable('startup_test', 'core/startup_test.c', dependencies: [startup_dep, criterion_dep])
+  test('startup', unit, suite: ['unit', 'lifecycle'])
   foreach name : ['crash', 'memory_check', 'title']
     unit = executable(name + '_test', name + '_test.c', dependencies: [lifecycle_dep, criterion_dep])
     test(name, unit, suite: ['unit', 'lifecycle'])

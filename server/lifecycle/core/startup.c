@@ -1,0 +1,115 @@
+#include "server/lifecycle/core/startup.h"
+
+#include "server/base/storage_invariant.h"
+
+/* -- the source -- */
+
+static struct startup_choice dump_because(const char *reason) {
+    return (struct startup_choice){STARTUP_FROM_DUMP, reason};
+}
+
+static struct startup_choice log_because(const char *reason) {
+    return (struct startup_choice){STARTUP_FROM_LOG, reason};
+}
+
+struct startup_choice startup_choose(const struct startup_facts *facts) {
+    const struct startup_log *log = &facts->log;
+    if (!facts->is_aof_on) return dump_because("appendonly is off");
+    if (!facts->has_dump) return log_because("there is no dump file");
+    // The load reports the damage. The dump could be much older.
+    if (log->files == STARTUP_LOG_UNREADABLE) return log_because("appendonly is on");
+    if (log->files == STARTUP_LOG_ABSENT) return dump_because("there is no append-only file");
+    if (log->order == STARTUP_ORDER_NONE) return log_because("appendonly is on");
+    if (log->order == STARTUP_ORDER_DUMP_IS_NEWER)
+        return dump_because("the append-only file is marked as outdated");
+    if (log->has_failed_sync) return log_because("it was in use until an fsync failed");
+    if (log->order == STARTUP_ORDER_LOG_IS_NEWER)
+        return log_because("it is marked as newer than the dump file");
+    return facts->dump_written_ns > log->written_ns
+               ? dump_because(
+                     "it was modified after the append-only file, whose successor is incomplete")
+               : log_because(
+                     "its successor is incomplete, and the dump file was not modified later");
+}
+
+/* -- what the node has -- */
+
+static enum bus_loaded kind_of_files(const struct startup_facts *facts,
+                                     const struct startup_load *load) {
+    if (!load->has_file) return BUS_LOADED_NOTHING;
+    if (load->source == STARTUP_FROM_DUMP) return BUS_LOADED_SNAPSHOT;
+    // A copy of a dump may be as far behind the replicas as that dump was.
+    return facts->log.is_base_of_dump && !load->has_changes ? BUS_LOADED_SNAPSHOT : BUS_LOADED_LOG;
+}
+
+/* The node's own dump is no restore, even if the append-only folder is gone. */
+static bool is_replaced(const struct startup_facts *facts, const struct startup_load *load) {
+    return load->has_file && (load->source == STARTUP_FROM_DUMP ? facts->stop.is_dump_replaced
+                                                                : facts->stop.is_aof_replaced);
+}
+
+static void act(struct loaded_data *data, enum startup_action action, const char *reason) {
+    data->action = action;
+    data->action_reason = reason;
+}
+
+static void decide_action(const struct startup_facts *facts, const struct startup_load *load,
+                          struct loaded_data *data) {
+    bool is_restored = data->kind == BUS_LOADED_RESTORED;
+    bool is_stale_copy = load->has_file && !is_replaced(facts, load) &&
+                         facts->stop.is_dump_of_sync && facts->is_volatile;
+    if (!facts->is_aof_on)
+        act(data,
+            is_restored     ? STARTUP_SAVE_DUMP
+            : is_stale_copy ? STARTUP_REMOVE_DUMP
+                            : STARTUP_KEEP_DUMP,
+            NULL);
+    else if (load->source == STARTUP_FROM_DUMP)
+        act(data, facts->is_cluster && !is_restored ? STARTUP_REWRITE_AS_DUMP : STARTUP_REWRITE,
+            "Starting the append-only file anew, with the data of the dump file");
+    else if (is_restored)
+        act(data, STARTUP_REWRITE, "Rewriting the restored append-only file");
+    else if (load->has_skipped)
+        act(data, STARTUP_REWRITE, "Rewriting the append-only file without the data of modules");
+    else if (facts->log.has_failed_sync)
+        act(data, STARTUP_REWRITE,
+            "An fsync of the append-only file failed before this start: rewriting it");
+    else
+        act(data, STARTUP_APPEND, NULL);
+}
+
+struct loaded_data startup_conclude(const struct startup_facts *facts,
+                                    const struct startup_load *load) {
+    const struct startup_stop *stop = &facts->stop;
+    // The files of a node without slots replace no shard's data.
+    bool is_restored = is_replaced(facts, load) && !stop->had_no_slots;
+    bool is_restored_replica = is_replaced(facts, load) && stop->had_no_slots && facts->will_follow;
+    bool is_copied_primary = facts->has_slots && load->has_file && facts->is_conf_copy;
+    struct loaded_data data = {
+        .source = load->source,
+        .kind = is_restored ? BUS_LOADED_RESTORED : kind_of_files(facts, load),
+        .position = is_restored ? stop->position : load->position,
+        .log_history = load->history,
+        .will_follow = facts->will_follow,
+        .has_stopped_cleanly = (stop->is_clean && (!stop->had_no_slots || facts->will_follow)) ||
+                               (is_copied_primary && !facts->confirms_writes),
+        .may_be_backup = is_restored_replica || is_copied_primary,
+        .wants_failback = is_restored && facts->will_follow,
+        .stopped_ago_ms = stop->age_ms,
+    };
+    decide_action(facts, load, &data);
+    STORAGE_INVARIANT(8, data.action != STARTUP_APPEND ||
+                             (data.source == STARTUP_FROM_LOG && data.kind != BUS_LOADED_RESTORED &&
+                              !facts->log.has_failed_sync));
+    STORAGE_INVARIANT(9, data.kind != BUS_LOADED_LOG || data.source == STARTUP_FROM_LOG);
+    return data;
+}
+
+struct bus_input startup_bus_input(const struct loaded_data *data, bool is_volatile) {
+    return (struct bus_input){.type = BUS_INPUT_DATASET_LOADED,
+                              .loaded = data->kind,
+                              .has_stopped_cleanly = data->has_stopped_cleanly,
+                              .is_volatile = is_volatile,
+                              .log_history = data->log_history,
+                              .position = data->position};
+}

@@ -1,0 +1,188 @@
+/* Enumerates all combinations of facts. The results are compared with the rules of release 0.7, so that
+ * its directories open with the same data, and are checked for properties that must hold for each. */
+#include <criterion/criterion.h>
+
+#include "server/lifecycle/core/startup.h"
+
+/* Takes the next digit of a combination's number. */
+static unsigned take(uint32_t *rest, unsigned base) {
+    unsigned digit = *rest % base;
+    *rest /= base;
+    return digit;
+}
+
+/* False after the last combination. */
+static bool make_combination(uint32_t number, struct startup_facts *facts,
+                             struct startup_load *load) {
+    *facts = (struct startup_facts){.log.written_ns = 1, .stop.position = {7, 700}};
+    *load = (struct startup_load){.position = {3, 300}};
+    bool *const flags[] = {
+        &facts->is_aof_on,
+        &facts->is_volatile,
+        &facts->is_cluster,
+        &facts->will_follow,
+        &facts->has_slots,
+        &facts->is_conf_copy,
+        &facts->confirms_writes,
+        &facts->has_dump,
+        &facts->log.has_failed_sync,
+        &facts->log.is_base_of_dump,
+        &facts->stop.had_no_slots,
+        &facts->stop.is_clean,
+        &facts->stop.is_dump_replaced,
+        &facts->stop.is_aof_replaced,
+        &facts->stop.is_dump_of_sync,
+        &load->has_changes,
+        &load->has_skipped,
+    };
+    for (size_t i = 0; i < sizeof(flags) / sizeof(*flags); i++)
+        *flags[i] = take(&number, 2) == 1;
+    facts->log.files = (enum startup_log_files)take(&number, 3);
+    facts->log.order = (enum startup_order)take(&number, 4);
+    facts->dump_written_ns = take(&number, 3);
+    return number == 0;
+}
+
+static bool is_possible(const struct startup_facts *facts) {
+    const struct startup_stop *stop = &facts->stop;
+    bool has_cluster_facts = facts->has_slots || facts->is_conf_copy || stop->had_no_slots ||
+                             stop->is_clean || stop->is_dump_replaced || stop->is_aof_replaced ||
+                             stop->is_dump_of_sync;
+    return (facts->is_cluster || !has_cluster_facts) && !(facts->is_aof_on && facts->is_volatile) &&
+           !(facts->has_slots && facts->will_follow);
+}
+
+typedef bool check_fn(const struct startup_facts *facts, const struct startup_load *load,
+                      const struct loaded_data *data);
+
+static void expect_of_all(check_fn *check) {
+    struct startup_facts facts;
+    struct startup_load load;
+    uint32_t count = 0;
+    for (uint32_t number = 0; make_combination(number, &facts, &load); number++) {
+        if (!is_possible(&facts)) continue;
+        load.source = startup_choose(&facts).source;
+        load.has_file = load.source == STARTUP_FROM_DUMP ? facts.has_dump
+                                                         : facts.log.files == STARTUP_LOG_PRESENT;
+        const struct loaded_data data = startup_conclude(&facts, &load);
+        if (!check(&facts, &load, &data)) cr_assert_fail("combination %u", number);
+        count++;
+    }
+    cr_expect_eq(count, 1340928);
+}
+
+/* -- the rules of release 0.7, in the order in which it applied them -- */
+
+static bool old_loads_dump(const struct startup_facts *facts) {
+    if (!facts->is_aof_on) return true;
+    if (!facts->has_dump || facts->log.files == STARTUP_LOG_UNREADABLE) return false;
+    if (facts->log.order == STARTUP_ORDER_DUMP_IS_NEWER) return true;
+    if (facts->log.files == STARTUP_LOG_ABSENT) return true;
+    if (facts->log.has_failed_sync) return false;
+    if (facts->log.order == STARTUP_ORDER_LOG_IS_NEWER) return false;
+    return facts->log.order == STARTUP_ORDER_UNKNOWN &&
+           facts->dump_written_ns > facts->log.written_ns;
+}
+
+static void old_note_restored(const struct startup_facts *facts, struct loaded_data *old) {
+    if (facts->stop.had_no_slots) {
+        old->may_be_backup = facts->will_follow;
+        return;
+    }
+    old->kind = BUS_LOADED_RESTORED;
+    old->position = facts->stop.position;
+    old->wants_failback = facts->will_follow;
+}
+
+static void old_load_dump(const struct startup_facts *facts, struct loaded_data *old) {
+    old->kind = facts->has_dump ? BUS_LOADED_SNAPSHOT : BUS_LOADED_NOTHING;
+    if (facts->has_dump && facts->stop.is_dump_replaced) {
+        old_note_restored(facts, old);
+        if (old->kind == BUS_LOADED_RESTORED) old->action = STARTUP_SAVE_DUMP;
+    } else if (facts->has_dump && facts->stop.is_dump_of_sync && facts->is_volatile) {
+        old->action = STARTUP_REMOVE_DUMP;
+    }
+    if (!facts->is_aof_on) return;
+    bool is_copy = old->kind != BUS_LOADED_RESTORED && facts->is_cluster;
+    old->action = is_copy ? STARTUP_REWRITE_AS_DUMP : STARTUP_REWRITE;
+}
+
+static void old_load_log(const struct startup_facts *facts, const struct startup_load *load,
+                         struct loaded_data *old) {
+    old->kind = BUS_LOADED_LOG;
+    if (facts->log.is_base_of_dump && !load->has_changes) old->kind = BUS_LOADED_SNAPSHOT;
+    if (!load->has_file) old->kind = BUS_LOADED_NOTHING;
+    if (facts->stop.is_aof_replaced && load->has_file) old_note_restored(facts, old);
+    bool rewrites =
+        old->kind == BUS_LOADED_RESTORED || facts->log.has_failed_sync || load->has_skipped;
+    old->action = rewrites ? STARTUP_REWRITE : STARTUP_APPEND;
+}
+
+static struct loaded_data old_conclude(const struct startup_facts *facts,
+                                       const struct startup_load *load) {
+    struct loaded_data old = {.position = load->position, .action = STARTUP_KEEP_DUMP};
+    if (old_loads_dump(facts))
+        old_load_dump(facts, &old);
+    else
+        old_load_log(facts, load, &old);
+    bool was_clean = facts->stop.is_clean && (!facts->stop.had_no_slots || facts->will_follow);
+    bool is_backup = facts->has_slots && old.kind != BUS_LOADED_NOTHING && facts->is_conf_copy;
+    old.has_stopped_cleanly = was_clean || (is_backup && !facts->confirms_writes);
+    old.may_be_backup |= is_backup;
+    return old;
+}
+
+static bool agrees_with_old_rules(const struct startup_facts *facts,
+                                  const struct startup_load *load, const struct loaded_data *data) {
+    struct loaded_data old = old_conclude(facts, load);
+    return (data->source == STARTUP_FROM_DUMP) == old_loads_dump(facts) && data->kind == old.kind &&
+           data->action == old.action && data->position.term_id == old.position.term_id &&
+           data->position.offset == old.position.offset &&
+           data->has_stopped_cleanly == old.has_stopped_cleanly &&
+           data->may_be_backup == old.may_be_backup && data->wants_failback == old.wants_failback;
+}
+
+Test(startup, decides_as_release_0_7_did) {
+    expect_of_all(agrees_with_old_rules);
+}
+
+/* -- properties -- */
+
+static bool loses_no_file(const struct startup_facts *facts, const struct startup_load *load,
+                          const struct loaded_data *data) {
+    bool has_log = facts->is_aof_on && facts->log.files == STARTUP_LOG_PRESENT;
+    bool is_unreadable = facts->is_aof_on && facts->log.files == STARTUP_LOG_UNREADABLE;
+    if (is_unreadable) return load->source == STARTUP_FROM_LOG; // The load fails.
+    if (has_log && facts->log.order == STARTUP_ORDER_NONE && load->source != STARTUP_FROM_LOG)
+        return false;
+    return (data->kind == BUS_LOADED_NOTHING) == !(has_log || facts->has_dump);
+}
+
+Test(startup, starts_empty_only_without_files_and_never_skips_a_log_that_was_in_use) {
+    expect_of_all(loses_no_file);
+}
+
+static bool ignores_times(const struct startup_facts *facts, const struct startup_load *load,
+                          const struct loaded_data *data) {
+    (void)data;
+    struct startup_facts other = *facts;
+    other.dump_written_ns = 2 - facts->dump_written_ns;
+    return facts->log.order == STARTUP_ORDER_UNKNOWN ||
+           startup_choose(&other).source == load->source;
+}
+
+Test(startup, uses_file_times_only_when_no_order_was_recorded) {
+    expect_of_all(ignores_times);
+}
+
+static bool keeps_the_log_on(const struct startup_facts *facts, const struct startup_load *load,
+                             const struct loaded_data *data) {
+    (void)load;
+    bool rewrites = data->action == STARTUP_REWRITE || data->action == STARTUP_REWRITE_AS_DUMP;
+    return facts->is_aof_on == (rewrites || data->action == STARTUP_APPEND) &&
+           rewrites == (data->action_reason != NULL) && startup_choose(facts).reason != NULL;
+}
+
+Test(startup, opens_the_log_if_it_is_on_and_gives_its_reasons) {
+    expect_of_all(keeps_the_log_on);
+}
