@@ -241,11 +241,11 @@ static bool turn_on(struct aof *aof) {
     return false;
 }
 
-bool aof_start_waiting(struct aof *aof, bool is_from_dump) {
+bool aof_start_waiting(struct aof *aof, bool is_as_dump) {
     if (!aof_start_thread(aof)) return false;
     exclusive_begin(aof->made_of.exclusive, NULL);
     journal_stamp_log(aof->journal, aof->options->has_timestamps);
-    if (is_from_dump && aof->made_of.modules->is_cluster) aof->base_needs |= AOF_BASE_COPIES_DUMP;
+    if (is_as_dump) aof->base_needs |= AOF_BASE_COPIES_DUMP;
     if (!wait_for_base(aof, AOF_STARTING)) aof_note_failed_base(aof);
     exclusive_end(aof->made_of.exclusive, NULL);
     thread_group_wait(&aof->threads);

@@ -32,6 +32,7 @@
 #include "server/config/config.h"
 #include "server/config/option.h"
 #include "server/dispatch/dispatch.h"
+#include "server/lifecycle/core/startup.h"
 #include "server/metrics/metric.h"
 
 struct command_context;
@@ -84,6 +85,9 @@ void aof_destroy(struct aof *aof); /* It was stopped. NULL is fine. */
 
 /* -- start and end -- */
 
+/* Reads what startup_choose needs to know about the files. It changes none of them. */
+struct startup_log aof_read_facts(struct aof *aof);
+
 /* Loads the files of the manifest into the databases, which are empty, through `worker`. Nobody
  * else uses them: clients are refused with LOADING. False: the reason is in the server's log, and
  * the process must exit. */
@@ -93,16 +97,12 @@ bool aof_load(struct aof *aof, struct dispatch_worker *worker);
  * would lose writes of this process. Any thread. */
 bool aof_is_beginning(const struct aof *aof);
 
-/* After aof_load: true when there was nothing to load, not even a file without keys. */
-bool aof_is_empty(const struct aof *aof);
+/* After aof_load: fsyncs the files and their names, which a killed process may have left in the page
+ * cache. After a failure, which is logged, nothing may be appended to them. */
+bool aof_sync_loaded(struct aof *aof);
 
-/* After aof_load: where the files end in their shard's history (journal_set_position). The id is 0 if
- * they don't tell: there is no annotation, or commands follow it that are not part of a torn write. */
-struct aof_position {
-    uint64_t term_id;
-    uint64_t offset;
-};
-struct aof_position aof_loaded_position(const struct aof *aof);
+/* After aof_load: what it has found. */
+struct startup_load aof_loaded(const struct aof *aof);
 
 /* After aof_load: the last note in the files. It has no offset if commands follow it. */
 struct history_note aof_loaded_history(const struct aof *aof);
@@ -112,24 +112,10 @@ uint64_t aof_loaded_end_offset(const struct aof *aof);
 /* After aof_load: how many bytes before the offset of that note are known to be only pings. */
 uint64_t aof_loaded_idle_bytes(const struct aof *aof);
 
-/* After aof_load: true when an fsync of these files failed in an earlier process. Then call
- * aof_start_waiting instead of aof_start. */
-bool aof_has_failed_sync(const struct aof *aof);
-/* The same when data of modules was left out: the original files must not be appended to. */
-bool aof_has_skipped(const struct aof *aof);
-
-/* After aof_load, in a cluster: true when the files have the dump that an earlier start loaded, and no more. */
-bool aof_is_copy_of_dump(const struct aof *aof);
-
-/* Before aof_load: true when this dump file exists and there is no log, or when the last process
- * ended while the log was waiting and the dump is newer than all files of the manifest (see
- * aof_recency.c). Then load the dump, before aof_start_waiting. */
-bool aof_is_outdated(struct aof *aof, const char *dump_name);
-
 /* Starts the log with a base of the current data. Returns when that is complete, or has failed and
  * will be tried again later. Writes are refused until then. The data must not change
- * meanwhile. False: as aof_load. */
-bool aof_start_waiting(struct aof *aof, bool is_from_dump);
+ * meanwhile. See STARTUP_REWRITE_AS_DUMP for `is_as_dump`. False: as aof_load. */
+bool aof_start_waiting(struct aof *aof, bool is_as_dump);
 
 /* Opens the last increment for appending and creates missing files. False: as aof_load. */
 bool aof_start(struct aof *aof);

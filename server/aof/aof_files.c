@@ -247,13 +247,12 @@ enum status aof_manifest_load(struct aof *aof) {
 }
 
 static bool sync_listed_file(struct aof *aof, const char *name) {
-    // The load reports a file that can't be opened.
-    if (disk_sync_name(aof->folder, name) || errno == ENOENT) return true;
+    if (disk_sync_name(aof->folder, name)) return true;
     log_warning("Can't fsync the append-only file %s: %s", name, strerror(errno));
     return false;
 }
 
-bool aof_listed_sync(struct aof *aof) {
+bool aof_sync_loaded(struct aof *aof) {
     const struct aof_manifest *manifest = &aof->manifest;
     if (aof_manifest_is_empty(manifest)) return true;
     char name[NAME_MAX_BYTES];
@@ -261,7 +260,9 @@ bool aof_listed_sync(struct aof *aof) {
     bool is_synced = manifest->base.name == NULL || sync_listed_file(aof, manifest->base.name);
     for (size_t i = 0; is_synced && i < manifest->increments.count; i++)
         is_synced = sync_listed_file(aof, manifest->increments.items[i].name);
-    return is_synced && sync_listed_file(aof, name) && aof_names_sync(aof);
+    is_synced = is_synced && sync_listed_file(aof, name) && aof_names_sync(aof);
+    if (!is_synced) aof_flag_set(aof, AOF_FLAG_UNSYNCED, true);
+    return is_synced;
 }
 
 /* -- a log from before manifests: one file in the data folder -- */
@@ -329,14 +330,6 @@ void aof_flag_set(struct aof *aof, enum aof_flag flag, bool is_set) {
     }
 }
 
-bool aof_has_failed_sync(const struct aof *aof) {
-    return aof_flag_is_set(aof, AOF_FLAG_UNSYNCED);
-}
-
-bool aof_is_copy_of_dump(const struct aof *aof) {
-    return aof_flag_is_set(aof, AOF_FLAG_FROM_DUMP) && !aof->loaded.has_changes;
-}
-
 /* -- the base that a rewrite is writing -- */
 
 void aof_temporary_base_name(const struct aof *aof, char *out, size_t cap) {
@@ -365,22 +358,15 @@ bool aof_has_files(const struct aof *aof) {
     return !aof_manifest_is_empty(&aof->manifest) || has_old_file(aof);
 }
 
-/* When the file was last written, in nanoseconds since 1970; -1 when there is no such file. */
-static int64_t written_ns(int folder, const char *name) {
-    struct stat status;
-    if (fstatat(folder, name, &status, 0) != 0) return -1;
-    return (int64_t)status.st_mtim.tv_sec * 1000000000 + status.st_mtim.tv_nsec;
-}
-
 static int64_t log_written_ns(const struct aof *aof) {
     const struct aof_manifest *manifest = &aof->manifest;
-    int64_t last = has_old_file(aof) ? written_ns(AT_FDCWD, aof->options->file_prefix) : -1;
+    int64_t last = has_old_file(aof) ? disk_written_ns(AT_FDCWD, aof->options->file_prefix) : -1;
     if (manifest->base.name != NULL) {
-        int64_t at = written_ns(aof->folder, manifest->base.name);
+        int64_t at = disk_written_ns(aof->folder, manifest->base.name);
         if (at > last) last = at;
     }
     for (size_t i = 0; i < manifest->increments.count; i++) {
-        int64_t at = written_ns(aof->folder, manifest->increments.items[i].name);
+        int64_t at = disk_written_ns(aof->folder, manifest->increments.items[i].name);
         if (at > last) last = at;
     }
     return last;
@@ -403,18 +389,27 @@ static bool has_unlisted_increment(const struct aof *aof) {
     return true;
 }
 
-bool aof_is_outdated(struct aof *aof, const char *dump_name) {
-    int64_t dumped_ns = written_ns(AT_FDCWD, dump_name);
-    if (dumped_ns < 0 || aof_manifest_load(aof) != STATUS_OK) return false;
-    if (aof_is_marked_outdated(aof, aof->manifest.increment_sequence)) return true;
-    if (!aof_has_files(aof)) return true;
-    // The log was on until it failed, and may have writes from after the dump began.
-    if (aof_has_failed_sync(aof)) return false;
+/* Each order also has a form that releases up to 0.7 wrote. */
+static enum startup_order read_order(const struct aof *aof) {
+    if (aof_is_marked_outdated(aof, aof->manifest.increment_sequence))
+        return STARTUP_ORDER_DUMP_IS_NEWER;
     if (aof_has_mark(aof, AOF_MARK_NEWER) || aof_flag_is_set(aof, AOF_FLAG_NEWER_THAN_DUMP))
-        return false;
-    // No order was recorded: the last process wrote neither of them, or was of an older release.
-    return (aof_has_mark(aof, AOF_MARK_UNORDERED) || has_unlisted_increment(aof)) &&
-           dumped_ns > log_written_ns(aof);
+        return STARTUP_ORDER_LOG_IS_NEWER;
+    if (aof_has_mark(aof, AOF_MARK_UNORDERED) || has_unlisted_increment(aof))
+        return STARTUP_ORDER_UNKNOWN;
+    return STARTUP_ORDER_NONE;
+}
+
+struct startup_log aof_read_facts(struct aof *aof) {
+    if (aof_manifest_load(aof) != STATUS_OK)
+        return (struct startup_log){.files = STARTUP_LOG_UNREADABLE};
+    return (struct startup_log){
+        .files = aof_has_files(aof) ? STARTUP_LOG_PRESENT : STARTUP_LOG_ABSENT,
+        .order = read_order(aof),
+        .has_failed_sync = aof_flag_is_set(aof, AOF_FLAG_UNSYNCED),
+        .is_base_of_dump = aof_flag_is_set(aof, AOF_FLAG_FROM_DUMP),
+        .written_ns = log_written_ns(aof),
+    };
 }
 
 bool aof_is_replaced(struct aof *aof) {
@@ -437,10 +432,6 @@ bool aof_is_replaced(struct aof *aof) {
 }
 
 /* -- originals that have data of modules -- */
-
-bool aof_has_skipped(const struct aof *aof) {
-    return aof->loaded.has_skipped;
-}
 
 static bool keep_files(struct aof *aof, int folder) {
     const struct aof_manifest *manifest = &aof->manifest;

@@ -101,16 +101,16 @@ struct aof_recency {
 
 /* What a load has found in the files. */
 struct aof_contents {
-    struct unsharded unsharded; /* The list at the end of the files. */
-    bool is_of_valkey;          /* Valkey wrote the last commands. */
-    bool has_skipped;           /* Data of modules was left out. */
-    bool has_changes;           /* An increment had a command, not only annotations. */
-    bool has_positions;         /* The files name each jump of the offset. */
-    struct aof_position position;
-    uint64_t named_offset;      /* The last replication offset that the files named. */
-    uint64_t end_offset;        /* The replication offset at the end of the files. */
-    uint64_t last_write_offset; /* The offset behind the last write before the last note. */
-    enum aof_link_state link;   /* Of the last increment. */
+    struct unsharded unsharded;   /* The list at the end of the files. */
+    bool is_of_valkey;            /* Valkey wrote the last commands. */
+    bool has_skipped;             /* Data of modules was left out. */
+    bool has_changes;             /* An increment had a command, not only annotations. */
+    bool has_positions;           /* The files name each jump of the offset. */
+    struct bus_position position; /* The id is 0 if commands follow the last annotation. */
+    uint64_t named_offset;        /* The last replication offset that the files named. */
+    uint64_t end_offset;          /* The replication offset at the end of the files. */
+    uint64_t last_write_offset;   /* The offset behind the last write before the last note. */
+    enum aof_link_state link;     /* Of the last increment. */
 };
 
 /* What is special about the next base. */
@@ -280,8 +280,6 @@ enum status aof_folder_sync(struct aof *aof);
 void aof_parent_sync(int folder); /* A failure is logged. */
 /* Fsyncs the folder and its parent, on a thread that may run beside aof_folder_reopen. */
 bool aof_names_sync(struct aof *aof);
-/* Fsyncs the listed files and their names, which a killed process may have left in the page cache. */
-bool aof_listed_sync(struct aof *aof);
 
 /* The name of the increment that is written beside the first base, until the manifest lists both.
  * No start reads its contents. */

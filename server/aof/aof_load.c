@@ -8,6 +8,7 @@
 #include "server/aof/aof_internal.h"
 #include "server/aof/aof_reader.h"
 #include "server/base/clock.h"
+#include "server/base/crc.h"
 #include "server/base/disk.h"
 #include "server/base/log.h"
 #include "server/base/mem.h"
@@ -55,7 +56,7 @@ struct load {
     int64_t checked_bytes;         /* mem_thread_bytes when the process was last measured. */
     uint64_t unchecked_bytes;      /* Arguments since then. */
     uint64_t module_commands;      /* Those that were left out. */
-    struct aof_position annotated; /* The last one, also if commands follow it. */
+    struct bus_position annotated; /* The last one, also if commands follow it. */
     uint64_t named_at;       /* The place in this file that aof->loaded.end_offset belongs to. */
     uint64_t noted_commands; /* `commands` at the last note that had an offset. */
 };
@@ -367,7 +368,7 @@ static void read_position(struct load *load, struct bytes text, uint64_t end) {
     const uint8_t *colon = memchr(text.data, ':', text.len);
     if (colon == NULL) return;
     size_t id_len = (size_t)(colon - text.data);
-    struct aof_position position;
+    struct bus_position position;
     if (!number_parse_u64(bytes_of(text.data, id_len), &position.term_id) ||
         !number_parse_u64(bytes_from(text, id_len + 1), &position.offset))
         return;
@@ -794,8 +795,6 @@ static bool load_files(struct aof *aof, struct dispatch_worker *worker, bool is_
 
 bool aof_load(struct aof *aof, struct dispatch_worker *worker) {
     if (aof_manifest_load(aof) != STATUS_OK || aof_adopt_old_file(aof) != STATUS_OK) return false;
-    // Later writes must not become durable before those that are loaded now.
-    if (!aof_listed_sync(aof)) aof_flag_set(aof, AOF_FLAG_UNSYNCED, true);
     bool is_loaded = load_files(aof, worker, false);
     const struct databases *databases = aof->made_of.modules->databases;
     DATABASES_EACH (databases, db)
@@ -805,12 +804,16 @@ bool aof_load(struct aof *aof, struct dispatch_worker *worker) {
     return is_loaded && (!aof->loaded.has_skipped || aof_keep_originals(aof));
 }
 
-bool aof_is_empty(const struct aof *aof) {
-    return atomic_load(&aof->current_bytes) == 0;
-}
-
-struct aof_position aof_loaded_position(const struct aof *aof) {
-    return aof->loaded.position;
+struct startup_load aof_loaded(const struct aof *aof) {
+    return (struct startup_load){
+        .source = STARTUP_FROM_LOG,
+        .has_file = atomic_load(&aof->current_bytes) > 0,
+        .position = aof->loaded.position,
+        .history = {.id = crc64(0, bytes_of_text(aof->history.id)),
+                    .offset = aof_loaded_end_offset(aof)},
+        .has_changes = aof->loaded.has_changes,
+        .has_skipped = aof->loaded.has_skipped,
+    };
 }
 
 bool aof_reload(struct aof *aof, struct dispatch_worker *worker) {

@@ -9,7 +9,6 @@
 
 #include "server/base/check.h"
 #include "server/base/clock.h"
-#include "server/base/crc.h"
 #include "server/base/lock_order.h"
 #include "server/base/log.h"
 #include "server/base/mem.h"
@@ -282,13 +281,15 @@ struct cluster *cluster_create(const struct cluster_create_options *options, cha
     return cluster;
 }
 
-bool cluster_is_replica(const struct cluster *cluster) {
-    return !bus_epochs_view(cluster->bus).is_primary;
+void cluster_read_startup_facts(struct cluster *cluster, struct startup_facts *facts) {
+    facts->will_follow = !bus_epochs_view(cluster->bus).is_primary;
+    facts->has_slots = cluster_is_voting(cluster);
+    facts->is_conf_copy = nodes_file_is_copy(cluster->nodes_file);
+    facts->confirms_writes = cluster_confirms_writes(cluster);
 }
 
-void cluster_note_loaded(struct cluster *cluster, enum cluster_data loaded) {
-    cluster->startup.loaded = loaded;
-    if (loaded != CLUSTER_DATA_NONE) return;
+/* It must be durable before files without keys are written, which a later start would take for data. */
+static void record_no_data(struct cluster *cluster) {
     cluster_lock(cluster);
     bool has_changed = bus_note_no_data(cluster->bus);
     if (has_changed) persist_state(cluster, false);
@@ -299,39 +300,18 @@ void cluster_note_loaded(struct cluster *cluster, enum cluster_data loaded) {
                     cluster->options->config_file, strerror(error));
 }
 
-void cluster_note_last_stop(struct cluster *cluster, bool was_clean) {
-    bool is_backup = cluster_is_voting(cluster) && cluster->startup.loaded != CLUSTER_DATA_NONE &&
-                     nodes_file_is_copy(cluster->nodes_file);
-    cluster->startup.has_stopped_cleanly =
-        was_clean || (is_backup && !cluster_confirms_writes(cluster));
-    cluster->routing.may_hold_backup |= is_backup;
-}
-
-void cluster_note_backup(struct cluster *cluster) {
-    cluster->routing.may_hold_backup = true;
-}
-
-void cluster_note_log_position(struct cluster *cluster, uint64_t term_id, uint64_t offset) {
-    cluster->startup.position = (struct bus_position){term_id, offset};
-}
-
-void cluster_note_log_history(struct cluster *cluster, const char *id, uint64_t offset) {
-    cluster->startup.log_history =
-        (struct bus_history){.id = crc64(0, bytes_of_text(id)), .offset = offset};
-}
-
-void cluster_note_restored(struct cluster *cluster, uint64_t term_id, uint64_t offset) {
+void cluster_take_loaded(struct cluster *cluster, struct loaded_data *data) {
     ASSERT_PARKED();
-    struct replication *replication = cluster->made_of.modules->replication;
-    cluster->startup.loaded = CLUSTER_DATA_RESTORED;
-    cluster_lock(cluster);
-    cluster->startup.position =
-        bus_restored_position(cluster->bus, (struct bus_position){term_id, offset});
-    cluster_unlock(cluster);
-    replication_begin_history_at(replication, cluster->startup.position.offset);
-    replication_set_position(replication, cluster->startup.position.term_id,
-                             cluster->startup.position.offset);
-    moved_keys_forget(cluster->moved_keys); // These notes refer to the replaced data.
+    if (data->kind == BUS_LOADED_NOTHING) record_no_data(cluster);
+    if (data->kind == BUS_LOADED_RESTORED) {
+        cluster_lock(cluster);
+        data->position = bus_restored_position(cluster->bus, data->position);
+        cluster_unlock(cluster);
+        moved_keys_forget(cluster->moved_keys); // These notes refer to the replaced data.
+    }
+    if (data->wants_failback) cluster_plan_failback(cluster, data->stopped_ago_ms);
+    cluster->routing.may_hold_backup = data->may_be_backup;
+    cluster->startup.data = *data;
 }
 
 bool cluster_awaits_successor(const struct cluster *cluster) {
@@ -345,26 +325,15 @@ static void enter_phase(struct cluster *cluster, enum cluster_phase phase) {
 }
 
 bool cluster_start(struct cluster *cluster, char *error, size_t cap) {
-    static const enum bus_loaded from[] = {
-        [CLUSTER_DATA_LOG] = BUS_LOADED_LOG,
-        [CLUSTER_DATA_SNAPSHOT] = BUS_LOADED_SNAPSHOT,
-        [CLUSTER_DATA_NONE] = BUS_LOADED_NOTHING,
-        [CLUSTER_DATA_RESTORED] = BUS_LOADED_RESTORED,
-    };
     if (!links_listen(cluster, error, cap)) return false;
     departed_delete(cluster);
     cluster->migration->start(cluster->moves);
     sharing_start(cluster->sharing);
-    cluster_confirmation_start(cluster->confirmation, cluster->startup.position);
+    cluster_confirmation_start(cluster->confirmation, cluster->startup.data.position);
+    const struct bus_input loaded = startup_bus_input(
+        &cluster->startup.data, replication_is_volatile(cluster->made_of.modules->replication));
     cluster_lock(cluster);
-    cluster_step(cluster,
-                 &(struct bus_input){
-                     .type = BUS_INPUT_DATASET_LOADED,
-                     .loaded = from[cluster->startup.loaded],
-                     .has_stopped_cleanly = cluster->startup.has_stopped_cleanly,
-                     .is_volatile = replication_is_volatile(cluster->made_of.modules->replication),
-                     .log_history = cluster->startup.log_history,
-                     .position = cluster->startup.position});
+    cluster_step(cluster, &loaded);
     memset(&cluster->pending.changed_slots, 0xff, sizeof(cluster->pending.changed_slots));
     cluster->pending.has_changed_slots = true;
     cluster_unlock(cluster);

@@ -29,6 +29,7 @@
 #include "server/config/config.h"
 #include "server/config/option.h"
 #include "server/dispatch/context.h"
+#include "server/lifecycle/core/startup.h"
 #include "server/metrics/metrics.h"
 #include "server/net/network.h"
 
@@ -117,27 +118,11 @@ struct cluster_create_options {
 struct cluster *cluster_create(const struct cluster_create_options *options, char *error,
                                size_t cap);
 
-/* Where the data was loaded from. An append-only file has all writes, whereas a snapshot may have
- * fewer than the replicas. See enum bus_loaded. */
-enum cluster_data {
-    CLUSTER_DATA_LOG,
-    CLUSTER_DATA_SNAPSHOT,
-    CLUSTER_DATA_NONE,
-    CLUSTER_DATA_RESTORED,
-};
-void cluster_note_loaded(struct cluster *cluster, enum cluster_data loaded);
-/* Call this after loading. A primary's files count as a backup if nodes.conf is a copy. */
-void cluster_note_last_stop(struct cluster *cluster, bool was_clean);
-/* Records that an operator has replaced the files. Their data is saved to lost+found/ if this node
- * becomes a replica before it has served. */
-void cluster_note_backup(struct cluster *cluster);
-/* Records where the loaded file ends in its shard's history (struct bus_position). */
-void cluster_note_log_position(struct cluster *cluster, uint64_t term_id, uint64_t offset);
-/* Records where the loaded append-only file ends in the history with this replication id. */
-void cluster_note_log_history(struct cluster *cluster, const char *id, uint64_t offset);
-/* Replaces the previous two if an operator has restored files since this node stopped at this
- * position. The data gets a later position and a new history. The world is stopped. */
-void cluster_note_restored(struct cluster *cluster, uint64_t term_id, uint64_t offset);
+/* Adds what nodes.conf says to the facts of a start. */
+void cluster_read_startup_facts(struct cluster *cluster, struct startup_facts *facts);
+/* Call it once, before the data files change. Restored data gets a later position, which is stored in
+ * `data`. The world is stopped. */
+void cluster_take_loaded(struct cluster *cluster, struct loaded_data *data);
 /* Plans to take back the slots that this node handed over at its last stop, since it has restored
  * files. */
 void cluster_plan_failback(struct cluster *cluster, uint64_t stopped_ago_ms);
@@ -147,7 +132,7 @@ bool cluster_confirms_writes(struct cluster *cluster);
 /* Hands the slots to a replica (struct lifecycle_hooks). Writes must be paused. */
 bool cluster_hand_over(struct cluster *cluster, bool is_by_signal);
 
-/* Starts the bus and listens on its port. Call this after cluster_note_loaded and before the
+/* Starts the bus and listens on its port. Call this after cluster_take_loaded and before the
  * workers run. Returns false with the address in `error`. */
 bool cluster_start(struct cluster *cluster, char *error, size_t cap);
 /* Announces to the shard that this node is about to write its final files, or that the stop is
@@ -156,9 +141,6 @@ void cluster_set_stopping(struct cluster *cluster, bool is_stopping);
 /* Stops the bus's thread and saves nodes.conf. All workers must have ended. */
 void cluster_stop(struct cluster *cluster);
 void cluster_destroy(struct cluster *cluster); /* NULL is fine. */
-
-/* Whether nodes.conf says that this node is a replica. Only before cluster_start. */
-bool cluster_is_replica(const struct cluster *cluster);
 
 /* Whether this node is a primary with slots, and so counts towards the majority. Any thread. */
 bool cluster_is_voting(struct cluster *cluster);

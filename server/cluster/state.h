@@ -23,11 +23,8 @@ enum { LINK_BUCKETS = 1024, NODE_BUCKETS = 1021, BUS_LISTENER_MAX = 16, BUS_PORT
 
 /* What the server found at its start. Written before cluster_start. */
 struct cluster_startup {
-    enum cluster_data loaded;
-    bool has_stopped_cleanly;
-    bool is_new_node;               /* There was no nodes.conf. */
-    struct bus_position position;   /* At the end of the loaded file. */
-    struct bus_history log_history; /* See cluster_note_log_history. */
+    struct loaded_data data;
+    bool is_new_node; /* There was no nodes.conf. */
 };
 
 /* -- under the cluster's lock -- */
@@ -179,7 +176,7 @@ struct cluster_routing {
     struct route_node *node_buckets[NODE_BUCKETS]; /* `nodes`, hashed by id. */
     uint64_t owners_version;
     bool is_primary;
-    bool may_hold_backup;               /* See cluster_note_backup. */
+    bool may_hold_backup;               /* See struct loaded_data. */
     _Atomic enum cluster_health health; /* Any thread may read it. */
     uint64_t grace_end_ms;              /* Monotonic. */
     /* After CLUSTER RESET ... REDIRECT, the former members, to which clients are redirected; otherwise

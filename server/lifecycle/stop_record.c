@@ -78,19 +78,18 @@ bool stop_record_write(const struct stop_record_paths *paths, const struct stop_
     return is_written;
 }
 
-struct stop_record stop_record_read(const struct stop_record_paths *paths) {
+struct startup_stop stop_record_read(const struct stop_record_paths *paths) {
     char path[PATH_MAX];
     name_record(paths, path);
     int file = open(path, O_RDONLY | O_CLOEXEC);
-    if (file < 0) return (struct stop_record){0};
+    if (file < 0) return (struct startup_stop){0};
     uint64_t fields[FIELD_COUNT];
     bool is_whole = read(file, fields, sizeof(fields)) == (ssize_t)sizeof(fields);
     close(file);
-    if (!is_whole || fields[CHECKSUM] != checksum_of(fields)) return (struct stop_record){0};
+    if (!is_whole || fields[CHECKSUM] != checksum_of(fields)) return (struct startup_stop){0};
     uint64_t role = le64toh(fields[ROLE]);
-    return (struct stop_record){
-        .term_id = le64toh(fields[TERM_ID]),
-        .offset = le64toh(fields[OFFSET]),
+    return (struct startup_stop){
+        .position = {le64toh(fields[TERM_ID]), le64toh(fields[OFFSET])},
         .is_clean = le64toh(fields[IS_UNCLEAN]) != 1,
         .had_no_slots = role == ROLE_NO_SLOTS || role == ROLE_NO_SLOTS_WITH_SYNC_DUMP,
         .is_dump_of_sync = role == ROLE_NO_SLOTS_WITH_SYNC_DUMP,

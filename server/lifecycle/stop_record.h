@@ -9,6 +9,7 @@
 #include <stdint.h>
 
 #include "server/base/compiler.h"
+#include "server/lifecycle/core/startup.h"
 
 struct stop_record_paths {
     const char *nodes_conf; /* The record has this name, with ".stopped" appended. */
@@ -23,13 +24,8 @@ struct stop_record {
     bool had_no_slots;
     /* The node was linked to its primary, or was serving and gave up no confirmed write. */
     bool is_clean;
-    bool is_dump_final; /* The dump has all writes of the shard. Written only. */
-
-    /* Found out by stop_record_read. */
-    uint64_t age_ms; /* Huge if the clock has gone back. */
-    bool is_dump_replaced;
-    bool is_dump_of_sync; /* Release 0.4.0 kept the dump of a synchronisation, and noted that. */
-    bool is_aof_replaced; /* The writer sets it if that happened before the stop. */
+    bool is_dump_final;   /* The dump has all writes of the shard. */
+    bool is_aof_replaced; /* An operator has replaced those files before the stop. */
 };
 
 /* Call it when the data files no longer change. False with errno. */
@@ -37,7 +33,7 @@ MUST_USE bool stop_record_write(const struct stop_record_paths *paths,
                                 const struct stop_record *record);
 
 /* Call it before the data files change. All zero if the record is missing or damaged. */
-struct stop_record stop_record_read(const struct stop_record_paths *paths);
+struct startup_stop stop_record_read(const struct stop_record_paths *paths);
 
 /* Durable. False with errno; a missing record is no error. */
 MUST_USE bool stop_record_remove(const struct stop_record_paths *paths);

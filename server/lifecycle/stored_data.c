@@ -16,6 +16,7 @@
 #include "server/cluster/cluster.h"
 #include "server/config/config.h"
 #include "server/dispatch/module.h"
+#include "server/lifecycle/core/startup.h"
 #include "server/lifecycle/file_claims.h"
 #include "server/lifecycle/lifecycle.h"
 #include "server/lifecycle/stop_record.h"
@@ -24,10 +25,8 @@
 #include "server/snapshot/snapshot.h"
 
 struct stored_data {
-    struct stop_record last_stop;
     bool owes_record; /* The record of the last stop is removed. */
-    bool is_restored;
-    int claims; /* See file_claims.h; -1: none. */
+    int claims;       /* See file_claims.h; -1: none. */
 
     /* Of the shutdown that is under way. */
     bool was_primary; /* With slots, when it began. */
@@ -61,141 +60,121 @@ static void set_loading(struct command_modules *modules, bool is_loading) {
     snapshot_set_loading(modules->snapshotter, is_loading);
 }
 
-static bool will_follow(const struct command_modules *modules) {
-    return modules->is_cluster ? cluster_is_replica(modules->cluster)
-                               : modules->settings.replication->target.host[0] != '\0';
+/* Changes no file. */
+static struct startup_facts gather_facts(const struct command_modules *modules) {
+    const struct module_settings *settings = &modules->settings;
+    struct startup_facts facts = {
+        .is_aof_on = settings->aof->is_on,
+        .is_volatile = !settings->aof->is_on && replication_is_volatile(modules->replication),
+        .is_cluster = modules->is_cluster,
+        .will_follow = settings->replication->target.host[0] != '\0',
+        .has_dump = access(settings->snapshot->file_name, F_OK) == 0,
+        .dump_written_ns = disk_written_ns(AT_FDCWD, settings->snapshot->file_name),
+    };
+    if (facts.is_aof_on) facts.log = aof_read_facts(modules->aof);
+    if (!facts.is_cluster) return facts;
+    const struct stop_record_paths paths = record_paths(settings);
+    facts.stop = stop_record_read(&paths);
+    cluster_read_startup_facts(modules->cluster, &facts);
+    return facts;
 }
 
-static void note_origin(struct command_modules *modules, enum cluster_data loaded) {
-    if (modules->cluster != NULL) cluster_note_loaded(modules->cluster, loaded);
-}
-
-static void note_dump_position(struct command_modules *modules,
-                               const struct snapshot_replication *dump) {
-    uint64_t offset = dump->term_id != 0 ? dump->term_offset : dump->is_known ? dump->offset : 0;
-    if (modules->cluster != NULL)
-        cluster_note_log_position(modules->cluster, dump->term_id, offset);
-}
-
-/* Everything is parked. The caller writes the files anew, so that later starts find the data's new
- * position in them. */
-static void note_restored(struct command_modules *modules) {
-    struct stored_data *stored = modules->stored_data;
-    if (stored->last_stop.had_no_slots) {
-        if (will_follow(modules)) cluster_note_backup(modules->cluster);
-        return;
-    }
-    stored->is_restored = true;
-    cluster_note_restored(modules->cluster, stored->last_stop.term_id, stored->last_stop.offset);
-    if (will_follow(modules)) cluster_plan_failback(modules->cluster, stored->last_stop.age_ms);
-    log_warning("The data files were replaced after a clean stop: %s.",
-                will_follow(modules) ? "they may be overwritten, since this node handed its slots "
-                                       "over to a replica at that stop"
-                                     : "they take the place of the replicas' data");
-}
-
-/* Loads the last dump. False: there is a file, and it is damaged. */
-static bool load_dump(struct command_modules *modules) {
-    struct snapshotter *snapshotter = modules->snapshotter;
-    const struct stop_record *last_stop = &modules->stored_data->last_stop;
+/* False: there is a file, and it is damaged. */
+static bool load_dump(struct command_modules *modules, struct startup_load *out,
+                      struct snapshot_replication *out_history, bool will_follow) {
+    const char *name = modules->settings.snapshot->file_name;
     struct snapshot_loaded loaded;
     struct snapshot_data fresh;
-    snapshot_data_init(snapshotter, &fresh);
-    bool is_replica = will_follow(modules);
-    enum status status = snapshot_load_file(snapshotter, &fresh, !is_replica, &loaded);
-    if (status == STATUS_OK) {
-        note_origin(modules, CLUSTER_DATA_SNAPSHOT);
-        note_dump_position(modules, &loaded.replication);
-        exclusive_begin(modules->exclusive, NULL);
-        snapshot_data_adopt(snapshotter, &fresh);
-        replication_restore(modules->replication, &loaded.replication, is_replica);
-        bool has_aof = modules->settings.aof->is_on;
-        // The node's own dump is no restore, even if the append-only folder is gone.
-        if (last_stop->is_dump_replaced) {
-            note_restored(modules);
-            if (!has_aof && modules->stored_data->is_restored &&
-                snapshot_save_now(snapshotter) != STATUS_OK)
-                log_warning("Until a save succeeds, a restart may undo this restore.");
-        } else if (last_stop->is_dump_of_sync && replication_is_volatile(modules->replication)) {
-            disk_clean_up(AT_FDCWD, modules->settings.snapshot->file_name);
-        }
-        exclusive_end(modules->exclusive, NULL);
-        return true;
+    snapshot_data_init(modules->snapshotter, &fresh);
+    enum status status = snapshot_load_file(modules->snapshotter, &fresh, !will_follow, &loaded);
+    *out = (struct startup_load){.source = STARTUP_FROM_DUMP, .has_file = status == STATUS_OK};
+    if (status != STATUS_OK) {
+        snapshot_data_deinit(&fresh);
+        if (status == STATUS_NOT_FOUND) return true;
+        log_warning("Fatal error loading the DB, check the file '%s' in '%s': %s. The server does "
+                    "not start, so that nothing is overwritten.",
+                    name, modules->settings.lifecycle->directory, loaded.error);
+        return false;
     }
-    snapshot_data_deinit(&fresh);
-    if (status == STATUS_NOT_FOUND) {
-        note_origin(modules, CLUSTER_DATA_NONE);
-        return true;
-    }
-    log_warning("Fatal error loading the DB, check the file '%s' in '%s': %s. The server does not "
-                "start, so that nothing is overwritten.",
-                modules->settings.snapshot->file_name, modules->settings.lifecycle->directory,
-                loaded.error);
-    return false;
+    // A killed process, or an operator's copy, may have left it in the page cache.
+    if (!disk_sync_name(AT_FDCWD, name) || !disk_sync_folder_of(name))
+        log_warning("Can't fsync '%s': %s", name, strerror(errno));
+    const struct snapshot_replication *history = &loaded.replication;
+    out->position.term_id = history->term_id;
+    out->position.offset = history->term_id != 0 ? history->term_offset
+                           : history->is_known   ? history->offset
+                                                 : 0;
+    *out_history = *history;
+    exclusive_begin(modules->exclusive, NULL);
+    snapshot_data_adopt(modules->snapshotter, &fresh);
+    exclusive_end(modules->exclusive, NULL);
+    return true;
 }
 
-/* A copy of a dump may be as far behind the replicas as that dump was. */
-static enum cluster_data origin_of_log(const struct aof *aof) {
-    if (aof_is_empty(aof)) return CLUSTER_DATA_NONE;
-    return aof_is_copy_of_dump(aof) ? CLUSTER_DATA_SNAPSHOT : CLUSTER_DATA_LOG;
-}
-
-static bool load_log(struct command_modules *modules) {
-    bool is_loaded = aof_load(modules->aof, modules->node_worker);
+/* A failed fsync is added to the facts. */
+static bool load_log(struct command_modules *modules, struct startup_load *out,
+                     struct startup_log *facts) {
+    if (facts->files == STARTUP_LOG_UNREADABLE || !aof_load(modules->aof, modules->node_worker))
+        return false;
+    // Later writes must not become durable before those that were loaded.
+    if (!facts->has_failed_sync) facts->has_failed_sync = !aof_sync_loaded(modules->aof);
+    *out = aof_loaded(modules->aof);
     exclusive_begin(modules->exclusive, NULL);
     dispatcher_reset_stats(modules->dispatcher); // Loading does not count.
-    note_origin(modules, origin_of_log(modules->aof));
-    const struct aof_position end = aof_loaded_position(modules->aof);
-    if (modules->cluster != NULL) {
-        cluster_note_log_position(modules->cluster, end.term_id, end.offset);
-        cluster_note_log_history(modules->cluster, aof_loaded_history(modules->aof).id,
-                                 aof_loaded_end_offset(modules->aof));
-    }
-    replication_restore_from_log(modules->replication, will_follow(modules));
-    const struct stored_data *stored = modules->stored_data;
-    if (is_loaded && stored->last_stop.is_aof_replaced && !aof_is_empty(modules->aof))
-        note_restored(modules);
-    bool needs_rewrite = is_loaded && (stored->is_restored || aof_has_failed_sync(modules->aof) ||
-                                       aof_has_skipped(modules->aof));
-    if (is_loaded && !needs_rewrite) is_loaded = aof_start(modules->aof);
     exclusive_end(modules->exclusive, NULL);
-    if (!needs_rewrite) return is_loaded;
-    log_notice(stored->is_restored ? "Rewriting the restored append-only file"
-               : aof_has_skipped(modules->aof)
-                   ? "Rewriting the append-only file without the data of modules"
-                   : "An fsync of the append-only file failed before this start: rewriting it");
-    return aof_start_waiting(modules->aof, false);
+    return true;
 }
 
-/* With appendonly the dump file counts only while there is no complete append-only file. */
+static bool carry_out(struct command_modules *modules, const struct loaded_data *data) {
+    if (data->action_reason != NULL) log_notice("%s", data->action_reason);
+    if (data->action == STARTUP_REWRITE || data->action == STARTUP_REWRITE_AS_DUMP)
+        return aof_start_waiting(modules->aof, data->action == STARTUP_REWRITE_AS_DUMP);
+    exclusive_begin(modules->exclusive, NULL);
+    if (data->action == STARTUP_SAVE_DUMP && snapshot_save_now(modules->snapshotter) != STATUS_OK)
+        log_warning("Until a save succeeds, a restart may undo this restore.");
+    if (data->action == STARTUP_REMOVE_DUMP)
+        disk_clean_up(AT_FDCWD, modules->settings.snapshot->file_name);
+    bool is_done = data->action != STARTUP_APPEND || aof_start(modules->aof);
+    exclusive_end(modules->exclusive, NULL);
+    return is_done;
+}
+
+static void guard_dump(struct command_modules *modules, const struct startup_facts *facts) {
+    // With appendonly, a dump that was put back may not be loaded at all.
+    bool is_foreign = facts->stop.is_dump_replaced && facts->is_aof_on;
+    uint64_t digest = is_foreign ? 0 : file_digest(AT_FDCWD, modules->settings.snapshot->file_name);
+    snapshot_guard_dump(modules->snapshotter, digest, replication_keep_dump, modules->replication);
+}
+
 static bool load_files(struct command_modules *modules) {
-    if (!modules->settings.aof->is_on) return load_dump(modules);
-    if (!aof_is_outdated(modules->aof, modules->settings.snapshot->file_name))
-        return load_log(modules);
-    log_notice("There is no append-only file that has the data: loading the dump "
-               "file, and starting the append-only file anew");
-    return load_dump(modules) &&
-           aof_start_waiting(modules->aof, !modules->stored_data->is_restored);
+    struct startup_facts facts = gather_facts(modules);
+    if (facts.is_cluster) guard_dump(modules, &facts);
+
+    const struct startup_choice choice = startup_choose(&facts);
+    bool is_dump = choice.source == STARTUP_FROM_DUMP;
+    log_notice("The source of the data is the %s, because %s",
+               is_dump ? "dump file" : "append-only file", choice.reason);
+    struct startup_load load;
+    struct snapshot_replication dump_history = {0};
+    if (is_dump ? !load_dump(modules, &load, &dump_history, facts.will_follow)
+                : !load_log(modules, &load, &facts.log))
+        return false;
+
+    struct loaded_data data = startup_conclude(&facts, &load);
+    if (data.kind == BUS_LOADED_RESTORED)
+        log_warning("The data files were replaced after a clean stop: %s.",
+                    data.will_follow ? "they may be overwritten, since this node handed its slots "
+                                       "over to a replica at that stop"
+                                     : "they take the place of the replicas' data");
+    exclusive_begin(modules->exclusive, NULL);
+    if (facts.is_cluster) cluster_take_loaded(modules->cluster, &data);
+    replication_take_loaded(modules->replication, &data, &dump_history);
+    exclusive_end(modules->exclusive, NULL);
+    return carry_out(modules, &data);
 }
 
 static bool load(struct command_modules *modules, struct start_error *error) {
-    const struct stop_record_paths paths = record_paths(&modules->settings);
-    struct stored_data *stored = modules->stored_data;
-    if (modules->is_cluster) {
-        stored->last_stop = stop_record_read(&paths);
-        // With appendonly, a dump that was put back may not be loaded at all.
-        bool is_foreign = stored->last_stop.is_dump_replaced && modules->settings.aof->is_on;
-        snapshot_guard_dump(modules->snapshotter,
-                            is_foreign ? 0 : file_digest(AT_FDCWD, paths.dump),
-                            replication_keep_dump, modules->replication);
-    }
-    if (load_files(modules)) {
-        const struct stop_record *last = &stored->last_stop;
-        if (modules->is_cluster)
-            cluster_note_last_stop(modules->cluster,
-                                   last->is_clean && (!last->had_no_slots || will_follow(modules)));
-        return true;
-    }
+    if (load_files(modules)) return true;
     snprintf(error->text, sizeof(error->text), "The data could not be loaded");
     return false;
 }

@@ -65,7 +65,7 @@ void labels_recover(struct slot_moves *moves) {
     uint64_t dump_number;
     bus_node_view_at(cluster->bus, 0, &me);
     bool has_old_list = take_old_file(cluster, &slots);
-    if (cluster->startup.is_new_node || cluster->startup.loaded == CLUSTER_DATA_RESTORED) {
+    if (cluster->startup.is_new_node || cluster->startup.data.kind == BUS_LOADED_RESTORED) {
         // The labels are of moves in another history.
         databases_find_labelled(modules->databases, &slots);
         labels_store(moves, SLOT_LABEL_NONE, &slots);

@@ -112,36 +112,6 @@ void replication_branch_history(struct replication *replication, const char *fre
                replication->second_id, (long long)replication->second_offset, replication->id);
 }
 
-void replication_restore(struct replication *replication, const struct snapshot_replication *from,
-                         bool will_follow) {
-    // A dump has no history after repl-backlog-ttl. Its offset still ranks it against the replicas.
-    if (!from->is_known && from->term_id != 0 && !will_follow && from->term_offset <= INT64_MAX / 2)
-        journal_set_offset(replication->journal, from->term_offset);
-    if (!from->is_known || strlen(from->id) != REPLICATION_ID_LEN) return;
-    replication->has_restored = true;
-    journal_set_offset(replication->journal, from->offset);
-    if (will_follow) {
-        memcpy(replication->id, from->id, sizeof(replication->id));
-        journal_set_database(replication->journal, from->database); // replication_follow asks it.
-    } else {
-        memcpy(replication->second_id, from->id, sizeof(replication->second_id));
-        replication->second_offset = (int64_t)from->offset + 1;
-        journal_open_backlog(replication->journal);
-        lineage_note_fork(replication, from->id, from->offset);
-    }
-    replication_publish_history(replication);
-    replication_note_idle(replication, from->offset, from->idle_bytes);
-}
-
-void replication_begin_history_at(struct replication *replication, uint64_t offset) {
-    ASSERT_PARKED();
-    replication_new_history(replication);
-    log_history_forget_loaded(replication);
-    replication->log_history.is_copy = false;
-    journal_set_offset(replication->journal, offset);
-    journal_open_backlog(replication->journal);
-}
-
 bool replication_has_data(const struct replication *replication) {
     ASSERT_PARKED();
     const struct command_modules *modules = replication->modules;

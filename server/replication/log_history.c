@@ -37,7 +37,7 @@ void log_history_name_parent(struct replication *replication) {
     replication_publish_history(replication);
 }
 
-void replication_restore_from_log(struct replication *replication, bool will_follow) {
+void log_history_restore(struct replication *replication, bool will_follow) {
     ASSERT_PARKED();
     struct history_note note = aof_loaded_history(log_of(replication));
     uint64_t end_offset = aof_loaded_end_offset(log_of(replication));

@@ -101,17 +101,13 @@ extern const struct module replication_module;
 /* REPLICAOF, SLAVEOF, ROLE, PSYNC, SYNC, REPLCONF, WAIT, WAITAOF, FAILOVER. */
 extern const struct command replication_commands[];
 
-/* Takes over the history that a dump file carried (spec 9): as the place to continue from when this
- * node is going to follow a primary, else as second id. Before the module starts. */
-void replication_restore(struct replication *replication, const struct snapshot_replication *from,
-                         bool will_follow);
-
-/* The same after a start from the append-only file. */
-void replication_restore_from_log(struct replication *replication, bool will_follow);
-
-/* After either: gives the loaded data a history that no other server can continue. Everything is
- * parked. */
-void replication_begin_history_at(struct replication *replication, uint64_t offset);
+/* Takes over the history of the loaded data (spec 9): as the place to continue from when this node is
+ * going to follow a primary, else as second id. Restored data gets a history that no other server can
+ * continue. `dump` is what a dump file carried. Call it once, before the module starts. The world is
+ * stopped. */
+struct loaded_data;
+void replication_take_loaded(struct replication *replication, const struct loaded_data *data,
+                             const struct snapshot_replication *dump);
 
 struct failback_plan {
     void (*force_failover)(void *arg); /* Called on worker 0. */

@@ -374,6 +374,8 @@ void log_history_name_parent(struct replication *replication);
 
 /* Notes the present role, id and offset in the append-only file. Everything is parked. */
 void log_history_note(struct replication *replication);
+/* Takes over the history of the loaded append-only file. The world is stopped. */
+void log_history_restore(struct replication *replication, bool will_follow);
 bool log_history_is_as_loaded(const struct replication *replication); /* Everything is parked. */
 void log_history_tick(struct replication *replication);               /* Once a second, worker 0. */
 

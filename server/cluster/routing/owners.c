@@ -107,8 +107,8 @@ bool cluster_is_alone(const struct cluster *cluster) {
 }
 
 bool cluster_has_loaded_older_data(const struct cluster *cluster) {
-    return cluster->startup.loaded == CLUSTER_DATA_RESTORED || cluster->routing.may_hold_backup ||
-           cluster->startup.loaded == CLUSTER_DATA_SNAPSHOT;
+    return cluster->startup.data.kind == BUS_LOADED_RESTORED || cluster->routing.may_hold_backup ||
+           cluster->startup.data.kind == BUS_LOADED_SNAPSHOT;
 }
 
 uint64_t cluster_users_version(const struct cluster *cluster) {

@@ -66,7 +66,8 @@ static void decide_action(const struct startup_facts *facts, const struct startu
             NULL);
     else if (load->source == STARTUP_FROM_DUMP)
         act(data, facts->is_cluster && !is_restored ? STARTUP_REWRITE_AS_DUMP : STARTUP_REWRITE,
-            "Starting the append-only file anew, with the data of the dump file");
+            "There is no append-only file that has the data: starting it anew after loading the "
+            "dump file");
     else if (is_restored)
         act(data, STARTUP_REWRITE, "Rewriting the restored append-only file");
     else if (load->has_skipped)
