@@ -153,7 +153,9 @@ enum status aof_manifest_begin(struct aof *aof) {
     char name[NAME_MAX_BYTES];
     struct stat status;
     manifest_name(aof, false, name, sizeof(name));
-    if (fstatat(aof->folder, name, &status, 0) == 0) return STATUS_OK;
+    // A killed process may have left the name in the page cache.
+    if (fstatat(aof->folder, name, &status, 0) == 0)
+        return aof_manifest_is_empty(&aof->manifest) ? aof_folder_sync(aof) : STATUS_OK;
     struct aof_manifest fresh = aof_manifest_copy(&aof->manifest);
     enum status begun = aof_manifest_replace(aof, &fresh);
     aof_manifest_deinit(&fresh);

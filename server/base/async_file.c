@@ -51,6 +51,9 @@ struct async_file *async_file_open(const char *path, const struct async_file_eve
     file->events = *events;
     size_t old_len = out->len;
     int error = read_file(path, out);
+    /* The caller takes the contents for durable, and a killed process may have left them unsynced. */
+    if (error == 0 && !(disk_sync_name(AT_FDCWD, path) && disk_sync_folder_of(path)))
+        log_warning("Can't fsync %s: %s", path, strerror(errno));
     if (error != 0) out->len = old_len;
     if (error != 0 && error != ENOENT)
         log_warning("Can't read %s: %s. Its contents will be fetched from the other nodes.", path,

@@ -457,6 +457,9 @@ static bool read_newest(struct nodes_file *file, struct buffer *text, char *erro
     file->bases[0] = file->bases[1] = conf_checksum(buffer_view(text));
     drop_reserve(file->path);
     if (text->len > 0) {
+        // Later states refer to this text, so a power cut must not undo a killed process's rename.
+        if (!disk_sync_folder_of(file->path))
+            log_warning("Can't fsync the folder of %s: %s", file->path, strerror(errno));
         file->latest = latest_states_open(file->latest_path);
         file->is_copy = file->latest == NULL && errno == ENOENT;
         if (file->latest == NULL && errno == EINVAL) {
