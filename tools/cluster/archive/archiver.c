@@ -159,11 +159,15 @@ static bool open_folder(struct archiver *archiver) {
     const char *path = archiver->options.folder;
     if ((mkdir(path, 0777) == 0 || errno == EEXIST) && access(path, W_OK) == 0)
         archiver->folder = disk_open(AT_FDCWD, path, O_RDONLY | O_DIRECTORY);
-    if (archiver->folder < 0)
+    /* The folder's own name must be durable. An unreadable parent is no reason to stop. */
+    int parent =
+        archiver->folder < 0 ? -1 : disk_open(archiver->folder, "..", O_RDONLY | O_DIRECTORY);
+    if (archiver->folder < 0 || (parent >= 0 && !disk_sync_folder(parent) && errno != EROFS))
         archiver_say(archiver, LINK_FAILURE, "Can't write into %s: %s", path, strerror(errno));
     else if (faccessat(archiver->folder, BACKUP_MANIFEST, F_OK, 0) == 0)
         archiver_say(archiver, LINK_FAILURE, "%s has a backup. An archive needs its own folder.",
                      path);
+    if (parent >= 0) close(parent);
     return !archiver->has_failed && folder_lock(archiver);
 }
 

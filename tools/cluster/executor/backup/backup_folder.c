@@ -237,6 +237,14 @@ static bool give_name(const char *folder, const char *name, struct buffer *error
     return has_name;
 }
 
+static bool sync_names(const char *folder, struct buffer *error) {
+    struct buffer path = {0};
+    bool is_synced = disk_sync_folder_of(backup_path(folder, BACKUP_MANIFEST, &path));
+    if (!is_synced) fail(error, "Can't fsync", folder);
+    buffer_deinit(&path);
+    return is_synced;
+}
+
 static void remove_old(const char *folder, const struct backup_manifest *old,
                        const struct backup_manifest *new) {
     struct buffer path = {0};
@@ -265,7 +273,8 @@ bool backup_folder_publish(const char *folder, struct buffer *error) {
     if (!backup_folder_manifest(folder, BACKUP_MANIFEST BACKUP_NEW, &new, error))
         return error->len == 0;
     bool is_done = true;
-    if (new.is_complete) {
+    if (new.is_complete) is_done = sync_names(folder, error); /* An interrupted run may not have. */
+    if (new.is_complete && is_done) {
         /* An old manifest that can't be read names nothing that would have to go. */
         if (!backup_folder_manifest(folder, BACKUP_MANIFEST, &old, &ignored))
             buffer_clear(&ignored);
@@ -276,8 +285,9 @@ bool backup_folder_publish(const char *folder, struct buffer *error) {
             if (new.parts[kind].state == BACKUP_PART_SAVED)
                 is_done = give_name(folder, backup_part_name((enum backup_part_kind)kind), error);
         }
-        is_done = is_done && give_name(folder, BACKUP_NODES, error) &&
-                  give_name(folder, BACKUP_MANIFEST, error);
+        /* Only the new manifest tells a reader to look for files under their new names. */
+        is_done = is_done && give_name(folder, BACKUP_NODES, error) && sync_names(folder, error) &&
+                  give_name(folder, BACKUP_MANIFEST, error) && sync_names(folder, error);
         backup_manifest_deinit(&old);
     }
     backup_manifest_deinit(&new);
