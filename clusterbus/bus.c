@@ -146,7 +146,7 @@ static void on_tick(struct bus *bus) {
     seeds_run(bus);
     bootstrap_run(bus);
     cluster_id_run(bus);
-    if (!bus->gossip->health.is_ok) bus->wants_health_check = true;
+    health_tick(bus);
     agreement_tick(bus);
 }
 
@@ -178,6 +178,7 @@ enum bus_result bus_step(struct bus *bus, const struct bus_input *input, struct 
     begin_step(bus, now, rng, effects);
     /* Only a tick shows that the adapter serves the links. Commands come from other threads. */
     if (bus->now_ms - bus->ticked_ms > bus->config.node_timeout_ms) health_note_stall(bus);
+    lateness_begin_step(bus, input);
     /* This must precede the input. A process that was suspended may find old votes, although its
      * primary has resumed writes. */
     manual_failover_expire(bus);

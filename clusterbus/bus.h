@@ -365,6 +365,8 @@ struct bus_command {
 struct bus_input {
     enum bus_input_type type;
     uint64_t link;                   /* LINK_*, PACKET */
+    bool was_stalled;                /* TICK: the server's own work has delayed it. */
+    uint64_t cpu_ms;                 /* TICK: the process's processor time so far; 0: not given. */
     bool is_received;                /* LINK_PROGRESS */
     bool is_refused;                 /* LINK_CLOSED */
     bool was_accepted;               /* LINK_CLOSED: the TCP connection had been established. */
@@ -770,6 +772,17 @@ struct bus_copy_view {
 };
 struct bus_copy_view bus_copy_view(const struct bus *bus);
 
+/* A node with which this one has trouble, although it has not simply failed. */
+struct bus_peer_fault {
+    struct node_id id;
+    bool is_unreachable; /* A third node reaches it. */
+    bool is_late;        /* It often answers late. */
+    /* It is a replica that confirmed writes often wait for, or that is on probation for that. */
+    bool delays_confirmations;
+};
+/* Writes up to `cap` of them, and returns their number. O(nodes). */
+size_t bus_peer_faults_view(const struct bus *bus, struct bus_peer_fault *out, size_t cap);
+
 /* The number of valid failure reports about a node (CLUSTER COUNT-FAILURE-REPORTS). False when the
  * node is unknown. */
 bool bus_failure_report_count(const struct bus *bus, struct bytes id, struct bus_now now,
@@ -834,6 +847,7 @@ struct bus_log_view {
     const char *state;  /* "off", "preparing", "catching-up" or "on". */
     const char *reason; /* Why it is off, such as "single-node"; else "". */
     uint64_t generation;
+    uint64_t ended_generation; /* The last that has ended; 0: none. */
     uint64_t applied_index;
     bool has_leader;
     struct node_id leader;

@@ -41,6 +41,10 @@ static void check_state_machines(const struct bus *bus) {
     INVARIANT(6, manual->state == MANUAL_NONE ||
                      (manual->replica != NULL ? i_am_primary(bus) : me->primary != NULL));
 
+    INVARIANT(14, bus->election.doubts_primary ==
+                      (bus->elections->impairment.state != IMPAIRMENT_NONE));
+    INVARIANT(14, !manual->is_automatic || bus->elections->impairment.state > IMPAIRMENT_INQUIRING);
+
     INVARIANT(7, bus->election.is_undecided == (bus->elections->restart.state != RESTART_NONE));
     INVARIANT(7, !bus->election.is_undecided || i_am_primary(bus));
     INVARIANT(7, !bus_awaits_successor(bus) || !bus_is_ok(bus));

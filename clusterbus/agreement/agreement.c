@@ -107,10 +107,11 @@ void agreement_note_status(struct bus *bus, struct node *sender,
     ending_note_status(bus, sender);
     membership_note_status(bus, sender);
     if (!(reported.flags & WIRE_LOG_HAS_LEADER)) log_serve(bus, sender);
-    bus->wants_log_run |= (reported.consent != 0 && founds_at_once(bus)) ||
-                          node_same_shard(sender, bus->myself) ||
-                          (agreement->candidacy.state != CANDIDACY_IDLE && its->vote_weight > 0) ||
-                          (is_current(bus) && !its->is_member);
+    bool awaits_voters =
+        agreement->candidacy.state != CANDIDACY_IDLE || agreement->in_sync.awaits_witnesses;
+    bus->wants_log_run |=
+        (reported.consent != 0 && founds_at_once(bus)) || node_same_shard(sender, bus->myself) ||
+        (awaits_voters && its->vote_weight > 0) || (is_current(bus) && !its->is_member);
 }
 
 void agreement_receive(struct bus *bus, struct node *sender, struct bytes message) {
@@ -278,6 +279,7 @@ void agreement_end_step(struct bus *bus) {
     ending_defend_slots(bus);
     if (!log_is_held(bus)) founding_run(bus);
     bool is_shown = log_is_held(bus) && run_log(bus);
+    bus->agreement->in_sync.awaits_witnesses = false;
     if (log_is_held(bus)) log_show_voters(bus);
     membership_update_may_lead(bus);
     update_flags(bus, is_shown);
@@ -295,6 +297,8 @@ void agreement_end_step(struct bus *bus) {
     demand_answer(bus);
     in_sync_publish(bus);
     bus->log.is_confirming = bus->agreement->in_sync.confirmation.is_confirming;
+    bus->log.has_all_writes = is_shown && bus->log.is_confirming && bus->facts.confirms_all &&
+                              member_of(bus, &bus->myself->id)->standing == TOPOLOGY_IN_SYNC;
     bus->wants_log_run = false;
     if (log_is_leader(bus) && is_current(bus)) voting_run(bus);
     if (bus->wants_log_run) bus_tick_at(bus, bus->now_ms + 1);

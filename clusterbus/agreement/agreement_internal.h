@@ -116,6 +116,32 @@ struct data_position {
     uint64_t linked_stream_number, linked_offset;
 };
 
+/* Why a replica leaves the in-sync set: see removal.c. */
+enum removal_reason {
+    REMOVAL_NONE,
+    REMOVAL_RESTARTED,
+    REMOVAL_STOPPING,
+    REMOVAL_NEVER_CANDIDATE,
+    REMOVAL_NEEDS_SNAPSHOT,
+    REMOVAL_IMPAIRED, /* This reason and the following ones lead to a probation. */
+    REMOVAL_FAILED,
+    REMOVAL_UNREACHABLE, /* From here on the fault may be the primary's own. */
+    REMOVAL_UNLINKED,
+    REMOVAL_LAGGING,
+};
+
+/* How a replica has behaved towards this primary. */
+struct conduct {
+    struct lateness acks;
+    uint64_t progress_ms; /* When its acknowledged offset last grew. */
+    enum removal_reason reason;
+    uint64_t reason_ms;     /* Since when it has had a reason to leave. */
+    uint32_t removal_count; /* Of those that led to a probation. */
+    bool is_on_probation;
+    uint64_t faulty_ms; /* On probation: when it last misbehaved. */
+    uint64_t entered_ms;
+};
+
 /* Another member of this node's shard. Only a primary uses the fields from `link` on. */
 struct shard_peer {
     struct node_id id;
@@ -132,6 +158,7 @@ struct shard_peer {
     bool is_offered;
     uint64_t grant_end_ms;
     uint64_t round_trip_ms; /* Of its last grant. */
+    struct conduct conduct;
 };
 
 /* in_sync.c */
@@ -139,10 +166,12 @@ struct in_sync {
     struct shard_peer *peers;
     uint32_t peer_count;
     uint64_t term;      /* The term to which the fields of the peers belong. */
+    uint64_t began_ms;  /* When this node saw that term begin. */
     uint64_t wanted_ms; /* Since when the shard should be confirming, and is not. */
     bool is_unmarking;  /* An entry that ends confirming has been proposed, */
     uint64_t unmarking_version;
-    bool is_open; /* Writes may be confirmed. */
+    bool awaits_witnesses; /* A removal does. */
+    bool is_open;          /* Writes may be confirmed. */
     uint64_t *links;
     struct bus_confirmation confirmation;
 };
@@ -417,6 +446,22 @@ void in_sync_run(struct bus *bus); /* On a node that leads. */
 /* Whether all replicas that are awaited or available have acknowledged this offset. */
 bool in_sync_have(const struct bus *bus, uint64_t offset);
 void in_sync_publish(struct bus *bus); /* Updates bus_confirmation_view. */
+
+/* ---- removal.c ---- */
+
+/* Silence counts before a suspicion only in a confirming shard, which has its own heartbeats. */
+bool peer_is_unavailable(const struct bus *bus, const struct shard_peer *peer);
+/* A NOFAILOVER replica stays outside the set, except while its own manual failover runs. */
+bool peer_is_never_candidate(const struct bus *bus, const struct shard_peer *peer);
+bool peer_is_lagging(const struct bus *bus, const struct shard_peer *peer);
+bool peer_delays_confirmations(const struct bus *bus, const struct shard_peer *peer);
+void removal_watch(struct bus *bus, struct shard_peer *peer); /* After its link was read. */
+/* Returns whether the replica is to leave the set now, and asks the witnesses if that takes them.
+ * `is_needed`: min-replicas-to-ack can't be met without this replica. */
+bool removal_decide(struct bus *bus, struct shard_peer *peer, bool is_needed);
+/* The view shows that the replica has left or entered the set. */
+void removal_note_standing(struct bus *bus, struct shard_peer *peer);
+void removal_begin_probation(const struct bus *bus, struct shard_peer *peer);
 
 /* ---- lease.c ---- */
 

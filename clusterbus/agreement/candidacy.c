@@ -40,6 +40,8 @@ static bool needs_primary(const struct bus *bus) {
     const struct node *primary = node_find(bus, &my_shard(bus)->primary);
     if (primary == NULL || node_slot_count(bus, primary) == 0) return false;
     uint64_t silence_ms = watched_ms(bus, node_packet_ms(primary));
+    /* The voters need time to see that a new primary serves. */
+    bool is_new = bus->now_ms - primary->log.elected_ms <= bus->config.node_timeout_ms;
     bool refuses = node_shows(bus, primary, SIGN_REFUSAL);
     /* A wrong suspicion loses no write here, so this node does not wait for FAIL. */
     if (is_safe_successor(bus) && bus->facts.confirms_all) {
@@ -48,10 +50,14 @@ static bool needs_primary(const struct bus *bus) {
                               bus->now_ms - primary->log.elected_ms > DIAL_MS;
         bool has_exited = (refuses && is_refusal_new) || node_is_stopping(bus, primary);
         if (has_exited && (config->fast_failover || config->fast_if_confirmed)) return true;
-        if (silence_ms > config->node_timeout_ms &&
+        if (silence_ms > config->node_timeout_ms && !is_new &&
             bus->now_ms - bus->agreement->lease.began_ms > config->node_timeout_ms)
             return true;
     }
+    /* Voters that can't reach each other may never declare FAIL, but they answer this replica. */
+    if (node_state(primary) == NODE_SUSPECTED && bus->elections->impairment.confirmed_ms != 0 &&
+        !is_new)
+        return true;
     return node_state(primary) == NODE_FAILED &&
            (refuses || silence_ms > config->node_timeout_ms / 2 ||
             watched_ms(bus, node_failed_ms(primary)) > FAIL_DELAY_MS);
@@ -150,8 +156,9 @@ static bool has_living_in_sync_peer(const struct bus *bus) {
 /* The entry's flag overrides the in-sync set. It needs an operator's consent, and no living member. */
 static struct topology_entry election_entry(const struct bus *bus) {
     struct topology_entry entry = entry_of(bus, TOPOLOGY_ELECT);
-    entry.flag = (bus->elections->manual.state == MANUAL_FORCED || bus->config.allow_data_loss) &&
-                 !has_living_in_sync_peer(bus);
+    const struct manual_failover *manual = &bus->elections->manual;
+    bool is_ordered = manual->state == MANUAL_FORCED && !manual->is_automatic;
+    entry.flag = (is_ordered || bus->config.allow_data_loss) && !has_living_in_sync_peer(bus);
     return entry;
 }
 
@@ -283,14 +290,23 @@ static bool has_answered_recently(const struct bus *bus, const struct node *vote
                                                bus->now_ms - bus->config.node_timeout_ms);
 }
 
-/* True when voters with at least half of the weight have answered that the primary does not serve. */
+/* True when voters with at least half of the weight have answered that the primary does not serve,
+ * unless the primaries among them let it keep its role. FAIL overrides them, or it would stop the
+ * cluster for good. */
 static bool is_failure_confirmed(const struct bus *bus, const struct node *primary) {
     uint32_t weight = node_is_serving(bus, primary) ? 0 : bus->myself->log.vote_weight;
-    FOR_EACH_OTHER_NODE (voter, bus)
-        if (has_answered_recently(bus, voter) &&
-            !(voter->log.reported.flags & WIRE_LOG_PRIMARY_SERVES))
-            weight += voter->log.vote_weight;
-    return weight * 2 >= bus->log.total_weight;
+    uint32_t backers = 0;
+    FOR_EACH_OTHER_NODE (voter, bus) {
+        if (voter->log.vote_weight == 0) continue;
+        bool has_answered = has_answered_recently(bus, voter);
+        bool sees_it_serve = voter->log.reported.flags & WIRE_LOG_PRIMARY_SERVES;
+        if (has_answered && !sees_it_serve) weight += voter->log.vote_weight;
+        /* An objection holds until its next answer, unless that is late. */
+        backers += sees_it_serve && voter != primary && node_is_voting(bus, voter) &&
+                   node_contact(bus, voter) == CONTACT_RESPONSIVE && !node_is_late(bus, voter);
+    }
+    return weight * 2 >= bus->log.total_weight &&
+           (node_state(primary) == NODE_FAILED || !primary_keeps_role(bus, primary, backers));
 }
 
 static void poll_voters(struct bus *bus) {
@@ -341,6 +357,8 @@ static void explain_ineligible(struct bus *bus) {
 static void propose_election(struct bus *bus, bool needs_pause) {
     struct topology_entry entry = election_entry(bus);
     INVARIANT(12, !i_am_committed_primary(bus));
+    INVARIANT(14,
+              !bus->elections->manual.is_automatic || !entry.flag || bus->config.allow_data_loss);
     bus->agreement->candidacy.needs_pause = needs_pause;
     log_propose(bus, PROPOSER_ELECTION, &entry);
 }

@@ -2,9 +2,7 @@
 #include "clusterbus/agreement/agreement_internal.h"
 #include "server/base/mem.h"
 
-#define RELINK_MS 500u     /* For a replica to connect again, or to a new primary. */
 #define CATCH_UP_MS 1500u  /* A replica that lags more would delay the clients. */
-#define UNASKED_MS 2000u   /* Replicas that are not asked acknowledge once a second. */
 #define FIRST_SET_MS 2000u /* The first confirmed reply waits this long for replicas to join. */
 
 struct shard_peer *in_sync_find(const struct bus *bus, const struct node_id *id) {
@@ -43,6 +41,7 @@ void in_sync_list_peers(struct bus *bus) {
             peer.standing = member->standing;
             peer.is_entering = false;
             peer.goal_ms = 0;
+            if (i_am_committed_primary(bus)) removal_note_standing(bus, &peer);
         }
         peer.is_offered &= peer.offered_version == shard->version;
         peers = mem_realloc(peers, (count + 1) * sizeof(*peers));
@@ -51,6 +50,7 @@ void in_sync_list_peers(struct bus *bus) {
     mem_free(set->peers);
     set->peers = peers;
     set->peer_count = count;
+    if (set->term != shard->term) set->began_ms = bus->now_ms;
     set->term = shard->term;
     set->is_unmarking &= set->unmarking_version == shard->version;
 }
@@ -95,23 +95,9 @@ static void read_link(struct bus *bus, struct shard_peer *peer) {
     }
     peer->link = link->id;
     peer->linked_ms = bus->now_ms;
+    if (link->ack_offset > peer->acked_offset) peer->conduct.progress_ms = bus->now_ms;
     peer->acked_offset = link->ack_offset;
     peer->acked_ms = link->ack_mono_ms + BUS_TIME_BASE;
-}
-
-/* Silence counts before a suspicion only in a confirming shard, which has its own heartbeats. */
-static bool is_unavailable(const struct bus *bus, const struct shard_peer *peer) {
-    const struct node *node = node_find(bus, &peer->id);
-    if (node_is_down(bus, node) || node_is_stopping(bus, node)) return true;
-    uint64_t seen_ms = later_of(node_packet_ms(node), bus->agreement->lease.began_ms);
-    return my_shard(bus)->is_confirming && watched_ms(bus, seen_ms) > bus->config.node_timeout_ms;
-}
-
-/* A NOFAILOVER replica stays outside the set, except while its own manual failover runs. */
-static bool is_never_candidate(const struct bus *bus, const struct shard_peer *peer) {
-    const struct node *node = node_find(bus, &peer->id);
-    return node != NULL && node_is(node, BUS_NODE_NOFAILOVER) &&
-           node != bus->elections->manual.replica;
 }
 
 /* ---- Goals: how far a replica lags ---- */
@@ -133,25 +119,23 @@ static bool has_reached_goal(const struct shard_peer *peer) {
     return peer->link != 0 && peer->goal_ms != 0 && peer->acked_offset >= peer->goal_offset;
 }
 
-static bool is_lagging(const struct bus *bus, const struct shard_peer *peer) {
-    uint64_t limit_ms = bus->config.node_timeout_ms + (bus->facts.confirms_some ? 0 : UNASKED_MS);
-    return (peer->link == 0 && watched_ms(bus, peer->linked_ms) > RELINK_MS) ||
-           (peer->goal_ms != 0 && watched_ms(bus, peer->goal_ms) > limit_ms);
-}
-
+/* A replica that is not asked would seem late, and in a confirming shard lateness counts. */
 static void watch_member(struct bus *bus, struct shard_peer *peer) {
+    uint64_t patience_ms = my_shard(bus)->is_confirming ? bus->config.node_timeout_ms / 32
+                                                        : bus->config.node_timeout_ms / 2;
     if (peer->goal_ms == 0 || has_reached_goal(peer))
         set_goal(bus, peer);
-    else if (peer->link != 0 && bus->now_ms - peer->goal_ms > bus->config.node_timeout_ms / 2)
+    else if (peer->link != 0 && bus->now_ms - peer->goal_ms > patience_ms)
         ask_for_ack(bus, peer);
 }
 
 /* A replica is awaited once it keeps up. Its last goal is set in a later step, when the server no
  * longer confirms anything without it. */
 static void watch_outsider(struct bus *bus, struct shard_peer *peer) {
-    if (peer->link == 0 || is_unavailable(bus, peer) || is_never_candidate(bus, peer) ||
-        (peer->is_entering && is_lagging(bus, peer))) {
+    if (peer->link == 0 || peer_is_unavailable(bus, peer) || peer_is_never_candidate(bus, peer) ||
+        (peer->is_entering && peer_is_lagging(bus, peer))) {
         if (peer->is_offered) return;
+        if (peer->is_entering && peer->link != 0) removal_begin_probation(bus, peer);
         peer->is_entering = false;
         peer->goal_ms = 0;
         return;
@@ -168,28 +152,17 @@ static void watch_outsider(struct bus *bus, struct shard_peer *peer) {
 
 /* ---- Proposals ---- */
 
-static bool must_leave(const struct bus *bus, const struct shard_peer *peer,
-                       uint32_t in_sync_count) {
-    if (peer->standing == TOPOLOGY_OUTSIDE && !peer->is_offered) return false;
-    if (peer->standing == TOPOLOGY_RESTARTED || is_unavailable(bus, peer) ||
-        is_never_candidate(bus, peer))
-        return true;
-    if (!is_lagging(bus, peer)) return false;
-    /* Without it nothing could be confirmed anyway, and in the set it can still take over. */
-    bool is_needed = peer->standing == TOPOLOGY_IN_SYNC && in_sync_count <= bus->facts.acks_wanted;
-    return !is_needed || (peer->link == 0 &&
-                          node_find(bus, &peer->id)->log.reported.flags & WIRE_LOG_NEEDS_SNAPSHOT);
-}
-
 /* An old acknowledgement may be from a link that the replica has left for a full synchronisation. */
 static bool may_enter(const struct shard_peer *peer) {
     return peer->is_entering && has_reached_goal(peer) && peer->acked_ms >= peer->goal_ms;
 }
 
-static bool propose_change(struct bus *bus, uint32_t in_sync_count) {
+/* `counting`: how many replicas count for min-replicas-to-ack. */
+static bool propose_change(struct bus *bus, uint32_t counting) {
     struct shard_peer *entering = NULL;
     FOR_EACH_SHARD_PEER (peer, bus) {
-        if (must_leave(bus, peer, in_sync_count)) {
+        bool is_needed = peer->standing == TOPOLOGY_IN_SYNC && counting <= bus->facts.acks_wanted;
+        if (removal_decide(bus, peer, is_needed)) {
             struct topology_entry entry = entry_of(bus, TOPOLOGY_REMOVE_IN_SYNC);
             entry.other = peer->id;
             log_propose(bus, PROPOSER_IN_SYNC, &entry);
@@ -235,32 +208,36 @@ void in_sync_run(struct bus *bus) {
     bool is_growing = false;
     FOR_EACH_SHARD_PEER (peer, bus) {
         read_link(bus, peer);
-        if (peer->standing == TOPOLOGY_OUTSIDE)
+        if (peer->standing == TOPOLOGY_OUTSIDE && !peer->conduct.is_on_probation)
             watch_outsider(bus, peer);
         else
             watch_member(bus, peer);
+        removal_watch(bus, peer);
         bool is_linked = find_link(bus, &peer->id) != NULL;
         if (peer->standing == TOPOLOGY_IN_SYNC) {
             in_sync_count++;
             counting++;
-        } else if (is_never_candidate(bus, peer)) {
+        } else if (peer_is_never_candidate(bus, peer)) {
             never_count++;
             counting += is_linked;
         } else if (is_linked) {
             has_outsider = true;
-            is_growing |= !is_unavailable(bus, peer);
+            is_growing |= !peer_is_unavailable(bus, peer);
         }
     }
     /* The server would count the acknowledgement of a replica outside the set. */
     bool is_short = has_outsider && counting < bus->facts.acks_wanted;
-    if (!propose_change(bus, in_sync_count))
+    /* A probation protects the clients, so it ends when they can't be served without the replica. */
+    FOR_EACH_SHARD_PEER (peer, bus)
+        peer->conduct.is_on_probation &= counting >= bus->facts.acks_wanted;
+    if (!propose_change(bus, counting))
         propose_confirming(bus, in_sync_count + never_count == set->peer_count, is_growing);
     set->is_open = my_shard(bus)->is_confirming && !set->is_unmarking && !is_short;
 }
 
 bool in_sync_have(const struct bus *bus, uint64_t offset) {
     FOR_EACH_SHARD_PEER (peer, bus) {
-        bool counts = peer_is_awaited(peer) || (peer->link != 0 && !is_unavailable(bus, peer));
+        bool counts = peer_is_awaited(peer) || (peer->link != 0 && !peer_is_unavailable(bus, peer));
         if (counts && (peer->acked_ms == 0 || peer->acked_offset < offset)) return false;
     }
     return true;
@@ -284,7 +261,8 @@ static void await_set(struct bus *bus) {
     FOR_EACH_SHARD_PEER (peer, bus) {
         struct node *node = node_find(bus, &peer->id);
         if (node != NULL) node->log.is_released = !peer_is_awaited(peer);
-        bool is_about_to_join = peer->standing == TOPOLOGY_OUTSIDE && peer->goal_ms != 0;
+        bool is_about_to_join = peer->standing == TOPOLOGY_OUTSIDE && peer->goal_ms != 0 &&
+                                !peer->conduct.is_on_probation;
         out->wants_acks |= is_about_to_join || peer->link == 0;
         if (!peer_is_awaited(peer)) continue;
         if (peer->link != 0)

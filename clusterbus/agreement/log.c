@@ -298,8 +298,8 @@ enum topology_verdict log_propose(struct bus *bus, enum proposer proposer,
     struct buffer bytes = {0};
     entry->request_id = rng_next(bus->rng);
     topology_entry_encode(entry, &bytes);
-    bool is_planned = entry->kind == TOPOLOGY_ELECT &&
-                      (proposer == PROPOSER_REQUEST || manual_failover_is_electing(bus));
+    bool is_ordered = manual_failover_is_electing(bus) && !bus->elections->manual.is_automatic;
+    bool is_planned = entry->kind == TOPOLOGY_ELECT && (proposer == PROPOSER_REQUEST || is_ordered);
     if (is_planned ? send_planned_election(bus, buffer_view(&bytes))
                    : send_proposal(bus, buffer_view(&bytes)))
         *last = (struct proposal){entry->request_id, bus->now_ms, entry->kind};

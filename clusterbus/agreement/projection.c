@@ -81,6 +81,7 @@ static void show_others(struct bus *bus, struct node *const *primaries) {
         /* A former primary keeps its own epoch: another may have led the shard since. */
         if (node_id_equal(&node->id, &view->shards[number].primary))
             node_set_epoch(bus, node, view->shards[number].config_epoch);
+        node->log.is_confirming = view->shards[number].is_confirming;
         if (node == bus->myself) continue;
         show_role(bus, node, &view->shards[number], primaries[number]);
         show_term(bus, node, &view->shards[number]);

@@ -49,6 +49,7 @@ void bus_log_view(const struct bus *bus, struct bus_log_view *out) {
         .state = state_of(bus),
         .reason = log_is_held(bus) ? "" : bus->agreement->founding.obstacle,
         .generation = bus->log.status.generation,
+        .ended_generation = bus->log.status.ended,
         .applied_index = log->applied_index,
         .has_leader = !node_id_is_zero(&log->leader),
         .leader = log->leader,
@@ -66,6 +67,29 @@ void bus_log_view(const struct bus *bus, struct bus_log_view *out) {
     }
 }
 
+size_t bus_peer_faults_view(const struct bus *bus, struct bus_peer_fault *out, size_t cap) {
+    size_t count = 0;
+    FOR_EACH_OTHER_NODE (node, bus) {
+        const struct shard_peer *peer = node->primary == bus->myself && i_am_committed_primary(bus)
+                                            ? in_sync_find(bus, &node->id)
+                                            : NULL;
+        struct bus_peer_fault fault = {.id = node->id,
+                                       .is_unreachable = node_is_cut_off_from_me(bus, node),
+                                       .is_late = node_answers_late(bus, node),
+                                       .delays_confirmations =
+                                           peer != NULL && peer_delays_confirmations(bus, peer)};
+        if (count < cap && (fault.is_unreachable || fault.is_late || fault.delays_confirmations))
+            out[count++] = fault;
+    }
+    return count;
+}
+
+/* A node that only this one can't reach does not keep its shard from being served. */
+static bool is_missing(const struct bus *bus, const struct node *node) {
+    return node_is_down(bus, node) &&
+           (node == NULL || !(node_is_serving(bus, node) || node_is_cut_off_from_me(bus, node)));
+}
+
 static const struct shard_survey *survey_shards(const struct bus *bus) {
     const struct topology *view = bus->agreement->log.view;
     struct shard_survey *survey = &bus->agreement->survey;
@@ -75,7 +99,7 @@ static const struct shard_survey *survey_shards(const struct bus *bus) {
                                     mem_alloc_zero(view->shard_count * sizeof(*survey->shards))};
     for (uint32_t i = 0; i < view->member_count; i++) {
         struct shard_health *health = &survey->shards[view->members[i].shard];
-        bool is_down = node_is_down(bus, node_find(bus, &view->members[i].id));
+        bool is_down = is_missing(bus, node_find(bus, &view->members[i].id));
         bool is_in_sync = view->members[i].standing == TOPOLOGY_IN_SYNC;
         health->has_living |= !is_down;
         health->has_living_in_sync |= is_in_sync && !is_down;
@@ -87,7 +111,7 @@ static const struct shard_survey *survey_shards(const struct bus *bus) {
 static const char *problem_of(const struct bus *bus, uint16_t number) {
     const struct topology *view = bus->agreement->log.view;
     const struct topology_shard *shard = &view->shards[number];
-    bool has_primary = !node_is_down(bus, node_find(bus, &shard->primary));
+    bool has_primary = !is_missing(bus, node_find(bus, &shard->primary));
     if (has_primary && (!shard->is_confirming || !node_id_is_zero(&bus->agreement->log.leader)))
         return "";
     const struct shard_survey *survey = survey_shards(bus);

@@ -63,11 +63,25 @@ struct raft_voters voting_first_voters(const struct bus *bus) {
     return voters;
 }
 
-static bool can_vote(const struct bus *bus, const struct node *node, bool is_voter) {
+/* Whether others reach a voter that the leader doesn't. In such a partial partition the leader can't
+ * know who reaches whom. If it moved votes, it could cut off primaries that have a majority. */
+static bool is_partitioned_partly(const struct bus *bus) {
+    FOR_EACH_OTHER_NODE (node, bus) {
+        if (node->log.vote_weight > 0 && node_is_late(bus, node) && node_vouched_ms(node) != 0 &&
+            watched_ms(bus, node_vouched_ms(node)) < RETURN_MS)
+            return true;
+    }
+    return false;
+}
+
+/* `keeps_votes`: being down is no reason for a voter to lose its vote. */
+static bool can_vote(const struct bus *bus, const struct node *node, bool is_voter,
+                     bool keeps_votes) {
     const struct wire_log_status *reported = status_of(bus, node);
     if (!node->log.is_member || reported->flags & (WIRE_LOG_CANNOT_WRITE | WIRE_LOG_RESIGNS))
         return false;
     if (!is_voter) return !node_is_down(bus, node) && reported->nonce == bus->log.status.nonce;
+    if (keeps_votes) return true;
     return !node_is_down(bus, node) ||
            (node_state(node) == NODE_ALIVE && !node_is(node, BUS_NODE_NOADDR) &&
             watched_ms(bus, node_packet_ms(node)) < RETURN_MS);
@@ -76,7 +90,8 @@ static bool can_vote(const struct bus *bus, const struct node *node, bool is_vot
 /* After a start the leader knows too little of the others to choose among them. */
 static bool has_status_of_all_voters(const struct bus *bus) {
     FOR_EACH_OTHER_NODE (node, bus) {
-        if (node->log.vote_weight > 0 && node->log.reported_ms == 0 && can_vote(bus, node, true))
+        if (node->log.vote_weight > 0 && node->log.reported_ms == 0 &&
+            can_vote(bus, node, true, false))
             return false;
     }
     return true;
@@ -92,6 +107,7 @@ static struct raft_candidates assess_candidates(const struct bus *bus) {
     struct raft_candidates candidates = list_candidates(bus);
     /* A planned event can't wait for a voter that may be restarting. */
     bool is_urgent = bus->agreement->held.count > 0;
+    bool keeps_votes = is_partitioned_partly(bus);
     for (uint32_t i = 0; i < candidates.count; i++)
         is_urgent |= candidates.members[i].has_resigned && !candidates.members[i].is_down;
     for (uint32_t i = 0; i < candidates.count; i++) {
@@ -100,7 +116,8 @@ static struct raft_candidates assess_candidates(const struct bus *bus) {
         int seat = raft_voters_find(voters, &node->id);
         if (member->id.file_id == 0 && seat >= 0) member->id = voters->ids[seat];
         member->is_voter = seat >= 0 && voters->ids[seat].file_id == member->id.file_id;
-        if (can_vote(bus, node, member->is_voter) && !(is_urgent && member->is_down)) continue;
+        if (can_vote(bus, node, member->is_voter, keeps_votes) && !(is_urgent && member->is_down))
+            continue;
         bool is_missed =
             member->is_voter && member->is_primary && (member->is_down || member->has_resigned);
         member->fitness = is_missed ? RAFT_MISSED : RAFT_UNFIT;
@@ -204,7 +221,19 @@ bool voting_awaits(const struct bus *bus, const struct node *node) {
            (node->log.vote_weight > 0 || node_id_equal(&node->id, &voting->subject));
 }
 
+/* The witnesses' answers show whether they reach a voter that this leader doesn't. */
+static void ask_about_missing_voters(struct bus *bus) {
+    bool is_any_missing = false;
+    FOR_EACH_OTHER_NODE (node, bus)
+        is_any_missing |= node->log.vote_weight > 0 && node_is_late(bus, node);
+    if (!is_any_missing) return;
+    struct witnesses witnesses = witnesses_choose(bus, NULL);
+    for (uint32_t i = 0; i < witnesses.count; i++)
+        node_watch(bus, witnesses.nodes[i]);
+}
+
 void voting_run(struct bus *bus) {
+    if (bus->now_ms == bus->agreement->ticked_ms) ask_about_missing_voters(bus);
     drop_ended_elections(bus);
     release_elections(bus, move_votes(bus));
 }

@@ -34,6 +34,7 @@ struct log_summary {
     uint64_t forgotten_index; /* The entry that removed this node from the log; 0: none. */
     bool may_lead;            /* As a primary, this node may serve and synchronise replicas. */
     bool is_confirming;       /* The log says that this node's shard confirms writes. */
+    bool has_all_writes;      /* That shard confirms every write, and this node is in sync. */
     bool is_needed;           /* This node has a reason of its own to have a log. */
     bool is_busy;             /* Commands are waiting for the log. */
 };
@@ -50,6 +51,7 @@ struct election_summary {
     /* Owner: election/ */
     bool runs_manual_failover;
     bool advertises_pause; /* This primary has paused writes for one, and its offset is final. */
+    bool doubts_primary;   /* This replica asks witnesses whether its primary is impaired. */
     bool is_undecided;     /* This primary has restarted, and a replica may have newer data. */
     struct node_id chosen; /* The replica that is to take over from it; zero: none. */
 };

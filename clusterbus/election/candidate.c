@@ -27,8 +27,13 @@ static uint64_t timeout_ms(const struct bus *bus) {
     return later_of(bus->config.node_timeout_ms * 2, 2000);
 }
 
+/* When the present attempt began, or is to begin. */
+static uint64_t attempt_ms(const struct bus *bus) {
+    return later_of(bus->elections->current.due_ms, bus->elections->current.requested_ms);
+}
+
 static bool has_timed_out(const struct bus *bus) {
-    return bus->now_ms > bus->elections->current.at_ms + timeout_ms(bus);
+    return bus->now_ms > attempt_ms(bus) + timeout_ms(bus);
 }
 
 static bool has_primary_failed_with(const struct bus *bus, unsigned signs) {
@@ -53,7 +58,7 @@ void election_become_idle(struct bus *bus) {
 static void become_delayed(struct bus *bus, uint64_t delay_ms) {
     INVARIANT(5, !i_am_primary(bus) && !consensus_of(bus)->commits_topology);
     bus->elections->current.state = ELECTION_DELAYED;
-    bus->elections->current.at_ms = bus->now_ms + delay_ms;
+    bus->elections->current.due_ms = bus->now_ms + delay_ms;
 }
 
 static void become_reserving(struct bus *bus, const struct node *collector) {
@@ -71,6 +76,7 @@ static void become_candidate(struct bus *bus, uint64_t epoch) {
     INVARIANT(5, epoch > 0 && epoch <= bus->gossip->current_epoch);
     election->state = ELECTION_CANDIDATE;
     election->epoch = epoch;
+    election->requested_ms = bus->now_ms;
     election->votes = 0;
     election->quorum = primary_quorum(bus);
     election->is_concurrent =
@@ -146,7 +152,7 @@ static void schedule(struct bus *bus) {
         election->is_quick ? QUICK_DELAY_MS : DELAY_MS + rng_below(bus->rng, RANDOM_DELAY_MS);
     become_delayed(bus, election->spread_ms + election->rank_ms);
     bus_log(bus, LOG_LEVEL_NOTICE, "Start of election delayed for %llu milliseconds (rank #%u)",
-            (unsigned long long)(election->at_ms - bus->now_ms),
+            (unsigned long long)(election->due_ms - bus->now_ms),
             (unsigned)(sibling_delay_ms(bus) / SIBLING_RANK_MS));
     /* The siblings exchange their offsets. */
     message_broadcast_pong(bus, true);
@@ -165,7 +171,7 @@ static bool have_rivals_reported(const struct bus *bus) {
 static void adjust_delay(struct bus *bus) {
     struct election *election = &bus->elections->current;
     uint64_t rank_ms = sibling_delay_ms(bus) + shard_delay_ms(bus);
-    election->at_ms += rank_ms - election->rank_ms;
+    election->due_ms += rank_ms - election->rank_ms;
     election->rank_ms = rank_ms;
     if (!election->is_quick && has_primary_failed_with(bus, SIGNS_OF_PROOF | SIGN_SILENCE)) {
         election->is_quick = true;
@@ -174,7 +180,7 @@ static void adjust_delay(struct bus *bus) {
     if (!election->is_quick || !have_rivals_reported(bus)) return;
     uint64_t spread_ms = has_primary_failed_with(bus, SIGNS_OF_PROOF) ? 0 : SPREAD_MS;
     if (election->spread_ms <= spread_ms) return;
-    election->at_ms -= election->spread_ms - spread_ms;
+    election->due_ms -= election->spread_ms - spread_ms;
     election->spread_ms = spread_ms;
 }
 
@@ -186,7 +192,7 @@ static bool is_waiting(const struct election *election) {
 void election_on_rival_request(struct bus *bus, const struct node *sender) {
     struct election *election = &bus->elections->current;
     if (is_waiting(election) && sender->primary == bus->myself->primary)
-        election->at_ms = later_of(election->at_ms, bus->now_ms + SIBLING_RANK_MS);
+        election->due_ms = later_of(election->due_ms, bus->now_ms + SIBLING_RANK_MS);
 }
 
 /* ---- The epoch ----
@@ -249,7 +255,7 @@ static bool is_epoch_spent(const struct bus *bus) {
             node->spent_epoch != election->epoch && node_contact(bus, node) == CONTACT_RESPONSIVE;
     }
     return has_refusal && (possible < election->quorum ||
-                           bus->now_ms - election->at_ms > bus->config.node_timeout_ms / 4);
+                           bus->now_ms - election->requested_ms > bus->config.node_timeout_ms / 4);
 }
 
 /* ---- Running ---- */
@@ -260,10 +266,10 @@ static bool is_epoch_spent(const struct bus *bus) {
 static void retry(struct bus *bus) {
     struct election *election = &bus->elections->current;
     if (!election->is_quick && !election->is_concurrent) return;
-    if (bus->now_ms < election->at_ms + election->retry_ms) return;
+    if (bus->now_ms < election->requested_ms + election->retry_ms) return;
     if (election->is_concurrent && !is_epoch_spent(bus) &&
-        bus->now_ms - election->at_ms < bus->config.node_timeout_ms) {
-        election->retry_ms = (bus->now_ms - election->at_ms) * 2;
+        bus->now_ms - election->requested_ms < bus->config.node_timeout_ms) {
+        election->retry_ms = (bus->now_ms - election->requested_ms) * 2;
         send_vote_requests(bus);
     } else {
         become_delayed(bus, 0);
@@ -276,17 +282,16 @@ static void run_automatic(struct bus *bus) {
     bool has_writes_to_apply = my_primary_link(bus) == BUS_PRIMARY_LINKED &&
                                node_shows(bus, bus->myself->primary, SIGN_EXIT);
     if (election->state != ELECTION_CANDIDATE && has_writes_to_apply) return;
-    if (election->state == ELECTION_IDLE || bus->now_ms > election->at_ms + timeout_ms(bus) * 2)
+    if (election->state == ELECTION_IDLE || bus->now_ms > attempt_ms(bus) + timeout_ms(bus) * 2)
         schedule(bus);
     if (election->state == ELECTION_CANDIDATE)
         retry(bus);
     else
         adjust_delay(bus);
-    bus_tick_at(bus, election->at_ms);
-    if (!is_waiting(election) || bus->now_ms < election->at_ms || has_timed_out(bus)) return;
+    bus_tick_at(bus, election->due_ms);
+    if (!is_waiting(election) || bus->now_ms < election->due_ms || has_timed_out(bus)) return;
     uint64_t epoch = take_epoch(bus);
     if (epoch == 0) return;
-    election->at_ms = bus->now_ms;
     become_candidate(bus, epoch);
     election->retry_ms = election->retry_ms == 0 ? RETRY_MS : election->retry_ms * 2;
     election->retry_ms += rng_below(bus->rng, election->retry_ms);
@@ -301,11 +306,11 @@ static void run_manual(struct bus *bus) {
         election_become_idle(bus);
         election->retry_ms = RETRY_MS;
         message_broadcast_pong(bus, true);
-    } else if (bus->now_ms < election->at_ms) {
+    } else if (bus->now_ms < election->due_ms) {
         return;
     }
     become_candidate(bus, current_epoch_increment(bus));
-    election->at_ms = bus->now_ms + election->retry_ms + rng_below(bus->rng, election->retry_ms);
+    election->due_ms = bus->now_ms + election->retry_ms + rng_below(bus->rng, election->retry_ms);
     election->retry_ms *= 2;
 }
 

@@ -19,15 +19,14 @@ enum election_state {
 
 struct election {
     enum election_state state;
-    bool is_explained; /* The log file says why this replica is not a candidate. */
-    bool is_quick;     /* The failure is evident, so FAIL needs little time to spread. */
-    uint64_t since_ms; /* When the election was scheduled. */
-    /* When votes are to be requested. A candidate has the time of its request here; in a manual
-     * failover, the time of its next request. */
-    uint64_t at_ms;
-    uint64_t rank_ms;   /* The part of the delay that lets other replicas go first. */
-    uint64_t spread_ms; /* The part in which FAIL spreads and siblings report their offsets. */
-    uint64_t retry_ms;  /* How long to wait for votes before they are requested again. */
+    bool is_explained;     /* The log file says why this replica is not a candidate. */
+    bool is_quick;         /* The failure is evident, so FAIL needs little time to spread. */
+    uint64_t since_ms;     /* When the election was scheduled. */
+    uint64_t due_ms;       /* When votes are to be requested next. */
+    uint64_t requested_ms; /* When they were last requested in a new epoch. */
+    uint64_t rank_ms;      /* The part of the delay that lets other replicas go first. */
+    uint64_t spread_ms;    /* The part in which FAIL spreads and siblings report their offsets. */
+    uint64_t retry_ms;     /* How long to wait for votes before they are requested again. */
     struct reservation {
         uint64_t asked_ms;
         uint64_t above; /* The current epoch at that time. */
@@ -60,6 +59,26 @@ struct manual_failover {
     uint64_t offset;
     struct node *replica;     /* On the primary, the replica that asked; NULL otherwise. */
     bool has_requested_votes; /* That replica has, so it may win. */
+    bool is_automatic;        /* No operator has ordered it: see impairment.c. */
+};
+
+/* See impairment.c. */
+enum impairment_state {
+    IMPAIRMENT_NONE,
+    IMPAIRMENT_INQUIRING,    /* This replica asks witnesses about its primary. */
+    IMPAIRMENT_HANDING_OVER, /* It has asked the primary to pause writes. */
+    IMPAIRMENT_FORCING,      /* It is a candidate without the primary's help. */
+};
+
+struct impairment {
+    enum impairment_state state;
+    uint64_t confirmed_ms; /* Since when the witnesses have agreed; 0: they don't. */
+    bool is_severe;        /* They also agree that the primary hardly answers. */
+    uint64_t retry_at_ms;
+    uint64_t unpaused_ms; /* When the present handover last waited for the primary to pause. */
+    uint64_t failed_ms;   /* When a handover last timed out. */
+    uint32_t attempt_count;
+    struct node_id replaced; /* The primary of the last attempt. */
 };
 
 /* See restart.c. */
@@ -87,6 +106,7 @@ struct past_votes {
 struct elections {
     struct election current;
     struct manual_failover manual;
+    struct impairment impairment;
     struct restart restart;
     uint64_t last_vote_epoch; /* In nodes.conf. */
     struct past_votes votes;
@@ -148,6 +168,8 @@ void voter_reset(struct bus *bus);              /* CLUSTER RESET HARD. */
 /* ---- manual_failover.c ---- */
 
 enum bus_result manual_failover_start(struct bus *bus, enum bus_command_type type);
+/* `state` is MANUAL_AWAITING_LINK or MANUAL_FORCED. */
+void manual_failover_start_automatic(struct bus *bus, enum manual_state state);
 void manual_failover_take_over(struct bus *bus); /* Promotes this replica without a vote. */
 void manual_failover_on_request(struct bus *bus, struct link *link, struct node *sender);
 void manual_failover_on_header(struct bus *bus, const struct node *sender,
@@ -163,11 +185,16 @@ static inline bool manual_failover_pauses_writes(const struct bus *bus) {
            bus->elections->manual.state == MANUAL_AWAITING_RESULT;
 }
 
-/* This replica is a candidate at an operator's request. */
+/* This replica is a candidate although its primary may not have failed. */
 static inline bool manual_failover_is_electing(const struct bus *bus) {
     return bus->elections->manual.state == MANUAL_READY ||
            bus->elections->manual.state == MANUAL_FORCED;
 }
+
+/* ---- impairment.c ---- */
+
+void impairment_run(struct bus *bus); /* At each tick of a replica with a known primary. */
+void impairment_become_none(struct bus *bus);
 
 /* ---- restart.c ---- */
 

@@ -26,6 +26,7 @@ void replica_tick(struct bus *bus) {
     if (bus->myself->primary != NULL) {
         replica_note_link(bus);
         pings_alert_voters(bus);
+        impairment_run(bus);
     }
     manual_failover_run(bus);
     run_election(bus);

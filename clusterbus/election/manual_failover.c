@@ -168,6 +168,15 @@ enum bus_result manual_failover_start(struct bus *bus, enum bus_command_type typ
     return BUS_OK;
 }
 
+void manual_failover_start_automatic(struct bus *bus, enum manual_state state) {
+    manual_failover_become_none(bus);
+    if (state == MANUAL_FORCED)
+        become_forced(bus);
+    else
+        begin(bus, state);
+    bus->elections->manual.is_automatic = true;
+}
+
 void manual_failover_take_over(struct bus *bus) {
     bus_log(bus, LOG_LEVEL_NOTICE, "Taking over the primary (user request).");
     /* The majority that is out of reach could elect a sibling. */

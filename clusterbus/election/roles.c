@@ -18,6 +18,7 @@ void role_become_replica(struct bus *bus, struct node *primary, struct replicate
     node_drop_flags(me, BUS_NODE_PRIMARY | BUS_NODE_MIGRATE_TO);
     node_add_flags(me, BUS_NODE_REPLICA);
     restart_become_none(bus);
+    impairment_become_none(bus);
     options.full_resync |= has_deleted_keys_of(bus, primary);
     slots_note_demotion(bus, options.closes_slots);
     node_set_primary(me, primary);
@@ -53,6 +54,9 @@ void role_become_primary(struct bus *bus) {
     node_add_flags(me, BUS_NODE_PRIMARY);
     node_changed(bus, me);
     election_become_idle(bus);
+    if (bus->elections->impairment.state <= IMPAIRMENT_INQUIRING)
+        bus->elections->impairment.replaced = (struct node_id){0};
+    impairment_become_none(bus);
     health_note_promotion(bus);
     data_set_out_of_sync(bus, false);
     data_set_origin(bus, DATA_OF_PRIMARY);

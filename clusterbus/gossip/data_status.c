@@ -127,6 +127,24 @@ static void describe_to_primary(const struct bus *bus, struct wire_data_status *
     if (out->history.id == data->ended_id) out->history = (struct bus_history){0};
 }
 
+static uint64_t impairment_flags(const struct bus *bus, const struct node *to) {
+    const struct cluster_health *health = &bus->gossip->health;
+    uint64_t flags = 0;
+    if (to->primary == bus->myself && i_have_spare_capacity(bus))
+        flags |= WIRE_DATA_HAS_SPARE_CAPACITY;
+    if (node_is_voting(bus, bus->myself) && health->lacks_majority && health->has_served)
+        flags |= WIRE_DATA_LACKS_MAJORITY;
+    if (bus->gossip->full_size_ms != 0) flags |= WIRE_DATA_WANTS_FULL_SIZE;
+    if (bus->election.doubts_primary && bus->now_ms < to->watched_until_ms)
+        flags |= WIRE_DATA_DOUBTS_PRIMARY;
+    if (to->data.flags & WIRE_DATA_DOUBTS_PRIMARY && to->primary != NULL &&
+        to->primary != bus->myself && witness_finds_impaired(bus, to->primary)) {
+        flags |= WIRE_DATA_PRIMARY_IS_IMPAIRED;
+        if (node_hardly_answers(bus, to->primary)) flags |= WIRE_DATA_PRIMARY_HARDLY_ANSWERS;
+    }
+    return flags;
+}
+
 bool data_status_for(const struct bus *bus, const struct node *to, struct wire_data_status *out) {
     const struct own_data *data = &bus->gossip->data;
     *out = (struct wire_data_status){
@@ -138,6 +156,7 @@ bool data_status_for(const struct bus *bus, const struct node *to, struct wire_d
     if (data->lacks_indexes) out->flags |= WIRE_DATA_LACKS_INDEXES;
     if (data->has_stopped) out->flags |= WIRE_DATA_HAS_STOPPED;
     if (node_id_equal(&bus->election.chosen, &to->id)) out->flags |= WIRE_DATA_CHOOSES_YOU;
+    out->flags |= impairment_flags(bus, to);
     return node_is_in_my_shard(bus, to) || out->flags != 0;
 }
 
@@ -161,11 +180,22 @@ static void note_stop(struct bus *bus, const struct node *sender) {
         remember(bus, &data->stored_offset, sender->data.history.offset);
 }
 
+static void note_impairment(struct bus *bus, struct node *sender) {
+    if (!(sender->data.flags & WIRE_DATA_LACKS_MAJORITY))
+        sender->timing.minority_ms = 0;
+    else if (sender->timing.minority_ms == 0)
+        sender->timing.minority_ms = bus->now_ms;
+    if (sender->data.flags & WIRE_DATA_DOUBTS_PRIMARY && sender->primary != NULL &&
+        sender->primary != bus->myself)
+        node_watch(bus, sender->primary);
+}
+
 void data_status_note(struct bus *bus, struct node *sender, const struct wire_message *message) {
     bool was_undecided = sender->data.flags & WIRE_DATA_IS_UNDECIDED;
     sender->data = (struct wire_data_status){0};
     sender->has_data_status = wire_find_data_status(message, &sender->data);
     note_stop(bus, sender);
+    note_impairment(bus, sender);
     /* A crash can come after the dump of a synchronisation, and before nodes.conf records it. A former
      * primary is a different case: it may have deleted keys within the same history. */
     if (sender == bus->myself->primary && bus->facts.stream_number == 0 &&

@@ -76,6 +76,11 @@ enum presence node_presence(const struct bus *bus, const struct node *node) {
     return is_overdue ? PRESENCE_OVERDUE : PRESENCE_PRESENT;
 }
 
+bool node_sends_without_answering(const struct node *node) {
+    return node_has_open_ping(node) &&
+           node->liveness.packet_ms > node->liveness.ping_sent_ms + node->timing.base_ms + LATE_MS;
+}
+
 uint16_t node_wire_flags(const struct node *node) {
     static const uint16_t flags[] = {
         [NODE_SUSPECTED] = BUS_NODE_SUSPECTED, [NODE_FAILED] = BUS_NODE_FAILED};
@@ -135,11 +140,12 @@ static void become_failed(struct bus *bus, struct node *node) {
 static void fail_on_quorum(struct bus *bus, struct node *node) {
     if (node_state(node) != NODE_SUSPECTED) return;
     reports_prune(bus, node);
-    if (!reports_have_quorum(bus, node)) return;
+    enum quorum quorum = reports_find_quorum(bus, node);
+    if (quorum == QUORUM_NONE) return;
     bus_log(bus, LOG_LEVEL_NOTICE, "Marking node " ID_FORMAT " as failing (quorum reached).",
             node->id.text);
     become_failed(bus, node);
-    failure_lists_add_failure(bus, node);
+    if (quorum == QUORUM_FULL) failure_lists_add_failure(bus, node);
 }
 
 static void clear_if_allowed(struct bus *bus, struct node *node) {
@@ -204,6 +210,7 @@ void detector_note_connected(struct bus *bus, struct node *node) {
 
 void detector_note_closed(struct bus *bus, struct node *node, bool is_outbound, bool is_refused) {
     if (is_outbound) node->liveness.is_refused = is_refused;
+    if (refuses(node)) node_forget_lateness(node); /* It describes a process that has ended. */
     node->liveness.may_return_soon |= has_just_closed(bus, node);
     if (!node_shows(bus, node, SIGN_EXIT)) return;
     bus->wants_health_check = true;
@@ -220,11 +227,13 @@ void detector_note_ping(struct node *node, uint64_t sent_ms) {
 }
 
 void detector_note_pong(struct bus *bus, struct node *node) {
+    lateness_note_pong(bus, node);
     node->liveness.pong_ms = bus->now_ms;
     bus->answered_ping_ms = node->liveness.ping_sent_ms;
     if (node_has_open_ping(node)) node->liveness.answered_ms = node->liveness.ping_sent_ms;
     node->liveness.ping_sent_ms = 0;
     health_note_pong(bus, node);
+    diagnosis_note_pong(bus, node);
     if (node_state(node) == NODE_SUSPECTED) become_alive(bus, node);
     clear_if_allowed(bus, node);
 }
@@ -276,6 +285,8 @@ void detector_on_gossip(struct bus *bus, struct node *sender, struct node *node,
         bus_log(bus, LOG_LEVEL_VERBOSE,
                 "Node " ID_FORMAT " reported node " ID_FORMAT " is back online.", sender->id.text,
                 node->id.text);
+    if (sender != NULL && entry->ping_sent_s == 0 && node_is_late(bus, node))
+        diagnosis_note_voucher(bus, node, sender);
     /* A recent pong to the sender postpones this node's own ping, unless anyone suspects the node. */
     if (node_has_open_ping(node) || entry->pong_received_s == 0) return;
     if (node->report_count > 0) reports_prune(bus, node);

@@ -81,6 +81,11 @@ static inline uint64_t node_packet_ms(const struct node *node) {
     return node->liveness.packet_ms;
 }
 
+/* When a third node last described it as healthy, while this node was waiting for its answer. */
+static inline uint64_t node_vouched_ms(const struct node *node) {
+    return node->timing.vouched_ms;
+}
+
 static inline uint64_t node_failed_ms(const struct node *node) {
     return node->liveness.failed_ms;
 }
@@ -88,6 +93,9 @@ static inline uint64_t node_failed_ms(const struct node *node) {
 static inline bool node_has_open_ping(const struct node *node) {
     return node->liveness.ping_sent_ms != 0;
 }
+
+/* A packet of the node has arrived well after a ping that it has yet to answer. */
+bool node_sends_without_answering(const struct node *node);
 
 /* The node's flags with its state, as in packets and in CLUSTER NODES. */
 uint16_t node_wire_flags(const struct node *node);
@@ -130,5 +138,11 @@ static inline bool node_may_report(const struct bus *bus, const struct node *nod
 bool reports_add(struct bus *bus, struct node *node, struct node *reporter, bool is_failure);
 bool reports_remove(struct node *node, const struct node *reporter);
 void reports_prune(struct bus *bus, struct node *node); /* Drops those that no longer count. */
-/* Whether the reporters and this node are a majority of the primaries, or of the log's voters. */
-bool reports_have_quorum(const struct bus *bus, const struct node *node);
+/* Whether the reporters and this node are a majority of those who would decide on a failover. */
+enum quorum {
+    QUORUM_NONE,
+    /* Only of the primaries, and most of the log's voters are out of reach. They may disagree. */
+    QUORUM_LOCAL,
+    QUORUM_FULL,
+};
+enum quorum reports_find_quorum(const struct bus *bus, const struct node *node);

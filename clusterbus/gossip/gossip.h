@@ -5,6 +5,7 @@
 #pragma once
 
 #include "clusterbus/gossip/detector.h"
+#include "clusterbus/gossip/lateness.h"
 
 #define COLLECTORS_MAX 8u
 
@@ -57,10 +58,18 @@ struct cluster_health {
     uint32_t size; /* Number of shards with slots at the last check. */
     uint64_t first_check_ms;
     uint64_t minority_ms;  /* When this node last reached no majority, or was stalled. */
+    bool lacks_majority;   /* At the last check. */
+    bool awaits_failover;  /* The state is ok although a primary with slots has failed. */
     bool has_served;       /* The state has been ok while this process was a primary. */
     bool is_new_primary;   /* The state has not been ok since this node's promotion. */
     uint64_t announced_ms; /* When it pinged the other primaries about that; 0: not yet. */
     uint16_t awaited;      /* A member that has yet to answer that ping. */
+};
+
+/* See lateness.c. */
+struct own_load {
+    uint64_t busy_ms;            /* When this server was last found overloaded. */
+    uint64_t cpu_ms, sampled_ms; /* Its processor time at that moment. */
 };
 
 /* What packets need to know of the whole table. It is computed once for each version of the bus. */
@@ -115,6 +124,7 @@ struct gossip {
     struct link_table links;
     struct own_data data;
     struct cluster_health health;
+    struct own_load load;
     struct failure_lists lists;
     struct table_cache cache;
     struct cluster_identity cluster;
@@ -123,6 +133,7 @@ struct gossip {
     uint64_t current_epoch;
     uint64_t primary_failure_count; /* How often this node's primary has entered NODE_FAILED. */
     uint64_t alerted_ms;            /* When this replica last alerted the voters: see pings.c. */
+    uint64_t full_size_ms;          /* Since when it has sent full-size heartbeats to all; or 0. */
     bool has_advertised_data;       /* The voters have been sent this replica's nonzero offset. */
     bool has_old_ip;                /* This node's address is from nodes.conf. */
     uint32_t mark;                  /* Number of the last packet with gossip. */
@@ -194,9 +205,23 @@ void data_note_failure(struct bus *bus, const struct node *node);
 bool data_status_for(const struct bus *bus, const struct node *to, struct wire_data_status *out);
 void data_status_note(struct bus *bus, struct node *sender, const struct wire_message *message);
 
+/* For how long that primary has reported that it reaches no majority; 0: it does not. */
+static inline uint64_t node_lacks_majority_ms(const struct bus *bus, const struct node *node) {
+    return node->timing.minority_ms != 0 ? bus->now_ms - node->timing.minority_ms + 1 : 0;
+}
+
 static inline bool data_is_of_shard(const struct bus *bus) {
     return bus->gossip->data.origin != DATA_OF_OTHERS && !bus->facts.data_are_incomplete;
 }
+
+/* ---- diagnosis.c ---- */
+
+/* This node has given up on that one, but a third node has recently reached it. */
+bool node_is_cut_off_from_me(const struct bus *bus, const struct node *node);
+bool node_answers_late(const struct bus *bus, const struct node *node);
+/* `voucher` has described the node as healthy, while this one waits for its answer. */
+void diagnosis_note_voucher(struct bus *bus, struct node *node, const struct node *voucher);
+void diagnosis_note_pong(struct bus *bus, struct node *node);
 
 /* ---- table_cache.c ---- */
 
@@ -224,6 +249,7 @@ void failure_lists_apply(struct bus *bus, struct node *sender, struct bytes exte
 /* ---- health.c ---- */
 
 void health_update(struct bus *bus);
+void health_tick(struct bus *bus);
 /* This process was suspended for longer than the node timeout, so a replica may serve its slots by
  * now. The state is fail until the other nodes have had time to say so. */
 void health_note_stall(struct bus *bus);
@@ -246,6 +272,8 @@ bool health_had_minority(const struct bus *bus);
 void pings_begin_tick(struct bus *bus, void (*delete_node)(struct bus *, struct node *));
 /* For each node at each tick. `is_urgent`: ping it even if a ping is unanswered. */
 void pings_run(struct bus *bus, struct node *node, bool is_urgent);
+/* Whether the next heartbeat on this link must have its full size. */
+bool pings_need_full_size(const struct bus *bus, const struct link *link);
 void pings_alert_voters(struct bus *bus); /* At each tick of a replica. */
 void pings_on_alert(struct bus *bus, const struct node *primary);
 

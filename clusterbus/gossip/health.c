@@ -5,6 +5,7 @@
 #define REJOIN_DELAY_MIN_MS 500u
 #define REJOIN_DELAY_MAX_MS 5000u
 #define ANNOUNCE_MAX_MS 500u
+#define FAILOVER_MIN_MS 2000u
 
 bool health_had_minority(const struct bus *bus) {
     uint64_t delay_ms = later_of(bus->config.node_timeout_ms, REJOIN_DELAY_MIN_MS);
@@ -33,28 +34,51 @@ bool health_misses_replica(const struct bus *bus) {
 }
 
 /* A majority of the log's voters is enough. Without it, a majority of the primaries is, unless the
- * missing voters could be electing a replica of this node. They can even if they refuse connections. */
+ * missing voters could be electing a replica of this node. They can even if they refuse connections.
+ * Primaries that have a leader would object to that election, and would report its result. */
 static bool reaches_majority(const struct bus *bus) {
     uint32_t primaries = 0;
     uint32_t present_primaries = 0;
     uint32_t present_weight = 0;
     uint32_t missing_weight = 0;
+    uint32_t backers = 0;
     if (bus->log.forgotten_index != 0 && node_is_voting(bus, bus->myself)) return false;
     FOR_EACH_NODE (node, bus) {
         primaries += node_is_voting(bus, node);
         present_primaries +=
             node_is_voting(bus, node) && node_presence(bus, node) != PRESENCE_ABSENT;
+        backers += node != bus->myself && node_is_voting(bus, node) &&
+                   node_presence(bus, node) == PRESENCE_PRESENT &&
+                   node->log.reported.flags & WIRE_LOG_HAS_LEADER;
         if (node->log.vote_weight == 0) continue;
         *(is_in_contact(bus, node) ? &present_weight : &missing_weight) += node->log.vote_weight;
     }
     if (present_weight > bus->log.total_weight / 2 && primaries > 0) return true;
+    if (primary_keeps_role(bus, bus->myself, backers)) return true;
     return present_primaries > primaries / 2 &&
            !(missing_weight > bus->log.total_weight / 2 && health_misses_replica(bus));
 }
 
-static bool is_covered(const struct bus *bus) {
-    FOR_EACH_NODE (node, bus)
-        if (node_state(node) == NODE_FAILED && node_slot_count(bus, node) > 0) return false;
+static bool may_be_replaced_soon(const struct bus *bus, const struct node *primary) {
+    uint64_t limit_ms = later_of(bus->config.node_timeout_ms, FAILOVER_MIN_MS);
+    if (primary == bus->myself->primary || bus->now_ms - node_failed_ms(primary) > limit_ms)
+        return false;
+    FOR_EACH_REPLICA (replica, primary) {
+        bool is_vouched = bus->now_ms - node_vouched_ms(replica) <= limit_ms;
+        bool is_gone = node_state(replica) == NODE_FAILED || node_shows(bus, replica, SIGN_REFUSAL);
+        if (!node_is(replica, BUS_NODE_NOFAILOVER) && (!is_gone || is_vouched)) return true;
+    }
+    return false;
+}
+
+/* A node that serves goes on while another shard fails over, so that the healthy shards don't stop. */
+static bool check_coverage(struct bus *bus) {
+    struct cluster_health *health = &bus->gossip->health;
+    FOR_EACH_NODE (node, bus) {
+        if (node_state(node) != NODE_FAILED || node_slot_count(bus, node) == 0) continue;
+        if (!health->is_ok || !may_be_replaced_soon(bus, node)) return false;
+        health->awaits_failover = true;
+    }
     return slot_map_assigned_count(bus->slots) == BUS_SLOT_COUNT;
 }
 
@@ -118,6 +142,18 @@ bool health_awaits_pongs(const struct bus *bus) {
            bus->now_ms - health->announced_ms < ANNOUNCE_MAX_MS + BUS_TICK_MS;
 }
 
+void health_tick(struct bus *bus) {
+    bus->wants_health_check |= !bus->gossip->health.is_ok || bus->gossip->health.awaits_failover;
+}
+
+static void note_majority(struct bus *bus, bool has_majority) {
+    struct cluster_health *health = &bus->gossip->health;
+    bool has_lost_it = !has_majority && !health->lacks_majority;
+    health->lacks_majority = !has_majority;
+    if (!has_majority) health->minority_ms = bus->now_ms;
+    if (has_lost_it && health->is_ok && i_am_primary(bus)) message_broadcast_pong(bus, true);
+}
+
 void health_update(struct bus *bus) {
     struct cluster_health *health = &bus->gossip->health;
     bus->wants_health_check = false;
@@ -129,8 +165,9 @@ void health_update(struct bus *bus) {
         bus->now_ms - health->first_check_ms < STARTUP_WRITABLE_DELAY_MS)
         return;
     bool has_majority = reaches_majority(bus);
-    if (!has_majority) health->minority_ms = bus->now_ms;
-    bool is_ok = has_majority && (is_covered(bus) || !bus->config.require_full_coverage) &&
+    note_majority(bus, has_majority);
+    health->awaits_failover = false;
+    bool is_ok = has_majority && (!bus->config.require_full_coverage || check_coverage(bus)) &&
                  !bus_awaits_successor(bus) && !bus->plan.is_forming;
     /* After a manual failover no node has the cluster as down, so there is nothing to announce. */
     if (is_ok && health->is_ok) health->is_new_primary = false;

@@ -289,7 +289,10 @@ static void send_gossip(struct bus *bus, struct link *link, enum wire_type type,
     packet->len = (uint32_t)(end - packet->data);
     ASSERT(packet->len <= cap);
     if (transport_swaps_ports(bus, link)) wire_swap_ports(packet->data);
-    if (link->peer_speaks_log) packet->len = (uint32_t)wire_pack(packet->data, packet->len);
+    if (link->peer_speaks_log && !pings_need_full_size(bus, link))
+        packet->len = (uint32_t)wire_pack(packet->data, packet->len);
+    else
+        link->full_size_ms = bus->now_ms;
 
     if (node != NULL && link->is_outbound) {
         if (type == WIRE_PING) detector_note_ping(node, bus->now_ms);

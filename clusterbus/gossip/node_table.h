@@ -19,8 +19,9 @@ struct link {
     bool has_received;     /* A full packet on it has been accepted. */
     bool is_closed;        /* Closed in this step; freed when the step ends. */
     uint64_t created_ms;
-    uint64_t received_ms; /* When the last packet arrived on it. */
-    uint64_t progress_ms; /* When a part of a long packet was last received or sent. */
+    uint64_t received_ms;  /* When the last packet arrived on it. */
+    uint64_t progress_ms;  /* When a part of a long packet was last received or sent. */
+    uint64_t full_size_ms; /* When a heartbeat was last sent on it without packing. */
     char peer_ip[BUS_IP_CAP];
     char local_ip[BUS_IP_CAP];
 };
@@ -42,6 +43,25 @@ struct liveness {
     uint64_t failed_ms;      /* When it entered NODE_FAILED. */
     uint64_t self_report_ms; /* When it last sent FAIL about itself. */
     uint64_t gossip_ms;      /* Its last gossip section, which lists all nodes that it suspects. */
+};
+
+/* See lateness.h. All zero: there was no late answer. */
+struct lateness {
+    /* Owner: gossip/lateness.c */
+    uint64_t score_ms; /* As of `late_ms`. */
+    uint64_t late_ms;  /* When the last late wait ended. */
+    /* Since the score was last 0: */
+    uint64_t began_ms;
+    uint64_t longest_ms;
+    uint32_t wait_count;
+};
+
+struct node_timing {
+    struct lateness lateness;
+    uint64_t base_ms;      /* The shortest round trip; 0: unknown. */
+    uint64_t explained_ms; /* When the log file last named it as sick. */
+    uint64_t vouched_ms;   /* See node_vouched_ms. */
+    uint64_t minority_ms; /* Since when it has reported that it lacks a majority; 0: it does not. */
 };
 
 /* `reporter` suspects the node that has this report. */
@@ -77,6 +97,7 @@ struct node_log {
     uint64_t restarted_ms; /* When the log last showed a new process of this shard member. */
     bool is_member;
     uint8_t vote_weight; /* 0: it is not a voter. */
+    bool is_confirming;  /* Its shard is. */
     bool is_introduced;
     bool is_released; /* This node is its primary, and does not wait for its acknowledgements. */
     uint32_t stale_count; /* Its latest entries about slots that failed only for being stale. */
@@ -104,6 +125,7 @@ struct node { // NOLINT(clang-analyzer-optin.performance.Padding): the fields ar
     uint32_t replica_count;
     uint32_t report_count;
     struct liveness liveness;
+    uint64_t watched_until_ms; /* See node_watch. */
     struct node *primary;
     enum node_dialect dialect;
     uint32_t gossip_mark; /* Number of the packet that last mentioned this node. */
@@ -135,6 +157,7 @@ struct node { // NOLINT(clang-analyzer-optin.performance.Padding): the fields ar
     bool is_probe;           /* A temporary node at an address that was looked up: see seeds.c. */
     bool needs_fallback;     /* It has rejected the preferred transport: see transport.c. */
     struct link *in_link;
+    struct node_timing timing;
 
     /* Owner: slots/ */
     uint64_t answered_epoch;   /* The current epoch in its last answer to a ping. */
@@ -296,6 +319,14 @@ static inline bool node_is_voting(const struct bus *bus, const struct node *node
  * a replica and the new one's claim is missing. Otherwise a single vote could be a majority. */
 static inline uint32_t primary_quorum(const struct bus *bus) {
     return slot_map_owner_count(bus->slots) / 2 + 1;
+}
+
+/* Whether a primary that so many other primaries reach keeps its role, even against the log's voters.
+ * It would by gossip, and a failover would lose the writes that it has not had confirmed. */
+static inline bool primary_keeps_role(const struct bus *bus, const struct node *primary,
+                                      uint32_t backers) {
+    return node_is_voting(bus, primary) && !primary->log.is_confirming && backers > 0 &&
+           backers + 1 >= primary_quorum(bus);
 }
 
 static inline bool node_is_in_my_shard(const struct bus *bus, const struct node *node) {

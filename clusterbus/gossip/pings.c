@@ -16,7 +16,8 @@
 #define FAST_PINGS_PER_TIMEOUT 20u
 #define VOTER_PING_MAX_MS 750u
 #define REPLICA_PING_MAX_MS 500u
-#define LATE_MS 150u
+#define SHARD_PINGS_PER_TIMEOUT 8u
+#define FULL_SIZE_TIMEOUTS 3u
 #define ALERTS_PER_TIMEOUT 4u /* On a slow network every answer is late. */
 
 /* ---- Links ---- */
@@ -101,9 +102,9 @@ static bool may_be_cut_off_from(const struct bus *bus, const struct node *voter)
 static bool is_fast_ping_due(const struct bus *bus, const struct node *node) {
     uint64_t silence_ms = bus->now_ms - node_packet_ms(node);
     if (!has_fast_pings(bus)) return false;
-    if (node == bus->myself->primary)
-        return uses_alerts(bus) && silence_ms >= fast_interval_ms(bus, REPLICA_PING_MAX_MS);
-    if (!node_is_voting(bus, bus->myself) || !node_is_voting(bus, node)) return false;
+    if (node == bus->myself->primary && uses_alerts(bus))
+        return silence_ms >= fast_interval_ms(bus, REPLICA_PING_MAX_MS);
+    if (!node_may_report(bus, bus->myself) || !node_is_voting(bus, node)) return false;
     if (uses_alerts(bus) && may_be_cut_off_from(bus, node)) return true;
     /* SIGN_EXIT needs a packet within the node timeout. */
     uint64_t due_ms = uses_alerts(bus) ? bus->config.node_timeout_ms / 2
@@ -127,7 +128,47 @@ void pings_alert_voters(struct bus *bus) {
 }
 
 void pings_on_alert(struct bus *bus, const struct node *primary) {
-    if (uses_alerts(bus) && node_is_voting(bus, bus->myself)) message_ping_if_idle(bus, primary);
+    if (uses_alerts(bus) && node_may_report(bus, bus->myself)) message_ping_if_idle(bus, primary);
+}
+
+/* ---- Paths that drop large packets ----
+ *
+ * Packed heartbeats would pass there, while requests and replication don't. So a primary and its
+ * replicas exchange some heartbeats of full size. When one of them is overdue, a primary or a voter does the
+ * same with all nodes for a while. If the fault is its own, all its links then
+ * stall, and it is replaced. */
+
+static bool is_primary_or_replica(const struct bus *bus, const struct node *node) {
+    return node == bus->myself->primary || node->primary == bus->myself;
+}
+
+/* Most heartbeats stay small, also because TCP repairs the loss of one of several segments too quickly
+ * for it to show as lateness. */
+bool pings_need_full_size(const struct bus *bus, const struct link *link) {
+    const struct node *node = link->node;
+    if (node == NULL || bus->now_ms - link->full_size_ms < bus->config.node_timeout_ms / 4)
+        return false;
+    return bus->gossip->full_size_ms != 0 || is_primary_or_replica(bus, node) ||
+           node->data.flags & WIRE_DATA_WANTS_FULL_SIZE;
+}
+
+static bool may_be_stalled_by_size(const struct bus *bus, const struct node *node) {
+    uint64_t timeout_ms = bus->config.node_timeout_ms;
+    uint64_t waited_ms = bus->now_ms - node->liveness.ping_sent_ms;
+    return node_is_late(bus, node) && node_state(node) != NODE_FAILED &&
+           waited_ms > timeout_ms / 8 && waited_ms < timeout_ms * FULL_SIZE_TIMEOUTS;
+}
+
+static void update_full_size(struct bus *bus) {
+    const struct node *me = bus->myself;
+    bool is_needed =
+        me->primary != NULL && me->log.vote_weight > 0 && may_be_stalled_by_size(bus, me->primary);
+    FOR_EACH_REPLICA (replica, me)
+        is_needed |= may_be_stalled_by_size(bus, replica);
+    if (!is_needed)
+        bus->gossip->full_size_ms = 0;
+    else if (bus->gossip->full_size_ms == 0)
+        bus->gossip->full_size_ms = bus->now_ms;
 }
 
 /* ---- The tick ---- */
@@ -147,6 +188,7 @@ static void ping_random_node(struct bus *bus) {
 void pings_begin_tick(struct bus *bus, void (*delete_node)(struct bus *, struct node *)) {
     bus->gossip->tick_ping_count = 0;
     keep_links(bus, delete_node);
+    update_full_size(bus);
     message_introduce_newcomers(bus);
     if (bus->tick_count % RANDOM_PING_EVERY == 0) ping_random_node(bus);
 }
@@ -164,6 +206,17 @@ static bool is_ping_due(const struct bus *bus, const struct node *node) {
            detector_may_clear(bus, node);
 }
 
+/* These pings measure this node's own path, so gossip can't replace them. */
+static bool is_probe_due(const struct bus *bus, const struct node *node) {
+    if (bus->now_ms < node->watched_until_ms) return node_answered_ms(node) < bus->now_ms;
+    if (node->dialect != DIALECT_LISTS) return false;
+    if (node_answered_ms(node) < bus->gossip->full_size_ms && node_may_report(bus, node))
+        return true;
+    uint64_t interval_ms = bus->config.node_timeout_ms / SHARD_PINGS_PER_TIMEOUT;
+    return is_primary_or_replica(bus, node) && bus->config.ping_interval_ms == 0 &&
+           bus->now_ms - node_answered_ms(node) > interval_ms;
+}
+
 void pings_run(struct bus *bus, struct node *node, bool is_urgent) {
     if (node == bus->myself || node_is(node, BUS_NODE_HANDSHAKE)) return;
     if (!node_is(node, BUS_NODE_NOADDR)) {
@@ -174,6 +227,8 @@ void pings_run(struct bus *bus, struct node *node, bool is_urgent) {
             message_send_gossip(bus, node->out_link, WIRE_PING);
             return;
         }
+        if (!node_has_open_ping(node) && node_is_connected(node) && is_probe_due(bus, node))
+            message_send_brief(bus, node->out_link, WIRE_PING);
     }
     detector_check_timeout(bus, node);
 }

@@ -63,14 +63,35 @@ void reports_prune(struct bus *bus, struct node *node) {
     truncate_reports(node, count);
 }
 
-bool reports_have_quorum(const struct bus *bus, const struct node *node) {
+/* Whether the primary and the responsive primaries that don't suspect it are a majority. */
+static bool is_backed_by_primaries(const struct bus *bus, const struct node *node) {
+    uint32_t backers = 0;
+    uint32_t at;
+    FOR_EACH_OTHER_NODE (other, bus)
+        backers += other != node && node_is_voting(bus, other) &&
+                   node_contact(bus, other) == CONTACT_RESPONSIVE && !find_report(node, other, &at);
+    return primary_keeps_role(bus, node, backers);
+}
+
+static bool reaches_most_voters(const struct bus *bus) {
+    uint32_t weight = 0;
+    FOR_EACH_NODE (node, bus)
+        if (node->log.vote_weight > 0 && !node_is_down(bus, node)) weight += node->log.vote_weight;
+    return weight > bus->log.total_weight / 2;
+}
+
+/* FAIL can stop the cluster, so it must not be declared of a primary that nobody will replace. */
+enum quorum reports_find_quorum(const struct bus *bus, const struct node *node) {
     uint32_t primaries = node_is_voting(bus, bus->myself);
     uint32_t weight = bus->myself->log.vote_weight;
     for (uint32_t i = 0; i < node->report_count; i++) {
         primaries += node_is_voting(bus, node->reports[i].reporter);
         weight += node->reports[i].reporter->log.vote_weight;
     }
-    return primaries >= primary_quorum(bus) || weight > bus->log.total_weight / 2;
+    if (weight > bus->log.total_weight / 2)
+        return is_backed_by_primaries(bus, node) ? QUORUM_NONE : QUORUM_FULL;
+    if (primaries < primary_quorum(bus) || reaches_most_voters(bus)) return QUORUM_NONE;
+    return bus->log.total_weight > 0 ? QUORUM_LOCAL : QUORUM_FULL;
 }
 
 bool bus_failure_report_count(const struct bus *bus, struct bytes id, struct bus_now now,

@@ -110,6 +110,13 @@ enum wire_data_flag {
     WIRE_DATA_IS_STOPPING = 0x100,    /* A replica asks its primary to store their offset. */
     WIRE_DATA_IS_OUT_OF_SYNC = 0x200, /* A replica may lack writes that an ended log confirmed. */
     WIRE_DATA_LACKS_INDEXES = 0x800,  /* The sender could not answer queries yet. */
+    /* The rest belong to specification 4.9 and 6.11. */
+    WIRE_DATA_HAS_SPARE_CAPACITY = 0x1000, /* If this primary is late, load is not the reason. */
+    WIRE_DATA_LACKS_MAJORITY = 0x2000,     /* This primary does not serve for that reason. */
+    WIRE_DATA_DOUBTS_PRIMARY = 0x4000, /* This replica asks the receiver to watch its primary. */
+    WIRE_DATA_PRIMARY_IS_IMPAIRED = 0x8000, /* The answer: the sender finds the same defect. */
+    WIRE_DATA_WANTS_FULL_SIZE = 0x10000,    /* Some heartbeats to the sender must not be packed. */
+    WIRE_DATA_PRIMARY_HARDLY_ANSWERS = 0x20000, /* With IS_IMPAIRED: it is close to silent. */
 };
 
 /* Sent within a shard, and to other nodes while a flag is set. Each field takes 8 bytes. */

@@ -25,8 +25,13 @@ enum { PORT_MAX = 65535 };
 
 static void on_tick(void *arg) {
     struct cluster *cluster = arg;
+    uint64_t began_ms = clock_monotonic_ms();
     stalls_wait(cluster);
-    cluster_step_on_bus(cluster, &(struct bus_input){.type = BUS_INPUT_TICK});
+    /* The bus must not mistake an overloaded server for a sick machine. */
+    struct bus_input tick = {.type = BUS_INPUT_TICK,
+                             .was_stalled = clock_monotonic_ms() - began_ms >= BUS_TICK_MS,
+                             .cpu_ms = clock_process_us() / 1000};
+    cluster_step_on_bus(cluster, &tick);
     links_check_limits(cluster);
     departed_tidy(cluster);
 }

@@ -80,6 +80,7 @@ static void read_elsewhere(struct sim *sim, uint32_t node, uint32_t key) {
 
 static void send_reply(struct sim *sim, uint32_t node, const struct reply *reply) {
     struct key *key = &sim->keys[reply->key];
+    if (reply->kind == REPLY_WRITE) key->written_by = node;
     if (reply->kind == REPLY_WRITE)
         key->written_ms = reply->ran_ms;
     else if (reply->kind == REPLY_READ)
@@ -137,7 +138,7 @@ static void use_key(struct sim *sim, uint32_t node, uint32_t key) {
     sim_check_served_value(sim, node, key);
     if (server->has_readers || sim->keys[key].read_ms < sim->probe_ms)
         sim_hold_reply(sim, node, REPLY_READ, key);
-    if (server->writes_are_paused || sim_happens(sim, 300)) return;
+    if (server->writes_are_paused || (!sim->has_steady_clients && sim_happens(sim, 300))) return;
     const struct value *value = sim_value(sim, node, key);
     /* Also by gossip, atomic moves lose nothing unless something fails. */
     if (key < MIGRATED_KEY && !sim->had_faults && value->write < sim->keys[key].last_write)

@@ -24,7 +24,8 @@ void sim_watch_incumbent(struct sim *sim, uint32_t node) {
     if (!is_calm(sim, node)) sim->disturbed_ms = sim->now_ms;
     keep_since(&machine->serving_ms, machine->server.is_serving, sim->now_ms);
     for (uint32_t i = 0; i < sim->options.node_count && machine->serving_ms != 0; i++)
-        keep_since(&machine->received_ms[i], i == node || sim_reaches(sim, node, i), sim->now_ms);
+        keep_since(&machine->received_ms[i], i == node || sim_has_sound_path(sim, node, i),
+                   sim->now_ms);
 }
 
 static bool has_run_since(const struct sim *sim, uint32_t node, uint64_t since_ms) {

@@ -182,6 +182,9 @@ static void run_effect(struct sim *sim, uint32_t node, const struct bus_effect *
             sim_lead(sim, node);
         sim->counts.failovers++;
         break;
+    case BUS_EFFECT_STATE:
+        machine->outage_count += !effect->is_ok;
+        break;
     case BUS_EFFECT_REFUSE_HELD:
         machine->server.reply_count = 0;
         break;
@@ -283,7 +286,8 @@ void sim_on_tick(struct sim *sim, uint32_t node) {
     sim_replicate(sim, node);
     if (machine->bus == NULL) return;
     sim_note_answers(sim, node);
-    sim_step(sim, node, &(struct bus_input){.type = BUS_INPUT_TICK});
+    bool was_stalled = machine->sickness.ailment == SIM_BUSY;
+    sim_step(sim, node, &(struct bus_input){.type = BUS_INPUT_TICK, .was_stalled = was_stalled});
     if (machine->bus == NULL) return;
     check_pending(sim, node);
     sim_watch_incumbent(sim, node);

@@ -7,8 +7,8 @@ if not has_tests
 endif
 
 sim_sources = files(
-  'checks.c', 'clients.c', 'confirmed.c', 'digest.c', 'disk.c', 'faults.c', 'incumbents.c', 'key_moves.c', 'machine.c',
-  'maintenance.c', 'moves.c', 'network.c', 'operator.c', 'server.c', 'sim.c', 'stops.c')
+  'checks.c', 'clients.c', 'confirmed.c', 'digest.c', 'disk.c', 'faults.c', 'incumbents.c', 'key_moves.c', 'lasting.c',
+  'machine.c', 'maintenance.c', 'moves.c', 'network.c', 'operator.c', 'promise.c', 'server.c', 'sim.c', 'stops.c')
 
 # In one piece with the bus: most of its time goes into small functions that call each other.
 sim_flags = cc.get_id() == 'gcc' and get_option('b_sanitize') == 'none' ? ['-O3', '-flto=2'] : []
@@ -26,6 +26,19 @@ foreach incident : ['power-cut', 'lost-folder', 'lost-data', 'lost-log-files', '
        env: ['DUNLIN_SIM_WORKERS=1', 'DUNLIN_SIM_ONLY=' + incident, 'DUNLIN_SIM_COUNT=6'])
 endforeach
 
+# Faults that last. These seeds are fixed, since no time limit holds for every sequence of lost packets.
+foreach kind, count : {'sick-node': '100', 'bad-links': '60', 'overload': '30'}
+  test('sim-' + kind, sim_exe, suite: 'sim', timeout: 300, priority: 1,
+       env: ['DUNLIN_SIM_WORKERS=1', 'DUNLIN_SIM_ONLY=' + kind, 'DUNLIN_SIM_COUNT=' + count])
+endforeach
+
+# Every set of cut links among six nodes.
+cuts_exe = executable(
+  'cuts_test', 'cuts_test.c', sim_sources, objects: migration_lib.extract_objects(migration_core_sources),
+  dependencies: clusterbus_dep)
+test('sim-cuts', cuts_exe, suite: 'sim', timeout: 600, env: ['DUNLIN_CUTS_EVERY=101'])
+test('sim-all-cuts', cuts_exe, suite: ['sim', 'deep'], timeout: 3600, priority: 2)
+
 # Each scenario is a test: see scenario.h.
 scenario_exe = executable(
   'scenario_test', 'scenario.c', 'scenario_test.c', sim_sources, objects: migration_lib.extract_objects(migration_core_sources),
@@ -41,6 +54,7 @@ foreach scenario : [
     'log-replicas-stop', 'log-primaries-stop', 'log-many-stop', 'log-stop-beside-death',
     'log-shrinking', 'log-forgotten-primary', 'log-restore',
     'log-lost-file', 'log-third-node', 'log-returning-zone', 'log-cut-link',
+    'log-cut-primaries', 'log-backed-primary', 'log-needed-replica', 'log-slow-replica', 'slow-primary', 'large-packets',
     'hand-over', 'log-hand-over', 'failed-replica', 'log-failed-replica', 'log-failed-replica-dump']
   test('scenario-' + scenario, scenario_exe, args: files(scenario + '.scenario'), suite: 'sim')
 endforeach

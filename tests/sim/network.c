@@ -7,6 +7,7 @@
 #include "tests/sim/sim_internal.h"
 
 #define CONNECT_TIMEOUT_MS 1000u
+#define SYN_RETRANSMIT_FACTOR 5u /* A lost SYN is first repeated after a second. */
 
 uint16_t sim_type_of(struct bytes packet) {
     bool is_light;
@@ -19,7 +20,8 @@ uint64_t sim_delay_ms(struct sim *sim) {
 }
 
 bool sim_passes(const struct sim *sim, uint32_t from, uint32_t to) {
-    return sim->machines[from].island == sim->machines[to].island && !sim->is_cut[from][to];
+    return sim->machines[from].island == sim->machines[to].island && !sim->is_cut[from][to] &&
+           !sim_suffers(sim, from, SIM_FLAPPING) && !sim_suffers(sim, to, SIM_FLAPPING);
 }
 
 bool sim_reaches(const struct sim *sim, uint32_t a, uint32_t b) {
@@ -111,10 +113,12 @@ void sim_send(struct sim *sim, uint32_t node, const struct bus_effect *effect) {
         uint16_t type = sim_type_of(bytes_of(effect->packet->data, effect->packet->len));
         if (type < BUS_MESSAGE_TYPE_COUNT) sim->observe(sim->observer, node, peer, type);
     }
-    if (sim_happens(sim, sim->loss_permille)) return;
+    conn->is_blocked[end] |= sim_blocks(sim, node, peer, effect->packet->len);
+    if (conn->is_blocked[end] || sim_happens(sim, sim->loss_permille)) return;
     uint32_t copies = sim_happens(sim, sim->duplicate_permille) ? 2 : 1;
     for (uint32_t i = 0; i < copies; i++) {
         uint64_t at_ms = sim->now_ms + sim_delay_ms(sim);
+        at_ms += sim_retransmit_ms(sim, node, peer, effect->packet->len);
         if (!sim_happens(sim, sim->reorder_permille)) {
             if (at_ms < conn->busy_until_ms[end]) at_ms = conn->busy_until_ms[end];
             conn->busy_until_ms[end] = at_ms;
@@ -153,8 +157,13 @@ void sim_dial(struct sim *sim, uint32_t node, const struct bus_effect *effect) {
                                                 .lives = {machine->life, 0},
                                                 .links = {effect->link, sim->conn_count + 1},
                                                 .is_open = {true, false}};
-    sim_plan(sim, node, EVENT_DIALLED, sim->conn_count++,
-             is_answered(sim, node, peer) ? sim_delay_ms(sim) * 2 : CONNECT_TIMEOUT_MS);
+    uint64_t after_ms = CONNECT_TIMEOUT_MS;
+    if (is_answered(sim, node, peer)) {
+        after_ms = sim_delay_ms(sim) * 2;
+        after_ms += sim_retransmit_ms(sim, node, peer, 1) * SYN_RETRANSMIT_FACTOR;
+        after_ms += sim_retransmit_ms(sim, peer, node, 1) * SYN_RETRANSMIT_FACTOR;
+    }
+    sim_plan(sim, node, EVENT_DIALLED, sim->conn_count++, after_ms);
 }
 
 /* Each name resolves to all nodes. */

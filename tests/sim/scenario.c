@@ -432,6 +432,26 @@ static bool pause_node(struct scenario *scenario, const struct match *match) {
     return true;
 }
 
+static bool make_slow(struct scenario *scenario, const struct match *match) {
+    sim_make_sick(scenario->sim, match->nodes[0],
+                  (struct sim_sickness){.ailment = SIM_SLOW,
+                                        .well_ms = (uint32_t)match->numbers[0],
+                                        .sick_ms = (uint32_t)match->numbers[1]});
+    return true;
+}
+
+static bool drop_large_packets(struct scenario *scenario, const struct match *match) {
+    sim_make_sick(scenario->sim, match->nodes[0],
+                  (struct sim_sickness){.ailment = SIM_DROPS_LARGE});
+    return true;
+}
+
+static bool cure(struct scenario *scenario, const struct match *match) {
+    (void)match;
+    sim_cure(scenario->sim);
+    return true;
+}
+
 static bool cut_off(struct scenario *scenario, const struct match *match) {
     for (uint32_t i = 0; i < match->node_count; i++)
         scenario->sim->machines[match->nodes[i]].island = 1;
@@ -472,6 +492,9 @@ static const struct {
     {"NODE loses the file of its log", lose_log_file},
     {"NODE loses its folder", lose_folder},
     {"pause NODE for TIME", pause_node},
+    {"NODE runs for TIME after each pause of TIME", make_slow},
+    {"NODE loses large packets", drop_large_packets},
+    {"all recover", cure},
     {"cut off NODES", cut_off},
     {"cut NODE from NODE", cut_link},
     {"join", join},

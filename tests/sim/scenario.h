@@ -28,6 +28,9 @@
  *   n0 loses the file of its log   While it is down,
  *   n0 loses its folder            and so this.
  *   pause n0 for 5s                The process is suspended, and then resumes.
+ *   n0 runs for 100ms after each pause of 1s
+ *   n0 loses large packets         Full-size segments to and from it are dropped.
+ *   all recover                    The two faults above end, and so do all partitions.
  *   cut off n0 n3                  These nodes reach only each other.
  *   cut n0 from n3                 Only these two don't reach each other.
  *   join                           All partitions end.

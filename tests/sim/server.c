@@ -115,7 +115,8 @@ static void send_data(struct sim *sim, uint32_t id) {
     stream->asks_ack = stream->wants_ack;
     stream->wants_ack = false;
     stream->is_sending = true;
-    plan_at_replica(sim, id, EVENT_STREAM_DATA, sim_delay_ms(sim));
+    uint64_t lost_ms = sim_retransmit_ms(sim, stream->primary, stream->replica, 1);
+    plan_at_replica(sim, id, EVENT_STREAM_DATA, sim_delay_ms(sim) + lost_ms);
 }
 
 static void feed_replicas(struct sim *sim, uint32_t node) {
@@ -140,7 +141,8 @@ static void send_ack(struct sim *sim, uint32_t id) {
     stream->acked_ms = sim->now_ms;
     stream->sent_ack_offset = replica->server.memory.offset;
     stream->sent_incarnation = bus_incarnation(replica->bus);
-    plan_at_primary(sim, id, EVENT_STREAM_ACK, sim_delay_ms(sim));
+    uint64_t lost_ms = sim_retransmit_ms(sim, stream->replica, stream->primary, 1);
+    plan_at_primary(sim, id, EVENT_STREAM_ACK, sim_delay_ms(sim) + lost_ms);
 }
 
 static void note_stream_received(struct sim *sim, uint32_t node) {
@@ -177,6 +179,12 @@ static void on_ack(struct sim *sim, uint32_t id) {
     sim_release_replies(sim, node);
 }
 
+/* Clients write large values, so the stream has full-size segments. */
+static bool is_data_held_up(const struct sim *sim, const struct stream *stream) {
+    return sim_drops_large(sim, stream->primary, stream->replica) ||
+           sim_suffers(sim, stream->replica, SIM_SLOW_READS);
+}
+
 void sim_on_stream(struct sim *sim, const struct event *event) {
     uint32_t id = event->index;
     const struct stream *stream = &sim->streams[id];
@@ -188,7 +196,7 @@ void sim_on_stream(struct sim *sim, const struct event *event) {
             close_at_primary(sim, id);
         else
             disconnect(sim, event->node);
-    } else if (!passes) {
+    } else if (!passes || (!is_at_primary && is_data_held_up(sim, stream))) {
         sim_plan(sim, event->node, event->type, id, RETRANSMIT_MS);
     } else if (is_at_primary) {
         on_ack(sim, id);
@@ -285,7 +293,8 @@ static void connect_to_primary(struct sim *sim, uint32_t node) {
     struct server *server = &machine->server;
     const struct machine *primary = &sim->machines[server->primary];
     if (server->primary == node || bus_primary_is_gone(machine->bus) ||
-        !sim_reaches(sim, node, server->primary) || !accepts_replicas(sim, server->primary)) {
+        sim_drops_large(sim, server->primary, node) || !sim_reaches(sim, node, server->primary) ||
+        !accepts_replicas(sim, server->primary)) {
         disconnect(sim, node);
     } else if (server->connected_mono_ms == 0 || server->primary_life != primary->life) {
         disconnect(sim, node);

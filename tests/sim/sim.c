@@ -43,6 +43,10 @@ bool sim_not_yet(struct sim *sim, const char *format, ...) {
     return false;
 }
 
+void sim_set_tracing(struct sim *sim, bool prints_trace) {
+    sim->options.prints_trace = prints_trace;
+}
+
 const char *sim_failure_view(const struct sim *sim) {
     return sim->failure;
 }
@@ -168,6 +172,9 @@ static void run_event(struct sim *sim, const struct event *event) {
     case EVENT_AIMED_FAULT:
     case EVENT_PARTITION_ENDS:
         sim_on_fault(sim, event);
+        break;
+    case EVENT_RELAPSE:
+        sim_on_relapse(sim, event->node);
         break;
     case EVENT_MOVES:
         sim_run_moves(sim);

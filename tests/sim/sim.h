@@ -137,6 +137,7 @@ void sim_settle(struct sim *sim);
 /* Runs until all nodes agree, for `limit_ms` at most. */
 bool sim_run_until_views_agree(struct sim *sim, uint64_t limit_ms);
 
+void sim_set_tracing(struct sim *sim, bool prints_trace); /* See struct sim_options. */
 const char *sim_failure_view(const struct sim *sim);
 void sim_print_trace(const struct sim *sim); /* Prints the last log lines to standard error. */
 /* Prints one line for scripts/sim-digest, with the digests of all that the buses have done. */

@@ -9,6 +9,7 @@
 #include "server/base/buffer.h"
 #include "server/base/rng.h"
 #include "server/migration/core/core.h"
+#include "tests/sim/lasting.h"
 #include "tests/sim/sim.h"
 
 #define START_MONO_MS 1000u
@@ -39,6 +40,7 @@ enum event_type {
     EVENT_FAULT,
     EVENT_AIMED_FAULT, /* At `node`, which is in the middle of something. */
     EVENT_PARTITION_ENDS,
+    EVENT_RELAPSE, /* The periodic sickness of `node` begins again. */
     EVENT_MOVES,
     /* Of a process. They wait while it is paused, and end with it. */
     EVENT_TICK,
@@ -77,6 +79,7 @@ struct conn {
     bool is_open[2];
     bool is_accepted;
     bool has_delivered;
+    bool is_blocked[2];        /* A large segment from this end never arrives, nor does the rest. */
     uint64_t busy_until_ms[2]; /* Messages from this end arrive in order. */
 };
 
@@ -243,9 +246,12 @@ struct machine {
     bool has_foreign_process;
     uint32_t place; /* Its address: a port. */
     uint64_t paused_until_ms;
-    bool is_off;         /* Without power it neither refuses nor resets connections. */
-    uint32_t island;     /* Machines with the same number can reach each other. */
-    uint32_t *out_conns; /* By number of the outbound link. */
+    struct sim_sickness sickness;
+    uint64_t sick_until_ms; /* The end of its present or last period of sickness. */
+    uint64_t outage_count;  /* How often its cluster state has changed to fail. */
+    bool is_off;            /* Without power it neither refuses nor resets connections. */
+    uint32_t island;        /* Machines with the same number can reach each other. */
+    uint32_t *out_conns;    /* By number of the outbound link. */
     uint32_t out_count, out_cap;
     uint64_t booted_ms;      /* When its monotonic clock began. */
     uint32_t drift_permille; /* How much faster that clock runs. */
@@ -304,6 +310,7 @@ struct key {
     bool has_owner;
     struct node_id owner;         /* In the latest view. */
     uint64_t written_ms, read_ms; /* When the last commands ran that were answered. */
+    uint32_t written_by;          /* The node that answered that write. */
 };
 
 /* The log of a cluster, as all its nodes together show it. */
@@ -384,6 +391,10 @@ struct sim {
     bool is_cut[SIM_NODES_MAX][SIM_NODES_MAX]; /* From one machine to another. */
     bool partitions_reject;
     uint64_t partition_until_ms;
+    struct lossy_link {
+        uint32_t ends[2];
+        uint32_t loss_permille;
+    } lossy_link;
     /* Faults. */
     bool has_faults;
     bool had_faults;
@@ -403,7 +414,8 @@ struct sim {
     uint32_t
         empty_starts[SIM_NODES_MAX]; /* The number of writes at each shard's last empty start. */
     struct key keys[MOVING_KEYS + SIM_NODES_MAX];
-    uint64_t probe_ms; /* Clients read each key that was not read since then. */
+    bool has_steady_clients; /* They write at every tick. */
+    uint64_t probe_ms;       /* Clients read each key that was not read since then. */
     struct log_record logs[2];
     bool has_taken_epoch; /* By TAKEOVER, without a vote: two nodes may have the same. */
     struct claim *claims;
@@ -610,6 +622,18 @@ void sim_check_incumbent(struct sim *sim, uint32_t winner, const struct node_id 
 void sim_on_fault(struct sim *sim, const struct event *event);
 /* With this chance a fault hits the node within the next moments. */
 void sim_aim_fault(struct sim *sim, uint32_t node, uint32_t permille);
+
+/* ---- lasting.c ---- */
+
+void sim_on_relapse(struct sim *sim, uint32_t node);
+bool sim_suffers(const struct sim *sim, uint32_t node, enum sim_ailment ailment); /* Right now. */
+uint32_t sim_loss_permille(const struct sim *sim, uint32_t a, uint32_t b);
+bool sim_drops_large(const struct sim *sim, uint32_t from, uint32_t to);
+bool sim_blocks(const struct sim *sim, uint32_t from, uint32_t to, size_t len);
+/* Draws the time that retransmissions add to a message of this length. */
+uint64_t sim_retransmit_ms(struct sim *sim, uint32_t from, uint32_t to, size_t len);
+/* The two nodes reach each other, and no packet of any size is lost. */
+bool sim_has_sound_path(const struct sim *sim, uint32_t a, uint32_t b);
 
 /* ---- operator.c ---- */
 

@@ -6,6 +6,7 @@
  *   DUNLIN_SIM_TRACE=1           prints everything that happens (take one seed)
  *   DUNLIN_SIM_DIGEST=1          prints the digest of each run: see scripts/sim-digest
  *   DUNLIN_SIM_LARGE=20          so many large clusters; 0 leaves them out
+ *   DUNLIN_SIM_FAILURES=100      a worker gives up after so many failures
  *   DUNLIN_SIM_WORKERS=8         so many processes
  */
 #include <inttypes.h>
@@ -18,6 +19,7 @@
 #include "server/base/clock.h"
 #include "server/base/compiler.h"
 #include "server/base/rng.h"
+#include "tests/sim/lasting.h"
 #include "tests/sim/sim.h"
 
 #define MINUTES(n) ((uint64_t)(n)*60000)
@@ -26,7 +28,7 @@
 #define SEED_COUNT 400
 #define WORKERS 2
 #define WORKERS_MAX 64
-#define FAILURES_MAX 10 /* Then a worker gives up. */
+#define FAILURES_MAX 10 /* Then a worker gives up, unless DUNLIN_SIM_FAILURES says otherwise. */
 
 struct job {
     uint64_t seed;
@@ -296,6 +298,112 @@ static bool run_mass_failure(struct job *job, struct sim **out_sim) {
     return heal(job, sim);
 }
 
+/* ---- Liveness: faults that are not repaired ---- */
+
+/* A whole cluster of any shape and mode. The promise needs a node timeout well above the tick. */
+static bool create_for_liveness(struct job *job, struct sim **out_sim) {
+    static const struct {
+        uint32_t primaries, replicas;
+    } shapes[] = {{3, 3}, {3, 3}, {3, 3}, {3, 6}, {1, 2}, {2, 2}, {2, 4}, {5, 5}, {7, 7}};
+    static const uint64_t timeouts_ms[] = {2000, 2000, 2000, 3000, 5000};
+    uint32_t shape = draw(job, ARRAY_COUNT(shapes));
+    struct sim_options *options =
+        draw_options(job, shapes[shape].primaries, shapes[shape].replicas);
+    options->node_timeout_ms = timeouts_ms[draw(job, ARRAY_COUNT(timeouts_ms))];
+    options->log_is_auto = one_in(job, 2);
+    options->confirmation = one_in(job, 2) ? SIM_CONFIRMS_ALL : SIM_CONFIRMS_NOTHING;
+    options->acks_wanted = options->confirmation == SIM_CONFIRMS_ALL && one_in(job, 4);
+    options->foreign_count = 0;
+    options->replicas_stay = true;
+    *out_sim = sim_create(options);
+    return heal(job, *out_sim) && sim_run(*out_sim, SECONDS(5) + draw(job, 5000));
+}
+
+static struct sim_sickness draw_sickness(struct job *job) {
+    uint32_t timeout_ms = (uint32_t)job->options.node_timeout_ms;
+    struct sim_sickness sickness = {0};
+    switch (draw(job, 5)) {
+    case 0:
+        sickness.ailment = SIM_SLOW;
+        sickness.sick_ms = timeout_ms / 4 + draw(job, timeout_ms * 2 / 3);
+        sickness.well_ms = sickness.sick_ms / 15;
+        break;
+    case 1:
+        sickness.ailment = SIM_FLAPPING;
+        sickness.sick_ms = timeout_ms * 2 + draw(job, timeout_ms);
+        sickness.well_ms = timeout_ms / 4 + draw(job, timeout_ms * 3 / 2);
+        break;
+    case 2:
+        sickness.ailment = SIM_DROPS_LARGE + draw(job, 3);
+        break;
+    default:
+        sickness.ailment = SIM_LOSSY;
+        sickness.loss_permille = 200 + draw(job, 400);
+        break;
+    }
+    return sickness;
+}
+
+static bool keeps_promise_and_heals(struct job *job, struct sim *sim) {
+    if (!sim_check_promise(sim, job->options.node_timeout_ms * 12)) return false;
+    sim_cure(sim);
+    return heal(job, sim);
+}
+
+/* One machine is sick for good. */
+static bool run_sick_node(struct job *job, struct sim **out_sim) {
+    if (!create_for_liveness(job, out_sim)) return false;
+    uint32_t timeout_ms = (uint32_t)job->options.node_timeout_ms;
+    uint32_t node = draw(job, job->options.node_count);
+    struct sim_sickness sickness = draw_sickness(job);
+    if (node >= job->options.primary_count && one_in(job, 5))
+        sickness = (struct sim_sickness){.ailment = SIM_SLOW_READS,
+                                         .sick_ms = timeout_ms / 2 + draw(job, timeout_ms * 2),
+                                         .well_ms = 250};
+    sim_make_sick(*out_sim, node, sickness);
+    return keeps_promise_and_heals(job, *out_sim);
+}
+
+/* One link is lossy, or several are cut in one direction or both. Most of those are of one node. */
+static bool run_bad_links(struct job *job, struct sim **out_sim) {
+    if (!create_for_liveness(job, out_sim)) return false;
+    uint32_t count = job->options.node_count;
+    uint32_t node = draw(job, count);
+    if (one_in(job, 5)) {
+        uint32_t other = (node + job->options.primary_count) % count;
+        sim_make_link_lossy(*out_sim, node, other, 200 + draw(job, 400));
+        return keeps_promise_and_heals(job, *out_sim);
+    }
+    for (uint32_t left = 1 + draw(job, count * 3 / 2); left > 0; left--) {
+        uint32_t a = one_in(job, 4) ? draw(job, count) : node;
+        uint32_t b = (a + 1 + draw(job, count - 1)) % count;
+        uint32_t ways = draw(job, 4);
+        if (ways != 0) sim_cut_one_way(*out_sim, a, b);
+        if (ways != 1) sim_cut_one_way(*out_sim, b, a);
+    }
+    return keeps_promise_and_heals(job, *out_sim);
+}
+
+/* A replica would fare no better than its primary: long commands stall the primaries, or all nodes
+ * are slow, or all lose packets. No pause is as long as the node timeout. */
+static bool run_overload(struct job *job, struct sim **out_sim) {
+    if (!create_for_liveness(job, out_sim)) return false;
+    uint32_t timeout_ms = (uint32_t)job->options.node_timeout_ms;
+    uint32_t kind = draw(job, 3);
+    uint32_t count =
+        kind == 0 ? 1 + draw(job, job->options.primary_count) : job->options.node_count;
+    for (uint32_t node = 0; node < count; node++) {
+        struct sim_sickness sickness = {.ailment = kind == 0 ? SIM_BUSY : SIM_SLOW,
+                                        .sick_ms = 300 + draw(job, timeout_ms / 3 - 300),
+                                        .well_ms = 100};
+        if (kind == 2) sickness = (struct sim_sickness){.ailment = SIM_LOSSY, .loss_permille = 20};
+        sim_make_sick(*out_sim, node, sickness);
+    }
+    if (!sim_check_roles_stay(*out_sim, (uint64_t)timeout_ms * 15)) return false;
+    sim_cure(*out_sim);
+    return heal(job, *out_sim);
+}
+
 /* Sixty idle nodes, for the figure of the manual. Even seeds run without the log. */
 static bool run_idle(struct job *job, struct sim **out_sim) {
     enum { NODES = 60, MEASURED_S = 120 };
@@ -335,6 +443,9 @@ static const struct run {
     {"mass-failure-defaults", run_mass_failure, 23, true},
     {"idle", run_idle, 0, false},
     {"moves", run_moves, 11, false},
+    {"sick-node", run_sick_node, 0, false},
+    {"bad-links", run_bad_links, 0, false},
+    {"overload", run_overload, 0, false},
 };
 
 /* ---- Seeds ---- */
@@ -374,7 +485,8 @@ struct range {
 /* Returns how many runs failed. */
 static int run_seeds(const struct range *range, struct job *job) {
     int broken = 0;
-    for (uint64_t i = range->worker; i < range->count && broken < FAILURES_MAX; i += range->workers)
+    int limit = (int)number_from_environment("DUNLIN_SIM_FAILURES", FAILURES_MAX);
+    for (uint64_t i = range->worker; i < range->count && broken < limit; i += range->workers)
         for (size_t j = 0; j < ARRAY_COUNT(runs); j++)
             if (is_due(job->only, &runs[j], range->first + i))
                 broken += !run_seed(job, &runs[j], range->first + i);

@@ -294,6 +294,7 @@ void cluster_command_info(struct command_context *context) {
     metrics_append_group(&unsharded_group, context_modules(context)->cluster, &text);
     metrics_append_group(&cluster_log_group, context_modules(context)->cluster, &text);
     metrics_append_group(&sharing_group, context_modules(context)->cluster, &text);
+    metrics_append_group(&cluster_peer_group, context_modules(context)->cluster, &text);
     reply_verbatim(context->reply, buffer_view(&text));
     buffer_deinit(&text);
 }

@@ -202,7 +202,8 @@ static const struct module_options options[] = {
 
 static const struct module_metrics metrics[] = {
     {cluster_metrics, MODULE_STATE(cluster)},
-    {(const struct metric_group *const[]){&cluster_log_group, &sharing_group, NULL},
+    {(const struct metric_group *const[]){&cluster_log_group, &sharing_group, &cluster_peer_group,
+                                          NULL},
      MODULE_STATE(cluster)},
     {.groups = NULL},
 };

@@ -9,6 +9,7 @@ extern const struct command cluster_commands[]; /* CLUSTER, ASKING, READONLY, RE
 /* These are the lines of CLUSTER INFO. Their state is the cluster. */
 extern const struct metric_group *const cluster_metrics[];
 extern const struct metric_group cluster_log_group;
+extern const struct metric_group cluster_peer_group;
 
 void cluster_command_meet(struct command_context *context);
 void cluster_command_forget(struct command_context *context);

@@ -74,6 +74,8 @@ static const struct metric rows[] = {
     GAUGE("cluster_log_off_reason", off_reason, "Why the metadata log is off, or `none`."),
     GAUGE("cluster_log_generation", view.generation,
           "Generation of the metadata log. It increases when a new log starts."),
+    GAUGE("cluster_log_ended_generation", view.ended_generation,
+          "The last generation of the metadata log that has ended, or 0."),
     GAUGE("cluster_log_applied_index", view.applied_index,
           "The last entry of the metadata log that this node has applied."),
     GAUGE(

@@ -1,0 +1,38 @@
+/* Names sick nodes and links for the operator. Nothing here changes what the bus does. */
+#include "clusterbus/gossip/gossip.h"
+
+#define REPEAT_MS 60000u /* The log file names one node at most this often. */
+
+bool node_is_cut_off_from_me(const struct bus *bus, const struct node *node) {
+    return node_state(node) != NODE_ALIVE &&
+           bus->now_ms - node_vouched_ms(node) <= bus->config.node_timeout_ms;
+}
+
+/* One long wait is a pause or a failure, and has its own messages. */
+bool node_answers_late(const struct bus *bus, const struct node *node) {
+    struct lateness lateness = node_lateness(bus, node);
+    return node != bus->myself && node_state(node) == NODE_ALIVE && lateness.wait_count > 1 &&
+           lateness_score_ms(bus, &lateness) >= bus->config.node_timeout_ms / 4 &&
+           bus->now_ms - lateness.late_ms <= bus->config.node_timeout_ms;
+}
+
+void diagnosis_note_voucher(struct bus *bus, struct node *node, const struct node *voucher) {
+    struct node_timing *timing = &node->timing;
+    timing->vouched_ms = bus->now_ms;
+    if (node_state(node) == NODE_ALIVE || bus->now_ms - timing->explained_ms < REPEAT_MS) return;
+    timing->explained_ms = bus->now_ms;
+    bus_log(bus, LOG_LEVEL_WARNING,
+            "This node can't reach node " ID_FORMAT " (%s:%u), but both reach node " ID_FORMAT
+            ". Check the network between the first two.",
+            node->id.text, node->ip, node->port, voucher->id.text);
+}
+
+void diagnosis_note_pong(struct bus *bus, struct node *node) {
+    struct node_timing *timing = &node->timing;
+    if (!node_answers_late(bus, node) || bus->now_ms - timing->explained_ms < REPEAT_MS) return;
+    timing->explained_ms = bus->now_ms;
+    bus_log(bus, LOG_LEVEL_WARNING,
+            "Node " ID_FORMAT " (%s:%u) often answers late, by up to %llu ms. It is slow, or the "
+            "path to it loses packets.",
+            node->id.text, node->ip, node->port, (unsigned long long)timing->lateness.longest_ms);
+}
