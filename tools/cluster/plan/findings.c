@@ -6,6 +6,7 @@
 #include "server/base/mem.h"
 #include "server/base/releases.h"
 #include "tools/cluster/plan/node_readiness.h"
+#include "tools/cluster/plan/peer_faults.h"
 #include "tools/cluster/plan/plain_clients.h"
 #include "tools/cluster/plan/primary_spread.h"
 
@@ -28,7 +29,7 @@ static const struct {
     [FINDING_WRITES_LACK_REPLICAS] = {"writes-lack-replicas",
                                       "bring its replicas back, or add some with add-node"},
     [FINDING_AWAITS_REPLICA] = {"awaits-replica",
-                                "start its replica, or run CLUSTER FAILOVER FORCE there"},
+                                "start its replica, or send it the command in the text"},
     [FINDING_AWAITS_PRIMARY] = {"awaits-primary",
                                 "start its primary, or send it the command in the text"},
     [FINDING_NOT_SERVING] =
@@ -36,6 +37,8 @@ static const struct {
          "bring the missing nodes back, and check that the cluster bus port is reachable"},
     [FINDING_NO_LEADER] =
         {"no-leader", "bring its voters back; if they are lost, run CLUSTER FAILOVER TAKEOVER"},
+    [FINDING_LOG_ENDED] = {"log-ended",
+                           "stop any process that runs from a copy of a node's directory"},
     [FINDING_CANNOT_DIAL] = {"cannot-dial", DIAL_HINT},
     [FINDING_NO_HOSTNAME] = {"no-hostname", HOSTNAME_HINT},
     [FINDING_UNREACHABLE] = {"unreachable", "start the node, or remove it with del-node"},
@@ -66,6 +69,10 @@ static const struct {
     [FINDING_OLD_VERSION] = {"unsupported-version", "upgrade it through each later version"},
     [FINDING_NO_HOSTNAME_UNUSED] = {"no-hostname", HOSTNAME_HINT},
     [FINDING_WORSE_PRIORITY] = {"worse-priority", "run rebalance with --cluster-spread-primaries"},
+    [FINDING_CUT_LINK] = {"cut-link", "check the network and the firewall between the two nodes"},
+    [FINDING_LATE_NODE] = {"late-node",
+                           "check its machine's load, and its network for lost packets"},
+    [FINDING_SLOW_REPLICA] = {"slow-replica", "check its machine, its network and its slow log"},
     [FINDING_UNCHECKED] = {"unchecked", "run check as a user with all rights"},
 };
 
@@ -320,6 +327,23 @@ static bool lacks_majority(const struct node_list *nodes, const struct cluster_n
     return reachable_count * 2 <= voter_count;
 }
 
+/* Without a majority no replica can win, so waiting does not help. */
+static void find_waiting_primaries(const struct node_list *nodes, struct findings *out) {
+    for (size_t i = 0; i < nodes->count; i++) {
+        const struct cluster_node *primary = nodes->items[i];
+        const struct cluster_node *best = NULL;
+        if (!awaits_replica(primary)) continue;
+        for (size_t k = 0; k < nodes->count; k++) {
+            const struct cluster_node *node = nodes->items[k];
+            if (node->is_reachable && strcmp(node->primary_id, primary->id) == 0 &&
+                (best == NULL || node->process.repl_offset > best->process.repl_offset))
+                best = node;
+        }
+        add_about(out, FINDING_AWAITS_REPLICA, primary, best);
+        out->items[out->count - 1].lacks_majority = lacks_majority(nodes, primary);
+    }
+}
+
 static void find_waiting_replicas(const struct node_list *nodes, struct findings *out) {
     struct slot_set uncovered = findings_slots(out, FINDING_UNCOVERED);
     for (size_t i = 0; i < nodes->count && !slot_set_is_empty(&uncovered); i++) {
@@ -544,6 +568,39 @@ static void find_group(const struct node_list *nodes, enum finding_code code,
     }
 }
 
+static bool has_lost_log(const struct cluster_node *node) {
+    return node->facts.has_lost_log;
+}
+
+/* A link that both of its nodes report is one finding. */
+static void find_cut_links(const struct node_list *nodes, struct findings *out) {
+    for (size_t i = 0; i < nodes->count; i++) {
+        const struct cluster_node *node = nodes->items[i];
+        for (size_t k = 0; node->facts.peers.count > 0 && k < nodes->count; k++) {
+            const struct cluster_node *peer = nodes->items[k];
+            if (!peer_faults_has(node, peer, PEER_UNREACHABLE) ||
+                (k < i && peer_faults_has(peer, node, PEER_UNREACHABLE)))
+                continue;
+            add_about(out, FINDING_CUT_LINK, node, peer);
+            const struct cluster_node *common = peer_faults_find_common(nodes, node, peer);
+            if (common != NULL) add_node(&out->items[out->count - 1], common);
+        }
+    }
+}
+
+/* One finding for each node that others report, followed by those others. */
+static void find_reported(const struct node_list *nodes, enum finding_code code,
+                          enum peer_fault_kind kind, struct findings *out) {
+    for (size_t i = 0; i < nodes->count; i++) {
+        size_t count = out->count;
+        for (size_t k = 0; k < nodes->count; k++) {
+            if (!peer_faults_has(nodes->items[k], nodes->items[i], kind)) continue;
+            if (out->count == count) add_about(out, code, nodes->items[i], NULL);
+            add_node(&out->items[count], nodes->items[k]);
+        }
+    }
+}
+
 static void find_extra(const struct node_list *nodes, const struct finding_options *options,
                        struct findings *out) {
     find_nodes(nodes, FINDING_UNREACHABLE, is_unreachable, out);
@@ -572,10 +629,11 @@ void findings_collect(const struct node_list *nodes, const struct finding_option
         find_nodes(nodes, FINDING_WRITES_LACK_REPLICAS, lacks_replicas, out);
     }
     if (options->searches_outage) {
-        find_nodes(nodes, FINDING_AWAITS_REPLICA, awaits_replica, out);
+        find_waiting_primaries(nodes, out);
         find_waiting_replicas(nodes, out);
         find_not_serving(nodes, out);
         if (lacks_leader(nodes)) add(out, FINDING_NO_LEADER);
+        find_group(nodes, FINDING_LOG_ENDED, has_lost_log, out);
     }
     find_nodes(nodes, FINDING_CANNOT_DIAL, cannot_dial, out);
     find_missing_hostnames(nodes, FINDING_NO_HOSTNAME, out);
@@ -596,7 +654,11 @@ void findings_collect(const struct node_list *nodes, const struct finding_option
     find_mix(nodes, FINDING_STEMMER_MIX, stemmer_of, out);
     find_nodes(nodes, FINDING_OLD_VERSION, runs_old_version, out);
     find_missing_hostnames(nodes, FINDING_NO_HOSTNAME_UNUSED, out);
-    if (options->searches_domains) find_nodes(nodes, FINDING_UNCHECKED, is_unchecked, out);
+    if (!options->searches_domains) return;
+    find_cut_links(nodes, out);
+    find_reported(nodes, FINDING_LATE_NODE, PEER_LATE, out);
+    find_reported(nodes, FINDING_SLOW_REPLICA, PEER_DELAYS_CONFIRMATIONS, out);
+    find_nodes(nodes, FINDING_UNCHECKED, is_unchecked, out);
 }
 
 /* ---- questions about findings ---- */
@@ -606,7 +668,8 @@ bool finding_is_error(const struct finding *finding) {
 }
 
 bool finding_is_outage(const struct finding *finding) {
-    return finding->code == FINDING_NOT_SERVING || finding->code == FINDING_NO_LEADER;
+    return finding->code == FINDING_NOT_SERVING || finding->code == FINDING_NO_LEADER ||
+           finding->code == FINDING_LOG_ENDED;
 }
 
 bool findings_are_clean(const struct findings *findings) {
@@ -642,7 +705,7 @@ static void append_nodes(const struct finding *finding, size_t first, size_t end
     }
 }
 
-/* Appends the text; %1 and %2 stand for the first and second node, %s for the slots. */
+/* Appends the text; %1 to %3 stand for the first three nodes, %s for the slots. */
 static void append_sentence(const struct finding *finding, const char *text, struct buffer *out) {
     for (; *text != 0; text++) {
         if (*text != '%') {
@@ -692,6 +755,17 @@ static void describe_waiting_replica(const struct finding *finding, struct buffe
                          is_empty ? "the shard's data" : "the writes that only the primary has");
 }
 
+static void describe_waiting_primary(const struct finding *finding, struct buffer *out) {
+    append_sentence(finding, "Node %1 serves nothing: a replica may have newer data", out);
+    if (finding->node_count < 2) return;
+    append_sentence(finding,
+                    finding->lacks_majority
+                        ? ". No majority is left to elect it. If the missing nodes are gone for "
+                          "good, send %2 CLUSTER FAILOVER TAKEOVER"
+                        : ". If %2 does not take over by itself, send it CLUSTER FAILOVER FORCE",
+                    out);
+}
+
 static void describe_unchecked(const struct cluster_node *node, struct buffer *out) {
     static const struct {
         enum unchecked_part part;
@@ -730,7 +804,11 @@ void finding_describe(const struct finding *finding, struct buffer *out) {
         [FINDING_UNCOVERED] = "Slots %s have no owner",
         [FINDING_WRITES_LACK_DISK] = "Node %1 refuses writes: its disk has failed (MISCONF)",
         [FINDING_WRITES_LACK_REPLICAS] = "Node %1 refuses writes: too few replicas (NOREPLICAS)",
-        [FINDING_AWAITS_REPLICA] = "Node %1 serves nothing: a replica may have newer data",
+        [FINDING_LOG_ENDED] =
+            ("The metadata log of %1 has ended and no new one starts, so a failover may lose "
+             "confirmed writes. Two processes with one node ID, as after cloning a volume, cause "
+             "this: stop the copy"),
+        [FINDING_SLOW_REPLICA] = "Replica %1 delays confirmations of its primary %2",
         [FINDING_NO_LEADER] = "The metadata log has no leader, so no replica can take over",
         [FINDING_UNREACHABLE] = "Node %1 is not reachable",
         [FINDING_HANDSHAKE] = "Node %1 is in handshake",
@@ -767,6 +845,18 @@ void finding_describe(const struct finding *finding, struct buffer *out) {
     case FINDING_KEYS_OUTSIDE_OWNER:
         append_sentence(finding, "Slots %s are claimed, or have keys, in ", out);
         append_nodes(finding, 0, finding->node_count, out);
+        break;
+    case FINDING_AWAITS_REPLICA:
+        describe_waiting_primary(finding, out);
+        break;
+    case FINDING_CUT_LINK:
+        append_sentence(finding, "Node %1 can't reach %2", out);
+        if (finding->node_count > 2) append_sentence(finding, ", but both reach %3", out);
+        break;
+    case FINDING_LATE_NODE:
+        append_sentence(finding, "Node %1 is slow or loses packets: it often answers late to ",
+                        out);
+        append_nodes(finding, 1, finding->node_count, out);
         break;
     case FINDING_AWAITS_PRIMARY:
         describe_waiting_replica(finding, out);

@@ -25,10 +25,12 @@ enum finding_code {
     FINDING_KEYS_OUTSIDE_OWNER, /* One node claims the slots, others have keys of them. */
     FINDING_WRITES_LACK_DISK,   /* The primary has slots, and answers writes with MISCONF, */
     FINDING_WRITES_LACK_REPLICAS, /* or with NOREPLICAS. */
-    FINDING_AWAITS_REPLICA, /* The primary has restarted, and serves nothing until one takes over. */
+    FINDING_AWAITS_REPLICA, /* The primary has restarted, and serves nothing until one takes over.
+                               A second node is a replica that could. */
     FINDING_AWAITS_PRIMARY, /* The replica has not taken over from the second node, which is away. */
     FINDING_NOT_SERVING,    /* All slots have an owner, but these primaries answer CLUSTERDOWN. */
     FINDING_NO_LEADER,      /* A metadata log is in force, and has no leader. */
+    FINDING_LOG_ENDED,      /* These nodes had a metadata log, and no new one starts. */
     FINDING_CANNOT_DIAL,    /* The node's queries or forwarded commands can't reach a member. */
     FINDING_NO_HOSTNAME,    /* The primary has none, and the second node redirects by host name. */
 
@@ -57,7 +59,10 @@ enum finding_code {
     FINDING_OLD_VERSION,        /* The node runs Dunlin 0.4 or older. */
     FINDING_NO_HOSTNAME_UNUSED, /* As FINDING_NO_HOSTNAME, but the node has no slots yet. */
     FINDING_WORSE_PRIORITY, /* The primary has a higher cluster-replica-priority than the second node. */
-    FINDING_UNCHECKED,      /* A query of the node has failed, so a part of the check is missing. */
+    FINDING_CUT_LINK,       /* The node can't reach the second one. Both reach the third, if any. */
+    FINDING_LATE_NODE,      /* The node answers the following ones late. */
+    FINDING_SLOW_REPLICA, /* The replica delays the confirmed writes of the second node. */
+    FINDING_UNCHECKED,    /* A query of the node has failed, so a part of the check is missing. */
 };
 
 struct finding {
@@ -67,7 +72,7 @@ struct finding {
     size_t node_count;
     /* For an open slot: this many of the first nodes migrate it, the others import it. */
     size_t migrating_count;
-    bool lacks_majority; /* For a replica that awaits its primary: no election is possible. */
+    bool lacks_majority; /* For a node that awaits another of its shard: no election is possible. */
     /* For a single point of failure. */
     struct failure_domain domain;
     enum domain_loss loss;

@@ -404,6 +404,27 @@ static void decide(struct fix_plan *fix, struct open_case *slot_case) {
     introduce(&fix->plan.items[first], text);
 }
 
+static bool has_mark(const struct cluster_node *node, unsigned slot) {
+    return is_marked(&node->migrating, slot) || is_marked(&node->importing, slot);
+}
+
+/* A replica that missed the end of a move keeps its mark. It refuses SETSLOT, but its primary
+ * replicates the command even without having a mark itself. */
+static void close_on_replicas(struct fix_plan *fix, struct open_case *slot_case) {
+    for (size_t i = 0; i < fix->nodes->count; i++) {
+        const struct cluster_node *replica = fix->nodes->items[i];
+        if (!replica->is_reachable || !replica->is_replica || !has_mark(replica, slot_case->slot))
+            continue;
+        struct cluster_node *primary = node_list_find(fix->nodes, replica->primary_id);
+        if (primary == NULL || !is_candidate(primary) || has_mark(primary, slot_case->slot))
+            continue;
+        buffer_append_format(&slot_case->text, ">>> Closing slot %u on replica %s:%d\n",
+                             slot_case->slot, replica->host, replica->port);
+        introduce(add_close(fix, primary, slot_case->slot, "open only on its replica"),
+                  &slot_case->text);
+    }
+}
+
 void fix_plan_open_slots(struct fix_plan *fix) {
     struct slot_set open = findings_slots(fix->findings, FINDING_OPEN_SLOT);
     struct open_case slot_case = {
@@ -417,6 +438,7 @@ void fix_plan_open_slots(struct fix_plan *fix) {
         find_marks(fix, &slot_case);
         if (slot_case.owner == NULL) settle_owner(fix, &slot_case);
         if (slot_case.migrating.count + slot_case.importing.count > 0) decide(fix, &slot_case);
+        close_on_replicas(fix, &slot_case);
         buffer_clear(&slot_case.text);
     }
     mem_free(slot_case.owners.items);

@@ -21,7 +21,7 @@ cluster_plan_lib = static_library(
   'plain_clients.c',
   'moment.c',
   'node_model.c',
-  'node_readiness.c',
+  'node_readiness.c', 'peer_faults.c',
   'failure_domains.c',
   'plan.c',
   'plan_file.c',
@@ -68,6 +68,7 @@ if criterion_dep.found()
     'roles',
     'rollout_check',
     'spread_plan',
+    'peer_faults',
     'view',
   ]
     unit = executable(

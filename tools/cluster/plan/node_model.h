@@ -54,6 +54,19 @@ struct log_facts {
     uint64_t vote_weight; /* Its own; 0: it does not vote. */
 };
 
+#define PEER_FAULTS_MAX 16u
+
+enum peer_fault_kind { PEER_UNREACHABLE = 1, PEER_LATE = 2, PEER_DELAYS_CONFIRMATIONS = 4 };
+
+/* The nodes with which a node has trouble: see peer_faults.h. */
+struct peer_faults {
+    struct peer_fault {
+        char id[NODE_ID_LEN + 1];
+        unsigned kinds; /* Bits of enum peer_fault_kind. */
+    } items[PEER_FAULTS_MAX];
+    size_t count;
+};
+
 /* A node's replies to INFO and CLUSTER INFO. */
 struct node_facts {
     bool is_known;      /* The node has answered. */
@@ -70,6 +83,9 @@ struct node_facts {
     uint64_t plain_connections;
     struct write_facts writes;
     struct log_facts log;
+    /* Its metadata log has ended, and no new one starts although all members support it and answer. */
+    bool has_lost_log;
+    struct peer_faults peers;
 };
 
 /* A node's running process, from its INFO: see node_readiness.h. */

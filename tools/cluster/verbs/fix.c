@@ -359,6 +359,24 @@ static int check_again(struct repair *repair) {
     return CLUSTER_FAILED;
 }
 
+/* A primary that waits for a replica refuses all commands on slots, and advises to try again later.
+ * That time may never come. */
+static void explain_waiting_primaries(struct executor *executor) {
+    struct findings findings;
+    findings_collect(&executor->nodes, &(struct finding_options){.searches_outage = true},
+                     &findings);
+    for (size_t i = 0; i < findings.count; i++) {
+        struct buffer text = {0};
+        if (findings.items[i].code != FINDING_AWAITS_REPLICA) continue;
+        executor_write_finding(executor, &findings.items[i]);
+        finding_describe(&findings.items[i], &text);
+        report_error(&executor->report, "[ERR] %.*s. Then run fix again.\n",
+                     BYTES_PRINTED(buffer_view(&text)));
+        buffer_deinit(&text);
+    }
+    findings_deinit(&findings);
+}
+
 static int repair_cluster(struct repair *repair) {
     struct executor *executor = repair->executor;
     if (!look(repair)) return CLUSTER_FAILED;
@@ -376,6 +394,8 @@ int executor_fix(struct executor *executor, size_t count, const struct bytes *wo
     if (executor_entry_address(executor, count, words, &address) == 0) return CLUSTER_FAILED;
     if (!executor_load(executor, &address) || !executor_show_nodes(executor)) return CLUSTER_FAILED;
     int status = repair_cluster(&repair);
+    if (status == CLUSTER_FAILED && findings_count(&repair.findings, FINDING_AWAITS_REPLICA) == 0)
+        explain_waiting_primaries(executor);
     executor_write_summary(executor, &repair.findings, NULL, status);
     forget_findings(&repair);
     return status;

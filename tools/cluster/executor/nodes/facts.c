@@ -10,6 +10,7 @@
 #include "tools/cluster/executor/nodes/load.h"
 #include "tools/cluster/plan/info_text.h"
 #include "tools/cluster/plan/node_readiness.h"
+#include "tools/cluster/plan/peer_faults.h"
 
 #define COUNT_BATCH 1024u /* COUNTKEYSINSLOT requests in flight. */
 
@@ -136,6 +137,10 @@ static void learn_facts(void *context, size_t i) {
             .writes = executor_read_write_facts(cluster->text),
             .log = read_log_facts(cluster->text),
         };
+        facts->has_lost_log =
+            info_number(cluster->text, "cluster_log_ended_generation") > 0 &&
+            info_has_value(cluster->text, "cluster_log_off_reason", "members-are-settling");
+        peer_faults_read(cluster->text, &facts->peers);
         struct bytes shared;
         facts->shares_state = info_find(cluster->text, "cluster_shared_state", &shared);
         facts->awaits_replica = !facts->is_cluster_up && awaits_replica(member);
@@ -284,21 +289,47 @@ void executor_probe_members(struct executor *executor) {
     parallel_for(executor->nodes.count, probe_from, executor);
 }
 
-void executor_load_log(const struct executor *executor, struct log_summary *out) {
-    bool has_answer = false;
+/* Returns false, and leaves `out` empty, if the member can't describe a log. */
+static bool ask_for_log(const struct executor *executor, const struct member *member,
+                        struct log_summary *out) {
+    struct bytes state;
     *out = (struct log_summary){0};
-    for (size_t i = 0; i < executor->nodes.count && !has_answer; i++) {
-        const struct member *member = &executor->members[i];
-        if (!member->node->is_reachable) continue;
-        struct bytes state;
-        struct reply *info = executor_ask(member->client, "CLUSTER INFO");
-        bool has_log =
-            !query_has_failed(info) && info_find(info->text, "cluster_log_state", &state);
-        struct reply *shards = has_log ? executor_ask(member->client, "CLUSTER SHARDS") : NULL;
-        has_answer = shards != NULL;
-        if (has_answer) log_summary_init(out, info->text, shards, &executor->nodes);
-        reply_destroy(info);
-        reply_destroy(shards);
+    if (!member->node->is_reachable) return false;
+    struct reply *info = executor_ask(member->client, "CLUSTER INFO");
+    bool has_log = !query_has_failed(info) && info_find(info->text, "cluster_log_state", &state);
+    struct reply *shards = has_log ? executor_ask(member->client, "CLUSTER SHARDS") : NULL;
+    bool has_answer = shards != NULL;
+    if (has_answer) log_summary_init(out, info->text, shards, &executor->nodes);
+    reply_destroy(info);
+    reply_destroy(shards);
+    return has_answer;
+}
+
+/* The node that has described the log may be cut off. A primary knows best whether it serves. */
+static bool says_it_serves(const struct executor *executor, const char *id) {
+    const struct member *member = NULL;
+    for (size_t i = 0; i < executor->nodes.count; i++)
+        if (strcmp(executor->nodes.items[i]->id, id) == 0) member = &executor->members[i];
+    struct log_summary own;
+    if (member == NULL || member->node->is_replica || !member->node->facts.is_cluster_up ||
+        !ask_for_log(executor, member, &own))
+        return false;
+    bool serves = false;
+    for (size_t i = 0; i < own.shard_count; i++)
+        serves |= strcmp(own.members[own.shards[i].first].id, id) == 0 &&
+                  own.shards[i].problem[0] == '\0';
+    log_summary_deinit(&own);
+    return serves;
+}
+
+void executor_load_log(const struct executor *executor, struct log_summary *out) {
+    *out = (struct log_summary){0};
+    for (size_t i = 0; i < executor->nodes.count; i++)
+        if (ask_for_log(executor, &executor->members[i], out)) break;
+    for (size_t i = 0; i < out->shard_count; i++) {
+        struct log_shard *shard = &out->shards[i];
+        if (shard->problem[0] != '\0' && says_it_serves(executor, out->members[shard->first].id))
+            shard->problem[0] = '\0';
     }
 }
 

@@ -20,6 +20,7 @@
 #include "server/base/minmax.h"
 #include "tools/client/interrupt.h"
 #include "tools/cluster/executor/nodes/load.h"
+#include "tools/cluster/executor/output/waiting.h"
 #include "tools/cluster/executor/plans/run_plan.h"
 #include "tools/cluster/executor/shape/joining.h"
 #include "tools/cluster/executor/slots/slot_export.h"
@@ -27,7 +28,8 @@
 
 #define PATH_TEXT_MAX 4096u
 #define NAME_END ".plan.json"
-#define REPLICA_TRIES 20u
+#define REPLICA_WAIT_MS 5000u
+#define REPLICA_QUIET_MS 1000u /* A shorter wait is normal, and is not reported. */
 #define REPLICA_WAIT_US 100000u
 #define FILES_MAX 32u /* The oldest ones of dead runs go. */
 
@@ -354,12 +356,20 @@ static size_t count_marks(const struct executor *executor, bool of_replicas) {
 /* Replicas hear of the end of a move a moment after their primary: waits while only they say that
  * slots are open. */
 static bool wait_for_replicas(struct executor *executor, const struct address *entry) {
-    for (unsigned i = 0; i < REPLICA_TRIES; i++) {
-        if (count_marks(executor, false) > 0 || count_marks(executor, true) == 0) return true;
+    uint64_t began_ms = clock_monotonic_ms();
+    struct buffer told = {0};
+    bool is_loaded = true;
+    while (is_loaded && count_marks(executor, false) == 0 && count_marks(executor, true) > 0 &&
+           clock_monotonic_ms() - began_ms < REPLICA_WAIT_MS && !interrupt_is_requested()) {
+        if (clock_monotonic_ms() - began_ms > REPLICA_QUIET_MS)
+            executor_tell_waiting(
+                executor, BYTES_LITERAL("a slot is open only on a replica; fix closes it"), &told);
         usleep(REPLICA_WAIT_US);
-        if (!reload(executor, entry)) return false;
+        executor_unload(executor);
+        is_loaded = executor_load_settled(executor, entry);
     }
-    return true;
+    buffer_deinit(&told);
+    return is_loaded;
 }
 
 /* Waits up to --cluster-wait-idle for slots that someone else is moving. A migration between

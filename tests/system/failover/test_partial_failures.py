@@ -1,0 +1,116 @@
+"""Nodes that are slow rather than dead, and what the operator is told. tests/sim/ has the faults of the network."""
+import contextlib
+import itertools
+import re
+import threading
+import time
+
+import pytest
+
+from harness import DUNLIN_CLI, run, wait_for
+from in_sync import standings, wait_in_sync
+from resp import Closed, ReplyError
+from test_cluster_check import ask, of_type
+from test_stalls import KEY, start_shard
+
+OPTIONS = {'cluster-node-timeout': 3000, 'enable-debug-command': 'yes'}
+PAUSE_S = 1  # Far from the node timeout, so the failure detector never fires.
+PATIENCE_S = 90
+
+
+@contextlib.contextmanager
+def repeatedly(action):
+    is_done = threading.Event()
+
+    def repeat():
+        while not is_done.wait(0.05):
+            with contextlib.suppress(ReplyError, Closed, OSError):
+                action()
+    thread = threading.Thread(target=repeat)
+    thread.start()
+    try:
+        yield
+    finally:
+        is_done.set()
+        thread.join(PATIENCE_S)
+
+
+def slowed(node):
+    """The node runs just long enough to answer a request, and is then suspended again."""
+    def suspend_once():
+        node.pause()
+        time.sleep(PAUSE_S)
+        node.resume()
+        with node.connect() as client:
+            client.call('PING')
+    return repeatedly(suspend_once)
+
+
+def writing(node, acknowledged):
+    numbers = itertools.count()
+
+    def write():
+        number = b'%d' % next(numbers)
+        with node.connect() as client:
+            client.call('SADD', '{%s}set' % KEY, number)
+        acknowledged.add(number)
+    return repeatedly(write)
+
+
+def problems(node):
+    return {problem['code']: problem for problem in of_type(ask('check', node), 'problem')}
+
+
+@pytest.mark.deep_variants('yes')
+@pytest.mark.parametrize('log', ['no', 'yes'])
+def test_a_slow_primary_hands_over_without_losing_a_write(lab, log):
+    primary, replica = start_shard(lab, common={**OPTIONS, 'cluster-metadata-log': log})
+    acknowledged = set()
+    with writing(primary, acknowledged):
+        wait_for(lambda: acknowledged, 'a write is acknowledged')
+        with slowed(primary):
+            wait_for(lambda: replica.role() == 'master', 'the replica takes over', PATIENCE_S)
+    assert re.search('Primary %s.* is impaired' % primary.id, replica.log_text())
+    assert acknowledged <= set(wait_for(lambda: replica.call('SMEMBERS', '{%s}set' % KEY), 'it serves'))
+
+
+def test_a_primary_that_long_commands_keep_late_is_not_replaced(lab):
+    primary, replica = start_shard(lab, common=OPTIONS)
+    with primary.connect() as client:
+        for _ in range(9):  # Three node timeouts.
+            client.call('SET', KEY, 0)
+            client.call('DEBUG', 'SLEEP', PAUSE_S)
+    assert primary.role() == 'master' and 'is impaired' not in replica.log_text()
+
+
+def test_a_slow_replica_leaves_the_in_sync_set_and_is_named(lab):
+    cluster = lab.cluster(3, 1, {**OPTIONS, 'confirm-writes': 'yes'})
+    wait_in_sync(cluster)
+    primary = cluster.owner_of(0)
+    replica = cluster.replica_of(primary)
+    replica_id = replica.id
+    with writing(primary, set()), slowed(replica):
+        removal = 'Replica %s.* has left the in-sync set: it delays confirmations' % replica_id
+        wait_for(lambda: re.search(removal, primary.log_text()),
+                 'the replica is removed', PATIENCE_S)
+        wait_for(lambda: 'delays_confirmations=1' in primary.cluster_info()['cluster_peer_' + replica_id], 'a metric names it')
+        problem = wait_for(lambda: problems(primary)['slow-replica'], 'check names it')
+        assert problem['nodes'] == [replica.address, primary.address]
+    wait_for(lambda: standings(primary)[replica.port] == 'in-sync', 'the replica returns', PATIENCE_S)
+
+
+def test_fix_and_check_name_the_remedy_when_no_election_is_possible(lab):
+    cluster = lab.cluster(3, 1, {'cluster-node-timeout': 60000, 'cluster-ping-interval': 300})
+    primary = cluster.owner_of(0)
+    replica = cluster.replica_of(primary)
+    primary.call('SET', KEY, 'kept')
+    primary.wait_replicated(replica)
+    for node in cluster.nodes:
+        if node is not replica:
+            node.kill()
+    primary.start()
+    wait_for(lambda: 'A replica has newer data' in primary.log_text(), 'the primary yields')
+    remedy = 'send %s CLUSTER FAILOVER TAKEOVER' % replica.address
+    for verb in 'check', 'fix':
+        done = run(DUNLIN_CLI, '--cluster', verb, primary.address, check=False)
+        assert done.returncode == 1 and remedy in done.stdout + done.stderr
