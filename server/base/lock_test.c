@@ -96,9 +96,9 @@ static void stop_the_world_once(void *exclusive) {
     exclusive_end(exclusive, NULL);
 }
 
-static bool may_begin_script(struct turn *turn) {
-    bool may_begin = turn_try_begin_script(turn);
-    turn_end_script(turn);
+static bool may_begin_heavy(struct turn *turn) {
+    bool may_begin = turn_try_begin_heavy(turn);
+    turn_end_heavy(turn);
     return may_begin;
 }
 
@@ -112,15 +112,15 @@ Test(fairness, scripts_on_workers_go_on_while_a_section_waits_for_the_pool) {
         turns[i].is_of_pool = i != WORKER;
     }
     // A command that seems to have begun after the section was asked for.
-    atomic_store(&turns[LONG].script_began_us, UINT64_MAX / 2);
+    atomic_store(&turns[LONG].heavy_began_us, UINT64_MAX / 2);
     cr_assert(thread_group_start(&threads, "test", stop_the_world_once, exclusive));
-    for (int i = 0; i < 20000 && may_begin_script(&turns[NEXT]); i++)
+    for (int i = 0; i < 20000 && may_begin_heavy(&turns[NEXT]); i++)
         usleep(1000);
-    cr_expect_not(may_begin_script(&turns[NEXT]));
-    cr_expect(may_begin_script(&turns[WORKER]));
-    turn_end_script(&turns[LONG]);
+    cr_expect_not(may_begin_heavy(&turns[NEXT]));
+    cr_expect(may_begin_heavy(&turns[WORKER]));
+    turn_end_heavy(&turns[LONG]);
     thread_group_wait(&threads);
-    cr_expect(may_begin_script(&turns[NEXT]));
+    cr_expect(may_begin_heavy(&turns[NEXT]));
     exclusive_destroy(exclusive);
 }
 

@@ -11,7 +11,7 @@
 #include "server/base/turn_time.h"
 
 enum {
-    SCRIPT_ASKS = 1, /* In script_began_us: it has not seen yet whether it may begin. */
+    HEAVY_ASKS = 1, /* In heavy_began_us: it has not seen yet whether it may begin. */
     SPIN_ROUNDS = 2000,
     NAP_NS = 50000,
     LONG_NAP_NS = 1000000,
@@ -31,9 +31,10 @@ struct exclusive {
     uint32_t waiting_count; /* Threads at the gate. */
     uint32_t
         admitted_count; /* Those that the last section has let in, until they have their turns. */
-    _Atomic uint32_t stop;        /* How many want or hold a section. */
-    _Atomic uint32_t script_bans; /* Sections that are wanted or run; no script begins meanwhile. */
-    _Atomic uint32_t pool_bans;   /* The same for the threads of the pool alone. */
+    _Atomic uint32_t stop; /* How many want or hold a section. */
+    _Atomic uint32_t
+        heavy_bans; /* Sections that are wanted or run; no heavy command begins meanwhile. */
+    _Atomic uint32_t pool_bans; /* The same for the threads of the pool alone. */
     /* Threads that begin a freeze, or stand in one. Only freezes may see them, so other sections wait. */
     _Atomic uint32_t frozen_count;
     enum section_kind kind; /* Of the running section. */
@@ -187,77 +188,77 @@ static void park_all(struct exclusive *exclusive, enum section_kind kind, uint64
         atomic_store(&exclusive->wait_us_max, waited_us);
 }
 
-/* -- scripts -- */
+/* -- heavy commands -- */
 
-bool turn_try_begin_script(struct turn *turn) {
-    // A section writes script_bans and then reads this word. All four accesses are sequentially
+bool turn_try_begin_heavy(struct turn *turn) {
+    // A section writes heavy_bans and then reads this word. All four accesses are sequentially
     // consistent, so at least one of the two threads sees the other.
-    atomic_store(&turn->script_began_us, SCRIPT_ASKS);
-    bool may_begin = atomic_load(&turn->exclusive->script_bans) == 0 &&
+    atomic_store(&turn->heavy_began_us, HEAVY_ASKS);
+    bool may_begin = atomic_load(&turn->exclusive->heavy_bans) == 0 &&
                      !(turn->is_of_pool && atomic_load(&turn->exclusive->pool_bans) != 0);
-    atomic_store_explicit(&turn->script_holder, slot_lock_own_number(), memory_order_relaxed);
-    uint64_t began_us = clock_monotonic_us() + SCRIPT_ASKS + 1;
-    if (turn->is_of_pool) began_us -= 2 * (uint64_t)SCRIPT_LONG_US;
-    atomic_store_explicit(&turn->script_began_us, may_begin ? began_us : 0, memory_order_release);
+    atomic_store_explicit(&turn->heavy_holder, slot_lock_own_number(), memory_order_relaxed);
+    uint64_t began_us = clock_monotonic_us() + HEAVY_ASKS + 1;
+    if (turn->is_of_pool) began_us -= 2 * (uint64_t)LONG_COMMAND_US;
+    atomic_store_explicit(&turn->heavy_began_us, may_begin ? began_us : 0, memory_order_release);
     return may_begin;
 }
 
-void turn_end_script(struct turn *turn) {
-    atomic_store(&turn->script_began_us, 0);
+void turn_end_heavy(struct turn *turn) {
+    atomic_store(&turn->heavy_began_us, 0);
 }
 
-/* When the oldest script of the other threads began; UINT64_MAX: there is none. */
-static uint64_t oldest_script(const struct exclusive *exclusive, const struct turn *own,
-                              const struct slot_lock *lock, uint64_t least) {
+/* When the oldest heavy command of the other threads began; UINT64_MAX: there is none. */
+static uint64_t oldest_heavy(const struct exclusive *exclusive, const struct turn *own,
+                             const struct slot_lock *lock, uint64_t least) {
     uint64_t oldest = UINT64_MAX;
     for (const struct turn *turn = exclusive->first_turn; turn != NULL; turn = turn->next) {
-        uint64_t began_us = atomic_load(&turn->script_began_us);
+        uint64_t began_us = atomic_load(&turn->heavy_began_us);
         if (turn == own || began_us < least || began_us > oldest) continue;
-        if (lock == NULL || slot_lock_holder(lock) == atomic_load(&turn->script_holder))
+        if (lock == NULL || slot_lock_holder(lock) == atomic_load(&turn->heavy_holder))
             oldest = began_us;
     }
     return oldest;
 }
 
-uint64_t exclusive_long_script(const struct exclusive *exclusive, const struct slot_lock *lock) {
-    uint64_t began_us = oldest_script(exclusive, NULL, lock, SCRIPT_ASKS + 1);
+uint64_t exclusive_long_command(const struct exclusive *exclusive, const struct slot_lock *lock) {
+    uint64_t began_us = oldest_heavy(exclusive, NULL, lock, HEAVY_ASKS + 1);
     if (began_us == UINT64_MAX) return 0;
-    return clock_monotonic_us() > began_us + SCRIPT_LONG_US ? began_us : 0;
+    return clock_monotonic_us() > began_us + LONG_COMMAND_US ? began_us : 0;
 }
 
 bool turn_is_stalled(const struct turn *turn) {
-    uint64_t began_us = atomic_load(&turn->script_began_us);
+    uint64_t began_us = atomic_load(&turn->heavy_began_us);
     return atomic_load(&turn->is_stalled) ||
-           (began_us > SCRIPT_ASKS && clock_monotonic_us() > began_us + SCRIPT_LONG_US);
+           (began_us > HEAVY_ASKS && clock_monotonic_us() > began_us + LONG_COMMAND_US);
 }
 
-/* Most scripts end within microseconds. */
+/* Most heavy commands are scripts that end within microseconds. */
 static void wait_a_little(const struct exclusive *exclusive, uint32_t *inout_rounds) {
     if (*inout_rounds < SPIN_ROUNDS) {
         ++*inout_rounds;
         processor_pause();
         return;
     }
-    long ns = exclusive_long_script(exclusive, NULL) == 0 ? NAP_NS : LONG_NAP_NS;
+    long ns = exclusive_long_command(exclusive, NULL) == 0 ? NAP_NS : LONG_NAP_NS;
     nanosleep(&(struct timespec){.tv_nsec = ns}, NULL);
 }
 
 static bool runs_on_pool(const struct exclusive *exclusive, const struct turn *own) {
     for (const struct turn *turn = exclusive->first_turn; turn != NULL; turn = turn->next) {
-        if (turn != own && turn->is_of_pool && atomic_load(&turn->script_began_us) > SCRIPT_ASKS)
+        if (turn != own && turn->is_of_pool && atomic_load(&turn->heavy_began_us) > HEAVY_ASKS)
             return true;
     }
     return false;
 }
 
-/* Bans new scripts and waits for the others. False: there is no ban, since the caller gave up. */
-static bool ban_scripts(struct exclusive *exclusive, const struct turn *own,
-                        bool (*gives_up)(void *arg), void *arg) {
+/* Bans new heavy commands and waits for the others. False: there is no ban, since the caller gave up. */
+static bool ban_heavy(struct exclusive *exclusive, const struct turn *own,
+                      bool (*gives_up)(void *arg), void *arg) {
     uint32_t rounds = 0;
-    // New scripts may still begin beside the long ones that run now.
-    bool has_scripts = oldest_script(exclusive, own, NULL, SCRIPT_ASKS + 1) != UINT64_MAX;
-    uint64_t asked_us = has_scripts ? clock_monotonic_us() : 0;
-    while (oldest_script(exclusive, own, NULL, SCRIPT_ASKS + 1) < asked_us) {
+    // New ones may still begin beside the long ones that run now.
+    bool has_heavy = oldest_heavy(exclusive, own, NULL, HEAVY_ASKS + 1) != UINT64_MAX;
+    uint64_t asked_us = has_heavy ? clock_monotonic_us() : 0;
+    while (oldest_heavy(exclusive, own, NULL, HEAVY_ASKS + 1) < asked_us) {
         if (gives_up != NULL && gives_up(arg)) return false;
         wait_a_little(exclusive, &rounds);
     }
@@ -270,11 +271,11 @@ static bool ban_scripts(struct exclusive *exclusive, const struct turn *own,
         }
         wait_a_little(exclusive, &rounds);
     }
-    atomic_fetch_add(&exclusive->script_bans, 1);
+    atomic_fetch_add(&exclusive->heavy_bans, 1);
     atomic_fetch_sub(&exclusive->pool_bans, 1);
-    while (oldest_script(exclusive, own, NULL, SCRIPT_ASKS) != UINT64_MAX) {
+    while (oldest_heavy(exclusive, own, NULL, HEAVY_ASKS) != UINT64_MAX) {
         if (gives_up != NULL && gives_up(arg)) {
-            atomic_fetch_sub(&exclusive->script_bans, 1);
+            atomic_fetch_sub(&exclusive->heavy_bans, 1);
             return false;
         }
         wait_a_little(exclusive, &rounds);
@@ -282,11 +283,11 @@ static bool ban_scripts(struct exclusive *exclusive, const struct turn *own,
     return true;
 }
 
-/* Keeps all sections but freezes away. A section looks at frozen_count after the last script has
- * ended, so it sees every thread that has seen a script here. */
+/* Keeps all sections but freezes away. A section looks at frozen_count after the last heavy command
+ * has ended, so it sees every thread that has seen one here. */
 static bool enter_frozen(struct exclusive *exclusive) {
     atomic_fetch_add(&exclusive->frozen_count, 1);
-    if (oldest_script(exclusive, NULL, NULL, SCRIPT_ASKS + 1) != UINT64_MAX) return true;
+    if (oldest_heavy(exclusive, NULL, NULL, HEAVY_ASKS + 1) != UINT64_MAX) return true;
     atomic_fetch_sub(&exclusive->frozen_count, 1);
     return false;
 }
@@ -312,10 +313,10 @@ bool exclusive_is_freeze(const struct exclusive *exclusive) {
 
 bool exclusive_escalate(struct exclusive *exclusive, struct turn *own, bool (*gives_up)(void *arg),
                         void *arg) {
-    if (!ban_scripts(exclusive, own, gives_up, arg)) return false;
+    if (!ban_heavy(exclusive, own, gives_up, arg)) return false;
     bool is_frozen = exclusive_try_freeze(exclusive, own);
     ASSERT(is_frozen);
-    atomic_fetch_sub(&exclusive->script_bans, 1);
+    atomic_fetch_sub(&exclusive->heavy_bans, 1);
     return true;
 }
 
@@ -357,7 +358,7 @@ bool exclusive_try_begin(struct exclusive *exclusive, struct turn *own, bool (*g
         atomic_store_explicit(&own->is_stalled, true, memory_order_release);
         turn_end(own);
     }
-    bool is_banned = ban_scripts(exclusive, NULL, gives_up, arg);
+    bool is_banned = ban_heavy(exclusive, NULL, gives_up, arg);
     for (uint32_t rounds = 0; is_banned && atomic_load(&exclusive->frozen_count) != 0;)
         wait_a_little(exclusive, &rounds);
     if (own != NULL) atomic_store_explicit(&own->is_stalled, false, memory_order_release);
@@ -386,7 +387,7 @@ void exclusive_end(struct exclusive *exclusive, struct turn *own) {
     count_time(exclusive);
     own_sections--;
     atomic_store_explicit(&exclusive->holder, NULL, memory_order_relaxed);
-    if (!is_freeze) atomic_fetch_sub(&exclusive->script_bans, 1);
+    if (!is_freeze) atomic_fetch_sub(&exclusive->heavy_bans, 1);
     for (struct turn *turn = exclusive->first_turn; turn != NULL; turn = turn->next)
         if (is_parked_by(turn, kind)) pthread_mutex_unlock(&turn->lock);
     open_gate(exclusive);

@@ -8,9 +8,10 @@
  * two of them every waiting thread gets its turn once (adr/0091). Nobody asks with a slot locked, nor
  * from inside a callback of another section.
  *
- * A script may hold its turn for seconds. A section therefore waits for running scripts before it
- * raises *stop*, so that the other threads go on meanwhile (adr/0098). In this file, any command on a
- * thread of the pool counts as a script, and as a long one from its start (adr/0246).
+ * A *heavy command* is one that may run for seconds: a script, or any request on a thread of the pool. It
+ * is a *long command* once it has run for a millisecond, and on the pool from its start (adr/0246). A
+ * section waits for heavy commands before it raises *stop*, so that the other threads go on meanwhile
+ * (adr/0098). Work that must not wait for them uses a freeze instead.
  *
  * docs/internals/locks.md has the order of all locks.
  */
@@ -35,9 +36,9 @@ struct turn {
     bool is_held;                 /* By its own thread; only that thread looks. */
     bool is_of_pool;              /* Set before its thread starts. */
     bool is_used; /* It has been taken before. Set at the gate, while no section runs. */
-    _Atomic uint64_t script_began_us; /* Monotonic; 0: the thread runs no script. */
-    _Atomic uint32_t script_holder;   /* The thread's number in the slot locks. */
-    _Atomic bool is_stalled;          /* It waits for a script, away from its event loop. */
+    _Atomic uint64_t heavy_began_us; /* Monotonic; 0: the thread runs no heavy command. */
+    _Atomic uint32_t heavy_holder;   /* The thread's number in the slot locks. */
+    _Atomic bool is_stalled;         /* It waits for a long command, away from its event loop. */
 };
 
 struct exclusive *exclusive_create(void);
@@ -63,30 +64,30 @@ void turn_nap(struct turn *turn);
 void exclusive_begin(struct exclusive *exclusive, struct turn *own);
 void exclusive_end(struct exclusive *exclusive, struct turn *own);
 
-/* The same, but `gives_up` is asked again and again while scripts are waited for. False: it
+/* The same, but `gives_up` is asked again and again while heavy commands are waited for. False: it
  * returned true, and nothing is parked. */
 bool exclusive_try_begin(struct exclusive *exclusive, struct turn *own, bool (*gives_up)(void *arg),
                          void *arg);
 
-/* -- scripts --
+/* -- heavy commands --
  *
- * While a script runs, the only kind of section is a *freeze*. It parks threads between two commands
- * as usual, but also scripts in their middle and threads that wait for a slot. So its owner must
+ * While a heavy command runs, the only kind of section is a *freeze*. It parks threads between two
+ * commands as usual, but also scripts in their middle and threads that wait for a slot. So its owner must
  * leave the data of locked slots alone. exclusive_end ends it. */
 
-enum { SCRIPT_LONG_US = 1000 }; /* Other threads don't wait for a script that has run longer. */
+enum { LONG_COMMAND_US = 1000 }; /* Other threads don't wait for a command that has run longer. */
 
-/* False: a section is wanted, so no script may begin. Writes only to the turn. */
-bool turn_try_begin_script(struct turn *turn);
-void turn_end_script(struct turn *turn);
+/* False: a section is wanted, so no heavy command may begin. Writes only to the turn. */
+bool turn_try_begin_heavy(struct turn *turn);
+void turn_end_heavy(struct turn *turn);
 
-/* When the oldest long script began; 0: none runs. With `lock`, only its holder counts. */
-uint64_t exclusive_long_script(const struct exclusive *exclusive, const struct slot_lock *lock);
+/* When the oldest long command began; 0: none runs. With `lock`, only its holder counts. */
+uint64_t exclusive_long_command(const struct exclusive *exclusive, const struct slot_lock *lock);
 
-/* Whether the thread runs a long script, or waits for one away from its event loop. */
+/* Whether the thread runs a long command, or waits for one away from its event loop. */
 bool turn_is_stalled(const struct turn *turn);
 
-/* Begins a freeze. The caller may have slots locked if it runs a script. False: no script runs. */
+/* Begins a freeze. The caller may have slots locked if it runs a script. False: no heavy command runs. */
 bool exclusive_try_freeze(struct exclusive *exclusive, struct turn *own);
 
 /* The same, but the threads of the pool keep running, so it waits for no command there. Its owner may

@@ -65,9 +65,9 @@ enum {
 #define ADMISSION_HAND_OVER (UINT32_C(1) << 31)
 
 enum dispatch_result {
-    DISPATCH_DONE,    /* Answered. */
-    DISPATCH_BLOCKED, /* session->block says why; the reply comes later. */
-    DISPATCH_PAUSED,  /* Not run: keep the command and try again when the pause is over. */
+    DISPATCH_DONE,     /* Answered. */
+    DISPATCH_BLOCKED,  /* session->block says why; the reply comes later. */
+    DISPATCH_DEFERRED, /* Not run: keep the command and try again when the pause is over. */
     /* Not run: it is long, and belongs on the pool. Only on workers that serve clients (offload.h). */
     DISPATCH_OFFLOADED,
 };
@@ -342,7 +342,7 @@ void dispatch_exclusive_end(struct dispatch_worker *worker);
 void dispatch_lend(struct dispatch_worker *worker, void (*work)(void *arg), void *arg);
 
 /* Everything is parked. If the worker waits for a command's locks, the command does not run, and its
- * dispatch_execute returns DISPATCH_PAUSED. False: the worker does not wait for that. */
+ * dispatch_execute returns DISPATCH_DEFERRED. False: the worker does not wait for that. */
 bool dispatch_cancel_waiting(struct dispatch_worker *worker);
 
 /* For the command that the worker runs: maxmemory is passed, and no key can make room. */

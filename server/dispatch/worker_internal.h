@@ -70,7 +70,7 @@ struct guard {
     uint32_t nesting; /* GUARD_WORLD: requests in progress that found the world stopped. */
     bool leaves_open; /* GUARD_SLOTS: readers may share the slot after this command. */
     bool has_serial;  /* It includes the serial lock. */
-    bool runs_script; /* The turn is marked as a script's, so no other thread stops the world. */
+    bool is_heavy;    /* It runs a heavy command (base/turn.h), so other threads can only freeze. */
     /* The handler has had no effect. It runs again with the world stopped or, after an offload, on its
      * worker. */
     bool was_too_small;

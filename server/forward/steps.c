@@ -30,7 +30,7 @@ static enum dispatch_result run_next(struct pipeline *pipeline) {
     steps->is_running = true;
     enum dispatch_result result = dispatch_execute(dispatch, pipeline->session, &request);
     steps->is_running = false;
-    if (result != DISPATCH_PAUSED) steps->done += wire.len;
+    if (result != DISPATCH_DEFERRED) steps->done += wire.len;
     request_deinit(&words);
     return result;
 }

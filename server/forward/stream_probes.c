@@ -18,7 +18,7 @@ static enum forward_verdict probe_write(const struct forward_worker *worker,
                      request->argv + 1, request->argc - 1);
     if (!session->is_dry_run) transaction_discard(session);
     session->is_dry_run = false;
-    if (result == DISPATCH_PAUSED) return FORWARD_WAITS;
+    if (result == DISPATCH_DEFERRED) return FORWARD_WAITS;
     session->is_asking = false;
     return FORWARD_SENT;
 }

@@ -395,7 +395,7 @@ static inline size_t client_unsent_bytes(const struct client *client) {
     return client->out.len - client->out_sent + client->loans.unsent_bytes;
 }
 
-static inline bool client_is_put_aside(const struct client *client) {
+static inline bool client_is_deferred(const struct client *client) {
     return client->wait > WAIT_POOL;
 }
 

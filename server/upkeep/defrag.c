@@ -162,7 +162,7 @@ static bool step(struct defrag *defrag, struct dispatch_worker *worker) {
         defrag->is_in_slot = true;
     }
     uint16_t slot = (uint16_t)defrag->slot;
-    struct keyspace *keyspace = dispatch_lock_slot_unless_scripted(worker, slot)
+    struct keyspace *keyspace = dispatch_lock_slot_unless_long(worker, slot)
                                     ? databases_keyspace_if_any(databases, defrag->db, slot)
                                     : NULL;
     bool is_over =

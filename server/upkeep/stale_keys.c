@@ -19,7 +19,7 @@ static void look_at_slot(struct dispatch_worker *worker, unsigned db, uint16_t s
                          struct sample *sample) {
     struct record *records[KEYS_OF_SLOT];
     int64_t now_ms = (int64_t)clock_wall_ms();
-    if (!dispatch_lock_slot_unless_scripted(worker, slot)) return;
+    if (!dispatch_lock_slot_unless_long(worker, slot)) return;
     struct keyspace *keyspace = databases_keyspace_if_any(databases_of(worker), db, slot);
     uint32_t found = keyspace == NULL
                          ? 0

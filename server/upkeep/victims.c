@@ -39,9 +39,8 @@ static uint64_t score_of(const struct search *search, const struct record *recor
 
 /* NULL if the database is gone or the slot is hidden, or a script has it. The caller unlocks either way. */
 static struct keyspace *lock_slot(struct search *search, unsigned db, uint16_t slot) {
-    bool is_locked = search->awaits_scripts
-                         ? dispatch_lock_slot_for_room(search->worker, slot)
-                         : dispatch_lock_slot_unless_scripted(search->worker, slot);
+    bool is_locked = search->awaits_scripts ? dispatch_lock_slot_for_room(search->worker, slot)
+                                            : dispatch_lock_slot_unless_long(search->worker, slot);
     search->has_met_script |= !is_locked;
     if (!is_locked) return NULL;
     if (databases_is_hidden(search->databases, slot)) return NULL;

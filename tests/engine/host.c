@@ -201,9 +201,9 @@ static void run_request(struct host *host, struct dispatch_worker *dispatch, str
     enum dispatch_result result = dispatch_execute(dispatch, session, request);
     client->has_waited = result == DISPATCH_BLOCKED;
     host->counts.waited += client->has_waited;
-    host->counts.put_aside += result == DISPATCH_PAUSED;
+    host->counts.put_aside += result == DISPATCH_DEFERRED;
     host->counts.long_replies += session->long_reply != NULL;
-    if (result == DISPATCH_PAUSED) {
+    if (result == DISPATCH_DEFERRED) {
         client->state = CLIENT_ASIDE;
         // Nothing wakes a writer that the brake holds: the network tries it again by a timer.
         if (command_room_take_deferred(dispatch)) client->timeout_ms = clock_monotonic_ms() + 1;

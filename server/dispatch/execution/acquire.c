@@ -85,7 +85,7 @@ bool dispatch_lock_slot_for_room(struct dispatch_worker *worker, uint16_t slot) 
 bool dispatch_brake_command(struct dispatch_worker *worker) {
     struct room_wait *wait = worker->room_wait;
     if (wait == NULL || !wait->may_brake) return false;
-    wait->result = LOCKS_PUT_ASIDE;
+    wait->result = LOCKS_DEFERRED;
     worker->room.is_deferred = true;
     return true;
 }
@@ -112,8 +112,7 @@ static NOINLINE enum outcome make_room(struct dispatch_worker *worker, struct se
         worker->has_found_no_room = worker->is_out_of_memory;
         worker->room_wait = NULL;
         worker->waiting_plan = NULL;
-        if (UNLIKELY(wait.result == LOCKS_PUT_ASIDE || plan->is_cancelled))
-            return OUTCOME_PUT_ASIDE;
+        if (UNLIKELY(wait.result == LOCKS_DEFERRED || plan->is_cancelled)) return OUTCOME_DEFERRED;
         if (LIKELY(wait.result == LOCKS_TAKEN)) return OUTCOME_RUN;
         if (refuse_as_busy(worker, session, request->entry->row)) return OUTCOME_REFUSED;
     }
@@ -231,7 +230,7 @@ static NOINLINE enum lock_result lock_offloaded(struct dispatch_worker *worker,
     enum lock_result result = lock_for_script(worker, session, request, plan);
     if (result != LOCKS_AGAIN) return result;
     worker->offload->result = OFFLOAD_NEEDS_WORKER;
-    return LOCKS_PUT_ASIDE;
+    return LOCKS_DEFERRED;
 }
 
 /* The debugger talks to its client in the middle of a script, and history is replayed in one piece. */
@@ -297,7 +296,7 @@ static bool take_time(struct dispatch_worker *worker, const struct session *sess
         return true;
     }
     if (LIKELY(!serial_order_is_in_doubt(worker)) || worker->guard.kind == GUARD_WORLD) return true;
-    bool sees_nothing = worker->guard.slot_count == 0 && !worker->guard.runs_script &&
+    bool sees_nothing = worker->guard.slot_count == 0 && !worker->guard.is_heavy &&
                         (plan->flags & COMMAND_USES_CLOCK) == 0;
     if (sees_nothing || session->id == 0 || transaction_would_queue(session, row)) return true;
     return serial_order_admits(worker, session, request, plan);
@@ -319,7 +318,7 @@ static enum lock_result lock_request(struct dispatch_worker *worker, struct sess
         if (result != LOCKS_TAKEN || plan->is_cancelled) return result;
         if (LIKELY(take_time(worker, session, request, plan))) return LOCKS_TAKEN;
         guard_unlock_slots(worker, false);
-        if (worker->guard.runs_script) guard_end_script(worker);
+        if (worker->guard.is_heavy) guard_end_heavy(worker);
         result = guard_await_serial(worker, session);
         if (result != LOCKS_TAKEN || plan->is_cancelled) return result;
     }
@@ -333,13 +332,13 @@ static enum outcome lock_or_give_up(struct dispatch_worker *worker, struct sessi
     if (UNLIKELY(session->watches != NULL) && (row->flags & COMMAND_ALLOW_BUSY) != 0) {
         if (dispatcher_busy_text(worker->dispatcher) != NULL && freeze_world(worker))
             return outcome;
-        if (watched_slot_is_delayed(worker, session)) return OUTCOME_PUT_ASIDE;
+        if (watched_slot_is_delayed(worker, session)) return OUTCOME_DEFERRED;
     }
     for (;;) {
         worker->waiting_plan = plan;
         enum lock_result result = lock_request(worker, session, request, plan);
         worker->waiting_plan = NULL;
-        if (UNLIKELY(result == LOCKS_PUT_ASIDE || plan->is_cancelled)) return OUTCOME_PUT_ASIDE;
+        if (UNLIKELY(result == LOCKS_DEFERRED || plan->is_cancelled)) return OUTCOME_DEFERRED;
         if (LIKELY(result == LOCKS_TAKEN)) return outcome;
         if (meet_busy(worker, session, row, &outcome)) return outcome;
     }

@@ -137,7 +137,7 @@ static inline void release_guard(struct dispatch_worker *worker, const struct pl
         guard->nesting -= is_nested;
         if (!is_nested) dispatch_exclusive_end(worker);
     }
-    if (UNLIKELY(guard->runs_script) && !is_nested) guard_end_script(worker);
+    if (UNLIKELY(guard->is_heavy) && !is_nested) guard_end_heavy(worker);
     if (!plan->is_metered) return;
     if ((plan->flags & (COMMAND_WRITE | COMMAND_MAY_REPLICATE)) != 0) note_released_data(worker);
     ledger_end_command();

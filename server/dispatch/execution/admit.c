@@ -112,7 +112,7 @@ static enum outcome refuse(const struct command_context *context, const char *te
 }
 
 static enum outcome wait_if(bool must_wait) {
-    return must_wait ? OUTCOME_PUT_ASIDE : OUTCOME_RUN;
+    return must_wait ? OUTCOME_DEFERRED : OUTCOME_RUN;
 }
 
 enum outcome admit_check_users(const struct dispatcher *dispatcher, struct session *session,
@@ -125,7 +125,7 @@ enum outcome admit_check_users(const struct dispatcher *dispatcher, struct sessi
     const char *text = is_busy ? dispatcher->scripts.busy_text
                                : dispatcher->hooks.refuse_client(dispatcher->modules->cluster);
     if (text == NULL || (admission & ADMISSION_HOLD_ALL) != 0 || session->awaits_owners)
-        return OUTCOME_PUT_ASIDE;
+        return OUTCOME_DEFERRED;
     // Scripts wait for this before they start the next node, without which there is no majority.
     if (is_named(row, "ping")) return OUTCOME_RUN;
     reply_refusal(&session->reply, row, text);
@@ -172,7 +172,7 @@ static enum outcome check_redirect(const struct command_context *context, const 
     bool is_allowed = context->session->is_readonly && (plan->flags & COMMAND_WRITE) == 0;
     if (role != ADMISSION_REPLICA || is_allowed) return OUTCOME_RUN;
     // Until the target of a FAILOVER has taken over, it would redirect the client back.
-    if (dispatcher->pauses[PAUSE_BY_FAILOVER].end_ms != 0) return OUTCOME_PUT_ASIDE;
+    if (dispatcher->pauses[PAUSE_BY_FAILOVER].end_ms != 0) return OUTCOME_DEFERRED;
     char address[300];
     dispatcher->hooks.primary_address(dispatcher->modules->replication, address, sizeof(address));
     reply_error_format(context->reply, "REDIRECT %s", address); // EXEC gets it unchanged, too.
@@ -239,7 +239,7 @@ static enum outcome check_cluster(struct command_context *context, const struct 
     const struct dispatcher *dispatcher = context->worker->dispatcher;
     if (dispatcher->hooks.is_arriving(dispatcher->modules->cluster, context, plan->flags,
                                       plan->keys[0].slot))
-        return OUTCOME_PUT_ASIDE;
+        return OUTCOME_DEFERRED;
     bool is_answered = dispatcher->hooks.redirect(dispatcher->modules->cluster, context,
                                                   plan->flags, plan->keys, plan->key_count);
     if (is_answered) return OUTCOME_REFUSED;
@@ -260,7 +260,7 @@ static enum outcome check_holds(const struct command_context *context, const str
     struct holds *holds = &context->worker->dispatcher->holds;
     const struct session *session = context->session;
     if (holds_block(holds, session->db, plan->keys, plan->key_count, session->hold))
-        return OUTCOME_PUT_ASIDE;
+        return OUTCOME_DEFERRED;
     // A forwarded flush must not end while a key is on its way to another node.
     bool is_flush = session->forwarding == FORWARDING_STREAM && plan->key_count == 0;
     bool reaches = is_flush || reaches_other_keys(context->command);
@@ -283,9 +283,8 @@ static enum outcome check_long_replies(const struct command_context *context,
 static enum outcome check_hand_over(const struct command_context *context,
                                     const struct plan *plan) {
     struct dispatch_worker *worker = context->worker;
-    bool may_read = worker->guard.slot_count > 0 || worker->guard.runs_script ||
-                    plan->key_count > 0 || flags_use_data(plan->flags) ||
-                    command_is_exec(context->command);
+    bool may_read = worker->guard.slot_count > 0 || worker->guard.is_heavy || plan->key_count > 0 ||
+                    flags_use_data(plan->flags) || command_is_exec(context->command);
     return wait_if(may_read &&
                    dispatcher_delays_read(worker->dispatcher, context->session->durability));
 }
@@ -377,7 +376,7 @@ static inline enum outcome check(struct command_context *context, const struct p
         return redirect_or_refuse(context, dispatch_disk_error(dispatcher));
     case ADMISSION_FEW_REPLICAS:
     case ADMISSION_ACKS:
-        if ((admission_now(dispatcher) & ADMISSION_AWAITS_REPLICAS) != 0) return OUTCOME_PUT_ASIDE;
+        if ((admission_now(dispatcher) & ADMISSION_AWAITS_REPLICAS) != 0) return OUTCOME_DEFERRED;
         if (!dispatch_lacks_replicas(dispatcher, context->session)) return OUTCOME_RUN;
         return refuse(context, "NOREPLICAS Not enough good replicas to write.");
     case ADMISSION_READ_ONLY:
@@ -405,7 +404,7 @@ static inline enum outcome check(struct command_context *context, const struct p
     case ADMISSION_HAND_OVER:
         return check_hand_over(context, plan);
     default: // HOLD_ALL, BUS_FULL and the pauses.
-        return OUTCOME_PUT_ASIDE;
+        return OUTCOME_DEFERRED;
     }
 }
 

@@ -19,7 +19,7 @@ void dispatch_lock_slots(struct dispatch_worker *worker, const uint16_t *slots, 
 /* Locks the slot of one key, and returns the key. `db` must exist. */
 struct key dispatch_lock_key(struct dispatch_worker *worker, uint32_t db, struct bytes name);
 /* Locks one slot for work that can be left out. False: a script has held it for long. */
-bool dispatch_lock_slot_unless_scripted(struct dispatch_worker *worker, uint16_t slot);
+bool dispatch_lock_slot_unless_long(struct dispatch_worker *worker, uint16_t slot);
 /* The same, but fails where that would yield the turn. */
 bool dispatch_try_lock_slot(struct dispatch_worker *worker, uint16_t slot);
 /* The Unix time up to which keys may be deleted as expired. A script that may still reach any key

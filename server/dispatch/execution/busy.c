@@ -32,7 +32,7 @@ void scripted_update_busy(struct scripted *scripted) {
 static void begin_busy(struct scripted *scripted) {
     struct dispatch_worker *worker = scripted->outer->worker;
     struct dispatcher *dispatcher = worker->dispatcher;
-    uint64_t began_us = worker->guard.runs_script ? worker->turn->script_began_us : 0;
+    uint64_t began_us = worker->guard.is_heavy ? worker->turn->heavy_began_us : 0;
     scripted->is_busy = true;
     atomic_fetch_add(&dispatcher->scripts.busy_count, 1);
     if (began_us > dispatcher->scripts.busy_began_us) dispatcher->scripts.busy_began_us = began_us;

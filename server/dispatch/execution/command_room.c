@@ -248,8 +248,8 @@ static bool evict_for(const struct command_context *context, size_t bytes) {
         .bytes = bytes,
         .held_bytes = taken > 0 ? (uint64_t)taken : 0,
         .may_evict = true,
-        .may_be_endless = worker->guard.runs_script && worker->room.script != NULL &&
-                          !context->session->has_written,
+        .may_be_endless =
+            worker->guard.is_heavy && worker->room.script != NULL && !context->session->has_written,
     };
     enum pressure_verdict verdict = pressure_ask(claim);
     if (verdict == PRESSURE_REFUSE && context->is_from_primary) verdict = PRESSURE_WAIT;

@@ -76,7 +76,7 @@ static struct journal_mark last_write_seen(const struct dispatch_worker *worker,
     if (flags_use_data(row->flags)) return last_write(dispatcher);
     // INFO may stop the world, but must answer while the disk hangs.
     if (row->class == COMMAND_CLASS_CLIENT ||
-        (worker->guard.kind != GUARD_WORLD && !worker->guard.runs_script))
+        (worker->guard.kind != GUARD_WORLD && !worker->guard.is_heavy))
         return (struct journal_mark){0};
     struct journal_mark seen = last_write(dispatcher);
     if ((row->flags & COMMAND_TRANSACTION) != 0) return seen;

@@ -28,7 +28,7 @@ static COLD enum outcome take_reply_back(const struct command_context *context, 
         return OUTCOME_RUN;
     }
     reply_take_back(reply, session->reply_from, lent_bytes);
-    if (reply->may_repeat) return OUTCOME_PUT_ASIDE;
+    if (reply->may_repeat) return OUTCOME_DEFERRED;
     reply->lacking_bytes = 0;
     reply_error(reply, NO_ROOM_ERROR);
     return OUTCOME_RUN;
@@ -38,7 +38,7 @@ static NOINLINE enum outcome admit_linked_keys(const struct command_context *con
     enum link_verdict verdict = linked_keys_secure(context);
     if (verdict == LINKS_SECURED) return OUTCOME_RUN;
     if (verdict == LINKS_NEED_WORLD) return OUTCOME_NEEDS_WORLD;
-    if (verdict == LINKS_HELD) return OUTCOME_PUT_ASIDE;
+    if (verdict == LINKS_HELD) return OUTCOME_DEFERRED;
     if (context->session->forwarding == FORWARDING_STREAM) session_decline(context->session);
     reply_error(context->reply, LINKED_KEY_AWAY_ERROR);
     return OUTCOME_REFUSED;
@@ -181,7 +181,7 @@ FLATTEN enum dispatch_result dispatch_execute(struct dispatch_worker *worker,
     enum forward_verdict verdict = FORWARD_HERE;
     if (UNLIKELY(session->forwarding != FORWARDING_NONE)) {
         verdict = forward_offer(worker, session, request);
-        if (verdict == FORWARD_WAITS) return DISPATCH_PAUSED;
+        if (verdict == FORWARD_WAITS) return DISPATCH_DEFERRED;
         if (verdict == FORWARD_SENT)
             return session->block == SESSION_NOT_BLOCKED ? DISPATCH_DONE : DISPATCH_BLOCKED;
     }
@@ -196,7 +196,7 @@ FLATTEN enum dispatch_result dispatch_execute(struct dispatch_worker *worker,
             outcome = run_exclusive(worker, session, *request, &plan, &ticks);
     }
     if (UNLIKELY(session->waiting_write != NULL)) long_reply_after_attempt(session);
-    if (UNLIKELY(outcome == OUTCOME_PUT_ASIDE)) return DISPATCH_PAUSED;
+    if (UNLIKELY(outcome == OUTCOME_DEFERRED)) return DISPATCH_DEFERRED;
     end_request(worker, session, request, outcome, was_asking, plan.slot, ticks);
     keys_trim(worker);
     return UNLIKELY(outcome == OUTCOME_BLOCKED) ? DISPATCH_BLOCKED : DISPATCH_DONE;
@@ -210,7 +210,7 @@ static enum outcome run_on_pool(struct dispatch_worker *worker,
     enum outcome outcome = acquire_offloaded(worker, offload->proxy, request, plan);
     if (!offload_update_proxy(offload)) {
         if (outcome == OUTCOME_RUN) release_guard(worker, plan);
-        return OUTCOME_PUT_ASIDE;
+        return OUTCOME_DEFERRED;
     }
     if (outcome != OUTCOME_RUN) return outcome;
     offload_queue_begin(offload);

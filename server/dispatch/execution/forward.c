@@ -32,7 +32,7 @@ NOINLINE enum forward_verdict forward_offer(struct dispatch_worker *worker, stru
     enum outcome outcome =
         is_valid ? admit_check_users(dispatcher, session, request->entry->row) : OUTCOME_RUN;
     if (UNLIKELY(outcome != OUTCOME_RUN))
-        return outcome == OUTCOME_PUT_ASIDE ? FORWARD_WAITS : FORWARD_REFUSED;
+        return outcome == OUTCOME_DEFERRED ? FORWARD_WAITS : FORWARD_REFUSED;
     offer.may_leave = is_valid && !is_denied(dispatcher, session, request);
     if (LIKELY(offer.may_leave)) {
         struct plan plan = {0};

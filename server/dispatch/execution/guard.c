@@ -25,7 +25,7 @@ static bool meets_serial(struct wait *wait) {
     return wait->has_met_serial;
 }
 
-static bool meets_long_script(void *arg) {
+static bool meets_long_command(void *arg) {
     struct wait *wait = arg;
     wait->result = suspension_check(wait->worker, wait->session, wait->lock);
     return wait->result != LOCKS_AGAIN;
@@ -33,7 +33,7 @@ static bool meets_long_script(void *arg) {
 
 static bool gives_up(void *arg) {
     struct wait *wait = arg;
-    return meets_long_script(wait) || turn_should_yield(wait->worker->turn) || meets_serial(wait);
+    return meets_long_command(wait) || turn_should_yield(wait->worker->turn) || meets_serial(wait);
 }
 
 /* The only place where a command waits for a lock before it runs. False: it has given up, and
@@ -42,8 +42,8 @@ static bool wait_for(struct wait *wait, struct slot_lock *lock) {
     struct dispatch_worker *worker = wait->worker;
     wait->lock = lock;
     wait->result = LOCKS_AGAIN;
-    bool is_futile =
-        (suspension_is_likely(worker->dispatcher) && meets_long_script(wait)) || meets_serial(wait);
+    bool is_futile = (suspension_is_likely(worker->dispatcher) && meets_long_command(wait)) ||
+                     meets_serial(wait);
     if (!is_futile && slot_lock_wait(lock, gives_up, wait)) return true;
     guard_unlock_slots(worker, false);
     guard_unlock_serial(worker);
@@ -123,14 +123,14 @@ void dispatch_lock_slots(struct dispatch_worker *worker, const uint16_t *slots, 
     (void)guard_lock_slots(worker, NULL, slots, count);
 }
 
-static bool is_in_long_script(void *arg) {
+static bool is_in_long_command(void *arg) {
     const struct wait *wait = arg;
-    return exclusive_long_script(wait->worker->dispatcher->exclusive, wait->lock) != 0;
+    return exclusive_long_command(wait->worker->dispatcher->exclusive, wait->lock) != 0;
 }
 
 static bool stops_trying(void *arg) {
     const struct wait *wait = arg;
-    return turn_should_yield(wait->worker->turn) || is_in_long_script(arg);
+    return turn_should_yield(wait->worker->turn) || is_in_long_command(arg);
 }
 
 bool dispatch_try_lock_slot(struct dispatch_worker *worker, uint16_t slot) {
@@ -138,7 +138,7 @@ bool dispatch_try_lock_slot(struct dispatch_worker *worker, uint16_t slot) {
     if (guard_try_slot(worker, slot)) return true;
     struct slot_lock *lock = lock_of(worker, slot);
     struct wait wait = {.worker = worker, .lock = lock};
-    if (is_in_long_script(&wait) || !slot_lock_wait(lock, stops_trying, &wait)) return false;
+    if (is_in_long_command(&wait) || !slot_lock_wait(lock, stops_trying, &wait)) return false;
     guard_add_slot(&worker->guard, slot);
     return true;
 }
@@ -154,11 +154,11 @@ static bool lock_idle_slot(struct dispatch_worker *worker, uint16_t number) {
     return false;
 }
 
-bool dispatch_lock_slot_unless_scripted(struct dispatch_worker *worker, uint16_t slot) {
+bool dispatch_lock_slot_unless_long(struct dispatch_worker *worker, uint16_t slot) {
     if (worker->turn == NULL) return lock_idle_slot(worker, slot); // See command_room.h.
     struct wait wait = {.worker = worker, .lock = lock_of(worker, slot)};
     while (!dispatch_try_lock_slot(worker, slot)) {
-        if (is_in_long_script(&wait)) return false;
+        if (is_in_long_command(&wait)) return false;
         if (turn_should_yield(worker->turn)) turn_yield(worker->turn);
     }
     return true;
@@ -225,8 +225,8 @@ static bool lock_for_script(struct wait *wait, const struct key *keys, uint32_t 
 /* The locks are held. They are released again unless the turn can be marked. */
 static enum lock_result mark_turn(struct dispatch_worker *worker, struct session *session,
                                   bool is_plan_valid) {
-    worker->guard.runs_script = is_plan_valid && turn_try_begin_script(worker->turn);
-    if (LIKELY(worker->guard.runs_script)) return LOCKS_TAKEN;
+    worker->guard.is_heavy = is_plan_valid && turn_try_begin_heavy(worker->turn);
+    if (LIKELY(worker->guard.is_heavy)) return LOCKS_TAKEN;
     guard_unlock_slots(worker, false);
     guard_unlock_serial(worker);
     enum lock_result result = suspension_check(worker, session, NULL);
@@ -250,9 +250,9 @@ enum lock_result guard_begin_offloaded(struct dispatch_worker *worker, struct se
     return result == LOCKS_TAKEN ? mark_turn(worker, session, true) : result;
 }
 
-void guard_end_script(struct dispatch_worker *worker) {
+void guard_end_heavy(struct dispatch_worker *worker) {
     guard_unlock_serial(worker);
-    worker->guard.runs_script = false;
+    worker->guard.is_heavy = false;
     suspension_end_command(worker);
 }
 
@@ -261,7 +261,8 @@ void guard_end_script(struct dispatch_worker *worker) {
 enum lock_result guard_stop_world(struct dispatch_worker *worker, struct session *session) {
     ASSERT(worker->guard.kind == GUARD_NOTHING);
     struct wait wait = {.worker = worker, .session = session};
-    if (!exclusive_try_begin(worker->dispatcher->exclusive, worker->turn, meets_long_script, &wait))
+    if (!exclusive_try_begin(worker->dispatcher->exclusive, worker->turn, meets_long_command,
+                             &wait))
         return wait.result;
     worker->guard.kind = GUARD_WORLD;
     return LOCKS_TAKEN;

@@ -94,7 +94,7 @@ enum lock_result guard_begin_script(struct dispatch_worker *worker, struct sessi
 enum lock_result guard_begin_offloaded(struct dispatch_worker *worker, struct session *session,
                                        const struct key *keys, uint32_t count);
 /* After the slots or the world have been released. */
-void guard_end_script(struct dispatch_worker *worker);
+void guard_end_heavy(struct dispatch_worker *worker);
 
 void guard_unlock_serial(struct dispatch_worker *worker); /* Fine if it is not held. */
 

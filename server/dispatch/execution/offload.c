@@ -67,7 +67,7 @@ static void end_grant(struct dispatch_worker *worker) {
 
 static enum offload_result result_of(const struct offload *offload, enum outcome outcome) {
     if (outcome == OUTCOME_NEEDS_WORLD) return OFFLOAD_NEEDS_WORKER;
-    if (outcome == OUTCOME_PUT_ASIDE) return offload->result;
+    if (outcome == OUTCOME_DEFERRED) return offload->result;
     ASSERT(outcome == OUTCOME_RUN || outcome == OUTCOME_REFUSED);
     return OFFLOAD_DONE;
 }
@@ -81,7 +81,7 @@ static enum offload_result attempt(struct dispatch_worker *worker, struct offloa
     offload->entry = request.entry;
     offload->result = OFFLOAD_NOT_RUN; // Until the command path knows a better reason.
     worker->offload = offload;
-    enum outcome outcome = OUTCOME_PUT_ASIDE;
+    enum outcome outcome = OUTCOME_DEFERRED;
     if (take_grant(worker, offload, &request)) {
         offload_count_running(worker->dispatcher, 1);
         outcome = execute_offloaded(worker, &request);
@@ -184,7 +184,7 @@ static bool may_never_be_released(const struct dispatcher *dispatcher,
            dispatcher_busy_text(dispatcher) != NULL;
 }
 
-/* Other threads recognise the slots of a long command by its turn's `script_holder`. Without that they
+/* Other threads recognise the slots of a long command by its turn's `heavy_holder`. Without that they
  * wait in place, which is better than a suspension while each slot is held only for a moment. */
 bool offload_lock_slot(struct command_context *context, uint16_t slot) {
     struct dispatch_worker *worker = context->worker;
@@ -192,7 +192,7 @@ bool offload_lock_slot(struct command_context *context, uint16_t slot) {
     ASSERT(context_is_offloaded(context));
     // CLUSTERSCAN was admitted with the slot of its cursor.
     if (worker->guard.slot_count > 0) offload_unlock_slot(context);
-    atomic_store_explicit(&worker->turn->script_holder, SLOT_LOCK_NOBODY, memory_order_relaxed);
+    atomic_store_explicit(&worker->turn->heavy_holder, SLOT_LOCK_NOBODY, memory_order_relaxed);
     lock_order_check(LOCK_SLOT);
     turn_allow_freeze(worker->turn);
     while (!slot_lock_try(lock) && !slot_lock_wait(lock, stops_waiting, NULL)) {
@@ -208,7 +208,7 @@ bool offload_lock_slot(struct command_context *context, uint16_t slot) {
 }
 
 void offload_hold_slot_long(struct command_context *context) {
-    atomic_store(&context->worker->turn->script_holder, slot_lock_own_number());
+    atomic_store(&context->worker->turn->heavy_holder, slot_lock_own_number());
 }
 
 void offload_unlock_slot(struct command_context *context) {
@@ -216,7 +216,7 @@ void offload_unlock_slot(struct command_context *context) {
     guard_unlock_slots(worker, false);
     context->keyspace = NULL;
     bool was_long =
-        atomic_exchange(&worker->turn->script_holder, SLOT_LOCK_NOBODY) != SLOT_LOCK_NOBODY;
+        atomic_exchange(&worker->turn->heavy_holder, SLOT_LOCK_NOBODY) != SLOT_LOCK_NOBODY;
     if (was_long && atomic_load(&worker->dispatcher->scripts.has_waiters))
         suspension_wake_all(worker->dispatcher);
 }

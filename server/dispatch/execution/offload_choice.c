@@ -146,6 +146,6 @@ NOINLINE enum outcome offload_choose(const struct command_context *context,
     bool may_wake = (plan->flags & (COMMAND_WRITE | COMMAND_MAY_REPLICATE)) != 0;
     if (UNLIKELY(suspension_is_likely(worker->dispatcher)) && may_wake &&
         blocking_delays_write(worker, session, plan->keys, plan->key_count))
-        return OUTCOME_PUT_ASIDE;
+        return OUTCOME_DEFERRED;
     return OUTCOME_RUN;
 }

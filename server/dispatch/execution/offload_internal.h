@@ -36,7 +36,7 @@ static inline bool offload_may_apply(const struct command_context *context,
                                     memory_order_relaxed);
 }
 
-/* After admission, with the guard held. Returns OUTCOME_RUN, OUTCOME_OFFLOADED, or OUTCOME_PUT_ASIDE if
+/* After admission, with the guard held. Returns OUTCOME_RUN, OUTCOME_OFFLOADED, or OUTCOME_DEFERRED if
  * the command would wake a blocked client that has to wait for a long command. */
 enum outcome offload_choose(const struct command_context *context, const struct plan *plan);
 

@@ -25,7 +25,7 @@ enum outcome {
     OUTCOME_BLOCKED,     /* The handler was called, and the reply comes later. */
     OUTCOME_QUEUED,      /* It joined the session's transaction. */
     OUTCOME_REFUSED,     /* An error was answered. */
-    OUTCOME_PUT_ASIDE,   /* Nothing has happened. The caller tries again later. */
+    OUTCOME_DEFERRED,    /* Nothing has happened. The caller tries again later. */
     OUTCOME_NEEDS_WORLD, /* Nothing has happened, since the command needs more than its slots. */
     OUTCOME_OFFLOADED,   /* Nothing has happened. The caller passes the request to the pool. */
 };

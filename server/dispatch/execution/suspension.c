@@ -21,7 +21,7 @@ enum {
 /* -- meeting a long command -- */
 
 bool suspension_has_long_command(const struct dispatcher *dispatcher) {
-    return exclusive_long_script(dispatcher->exclusive, NULL) != 0;
+    return exclusive_long_command(dispatcher->exclusive, NULL) != 0;
 }
 
 /* NULL for SLOT_COUNT. */
@@ -31,11 +31,11 @@ static const struct slot_lock *lock_or_world(const struct dispatcher *dispatcher
 
 uint64_t suspension_await(struct dispatcher *dispatcher, const struct slot_lock *lock) {
     for (;;) {
-        uint64_t began_us = exclusive_long_script(dispatcher->exclusive, lock);
+        uint64_t began_us = exclusive_long_command(dispatcher->exclusive, lock);
         if (began_us == 0) return 0;
         // The command looks at this flag after it has ended, so check again that it still runs.
         atomic_store(&dispatcher->scripts.has_waiters, true);
-        if (exclusive_long_script(dispatcher->exclusive, lock) == began_us) return began_us;
+        if (exclusive_long_command(dispatcher->exclusive, lock) == began_us) return began_us;
     }
 }
 
@@ -89,7 +89,7 @@ enum lock_result suspension_check(struct dispatch_worker *worker, struct session
     bool is_busy = began_us <= atomic_load(&dispatcher->scripts.busy_began_us);
     if (is_busy && session != NULL && session->kind == SESSION_NORMAL) return LOCKS_BUSY;
     if (can_be_put_aside(dispatcher, session) && suspend(worker, session, began_us))
-        return LOCKS_PUT_ASIDE;
+        return LOCKS_DEFERRED;
     atomic_store(&worker->turn->is_stalled, true);
     return LOCKS_AGAIN;
 }
@@ -116,11 +116,11 @@ void suspension_wake_all(struct dispatcher *dispatcher) {
 
 void suspension_end_command(struct dispatch_worker *worker) {
     struct dispatcher *dispatcher = worker->dispatcher;
-    uint64_t began_us = atomic_load_explicit(&worker->turn->script_began_us, memory_order_relaxed);
-    turn_end_script(worker->turn);
+    uint64_t began_us = atomic_load_explicit(&worker->turn->heavy_began_us, memory_order_relaxed);
+    turn_end_heavy(worker->turn);
     if (LIKELY(!atomic_load(&dispatcher->scripts.has_waiters))) return;
     // Nobody has been suspended for a short script.
-    if (clock_monotonic_us() > began_us + SCRIPT_LONG_US) suspension_wake_all(dispatcher);
+    if (clock_monotonic_us() > began_us + LONG_COMMAND_US) suspension_wake_all(dispatcher);
 }
 
 void suspension_begin_retries(struct dispatch_worker *worker) {

@@ -19,12 +19,12 @@
 /* How an attempt to take locks ended. Nothing is held, except after LOCKS_TAKEN. */
 enum lock_result {
     LOCKS_TAKEN,
-    LOCKS_AGAIN,     /* Another thread may have stopped the world meanwhile. */
-    LOCKS_PUT_ASIDE, /* The session is woken when the long command ends. */
+    LOCKS_AGAIN,    /* Another thread may have stopped the world meanwhile. */
+    LOCKS_DEFERRED, /* The session is woken when the long command ends. */
     LOCKS_BUSY,
 };
 
-/* Looks for a long command that holds `lock`; with NULL, for any. Returns LOCKS_PUT_ASIDE or
+/* Looks for a long command that holds `lock`; with NULL, for any. Returns LOCKS_DEFERRED or
  * LOCKS_BUSY, or LOCKS_AGAIN if the worker has to go on waiting. `session` may be NULL. */
 enum lock_result suspension_check(struct dispatch_worker *worker, struct session *session,
                                   const struct slot_lock *lock);

@@ -193,7 +193,7 @@ bool long_reply_is_delayed(struct dispatch_worker *worker, const struct session 
 
 /* False: a long command has the slot. */
 static bool lock_slot(struct dispatch_worker *worker, const struct session *session) {
-    while (!dispatch_lock_slot_unless_scripted(worker, session->long_reply->key.slot)) {
+    while (!dispatch_lock_slot_unless_long(worker, session->long_reply->key.slot)) {
         if (long_reply_is_delayed(worker, session)) return false;
     }
     return true;

@@ -831,7 +831,7 @@ void tracking_sweep(struct dispatch_worker *worker) {
     for (uint64_t work = 0; work < SWEEP_AT_ONCE && tracking->pruned_slot < SLOT_COUNT;) {
         if (tracking->pruned_order != 0 ||
             may_have_keys(worker->dispatcher->databases, tracking->pruned_slot)) {
-            if (!dispatch_lock_slot_unless_scripted(worker, tracking->pruned_slot)) return;
+            if (!dispatch_lock_slot_unless_long(worker, tracking->pruned_slot)) return;
             work += prune_next_part(worker->dispatcher);
             dispatch_unlock_slots(worker);
         }

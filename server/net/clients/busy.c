@@ -44,7 +44,7 @@ static void serve_client(struct client *client, struct request *request) {
     // Memory for a long request can't be made in the middle of a script.
     if (request_is_skipping(&client->room.skip) || client->room.link != NULL) return;
     if (client->wait == WAIT_SLICE ||
-        (client_is_put_aside(client) && session_is_suspended(&client->session)))
+        (client_is_deferred(client) && session_is_suspended(&client->session)))
         client_set_wait(client, WAIT_NONE);
     bool has_input = client->in.len > 0;
     for (int i = 0; flush(client) && client_may_run(client) && i < READS_MAX; i++) {

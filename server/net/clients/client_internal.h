@@ -339,9 +339,9 @@ static inline bool scheduling_may_yield(const struct worker *worker) {
 void scheduling_yield(struct client *client, const struct command_request *last, size_t rest_bytes);
 
 /* The client's next request could not run. `is_deferred`: see command_room_take_deferred. */
-void scheduling_put_aside(struct client *client, bool is_deferred);
+void scheduling_defer(struct client *client, bool is_deferred);
 
-static inline uint64_t client_put_aside_ms(const struct client *client) {
+static inline uint64_t client_deferred_ms(const struct client *client) {
     return client->last_wait == WAIT_NONE ? 0 : clock_monotonic_ms() - client->wait_since_ms;
 }
 

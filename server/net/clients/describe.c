@@ -10,7 +10,7 @@ enum { USUAL_LINE_BYTES = 512 };
 
 static bool is_put_aside(const struct network *network, const struct session *session) {
     return !network_is_guest(network, session) &&
-           client_is_put_aside(client_of((struct session *)session));
+           client_is_deferred(client_of((struct session *)session));
 }
 
 void client_append_flags(const struct network *network, const struct session *session,

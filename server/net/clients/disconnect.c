@@ -32,7 +32,7 @@ static bool awaits_owners(const struct session *session) {
 void disconnect_close_if_done(struct client *client) {
     const struct session *session = &client->session;
     bool is_delayed =
-        client_is_put_aside(client) || session_awaits_work(session) || awaits_owners(session);
+        client_is_deferred(client) || session_awaits_work(session) || awaits_owners(session);
     if (is_delayed) client->has_left_in_delay = true;
     if (awaits_owners(session)) client->worker->network->forwarding->drained(&client->session);
     if (is_delayed || client_is_scheduled(client) || client_has_input_behind_output(client))
@@ -64,7 +64,7 @@ void disconnect_end_input(struct client *client, bool has_failed) {
     transport_watch_input(&client->transport, false);
     if (has_failed) disconnect_lose_output(client);
     if (client->is_dying) return;
-    bool is_paused = client_is_put_aside(client) && dispatcher_writes_paused(network->dispatcher);
+    bool is_paused = client_is_deferred(client) && dispatcher_writes_paused(network->dispatcher);
     if (session->kind != SESSION_NORMAL) {
         if (!session_awaits_work(session)) client_kill(client);
     } else if (awaits_owners(session) || client_is_scheduled(client) ||

@@ -69,7 +69,7 @@ void network_note_gathered(struct session *session, size_t len) {
 
 void network_continue(struct session *session) {
     struct client *client = client_of(session);
-    if (client_is_put_aside(client) || client->is_input_over)
+    if (client_is_deferred(client) || client->is_input_over)
         network_resume(client->worker->network, session);
 }
 

@@ -67,7 +67,7 @@ static void worker_retry_paused(void *arg) {
         blocking_retry(worker->dispatch, &client->session);
         long_reply_resume(worker->dispatch, &client->session);
         if (client->is_piece_delayed) client_want_write(client);
-        if (client_is_put_aside(client)) client_resume(client);
+        if (client_is_deferred(client)) client_resume(client);
         // The function may have closed the next client, which then no longer points to the others.
         if (next != NULL && next->is_dying) next = worker->clients;
     }

@@ -13,7 +13,7 @@ static bool is_exempt(const struct client *client) {
     if (session->forwarding > FORWARDING_CLIENT) return true;
     if (session->close_after_reply) return false;
     if (session->awaits_owners && client_unsent_bytes(client) == 0) return true;
-    return session->block != SESSION_NOT_BLOCKED || client_is_put_aside(client) ||
+    return session->block != SESSION_NOT_BLOCKED || client_is_deferred(client) ||
            client_waits_for_server(client) || session->is_monitor || session_is_subscriber(session);
 }
 
@@ -41,7 +41,7 @@ bool login_timeout_is_over(struct client *client, uint64_t now_ms, uint64_t time
         return false;
     // Its AUTH may be waiting for the server.
     if (session->forwarding > FORWARDING_CLIENT || session->block != SESSION_NOT_BLOCKED ||
-        client_is_put_aside(client))
+        client_is_deferred(client))
         return false;
     // After a long command of any client, this timer may fire before the sockets are served. Unread input
     // postpones the end only once, because a client can have some all the time.

@@ -63,7 +63,7 @@ static size_t make_input_room(struct client *client) {
 
 /* A client may send faster than the owners of its keys answer. */
 static bool is_ahead_of_owners(const struct client *client) {
-    return client->session.awaits_owners && client_is_put_aside(client) &&
+    return client->session.awaits_owners && client_is_deferred(client) &&
            client->in.len > BEHIND_OWNERS_MAX && !client_must_read_first(client, client->in.len);
 }
 

@@ -59,7 +59,7 @@ bool client_buffers_long_reply(const struct client *client) {
 }
 
 bool client_waits_for_server(const struct client *client) {
-    if (client_is_put_aside(client))
+    if (client_is_deferred(client))
         return !dispatcher_writes_paused(client->worker->network->dispatcher);
     return session_awaits_work(&client->session) || client_is_scheduled(client) ||
            client->is_piece_delayed || client_buffers_long_reply(client);

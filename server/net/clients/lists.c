@@ -78,7 +78,7 @@ void held_leave(struct client *client) {
 }
 
 void client_count_blocked(struct client *client) {
-    bool is_blocked = client_is_put_aside(client) || client->session.block != SESSION_NOT_BLOCKED;
+    bool is_blocked = client_is_deferred(client) || client->session.block != SESSION_NOT_BLOCKED;
     if (client->is_counted_blocked == is_blocked || client->is_own_stream) return;
     client->is_counted_blocked = is_blocked;
     atomic_fetch_add(&client->worker->blocked_count, is_blocked ? 1 : -1);

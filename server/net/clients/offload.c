@@ -127,9 +127,9 @@ static void finish(struct offload *offload) {
         request_memory_review_output(client, offload->entry, before, client->in.len);
         client_note_memory(client);
     } else if (offload->is_deferred || client->session.reply.lacking_bytes > 0) {
-        scheduling_put_aside(client, offload->is_deferred);
+        scheduling_defer(client, offload->is_deferred);
     }
-    if (!client_is_put_aside(client)) network_resume(worker->network, &client->session);
+    if (!client_is_deferred(client)) network_resume(worker->network, &client->session);
     ledger_free(LEDGER_CLIENTS, own);
 }
 

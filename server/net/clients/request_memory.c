@@ -33,7 +33,7 @@ static enum dispatch_result execute_granted(struct client *client,
     struct dispatch_worker *dispatch = client->worker->dispatch;
     client->room.reply_bytes = 0;
     command_room_set_repeating(dispatch, has_run ? session : NULL);
-    command_room_set_waited(dispatch, client_put_aside_ms(client));
+    command_room_set_waited(dispatch, client_deferred_ms(client));
     enum dispatch_result result = session->kind == SESSION_IMPORTER
                                       ? execute_import(client, request)
                                       : dispatch_execute(dispatch, session, request);
@@ -49,14 +49,14 @@ NOINLINE enum dispatch_result request_memory_execute(struct client *client,
     struct dispatch_worker *dispatch = client->worker->dispatch;
     if (room_brake_delays(client, request)) {
         client->wait = WAIT_BRAKE;
-        return DISPATCH_PAUSED;
+        return DISPATCH_DEFERRED;
     }
     bool has_run = client->room.reply_bytes > 0;
     bool is_large_import = session->kind == SESSION_IMPORTER && pressure_is_limited() &&
                            request->wire.len >= COMMAND_ROOM_STEP;
     enum pressure_verdict verdict =
         room_applies(client) || is_large_import ? room_for_command(client, request) : PRESSURE_GO;
-    enum dispatch_result result = DISPATCH_PAUSED;
+    enum dispatch_result result = DISPATCH_DEFERRED;
     if (LIKELY(verdict == PRESSURE_GO)) {
         room_end_wait(client);
         result = execute_granted(client, request, has_run);
@@ -67,7 +67,8 @@ NOINLINE enum dispatch_result request_memory_execute(struct client *client,
     } else {
         client->wait = WAIT_MEMORY;
     }
-    if (result != DISPATCH_PAUSED && result != DISPATCH_OFFLOADED) client->room.complete_bytes = 0;
+    if (result != DISPATCH_DEFERRED && result != DISPATCH_OFFLOADED)
+        client->room.complete_bytes = 0;
     consume_end(dispatch);
     session->reply.may_repeat = false;
     return result;

@@ -70,11 +70,11 @@ static bool run_request(struct client *client, const struct command_request *req
                                       ? request_memory_execute(client, request)
                                       : dispatch_execute(dispatch, session, request);
     client->is_in_command = false;
-    if (UNLIKELY(result == DISPATCH_PAUSED || result == DISPATCH_OFFLOADED)) {
+    if (UNLIKELY(result == DISPATCH_DEFERRED || result == DISPATCH_OFFLOADED)) {
         if (result == DISPATCH_OFFLOADED && !session->close_now) {
             client_offload(client);
         } else {
-            scheduling_put_aside(client, command_room_take_deferred(dispatch));
+            scheduling_defer(client, command_room_take_deferred(dispatch));
         }
         return false;
     }

@@ -33,7 +33,7 @@ static bool is_held_up(const struct client *client) {
         return client->room.is_waiting && client->room.wanted_bytes > 0 &&
                client->out.len < transaction_bytes(session);
     if (session->block != SESSION_NOT_BLOCKED) return session_awaits_work(session);
-    return client->room.is_waiting || client_is_put_aside(client) || client_is_scheduled(client) ||
+    return client->room.is_waiting || client_is_deferred(client) || client_is_scheduled(client) ||
            session->awaits_owners;
 }
 
@@ -194,7 +194,7 @@ static void retry(struct session *session, void *arg) {
     struct client *client = client_of(session);
     if (session == NULL || client->room.link == NULL) return;
     client->room.has_asked = false;
-    bool awaits_input = !client_is_put_aside(client) && !client->is_input_over;
+    bool awaits_input = !client_is_deferred(client) && !client->is_input_over;
     client_resume(client);
     // It keeps its place in the queue only if it asks again now.
     if (awaits_input && !client->is_dying && client->transport.wants_input && client->in.len > 0)

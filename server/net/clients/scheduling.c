@@ -32,7 +32,7 @@ void scheduling_note_wait_us(struct worker *worker, uint64_t wait_us) {
 
 static enum client_wait reason_to_wait(const struct client *client, bool is_deferred) {
     const struct session *session = &client->session;
-    if (client_is_put_aside(client)) return (enum client_wait)client->wait;
+    if (client_is_deferred(client)) return (enum client_wait)client->wait;
     if (session->reply.lacking_bytes > 0) return WAIT_MEMORY;
     if (is_deferred) return WAIT_BRAKE;
     if (session->waiting_write != NULL) return WAIT_READER;
@@ -40,7 +40,7 @@ static enum client_wait reason_to_wait(const struct client *client, bool is_defe
     return session->awaits_owners ? WAIT_OWNER : WAIT_PAUSE;
 }
 
-NOINLINE void scheduling_put_aside(struct client *client, bool is_deferred) {
+NOINLINE void scheduling_defer(struct client *client, bool is_deferred) {
     enum client_wait wait = reason_to_wait(client, is_deferred);
     if (client->session.close_now || client->is_dying) return client_kill(client);
     if (client->session.reply.lacking_bytes > 0) room_note_lack(client);
@@ -54,7 +54,7 @@ NOINLINE void scheduling_put_aside(struct client *client, bool is_deferred) {
 NOINLINE void scheduling_end_wait(struct client *client) {
     if (client->last_wait == WAIT_SCRIPT) {
         client->worker->stats.suspended++;
-        scheduling_note_wait_us(client->worker, client_put_aside_ms(client) * 1000);
+        scheduling_note_wait_us(client->worker, client_deferred_ms(client) * 1000);
     }
     client->last_wait = WAIT_NONE;
 }

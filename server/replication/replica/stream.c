@@ -204,9 +204,10 @@ static bool run_command(struct replication *replication, const struct request *r
     }
     struct bytes del[SKIPPED_KEYS_DELETION_ARGC];
     if (skipped_keys_filter(replication->modules->snapshotter, session, argv, argc, del))
-        return dispatch_run(replication->worker, session, del, ARRAY_COUNT(del)) != DISPATCH_PAUSED;
+        return dispatch_run(replication->worker, session, del, ARRAY_COUNT(del)) !=
+               DISPATCH_DEFERRED;
     if (is_expected(row, argv, argc))
-        return dispatch_run(replication->worker, session, argv, argc) != DISPATCH_PAUSED;
+        return dispatch_run(replication->worker, session, argv, argc) != DISPATCH_DEFERRED;
     log_warning("A command that is no part of a stream came from the primary and was left out: "
                 "'%.*s'",
                 (int)(name.len < 64 ? name.len : 64), (const char *)name.data);
