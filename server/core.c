@@ -56,7 +56,7 @@ static void on_cron(void *arg) {
     uint64_t now_ms = clock_monotonic_ms();
     start_cron(core); // The option may have changed.
     if (dispatcher_expire_pauses(modules->dispatcher, now_ms))
-        session_host_retry_paused(modules->host);
+        session_host_wake(modules->host, WAKE(WAIT_PAUSE));
     for (uint32_t i = 0; i < core->task_count; i++) {
         struct scheduled_task *scheduled = &core->tasks[i];
         if (scheduled->task->period_ms == 0 && !scheduled->goes_on) run_task(scheduled);

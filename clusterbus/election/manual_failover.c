@@ -104,6 +104,10 @@ static void become_forced(struct bus *bus) {
 
 static void time_out(struct bus *bus) {
     bus_log(bus, LOG_LEVEL_WARNING, "Manual failover timed out.");
+    if (bus->elections->manual.state == MANUAL_REQUESTED)
+        bus_log(bus, LOG_LEVEL_WARNING,
+                "The primary has not paused its writes. It is unreachable, or it waits for a slow "
+                "command, a script or its disk: see its log.");
     manual_failover_become_none(bus);
 }
 

@@ -1,6 +1,7 @@
 #include <stdlib.h>
 
 #include "server/acl/acl.h"
+#include "server/acl/acl_sharing.h"
 #include "server/dispatch/dispatch.h"
 #include "server/dispatch/module.h"
 
@@ -31,6 +32,8 @@ static bool create(struct command_modules *modules, struct start_error *error) {
     struct dispatch_hooks *hooks = dispatcher_hooks(modules->dispatcher);
     hooks->may_run = acl_may_run;
     hooks->user_name = acl_session_user_name;
+    hooks->copy_user = acl_session_copy_user;
+    hooks->free_user = acl_session_free_user;
     hooks->note_denial = acl_note_denial;
     hooks->list_readable = acl_list_readable;
     acl_serve(modules->acl, modules);

@@ -1,6 +1,7 @@
 #include "server/acl/acl_sharing.h"
 
 #include "server/acl/acl_internal.h"
+#include "server/base/ledger.h"
 #include "server/base/log.h"
 #include "server/base/mem.h"
 
@@ -26,6 +27,24 @@ void acl_destroy_copy(struct acl *copy) {
         user_destroy(copy->users[i]);
     mem_free(copy->users);
     mem_free(copy);
+}
+
+void acl_session_copy_user(struct acl *acl, struct session *session) {
+    enum ledger_account previous = ledger_enter(LEDGER_CLIENTS);
+    struct acl_user *copy =
+        user_create(bytes_of(session->user->name, session->user->name_len), &acl->rules);
+    user_assign(copy, session->user, &acl->rules);
+    ledger_leave(previous);
+    session->user = copy;
+    if (session->grants != NULL) session->grants = &copy->root.grants;
+}
+
+void acl_session_free_user(struct session *session) {
+    enum ledger_account previous = ledger_enter(LEDGER_CLIENTS);
+    user_destroy((struct acl_user *)session->user);
+    ledger_leave(previous);
+    session->user = NULL;
+    session->grants = NULL;
 }
 
 uint32_t acl_user_count(const struct acl *acl) {

@@ -7,6 +7,11 @@
 struct acl *acl_copy(struct acl *acl);
 void acl_destroy_copy(struct acl *copy);
 
+/* For the proxy of an offloaded request, which must keep its permissions while shared users change: replaces
+ * the session's user by a private copy, and frees that copy. */
+void acl_session_copy_user(struct acl *acl, struct session *session);
+void acl_session_free_user(struct session *session);
+
 uint32_t acl_user_count(const struct acl *acl);
 /* Returns the name of a user, by its index in the order of names, and appends its rules as ACL LIST
  * shows them. So of passwords there are only hashes. */

@@ -20,7 +20,7 @@ enum {
 /* The turn that the thread took first. A test may take the turn of a second server inside of it. */
 static _Thread_local struct turn *held_turn;
 
-enum section_kind { SECTION_WHOLE, SECTION_FREEZE, SECTION_FREEZE_OF_WORKERS };
+enum section_kind { SECTION_WHOLE, SECTION_ESCALATED, SECTION_PARTIAL };
 
 struct exclusive {
     pthread_mutex_t gate_lock; /* For the counters down to `stop`. */
@@ -167,16 +167,12 @@ static void open_gate(struct exclusive *exclusive) {
     pthread_mutex_unlock(&exclusive->gate_lock);
 }
 
-static bool is_parked_by(const struct turn *turn, enum section_kind kind) {
-    return turn->is_used && !(turn->is_of_pool && kind == SECTION_FREEZE_OF_WORKERS);
-}
-
 /* The caller holds no turn. */
 static void park_all(struct exclusive *exclusive, enum section_kind kind, uint64_t began_us) {
     wait_in_queue(exclusive);
     exclusive->stopped_us = clock_monotonic_us();
     for (struct turn *turn = exclusive->first_turn; turn != NULL; turn = turn->next)
-        if (is_parked_by(turn, kind)) pthread_mutex_lock(&turn->lock);
+        if (turn->is_used) pthread_mutex_lock(&turn->lock);
     own_sections++;
     exclusive->kind = kind;
     atomic_store_explicit(&exclusive->holder, &own_sections, memory_order_relaxed);
@@ -220,8 +216,27 @@ static uint64_t oldest_heavy(const struct exclusive *exclusive, const struct tur
     return oldest;
 }
 
-uint64_t exclusive_long_command(const struct exclusive *exclusive, const struct slot_lock *lock) {
-    uint64_t began_us = oldest_heavy(exclusive, NULL, lock, HEAVY_ASKS + 1);
+void turn_detach(struct turn *turn) {
+    ASSERT(turn->heavy_began_us > HEAVY_ASKS);
+    atomic_store_explicit(&turn->is_detached, true, memory_order_relaxed);
+    let_go(turn);
+}
+
+void turn_attach(struct turn *turn) {
+    atomic_store_explicit(&turn->is_detached, false, memory_order_release);
+    turn_begin(turn);
+}
+
+bool exclusive_holder_is_detached(const struct exclusive *exclusive, const struct slot_lock *lock) {
+    for (const struct turn *turn = exclusive->first_turn; turn != NULL; turn = turn->next) {
+        if (turn->is_detached && slot_lock_holder(lock) == turn->heavy_holder) return true;
+    }
+    return false;
+}
+
+uint64_t exclusive_long_command(const struct exclusive *exclusive, const struct turn *own,
+                                const struct slot_lock *lock) {
+    uint64_t began_us = oldest_heavy(exclusive, own, lock, HEAVY_ASKS + 1);
     if (began_us == UINT64_MAX) return 0;
     return clock_monotonic_us() > began_us + LONG_COMMAND_US ? began_us : 0;
 }
@@ -239,7 +254,7 @@ static void wait_a_little(const struct exclusive *exclusive, uint32_t *inout_rou
         processor_pause();
         return;
     }
-    long ns = exclusive_long_command(exclusive, NULL) == 0 ? NAP_NS : LONG_NAP_NS;
+    long ns = exclusive_long_command(exclusive, NULL, NULL) == 0 ? NAP_NS : LONG_NAP_NS;
     nanosleep(&(struct timespec){.tv_nsec = ns}, NULL);
 }
 
@@ -300,11 +315,11 @@ static bool try_freeze(struct exclusive *exclusive, struct turn *own, enum secti
 }
 
 bool exclusive_try_freeze(struct exclusive *exclusive, struct turn *own) {
-    return try_freeze(exclusive, own, SECTION_FREEZE);
+    return try_freeze(exclusive, own, SECTION_PARTIAL);
 }
 
-bool exclusive_try_freeze_workers(struct exclusive *exclusive, struct turn *own) {
-    return try_freeze(exclusive, own, SECTION_FREEZE_OF_WORKERS);
+bool exclusive_is_partial(const struct exclusive *exclusive) {
+    return exclusive_is_mine() && exclusive->kind == SECTION_PARTIAL;
 }
 
 bool exclusive_is_freeze(const struct exclusive *exclusive) {
@@ -314,7 +329,7 @@ bool exclusive_is_freeze(const struct exclusive *exclusive) {
 bool exclusive_escalate(struct exclusive *exclusive, struct turn *own, bool (*gives_up)(void *arg),
                         void *arg) {
     if (!ban_heavy(exclusive, own, gives_up, arg)) return false;
-    bool is_frozen = exclusive_try_freeze(exclusive, own);
+    bool is_frozen = try_freeze(exclusive, own, SECTION_ESCALATED);
     ASSERT(is_frozen);
     atomic_fetch_sub(&exclusive->heavy_bans, 1);
     return true;
@@ -382,14 +397,13 @@ static void count_time(struct exclusive *exclusive) {
 }
 
 void exclusive_end(struct exclusive *exclusive, struct turn *own) {
-    enum section_kind kind = exclusive->kind;
-    bool is_freeze = kind != SECTION_WHOLE;
+    bool is_freeze = exclusive->kind != SECTION_WHOLE;
     count_time(exclusive);
     own_sections--;
     atomic_store_explicit(&exclusive->holder, NULL, memory_order_relaxed);
     if (!is_freeze) atomic_fetch_sub(&exclusive->heavy_bans, 1);
     for (struct turn *turn = exclusive->first_turn; turn != NULL; turn = turn->next)
-        if (is_parked_by(turn, kind)) pthread_mutex_unlock(&turn->lock);
+        if (turn->is_used) pthread_mutex_unlock(&turn->lock);
     open_gate(exclusive);
     if (own != NULL) turn_begin(own);
     if (is_freeze) atomic_fetch_sub(&exclusive->frozen_count, 1);

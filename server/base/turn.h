@@ -38,6 +38,7 @@ struct turn {
     bool is_used; /* It has been taken before. Set at the gate, while no section runs. */
     _Atomic uint64_t heavy_began_us; /* Monotonic; 0: the thread runs no heavy command. */
     _Atomic uint32_t heavy_holder;   /* The thread's number in the slot locks. */
+    _Atomic bool is_detached;        /* See turn_detach. */
     _Atomic bool is_stalled;         /* It waits for a long command, away from its event loop. */
 };
 
@@ -72,8 +73,9 @@ bool exclusive_try_begin(struct exclusive *exclusive, struct turn *own, bool (*g
 /* -- heavy commands --
  *
  * While a heavy command runs, the only kind of section is a *freeze*. It parks threads between two
- * commands as usual, but also scripts in their middle and threads that wait for a slot. So its owner must
- * leave the data of locked slots alone. exclusive_end ends it. */
+ * commands as usual, but also scripts in their middle and threads that wait for a slot. A *detached*
+ * thread keeps running. So the owner of a freeze must leave locked slots alone, and everything else
+ * that a data command's handler uses (docs/internals/authority.md). exclusive_end ends it. */
 
 enum { LONG_COMMAND_US = 1000 }; /* Other threads don't wait for a command that has run longer. */
 
@@ -81,8 +83,18 @@ enum { LONG_COMMAND_US = 1000 }; /* Other threads don't wait for a command that 
 bool turn_try_begin_heavy(struct turn *turn);
 void turn_end_heavy(struct turn *turn);
 
-/* When the oldest long command began; 0: none runs. With `lock`, only its holder counts. */
-uint64_t exclusive_long_command(const struct exclusive *exclusive, const struct slot_lock *lock);
+/* In a heavy command, around work that uses only the locked slots and has no safepoint. A freeze does
+ * not wait for the thread meanwhile. turn_attach waits for the end of a freeze. */
+void turn_detach(struct turn *turn);
+void turn_attach(struct turn *turn);
+
+/* Whether the holder of the lock is detached. In a freeze, this can only become false. */
+bool exclusive_holder_is_detached(const struct exclusive *exclusive, const struct slot_lock *lock);
+
+/* When the oldest long command began; 0: none runs. With `lock`, only its holder counts. The command of
+ * `own`, which may be NULL, does not count. */
+uint64_t exclusive_long_command(const struct exclusive *exclusive, const struct turn *own,
+                                const struct slot_lock *lock);
 
 /* Whether the thread runs a long command, or waits for one away from its event loop. */
 bool turn_is_stalled(const struct turn *turn);
@@ -90,12 +102,10 @@ bool turn_is_stalled(const struct turn *turn);
 /* Begins a freeze. The caller may have slots locked if it runs a script. False: no heavy command runs. */
 bool exclusive_try_freeze(struct exclusive *exclusive, struct turn *own);
 
-/* The same, but the threads of the pool keep running, so it waits for no command there. Its owner may
- * use the workers' clients, and no data. */
-bool exclusive_try_freeze_workers(struct exclusive *exclusive, struct turn *own);
-
-/* For the owner of the running section: whether commands may be in progress. */
+/* For the owner of the running section: whether other threads may stand still in the middle of their work, */
 bool exclusive_is_freeze(const struct exclusive *exclusive);
+/* and whether other commands may be in progress. That is so in any freeze but exclusive_escalate's. */
+bool exclusive_is_partial(const struct exclusive *exclusive);
 
 /* For a script: waits until it is the only one, then parks everybody for the rest of its run. False:
  * `gives_up` returned true. It is asked again and again, and must call turn_allow_freeze. */
@@ -116,7 +126,7 @@ bool exclusive_is_mine(void);
  * the one thread that is left needs no section. */
 void turns_note_workers(bool do_run);
 
-/* True when no other thread can be in the middle of a command. Two loads. */
+/* True when the calling thread owns a section, or no other thread runs. Two loads. */
 bool everything_is_parked(void);
 
 /* The contract "Everything parked." of a header. scripts/tidy.py sees to it that every function

@@ -98,6 +98,21 @@ void answers_block_client(struct cluster *cluster, struct session *session) {
     answers_await(cluster, answers_reply, session->id);
 }
 
+void answers_reply_when_applied(struct cluster *cluster, struct session *session,
+                                struct bus_answer *answer, uint64_t version) {
+    ASSERT_PARKED();
+    session->block = SESSION_BLOCKED_CLUSTER;
+    cluster_lock(cluster);
+    ASSERT(!cluster_is_applied(cluster));
+    struct awaited_answer *awaited = add(cluster, answers_reply, session->id);
+    awaited->ticket = 0;
+    awaited->is_complete = true;
+    awaited->answer = *answer;
+    answer->text = (struct buffer){0};
+    if (version > cluster->pending.conf_version) cluster->pending.conf_version = version;
+    cluster_unlock(cluster);
+}
+
 bool answers_await_log(struct cluster *cluster, struct command_context *context) {
     const struct bus_input input = {.type = BUS_INPUT_COMMAND,
                                     .command = {.type = BUS_COMMAND_AWAIT_LOG}};

@@ -14,6 +14,7 @@
 #include "server/base/mem.h"
 #include "server/cluster/confirmation.h"
 #include "server/cluster/node.h"
+#include "server/cluster/routing/losses.h"
 #include "server/cluster/sharing_host.h"
 #include "server/dispatch/stats/slot_costs.h"
 #include "server/journal/journal.h"
@@ -32,6 +33,7 @@ static void on_tick(void *arg) {
                              .was_stalled = clock_monotonic_ms() - began_ms >= BUS_TICK_MS,
                              .cpu_ms = clock_process_us() / 1000};
     cluster_step_on_bus(cluster, &tick);
+    losses_tick(cluster);
     links_check_limits(cluster);
     departed_tidy(cluster);
 }
@@ -342,6 +344,7 @@ bool cluster_start(struct cluster *cluster, char *error, size_t cap) {
     memset(&cluster->pending.changed_slots, 0xff, sizeof(cluster->pending.changed_slots));
     cluster->pending.has_changed_slots = true;
     cluster_unlock(cluster);
+    dispatcher_hooks(cluster->made_of.modules->dispatcher)->redirect_fenced = losses_redirect;
     dispatcher_set_admission(cluster->made_of.modules->dispatcher, ADMISSION_CLUSTER, true);
     replication_on_link_changed(cluster->made_of.modules->replication, on_link_changed, cluster);
     cluster->io.timer = loop_timer_create(cluster->loop, on_tick, cluster);
@@ -408,6 +411,7 @@ void cluster_destroy(struct cluster *cluster) {
     answers_deinit(cluster);
     meetings_deinit(cluster);
     failover_request_drop(cluster);
+    loop_timer_destroy(cluster->apply_timer);
     if (cluster->loop != NULL) {
         loop_timer_destroy(cluster->io.timer);
         loop_timer_destroy(cluster->io.early_timer);

@@ -23,6 +23,11 @@ bool cluster_is_applied(const struct cluster *cluster) {
            !cluster->pending.has_changed_nodes;
 }
 
+bool cluster_can_apply(const struct cluster *cluster) {
+    return !cluster_is_applied(cluster) &&
+           nodes_file_has(cluster->nodes_file, cluster->pending.conf_version);
+}
+
 bool cluster_is_serving(const struct cluster *cluster) {
     return cluster_is_ok_at(cluster, clock_monotonic_ms()) &&
            !atomic_load(&cluster->shared.awaits_successor);
@@ -55,7 +60,16 @@ void cluster_renew_certainty(struct cluster *cluster) {
     atomic_store(&cluster->shared.certain_until_ms, bus_certain_until_mono_ms(cluster->bus));
     if (!atomic_load(&cluster->shared.is_taking_over) || bus_is_taking_over(cluster->bus)) return;
     atomic_store(&cluster->shared.is_taking_over, false);
-    session_host_retry_paused(cluster->made_of.modules->host);
+    session_host_wake(cluster->made_of.modules->host, WAKE(WAIT_TOPOLOGY));
+}
+
+/* The fence covers whatever the queued effects take away, so the other slots can be served for as long as
+ * the bus considers the cluster healthy. The lock is held. */
+static void renew_certainty_while_pending(struct cluster *cluster) {
+    atomic_store(&cluster->shared.certain_until_ms,
+                 bus_is_ok(cluster->bus) ? bus_certain_until_mono_ms(cluster->bus) : 0);
+    if (!cluster_can_apply(cluster))
+        nodes_file_hurry(cluster->nodes_file, cluster->pending.conf_version);
 }
 
 /* On the bus's thread. */
@@ -68,9 +82,13 @@ static void plan_early_tick(struct cluster *cluster, uint64_t due_ms) {
 void cluster_after_steps(struct cluster *cluster, bool is_bus_thread) {
     cluster_lock(cluster);
     uint64_t due_ms = bus_due_mono_ms(cluster->bus);
-    bool has_more = !cluster_is_applied(cluster) || sharing_is_due(cluster->sharing);
-    if (!has_more && !cluster->pending.is_apply_posted) cluster_renew_certainty(cluster);
-    bool must_apply = has_more && !cluster->pending.is_apply_posted;
+    if (cluster_is_applied(cluster)) {
+        cluster_renew_certainty(cluster);
+    } else {
+        renew_certainty_while_pending(cluster);
+    }
+    bool must_apply = !cluster->pending.is_apply_posted &&
+                      (cluster_can_apply(cluster) || sharing_is_due(cluster->sharing));
     bool must_flush = !is_bus_thread && cluster->outbox.first != NULL &&
                       nodes_file_has(cluster->nodes_file, cluster->outbox.first->conf_version) &&
                       !cluster->outbox.is_flush_posted;

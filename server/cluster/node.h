@@ -103,9 +103,9 @@ void cluster_lock_for_bus(struct cluster *cluster);
 /* Takes the lock, runs one step and calls cluster_after_steps. On the bus's thread. */
 void cluster_step_on_bus(struct cluster *cluster, const struct bus_input *input);
 
-/* Runs a CLUSTER command on the bus, applies the result and replies. Returns false after an error,
- * or if the client is blocked until the metadata log commits. With only_checks, success gets no
- * reply. The world is stopped. */
+/* Runs a CLUSTER command on the bus, and replies once the result has been applied. Returns false after
+ * an error, or if the client is blocked until the metadata log commits. With only_checks, success gets no
+ * reply. The world is stopped, perhaps partially. */
 bool cluster_run_command(struct command_context *context, const struct bus_command *command);
 
 /* A simple string or an error for a blocked client. deferred_reply_post sends it, unblocks the client
@@ -122,16 +122,23 @@ struct bus_now cluster_now(void);
 /* Delivers a received Pub/Sub message, on the bus's thread. False: the packet needs a step. */
 bool cluster_try_deliver(struct cluster *cluster, uint64_t link, struct bytes packet);
 
-/* -- apply.c -- */
+/* -- apply.c, apply_schedule.c -- */
 
-/* Applies all queued effects. The world is stopped, and the lock is not held. `worker` is the
- * caller's. */
+/* Applies all queued effects, or none. False: they wait for the disk, or for a long command beside a
+ * partial stop; the node's thread applies them after cluster_after_steps. Everything is parked, and the
+ * lock is not held. `worker` is the caller's. */
+MUST_USE bool cluster_try_apply(struct cluster *cluster, struct dispatch_worker *worker);
+/* The same, but it waits for the disk, and all clients wait with it. The stop is not partial. */
 void cluster_apply(struct cluster *cluster, struct dispatch_worker *worker);
 /* The same for a caller without a worker. The world is stopped. */
 void cluster_apply_as_node(struct cluster *cluster);
 void cluster_apply_posted(void *cluster); /* On the node's thread. */
 /* Whether the routes and the role reflect the bus's last step. The lock is held. */
 bool cluster_is_applied(const struct cluster *cluster);
+/* Whether effects are queued, and what they rely on is durable. The lock is held. */
+bool cluster_can_apply(const struct cluster *cluster);
+/* Whether the queued effects concern every command in progress. The lock is held. */
+bool cluster_apply_needs_world(const struct cluster *cluster);
 /* A task: refuses blocked clients when the cluster has been down for long enough. */
 uint64_t cluster_end_grace(struct command_modules *modules);
 /* For blocking_refuse: redirects or refuses a blocked client whose keys are not served here. */
@@ -231,6 +238,11 @@ void answers_block_client(struct cluster *cluster, struct session *session);
 /* Releases the lock while it waits. The world is stopped, and the caller applies the effects. */
 void answers_wait(struct cluster *cluster, struct bus_answer *out);
 
+/* Blocks the client until the queued effects have been applied and this version of nodes.conf is durable.
+ * Then it gets the answer, whose text this function takes. The world is stopped, and effects are queued. */
+void answers_reply_when_applied(struct cluster *cluster, struct session *session,
+                                struct bus_answer *answer, uint64_t version);
+
 /* An answer_fn that replies to the blocked client `session_id`. */
 void answers_reply(struct cluster *cluster, uint64_t session_id, const struct bus_answer *answer);
 
@@ -280,6 +292,8 @@ const char *route_endpoint(const struct cluster *cluster, const struct route_nod
  * address family. */
 const char *route_ip(const char *ip, const char *client_ipv4, const char *client_ipv6,
                      const struct session *session);
+
+void route_copy_addresses(struct route_node *node, const struct bus_node_view *view);
 
 /* Redirects the client with "MOVED" or "ASK". Returns true. */
 bool route_send_to(const struct cluster *cluster, struct command_context *context, const char *word,

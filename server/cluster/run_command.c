@@ -4,6 +4,7 @@
 #include "server/base/log.h"
 #include "server/base/number.h"
 #include "server/cluster/node.h"
+#include "server/dispatch/session/file_save.h"
 
 void cluster_answer(struct command_context *context, enum bus_result result,
                     const struct bus_result_args *args) {
@@ -109,11 +110,51 @@ static bool await_answer(struct command_context *context, const struct bus_comma
     return true;
 }
 
+/* Applies the queued effects. False: they wait for the disk or for a long command. All clients wait for the
+ * disk only if this one can't be blocked, or if its handler relies on the result. */
+static bool apply(struct command_context *context, const struct bus_command *command) {
+    struct cluster *cluster = context_modules(context)->cluster;
+    bool can_wait = cluster_can_block_client(context) && command->type != BUS_COMMAND_RESET_SOFT &&
+                    command->type != BUS_COMMAND_RESET_HARD &&
+                    command->type != BUS_COMMAND_STANDBY_EPOCH;
+    if (can_wait || dispatcher_is_stop_partial(context_modules(context)->dispatcher))
+        return cluster_try_apply(cluster, context->worker);
+    cluster_apply(cluster, context->worker);
+    return true;
+}
+
+static void reply_save_failure(struct reply_writer *reply, int error) {
+    reply_error_format(reply, "ERR error saving the cluster node config: %s", strerror(error));
+}
+
+static void start_save(void *nodes_file, struct file_write *write) {
+    nodes_file_begin_save(nodes_file, write);
+}
+
+/* The last part of CLUSTER SAVECONFIG. */
+static void save_and_reply(struct command_context *context) {
+    struct cluster *cluster = context_modules(context)->cluster;
+    if (context->session->kind == SESSION_NORMAL && !context->in_script) {
+        file_save_begin(context, &(struct file_save){.name = "CLUSTER SAVECONFIG",
+                                                     .path = cluster->options->config_file,
+                                                     .reply_failure = reply_save_failure,
+                                                     .start = start_save,
+                                                     .start_arg = cluster->nodes_file});
+        return;
+    }
+    int error = nodes_file_save(cluster->nodes_file);
+    if (error != 0) {
+        reply_save_failure(context->reply, error);
+    } else {
+        reply_ok(context->reply);
+    }
+}
+
 bool cluster_run_command(struct command_context *context, const struct bus_command *command) {
     ASSERT_PARKED();
     struct cluster *cluster = context_modules(context)->cluster;
     struct bus_input input = {.type = BUS_INPUT_COMMAND, .command = *command};
-    cluster_apply(cluster, context->worker); // Earlier decisions are applied first.
+    (void)apply(context, command); // Earlier decisions are applied first, if possible.
     cluster_lock(cluster);
     // Whether a reset saves the keys depends on the replication link as the previous step has seen it.
     if (command->type == BUS_COMMAND_RESET_SOFT || command->type == BUS_COMMAND_RESET_HARD)
@@ -137,24 +178,23 @@ bool cluster_run_command(struct command_context *context, const struct bus_comma
                    : result == BUS_PENDING && !await_answer(context, command, &answer);
     cluster_unlock(cluster);
     if (is_meeting) loop_post(cluster->loop, cluster->drivers->tick, cluster); // Connects at once.
-    cluster_apply(cluster, context->worker);
-    cluster_after_steps(cluster, false);
+    bool is_applied = apply(context, command);
     const char *text = answer_text(&answer);
     bool is_done = answer_is_success(&answer);
-    int save_error =
-        command->type == BUS_COMMAND_SAVECONFIG ? nodes_file_save(cluster->nodes_file) : 0;
-    if (save_error != 0) {
-        is_done = false;
-        reply_error_format(context->reply, "ERR error saving the cluster node config: %s",
-                           strerror(save_error));
-    } else if (is_done) {
-        if (!command->only_checks && !is_answered_later)
+    if (is_done && command->type == BUS_COMMAND_SAVECONFIG) {
+        save_and_reply(context);
+    } else if (is_done && !command->only_checks && !is_answered_later) {
+        if (is_applied || !cluster_can_block_client(context)) {
             persist_reply_when_durable(context, version, text);
-    } else if (command->from_primary_link) {
+        } else {
+            answers_reply_when_applied(cluster, context->session, &answer, version);
+        }
+    } else if (!is_done && command->from_primary_link) {
         ignore_failed_setslot(context, text);
-    } else if (!is_answered_later) {
+    } else if (!is_done && !is_answered_later) {
         reply_error(context->reply, text);
     }
+    cluster_after_steps(cluster, false);
     buffer_deinit(&answer.text);
     return is_done;
 }

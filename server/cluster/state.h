@@ -92,7 +92,7 @@ struct cluster_pending {
     struct slot_set changed_slots; /* Their routes are outdated. */
     bool has_changed_slots;
     bool has_changed_nodes;
-    bool is_apply_posted;
+    bool is_apply_posted; /* cluster_apply_posted will run, or its timer. */
 };
 
 /* See persist.c. */
@@ -179,6 +179,7 @@ struct cluster_routing {
     bool may_hold_backup;               /* See struct loaded_data. */
     _Atomic enum cluster_health health; /* Any thread may read it. */
     uint64_t grace_end_ms;              /* Monotonic. */
+    bool has_unrefused_clients; /* The cluster is down, but a long command held their slots. */
     /* After CLUSTER RESET ... REDIRECT, the former members, to which clients are redirected; otherwise
      * empty. Its writers also hold the cluster's lock, so it may be read under that lock. */
     struct applied_view former;
@@ -198,6 +199,7 @@ enum cluster_phase {
 struct cluster_shared {
     _Atomic enum cluster_phase phase;
     _Atomic uint64_t certain_until_ms; /* Monotonic. After it, the cluster counts as down. */
+    _Atomic uint64_t fenced_since_ms;  /* Monotonic; 0: the fence is down. See losses.c. */
     _Atomic uint64_t follow_number;    /* The last change of primary that was applied. */
     _Atomic bool is_taking_over;       /* bus_is_taking_over, until the promotion is applied. */
     _Atomic bool awaits_successor;     /* Until a replica has taken over, or none can. */
@@ -247,8 +249,9 @@ struct cluster {
     /* It has a lock of its own, which is taken before the cluster's. */
     struct cluster_view view;
 
-    /* The bus's thread owns `io`, and the node's thread owns `failover_request`. */
+    /* The bus's thread owns `io`, and the node's thread owns the next two. */
     struct cluster_io io;
+    struct loop_timer *apply_timer;            /* NULL until it is needed. */
     struct failover_request *failover_request; /* NULL: none waits. */
 
     /* Written while the world is stopped. */

@@ -7,6 +7,7 @@
 #include "server/base/mem.h"
 #include "server/base/thread.h"
 #include "server/cluster/node.h"
+#include "server/cluster/routing/losses.h"
 #include "server/dispatch/readiness.h"
 #include "server/pubsub/pubsub.h"
 #include "server/replication/replication.h"
@@ -236,6 +237,7 @@ enum bus_result cluster_step(struct cluster *cluster, const struct bus_input *in
     enum bus_result result =
         bus_step(cluster->bus, input, cluster_now(), &cluster->step.rng, &cluster->step.effects);
     replication_end_decision(replication, bus_epochs_view(cluster->bus).is_primary);
+    losses_note_step(cluster, input);
     cluster->drivers->publish(cluster->confirmation);
     if (bus_is_taking_over(cluster->bus)) atomic_store(&cluster->shared.is_taking_over, true);
     if (input->type != BUS_INPUT_PUBLISH)

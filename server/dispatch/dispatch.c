@@ -30,6 +30,7 @@ struct dispatcher *dispatcher_create(const struct dispatch_options *options) {
     mutex_init(&dispatcher->workers_lock, LOCK_LEAF);
     mutex_init(&dispatcher->long_replies_lock, LOCK_LEAF);
     mutex_init(&dispatcher->offloading.lock, LOCK_LEAF);
+    mutex_init(&dispatcher->fence.lock, LOCK_LEAF);
     dispatcher->offloading.last_link = &dispatcher->offloading.first;
     dispatcher->offloading.threshold_ns = OFFLOAD_NEVER;
     ack_gate_init(&dispatcher->acks);
@@ -63,6 +64,7 @@ void dispatcher_destroy(struct dispatcher *dispatcher) {
     recent_changes_deinit(&dispatcher->recent_changes);
     pthread_mutex_destroy(&dispatcher->workers_lock);
     pthread_mutex_destroy(&dispatcher->long_replies_lock);
+    pthread_mutex_destroy(&dispatcher->fence.lock);
     holds_deinit(&dispatcher->holds);
     pthread_mutex_destroy(&dispatcher->monitors_lock);
     session_ids_deinit(&dispatcher->monitors);

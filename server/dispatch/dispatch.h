@@ -43,9 +43,9 @@ enum {
     ADMISSION_STREAM_READER =
         1 << 17,              /* Session: a replica or a monitor, which gets no data replies. */
     ADMISSION_HOLD = 1 << 18, /* Some keys are held (waiting/holds.h). */
-    ADMISSION_LONG_REPLY = 1 << 19,   /* Some values are being sent in pieces (long_reply.h). */
-    ADMISSION_PASS = 1 << 20,         /* A pass is running. It concerns no command. */
-    ADMISSION_BUS_FULL = 1 << 21,     /* Messages for other nodes wait: PUBLISH does, too. */
+    ADMISSION_LONG_REPLY = 1 << 19, /* Some values are being sent in pieces (long_reply.h). */
+    ADMISSION_FENCE = 1 << 20,    /* A loss of the role or of slots is not applied yet (fence.h). */
+    ADMISSION_BUS_FULL = 1 << 21, /* Messages for other nodes wait: PUBLISH does, too. */
     ADMISSION_PAUSE_WRITES = 1 << 22, /* CLIENT PAUSE, a failover or a shutdown. */
     ADMISSION_PAUSE_ALL = 1 << 23,    /* Never without ADMISSION_PAUSE_WRITES. */
     ADMISSION_STALLED = 1 << 24,      /* Writes wait: another worker hangs (cluster/stalls.c). */
@@ -67,7 +67,7 @@ enum {
 enum dispatch_result {
     DISPATCH_DONE,     /* Answered. */
     DISPATCH_BLOCKED,  /* session->block says why; the reply comes later. */
-    DISPATCH_DEFERRED, /* Not run: keep the command and try again when the pause is over. */
+    DISPATCH_DEFERRED, /* Not run: keep the request. session_take_reason says what it waits for. */
     /* Not run: it is long, and belongs on the pool. Only on workers that serve clients (offload.h). */
     DISPATCH_OFFLOADED,
 };
@@ -95,6 +95,8 @@ struct remarkable {
 struct script_plan {
     uint64_t flags;     /* COMMAND_*, by which it is admitted. */
     bool is_parallel;   /* It needs no slots but those of its declared keys. */
+    bool can_restart;   /* After an undo, nothing remains of a run. */
+    bool stops_world;   /* Its last run did. */
     uint64_t recent_ns; /* How long its recent runs took. */
 };
 
@@ -112,9 +114,12 @@ struct forward_request {
 enum forward_verdict {
     FORWARD_HERE,    /* It takes the ordinary path. */
     FORWARD_SENT,    /* The hook writes the reply later. It may have blocked the session. */
-    FORWARD_WAITS,   /* It is put aside until earlier commands have their replies. */
+    FORWARD_WAITS,   /* It is deferred: for WAIT_OWNER, unless another reason was stated. */
     FORWARD_REFUSED, /* It gets the error in `refusal`. */
 };
+
+/* What a request does to its slots, for hooks.is_leaving. */
+enum { SLOT_USE_WRITES = 1 << 0, SLOT_USE_IS_LONG = 1 << 1 };
 
 /* What dispatch asks of modules above it. Each fills in its own functions when it is created; where
  * none has, nothing sets the state that asks for them. */
@@ -129,9 +134,15 @@ struct dispatch_hooks {
                         uint64_t flags, uint16_t slot);
     /* With ADMISSION_SLOTS_LEAVE, slots locked: whether a command on these keys waits, since their
      * slot is being handed over to another node, or its changes come faster than that node takes
-     * them. */
+     * them. `use` is a set of SLOT_USE_*. */
     bool (*is_leaving)(const struct cluster *cluster, const struct key *keys, uint32_t key_count,
-                       bool is_write);
+                       unsigned use);
+    /* For a command that the fence stops. True: the change takes long to apply, so the client was
+     * redirected to the slot's new owner. NULL: it waits. */
+    bool (*redirect_fenced)(struct cluster *cluster, struct command_context *context,
+                            uint16_t slot);
+    /* Whether a command with COMMAND_SETS_ROLE and these arguments would turn a primary into a replica. */
+    bool (*demotes)(const struct replication *replication, const struct bytes *argv);
     /* With ADMISSION_SLOTS_MOVE: a unit was journaled. `slots` are those that are locked; none:
      * everything is parked. */
     void (*unit_done)(struct cluster *cluster, const struct journal_unit *unit,
@@ -168,6 +179,9 @@ struct dispatch_hooks {
     enum access_verdict (*may_run)(struct acl *acl, struct session *session,
                                    const struct access_request *request);
     struct bytes (*user_name)(const struct session *session);
+    /* Gives the session a private copy of its user, which free_user frees. */
+    void (*copy_user)(struct acl *acl, struct session *session);
+    void (*free_user)(struct session *session);
     /* For ACL LOG: a handler has refused the session. `object` is all zero for the command itself. */
     void (*note_denial)(struct acl *acl, struct session *session, const struct command *row,
                         enum access_verdict verdict, enum access_place place, struct bytes object);
@@ -332,8 +346,33 @@ struct dispatch_worker *dispatch_stand_in_create(struct dispatcher *dispatcher);
 
 /* -- for modules that work outside a command -- */
 
-/* Parks everybody; the worker's own turn is released and taken again. */
+/* Parks everybody; the worker's own turn is released and taken again. It waits for long commands, so a
+ * thread with an event loop should use one of the next two functions. */
 void dispatch_exclusive_begin(struct dispatch_worker *worker);
+
+/* The same without that wait. False: a long command runs. The caller should try again in
+ * SUSPENSION_POLL_MS, and then gets its chance before the next offloaded request begins. */
+MUST_USE bool dispatch_try_stop_world(struct dispatch_worker *worker);
+
+/* Stops the world if no long command runs, and otherwise begins a *partial stop*: a freeze (base/turn.h)
+ * beside the long commands. In it the caller may change sessions, routes and other state that commands
+ * read only when they are admitted or committed, and may use the slots that are not busy. */
+void dispatch_stop_beside_long(struct dispatch_worker *worker);
+bool dispatcher_is_stop_partial(const struct dispatcher *dispatcher);
+/* Whether a command in progress has this slot, in a partial stop. */
+bool dispatcher_is_slot_busy(const struct dispatcher *dispatcher, uint16_t slot);
+struct slot_set;
+bool dispatcher_has_busy_slot(const struct dispatcher *dispatcher, const struct slot_set *slots);
+/* In a partial stop: whether a script is in progress on a worker; with `counts_pool`, on any thread. */
+bool dispatcher_runs_script(const struct dispatcher *dispatcher, bool counts_pool);
+
+/* For a handler with COMMAND_BESIDE_LONG, before it has any effect. False: the handler must return without
+ * a reply, and runs again when no long command is in its way. */
+MUST_USE bool context_require_world(struct command_context *context);
+/* The same for one slot. If the request can't be deferred, it continues although the slot is busy. */
+MUST_USE bool context_await_slot(struct command_context *context, uint16_t slot);
+
+/* Ends any of these stops. */
 void dispatch_exclusive_end(struct dispatch_worker *worker);
 
 /* Everything is parked: lends a parked worker to the owner of the exclusive section, whose `work`

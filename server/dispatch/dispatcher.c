@@ -99,11 +99,15 @@ bool dispatcher_delays_read(struct dispatcher *dispatcher, unsigned durability) 
 
 /* -- pauses -- */
 
+/* Most hand-overs take milliseconds. One that waits for a lagging replica must not hold reads as well. */
+enum { HAND_OVER_HOLDS_LONG_MS = 2000 };
+
 static void apply_hand_over(struct dispatcher *dispatcher) {
     bool is_on = dispatcher->pauses[PAUSE_BY_FAILOVER].end_ms != 0 ||
                  dispatcher->pauses[PAUSE_BY_SHUTDOWN].end_ms != 0;
     if (is_on == (atomic_load(&dispatcher->acks.hand_over_ms) != 0)) return;
     atomic_store(&dispatcher->acks.hand_over_ms, is_on ? max_u64(clock_monotonic_ms(), 1) : 0);
+    dispatcher->holds_long_until_ms = is_on ? clock_monotonic_ms() + HAND_OVER_HOLDS_LONG_MS : 0;
     dispatcher_set_admission(dispatcher, ADMISSION_HAND_OVER, is_on);
 }
 
@@ -142,6 +146,10 @@ bool dispatcher_expire_pauses(struct dispatcher *dispatcher, uint64_t monotonic_
         if (pause->end_ms != 0 && pause->end_ms <= monotonic_ms) *pause = (struct pause){0};
     }
     apply_pauses(dispatcher);
+    if (dispatcher->holds_long_until_ms != 0 && monotonic_ms >= dispatcher->holds_long_until_ms) {
+        dispatcher->holds_long_until_ms = 0;
+        return true;
+    }
     return (dispatcher_admission(dispatcher) & bits) != before;
 }
 

@@ -9,6 +9,7 @@ dispatch_lib = static_library(
   'execution/consume.c', 'execution/continuation.c', 'execution/foreign_effect.c', 'execution/held_messages.c', 'execution/linked_keys.c',
   'execution/invoke.c', 'execution/keys.c', 'execution/resolve.c', 'execution/running.c', 'execution/suspension.c', 'execution/scripted.c',
   'execution/command_room.c', 'execution/own_commands.c', 'execution/serial_order.c', 'execution/held_guard.c',
+  'execution/fence.c',
 
   # How long a command will take.
   'execution/cost.c', 'execution/cost_models.c',

@@ -29,7 +29,7 @@ struct test_host {
     uint64_t last_ids[64]; /* By worker. */
     struct client *clients;
     struct letter *letters; /* Of all workers, in the order in which they were posted. */
-    uint32_t retries;
+    uint32_t woken_reasons;
 };
 
 static struct test_host *test_host_of(struct session_host *host) {
@@ -100,12 +100,12 @@ static void post(struct session_host *host, uint64_t session_id,
     post_worker(host, session_host_worker_of(host, session_id), open_letter, letter);
 }
 
-static void retry_paused(struct session_host *host) {
-    test_host_of(host)->retries++;
+static void wake(struct session_host *host, uint32_t reasons) {
+    test_host_of(host)->woken_reasons |= reasons;
 }
 
-uint32_t test_host_retries(const struct test_host *host) {
-    return host->retries;
+uint32_t test_host_woken_reasons(const struct test_host *host) {
+    return host->woken_reasons;
 }
 
 /* -- one session -- */
@@ -221,7 +221,7 @@ static const struct session_host_calls calls = {
     .is_worker = is_worker,
     .post_worker = post_worker,
     .post = post,
-    .retry_paused = retry_paused,
+    .wake = wake,
     .block = block,
     .unblock = unblock,
     .pushed = pushed,

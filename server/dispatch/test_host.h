@@ -55,5 +55,5 @@ void test_host_run(struct test_host *host);
 /* Advances the time: the functions of sessions whose block times out are called. */
 void test_host_pass_time(struct test_host *host, uint64_t ms);
 
-/* How many times session_host_retry_paused was called. */
-uint32_t test_host_retries(const struct test_host *host);
+/* All reasons that session_host_wake has been called with. */
+uint32_t test_host_woken_reasons(const struct test_host *host);

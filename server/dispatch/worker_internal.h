@@ -64,6 +64,21 @@ struct offload_grant;
 struct pool;
 struct script_request;
 
+/* How a request continues whose handler has returned without any effect. */
+enum retry {
+    RETRY_NONE,
+    RETRY_WITH_WORLD, /* With the world stopped or, after an offload, on its worker. */
+    RETRY_DEFERRED,   /* When it is woken. The reason has been stated. */
+    RETRY_BUSY,       /* Not at all: a script over its time has what it needs. */
+};
+
+/* What a serial script on a worker does when it reaches for something that a long command holds. */
+enum script_guard {
+    SCRIPT_CANNOT_RESTART,
+    SCRIPT_RESTARTS_IF_CLEAN, /* No long command ran at its start, so it keeps no old values. */
+    SCRIPT_RESTARTS_BY_UNDO,
+};
+
 /* The locks that a worker holds (execution/guard_internal.h). */
 struct guard {
     enum guard_kind kind;
@@ -71,9 +86,8 @@ struct guard {
     bool leaves_open; /* GUARD_SLOTS: readers may share the slot after this command. */
     bool has_serial;  /* It includes the serial lock. */
     bool is_heavy;    /* It runs a heavy command (base/turn.h), so other threads can only freeze. */
-    /* The handler has had no effect. It runs again with the world stopped or, after an offload, on its
-     * worker. */
-    bool was_too_small;
+    enum retry retry;
+    enum script_guard script;         /* With the serial lock. */
     struct keyspace *shared_keyspace; /* GUARD_SHARED: the session's database, */
     struct record *shared_record;     /* and the key's record; NULL if there is none. */
     _Atomic uint32_t revealed_slot;   /* See guard_reveal: a slot + 1, or 0. Any thread reads it. */
@@ -103,7 +117,7 @@ struct worker_room {
     bool is_refused;        /* command_room_grow has failed for the innermost command. */
     bool has_lost_turn;     /* That was only because another command counts on the headroom. */
     bool postpones_all;     /* Woken clients are left to their timers. */
-    bool is_deferred;       /* The last command was put aside for the brake, or for memory. */
+    bool is_deferred;       /* The handler lacks memory, and its request will be deferred. */
     size_t unasked_bytes;   /* SHARE_UNASKED at the last eviction check; 0: there is no limit. */
     uint64_t turn_since_ms; /* When it first found too little headroom for each worker; or 0. */
     uint64_t script_id;     /* Of a script that has queued up; or 0. */
@@ -220,6 +234,8 @@ struct script_state {
     /* Suspension (execution/suspension_internal.h). */
     _Atomic bool has_waiters; /* A request has met a long command. */
     _Atomic bool has_urgent_waiter;
+    /* The serial script runs on a worker, and could not be undone if it met an offloaded request. */
+    _Atomic bool is_serial_exposed;
     _Atomic uint64_t wake_count;
     _Atomic uint64_t woken_us;          /* Monotonic: the last wake-up. */
     _Atomic uint64_t reserved_until_us; /* Monotonic; see suspension_delays_timer. */
@@ -231,11 +247,27 @@ struct script_state {
     /* Scripts that are over their time. They become so while everything is parked. */
     _Atomic uint32_t busy_count;
     _Atomic uint32_t busy_for_all_count;
-    _Atomic uint64_t busy_began_us; /* When the youngest of them began. */
+    _Atomic uint64_t busy_began_us;       /* When the youngest of them began. */
+    _Atomic uint64_t refused_demotion_us; /* busy_began_us when REPLICAOF last got BUSY. */
     const char *busy_text;
     struct script_plan (*plan)(const struct script_request *request); /* May be NULL. */
     /* Its holder may wait for slots in any order. */
     struct slot_lock serial_lock CACHE_ALIGNED;
+} CACHE_ALIGNED;
+
+enum { FENCE_SLOT_GROUPS = 64 };
+
+/* See execution/fence.h. */
+struct fence {
+    _Atomic uint32_t epoch; /* Counts the losses that leave unreleased replies in doubt. */
+    _Atomic uint32_t
+        lost_epochs[FENCE_SLOT_GROUPS]; /* The last of those for each group of slots. */
+    _Atomic bool is_role_lost;
+    _Atomic bool has_slots;
+    _Atomic bool has_taken_slots;   /* See struct fence_loss. */
+    _Atomic uint32_t request_count; /* Deferred orders to become a replica. */
+    _Atomic uint64_t slots[SLOT_COUNT / 64];
+    pthread_mutex_t lock; /* A leaf. It is held to change the rest. */
 } CACHE_ALIGNED;
 
 #define OFFLOAD_NEVER UINT64_MAX
@@ -250,7 +282,8 @@ struct offloading {
     _Atomic uint32_t waiting_count;
     struct offload *first;
     struct offload **last_link;
-    struct offload *starting; /* The one in the queue that the pool has; or NULL. */
+    struct offload *starting;      /* The one in the queue that the pool has; or NULL. */
+    _Atomic bool has_waiting_walk; /* See offload_lock_slot. */
 } CACHE_ALIGNED;
 
 struct dispatcher {
@@ -278,6 +311,8 @@ struct dispatcher {
     _Atomic bool is_reloading;
     _Atomic uint32_t replay_origin; /* See replay/origin.h. */
     struct pause pauses[PAUSE_REASON_COUNT];
+    /* Monotonic: until then no request is offloaded, since it would delay a hand-over. Otherwise 0. */
+    _Atomic uint64_t holds_long_until_ms;
 
     struct refused_clients *refused_clients;
 
@@ -295,6 +330,7 @@ struct dispatcher {
     _Atomic uint64_t unslotted_write_offset;
     struct script_state scripts;
     struct offloading offloading;
+    struct fence fence;
     struct ack_gate acks;
     struct holds holds;
     struct dispatcher_room room;

@@ -237,12 +237,10 @@ static void advance(struct task *task) {
         task->job.due_ms = clock_monotonic_ms() + FANOUT_POLL_MS;
         return;
     }
-    if (task->service->is_write &&
-        suspension_delays_timer(fanout_of(task)->modules->dispatcher, SLOT_COUNT)) {
+    if (task->service->is_write && !dispatch_try_stop_world(worker)) {
         task->job.due_ms = clock_monotonic_ms() + SUSPENSION_POLL_MS;
         return;
     }
-    if (task->service->is_write) dispatch_exclusive_begin(worker);
     step(task, NULL);
     if (task->service->is_write) dispatch_exclusive_end(worker);
     task->job.due_ms = 0;

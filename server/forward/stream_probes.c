@@ -9,7 +9,10 @@ static enum forward_verdict probe_write(const struct forward_worker *worker,
                                         struct session *session,
                                         const struct command_request *request) {
     const struct command_modules *modules = worker->forward->modules;
-    if (dispatcher_writes_paused(modules->dispatcher)) return FORWARD_WAITS;
+    if (dispatcher_writes_paused(modules->dispatcher)) {
+        session_defer(session, WAIT_PAUSE);
+        return FORWARD_WAITS;
+    }
     const struct command *row = command_table_find(modules->commands, request->argv[1]);
     session->is_dry_run = row != NULL && row->forwarding.needs_probe;
     if (!session->is_dry_run) transaction_begin(session);

@@ -72,9 +72,9 @@ struct census_list {
 
 struct databases {
     struct slot *slots;
-    struct slot_mark *marks;       /* By slot. */
-    struct sparse_array keyspaces; /* By number; NULL for unused ones. */
-    struct keyspace_pass *passes[PASS_MAX];
+    struct slot_mark *marks;                          /* By slot. */
+    struct sparse_array keyspaces;                    /* By number; NULL for unused ones. */
+    _Atomic(struct keyspace_pass *) passes[PASS_MAX]; /* One may be attached in a partial stop. */
     _Atomic uint32_t pass_count;
     bool is_cluster;
     bool is_served;          /* Other threads use the databases, too. */

@@ -14,6 +14,7 @@
 #include "server/base/log.h"
 #include "server/base/mem.h"
 #include "server/cluster/routing/standby_role.h"
+#include "server/dispatch/execution/suspension.h"
 #include "server/dispatch/readiness.h"
 #include "server/lifecycle/lifecycle_internal.h"
 #include "server/lifecycle/title.h"
@@ -49,9 +50,12 @@ struct lifecycle {
     uint64_t deadline_ms;
     bool has_handed_over;
     bool is_by_signal;
-    int signal_taken;          /* Which is to begin the next one. */
-    uint64_t signal_due_ms;    /* When it does; 0: none waits. On the node's thread. */
-    _Atomic bool awaits_log;   /* It begins when the log has its first base. */
+    int signal_taken;        /* Which is to begin the next one. */
+    uint64_t signal_due_ms;  /* When it does; 0: none waits. On the node's thread. */
+    _Atomic bool awaits_log; /* It begins when the log has its first base. */
+    /* Timers of worker 0, which repeat the two steps that have met a long command. NULL until then. */
+    struct loop_timer *begin_timer;
+    struct loop_timer *finish_timer;
     struct session_ids askers; /* Clients that sent SHUTDOWN; none for a signal. */
 };
 
@@ -279,7 +283,7 @@ static void give_up(struct lifecycle *lifecycle) {
     audit_signal(lifecycle, false);
     supervision_go_on(lifecycle->supervision);
     dispatcher_unpause(lifecycle->modules->dispatcher, PAUSE_BY_SHUTDOWN);
-    session_host_retry_paused(host);
+    session_host_wake(host, WAKE(WAIT_PAUSE));
     for (uint32_t i = 0; i < lifecycle->askers.count; i++)
         session_host_post(host, lifecycle->askers.items[i], answer_failure, host);
     session_ids_deinit(&lifecycle->askers);
@@ -304,7 +308,7 @@ static bool begin_hand_over(struct lifecycle *lifecycle) {
 static void end_hand_over(struct lifecycle *lifecycle) {
     log_notice("A replica has taken over the slots of this node.");
     dispatcher_unpause(lifecycle->modules->dispatcher, PAUSE_BY_SHUTDOWN);
-    session_host_retry_paused(lifecycle->modules->host);
+    session_host_wake(lifecycle->modules->host, WAKE(WAIT_PAUSE));
     lifecycle->ending = ENDING_WAITING;
     lifecycle->deadline_ms = clock_monotonic_ms() + REDIRECT_MS;
     lifecycle->has_handed_over = true;
@@ -389,11 +393,28 @@ static void go_on(struct lifecycle *lifecycle) {
     if (is_by_signal) is_put_off(lifecycle); // The last fsync may have failed.
 }
 
-/* On worker 0, where a section may be asked for: the node itself never waits for workers. */
+/* On worker 0, where a section may be asked for: the node itself never waits for workers. Returns its
+ * dispatch worker with the world stopped. NULL: a long command runs, and the timer calls `step` again. */
+static struct dispatch_worker *try_stop_world(struct lifecycle *lifecycle,
+                                              struct loop_timer **timer,
+                                              void (*step)(void *lifecycle)) {
+    struct network *network = lifecycle->modules->network;
+    struct dispatch_worker *worker = network_dispatch_worker(network, 0);
+    if (dispatch_try_stop_world(worker)) {
+        loop_timer_destroy(*timer);
+        *timer = NULL;
+        return worker;
+    }
+    if (*timer == NULL) *timer = loop_timer_create(network_loop(network, 0), step, lifecycle);
+    loop_timer_start(*timer, SUSPENSION_POLL_MS, 0);
+    return NULL;
+}
+
 static void finish_on_worker(void *arg) {
     struct lifecycle *lifecycle = arg;
-    struct dispatch_worker *worker = network_dispatch_worker(lifecycle->modules->network, 0);
-    dispatch_exclusive_begin(worker);
+    struct dispatch_worker *worker =
+        try_stop_world(lifecycle, &lifecycle->finish_timer, finish_on_worker);
+    if (worker == NULL) return;
     if (is_due(lifecycle)) go_on(lifecycle); // Else it was called off, and another one begun.
     dispatch_exclusive_end(worker);
 }
@@ -408,8 +429,9 @@ static int way_of_signal(const struct lifecycle *lifecycle) {
 
 static void begin_by_signal(void *arg) {
     struct lifecycle *lifecycle = arg;
-    struct dispatch_worker *worker = network_dispatch_worker(lifecycle->modules->network, 0);
-    dispatch_exclusive_begin(worker);
+    struct dispatch_worker *worker =
+        try_stop_world(lifecycle, &lifecycle->begin_timer, begin_by_signal);
+    if (worker == NULL) return;
     if (lifecycle->ending == ENDING_NOT) {
         lifecycle->way = way_of_signal(lifecycle);
         lifecycle->is_by_signal = true;

@@ -33,7 +33,8 @@ bool discard_some(struct slot_moves *moves) {
     SLOT_SET_FOR_EACH (number, &slots) {
         uint16_t slot = (uint16_t)number;
         while (has_keys_to_delete(moves, slot) && !dispatcher_writes_paused(modules->dispatcher)) {
-            dispatch_lock_slots(worker, &slot, 1);
+            if (!dispatch_lock_slot_unless_long(worker, slot))
+                break; // A later sweep returns to it.
             delete_keys(moves, worker, slot, SWEEP_KEYS);
             dispatch_unlock_and_serve(worker);
             dispatch_end_changes(worker);

@@ -45,7 +45,12 @@ struct slot_move {
     uint64_t unsent_bytes;
 };
 
-enum slot_wait { SLOT_WAITS_NOT, SLOT_WRITERS_WAIT, SLOT_CLIENTS_WAIT };
+/* Which requests for a leaving slot are deferred: a set of these. */
+enum slot_wait {
+    SLOT_WRITERS_WAIT = SLOT_USE_WRITES,
+    SLOT_LONG_COMMANDS_WAIT = SLOT_USE_IS_LONG,
+    SLOT_CLIENTS_WAIT = 1 << 2,
+};
 
 struct slot_export;
 struct slot_import;
@@ -60,9 +65,10 @@ struct slot_moves {
     struct slot_import *imports;
     struct slot_request *requests;
     struct told_command *postponed;
-    uint64_t export_count;     /* Since the start: the number of the last one. */
-    _Atomic bool is_posted;    /* The node's loop will look at the exports. */
-    void (*work)(void *moves); /* What it runs then. */
+    uint64_t export_count;         /* Since the start: the number of the last one. */
+    _Atomic bool is_posted;        /* The node's loop will look at the exports. */
+    void (*work)(void *moves);     /* What it runs then. */
+    struct loop_timer *poll_timer; /* See moves_poll. NULL until it is needed. */
     /* Monotonic time of the last check of the labels, which is throttled during deletions. */
     uint64_t settled_ms;
     /* Changed while everything is parked. */
@@ -108,6 +114,8 @@ bool exports_have(const struct slot_moves *moves, unsigned slot);
 bool imports_have(const struct slot_moves *moves, unsigned slot);
 /* Any thread: the node's loop looks at the exports and requests soon. */
 void moves_wake(struct slot_moves *moves);
+/* The same after SUSPENSION_POLL_MS, for work that has met a long command. On the node's thread. */
+void moves_poll(struct slot_moves *moves);
 
 /* -- labels.c: everything is parked -- */
 

@@ -19,15 +19,15 @@ static void hold_arriving(struct slot_moves *moves, const struct slot_set *slots
     SLOT_SET_FOR_EACH (slot, slots)
         moves->arriving[slot] = (uint16_t)(moves->arriving[slot] + (is_held ? 1 : -1));
     moves_update_admission(moves);
-    if (!is_held) session_host_retry_paused(moves->cluster->made_of.modules->host);
+    if (!is_held) session_host_wake(moves->cluster->made_of.modules->host, WAKE(WAIT_TOPOLOGY));
 }
 
 static bool is_leaving(const struct cluster *cluster, const struct key *keys, uint32_t key_count,
-                       bool is_write) {
+                       unsigned use) {
     for (uint32_t i = 0; i < key_count; i++) {
         uint8_t wait =
             atomic_load_explicit(&cluster->moves->waits[keys[i].slot], memory_order_relaxed);
-        if (wait == SLOT_CLIENTS_WAIT || (wait == SLOT_WRITERS_WAIT && is_write)) return true;
+        if ((wait & (SLOT_CLIENTS_WAIT | use)) != 0) return true;
         if (cluster->moves->arriving[keys[i].slot] > 0) return true;
     }
     return false;
@@ -152,7 +152,7 @@ static bool is_streamed(const struct slot_moves *moves, unsigned slot) {
 }
 
 static bool is_handing_over(const struct slot_moves *moves, unsigned slot) {
-    return atomic_load(&moves->waits[slot]) == SLOT_CLIENTS_WAIT;
+    return (atomic_load(&moves->waits[slot]) & SLOT_CLIENTS_WAIT) != 0;
 }
 
 static void on_data_replaced(void *arg) {
@@ -180,11 +180,13 @@ static uint64_t tend(struct command_modules *modules) {
     if (has_more && clock_monotonic_ms() - moves->settled_ms < TICK_MS) return 1;
     moves->settled_ms = clock_monotonic_ms();
     if (migration_needs_tick(&moves->core) || !labels_are_settled(moves)) {
-        dispatch_exclusive_begin(modules->node_worker);
+        dispatch_stop_beside_long(modules->node_worker);
         tick(moves);
         dispatch_exclusive_end(modules->node_worker);
     }
-    if (moves->exports != NULL || moves->requests != NULL) moves_wake(moves);
+    if (moves->exports != NULL || moves->requests != NULL || moves->pass != NULL ||
+        atomic_load(&moves->awaited_strays) != 0)
+        moves_wake(moves);
     return has_more ? 1 : 0;
 }
 
@@ -220,6 +222,7 @@ static void destroy(struct command_modules *modules) {
     struct slot_moves *moves = modules->cluster == NULL ? NULL : modules->cluster->moves;
     migrator_destroy(modules->migrator);
     if (moves == NULL) return;
+    loop_timer_destroy(moves->poll_timer);
     exports_destroy(moves);
     imports_destroy(moves);
     requests_destroy(moves);

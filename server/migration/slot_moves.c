@@ -4,6 +4,7 @@
 #include "server/base/clock.h"
 #include "server/base/log.h"
 #include "server/base/mem.h"
+#include "server/dispatch/execution/suspension.h"
 #include "server/journal/journal.h"
 #include "server/migration/migration_internal.h"
 
@@ -168,6 +169,13 @@ void moves_wake(struct slot_moves *moves) {
         loop_post(moves->cluster->made_of.node_loop, moves->work, moves);
 }
 
+void moves_poll(struct slot_moves *moves) {
+    if (moves->poll_timer == NULL)
+        moves->poll_timer =
+            loop_timer_create(moves->cluster->made_of.node_loop, moves->work, moves);
+    loop_timer_start(moves->poll_timer, SUSPENSION_POLL_MS, 0);
+}
+
 void moves_update_admission(struct slot_moves *moves) {
     ASSERT_PARKED();
     const struct command_modules *modules = moves->cluster->made_of.modules;
@@ -175,7 +183,7 @@ void moves_update_admission(struct slot_moves *moves) {
     bool has_waits = false;
     for (unsigned slot = 0; slot < BUS_SLOT_COUNT; slot++) {
         has_streams = has_streams || moves->streams[slot] != NULL;
-        has_waits = has_waits || moves->waits[slot] != SLOT_WAITS_NOT || moves->arriving[slot] > 0;
+        has_waits = has_waits || moves->waits[slot] != 0 || moves->arriving[slot] > 0;
     }
     bool is_moving = has_streams || moves->imports != NULL; // FLUSHALL ends imports, too.
     journal_want_units(modules->journal, is_moving);

@@ -114,12 +114,14 @@ bool strays_hold_command(struct slot_moves *moves, const struct command_context 
 
 void strays_work(struct slot_moves *moves) {
     const struct command_modules *modules = moves->cluster->made_of.modules;
-    uint32_t awaited = atomic_exchange(&moves->awaited_strays, 0);
-    if (awaited == 0) return;
-    dispatch_exclusive_begin(modules->node_worker);
-    if (!dispatcher_writes_paused(modules->dispatcher)) { // The end of a pause retries, too.
+    // A periodic task tries again after a pause.
+    if (atomic_load(&moves->awaited_strays) == 0 || dispatcher_writes_paused(modules->dispatcher))
+        return;
+    if (!dispatch_try_stop_world(modules->node_worker)) return moves_poll(moves);
+    if (!dispatcher_writes_paused(modules->dispatcher)) {
+        uint32_t awaited = atomic_exchange(&moves->awaited_strays, 0);
         begin_import(moves, modules->node_worker, (uint16_t)(awaited - 1));
-        session_host_retry_paused(modules->host);
+        session_host_wake(modules->host, WAKE(WAIT_TOPOLOGY));
     }
     dispatch_exclusive_end(modules->node_worker);
 }

@@ -214,7 +214,7 @@ struct dispatch_worker *network_dispatch_worker(struct network *network, uint32_
 void network_release_commands(struct network *network) {
     if ((dispatcher_admission(network->dispatcher) & ADMISSION_HOLD_ALL) == 0) return;
     dispatcher_set_admission(network->dispatcher, ADMISSION_HOLD_ALL, false);
-    session_host_retry_paused(&network->host);
+    session_host_wake(&network->host, WAKE(WAIT_PAUSE) | WAKE(WAIT_USERS));
 }
 
 static void end_hold(void *arg) {

@@ -81,21 +81,6 @@ struct newcomer {
 
 #define SEND_QUEUE_UNKNOWN UINT32_MAX
 
-/* Why a client's next command does not run. CLIENT LIST shows it. */
-enum client_wait {
-    WAIT_NONE,
-    WAIT_OUTPUT, /* The client must read its replies first. */
-    WAIT_SLICE,  /* Its pipeline has used its time slice, and resumes in the next iteration. */
-    WAIT_POOL,   /* Its request has been offloaded. */
-    /* For the others, the server has put the command aside. */
-    WAIT_PAUSE,  /* A pause, or keys that are in use. */
-    WAIT_READER, /* A write waits for a long reply of its key. */
-    WAIT_SCRIPT, /* A long command or script has what it needs. */
-    WAIT_OWNER,  /* Replies of forwarded commands. */
-    WAIT_BRAKE,
-    WAIT_MEMORY,
-};
-
 /* What an overdrawn client holds its memory for (clients/overdrawn.c). */
 enum transfer {
     TRANSFER_NONE,
@@ -200,7 +185,7 @@ struct client {
     uint64_t held_since_ms;    /* Monotonic: when gate_end was set. */
     uint64_t passed_commands;  /* The replies to at least so many of its commands have passed. */
     bool is_gated;             /* It is in the worker's list of clients whose replies wait. */
-    bool is_disowned;          /* They wait in vain: this server has become a replica. */
+    bool is_disowned;          /* They wait in vain: this server has lost its role or their slot. */
     bool is_piece_delayed;     /* A long command has the slot of its long reply. */
     bool has_piece;            /* The output begins within a long reply. */
     size_t long_reply_bytes;   /* The length of that reply so far. */
@@ -210,7 +195,7 @@ struct client {
     uint8_t short_reads; /* In a row, up to RING_AFTER_READS. */
     bool is_pending;     /* It is in the worker's list of clients with output. */
     bool has_priority;   /* Counted in the network's priority_count. */
-    uint8_t wait;        /* enum client_wait */
+    uint8_t wait;        /* enum wait_reason */
     uint8_t last_wait;   /* Why the first command of its input was put aside before. */
     bool is_dying;       /* To be freed at the end of the turn. */
     bool is_in_work;     /* Its input is being processed, further up the stack of its worker, */
@@ -227,8 +212,10 @@ struct client {
     struct client_compression compression;
     /* Bytes in the socket's send queue at the last look (idle_timeout.c). */
     uint32_t send_queue_bytes;
-    uint64_t wait_since_ms; /* Since when that command waits, if there is a last_wait. */
-    uint64_t soft_since_ms; /* When the soft output limit was exceeded; 0: it is not. */
+    uint64_t wait_since_ms;        /* Since when that command waits, if there is a last_wait. */
+    uint64_t soft_since_ms;        /* When the soft output limit was exceeded; 0: it is not. */
+    struct client *next_deferred;  /* In its worker's list for `wait`, */
+    struct client **deferred_link; /* or NULL. */
     struct client *next_pending;
     struct client *next;
     struct client **link;
@@ -287,6 +274,12 @@ struct worker_stats {
     uint64_t long_waits[METRIC_HISTOGRAM_BUCKETS]; /* Those above SHORT_WAIT_US. */
 };
 
+/* The clients that wait for one reason, in the order of their arrival. */
+struct deferred_list {
+    struct client *first;
+    struct client **last_link; /* Valid while there are any. */
+};
+
 struct worker {
     struct network *network;
     uint32_t index;
@@ -308,6 +301,7 @@ struct worker {
     struct client *clients;
     struct client *pending;
     struct client *last_pending; /* Valid while there are any. */
+    struct deferred_list deferred[WAIT_REASON_COUNT];
     struct client *dying;
     struct client *gated;
     _Atomic bool has_gated;       /* It must be told when a gate moves. */
@@ -396,7 +390,7 @@ static inline size_t client_unsent_bytes(const struct client *client) {
 }
 
 static inline bool client_is_deferred(const struct client *client) {
-    return client->wait > WAIT_POOL;
+    return client->wait >= WAIT_FIRST_DEFERRED;
 }
 
 /* Its requests resume automatically, soon or when the pool has run one. It is not read meanwhile. */

@@ -26,7 +26,8 @@ static void failover_end(struct replication *replication) {
     dispatcher_unpause(dispatcher, PAUSE_BY_FAILOVER);
     // A sentinel pauses writes for longer: it closes these connections, which is better than
     // READONLY.
-    if (!dispatcher_writes_paused(dispatcher)) session_host_retry_paused(replication->host);
+    if (!dispatcher_writes_paused(dispatcher))
+        session_host_wake(replication->host, WAKE(WAIT_PAUSE));
 }
 
 /* Everything parked. */
@@ -44,10 +45,11 @@ static void abort_failover(struct replication *replication, const char *why) {
 
 void failover_answered(struct replication *replication, bool is_accepted) {
     if (atomic_load(&replication->failover.state) != FAILOVER_HANDING_OVER) return;
-    dispatch_exclusive_begin(replication->worker);
     if (is_accepted) {
+        dispatch_stop_beside_long(replication->worker);
         failover_end(replication);
     } else {
+        dispatch_exclusive_begin(replication->worker);
         abort_failover(replication, "Failover target rejected psync request");
     }
     dispatch_exclusive_end(replication->worker);
@@ -117,8 +119,7 @@ bool failover_tick(struct replication *replication) {
         replicas_ask_acknowledgement(replication, replication_full_offset(replication));
         return true;
     }
-    if (suspension_delays_timer(replication->modules->dispatcher, SLOT_COUNT)) return false;
-    dispatch_exclusive_begin(replication->worker);
+    if (!dispatch_try_stop_world(replication->worker)) return false;
     if (atomic_load(&failover->state) == FAILOVER_WAITING && (is_late || is_drained(replication))) {
         if (find_heir(replication, is_late && failover->is_forced)) {
             hand_over(replication);

@@ -48,7 +48,7 @@ static void free_idle_backlog(struct replication *replication, uint64_t now_ms) 
         !journal_has_backlog(replication->journal) ||
         now_ms - replication->downstream->last_replica_ms <= ttl_s * SECOND_MS)
         return;
-    dispatch_exclusive_begin(replication->worker);
+    if (!dispatch_try_stop_world(replication->worker)) return;
     if (atomic_load(&replication->downstream->served_count) == 0) {
         journal_close_backlog(replication->journal);
         replication_renew_history(replication);
@@ -80,8 +80,7 @@ static bool is_busy(struct replication *replication) {
 /* False: it has to wait for a long command. */
 static bool begin_full_sync(struct replication *replication) {
     if (!full_sync_is_due(replication)) return true;
-    if (suspension_delays_timer(replication->modules->dispatcher, SLOT_COUNT)) return false;
-    dispatch_exclusive_begin(replication->worker);
+    if (!dispatch_try_stop_world(replication->worker)) return false;
     full_sync_begin_if_due(replication);
     dispatch_exclusive_end(replication->worker);
     return true;
@@ -120,7 +119,7 @@ static void on_second(void *arg) {
     archiving_tick(replication, now_ms);
     ping_replicas(replication, now_ms);
     if (full_sync_has_file_to_remove(replication)) {
-        dispatch_exclusive_begin(replication->worker);
+        dispatch_stop_beside_long(replication->worker);
         full_sync_remove_file(replication);
         dispatch_exclusive_end(replication->worker);
     }
@@ -194,6 +193,7 @@ static bool create(struct command_modules *modules, struct start_error *error) {
     modules->replication = replication;
     replication_derive_defaults(replication);
     dispatcher_hooks(modules->dispatcher)->primary_address = replication_primary_address;
+    dispatcher_hooks(modules->dispatcher)->demotes = replication_order_demotes;
     dispatcher_hooks(modules->dispatcher)->predates_hand_over = acks_predates_hand_over;
     // Passes and saves carry the history with them.
     snapshot_set_history(modules->snapshotter, replication_read_history, modules->replication);

@@ -157,6 +157,9 @@ void replication_hand_over(struct replication *replication, struct bytes node_id
  * all are parked. */
 void replication_primary_address(const struct replication *replication, char *out, size_t size);
 
+/* Whether REPLICAOF with these arguments would turn this primary into a replica. Any thread. */
+bool replication_order_demotes(const struct replication *replication, const struct bytes *argv);
+
 /* -- for the cluster's adapter -- */
 
 /* Follows this primary from now on: drops the present primary link, sets the role and starts to

@@ -12,6 +12,14 @@
 
 /* -- REPLICAOF -- */
 
+bool replication_order_demotes(const struct replication *replication, const struct bytes *argv) {
+    int64_t port = 0; // NO ONE has none.
+    return !replication->modules->is_cluster && !atomic_load(&replication->is_replica) &&
+           atomic_load(&replication->failover.state) == FAILOVER_NONE &&
+           number_parse_i64(argv[2], &port) && port >= 0 && port <= UINT16_MAX &&
+           argv[1].len < sizeof(replication->upstream->target.host);
+}
+
 static void replication_command_replicaof(struct command_context *context) {
     struct replication *replication = context_modules(context)->replication;
     if (context_modules(context)->cluster != NULL) {
@@ -528,7 +536,8 @@ const struct command replication_commands[] = {
         .name = "replicaof",
         .arity = 3,
         .group = GROUP_SERVER,
-        .flags = COMMAND_ADMIN | COMMAND_NO_ASYNC_LOADING | COMMAND_NO_SCRIPT | COMMAND_STALE,
+        .flags = COMMAND_ADMIN | COMMAND_NO_ASYNC_LOADING | COMMAND_NO_SCRIPT | COMMAND_STALE |
+                 COMMAND_SETS_ROLE,
         .handler = replication_command_replicaof,
         .since = "5.0.0",
         .summary = "Makes the server a replica of another server, or promotes it to primary.",
@@ -539,7 +548,8 @@ const struct command replication_commands[] = {
         .name = "slaveof",
         .arity = 3,
         .group = GROUP_SERVER,
-        .flags = COMMAND_ADMIN | COMMAND_NO_ASYNC_LOADING | COMMAND_NO_SCRIPT | COMMAND_STALE,
+        .flags = COMMAND_ADMIN | COMMAND_NO_ASYNC_LOADING | COMMAND_NO_SCRIPT | COMMAND_STALE |
+                 COMMAND_SETS_ROLE,
         .handler = replication_command_replicaof,
         .since = "1.0.0",
         .summary = "Makes the server a replica of another server, or promotes it to primary.",

@@ -32,7 +32,7 @@ static void fcall(struct command_context *context) {
     call.name = function->name;
     call.flags = function->flags;
     call.function = function->reference;
-    call.recent_us = &function->recent_us;
+    call.history = &function->history;
     script_run_admitted(context, &call);
 }
 

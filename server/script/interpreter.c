@@ -435,7 +435,10 @@ static void begin(struct script_run *run) {
     run->scripted.is_optimistic = call->kept != NULL && !call->is_proven_parallel &&
                                   !context->in_transaction &&
                                   scripted_has(&run->scripted) == SCRIPT_NEEDS_KEYS;
-    if (run->scripted.is_optimistic || scripted_may_need_other_node(context, call->keeps_to_keys)) {
+    bool needs_undo =
+        run->scripted.is_optimistic || scripted_may_need_other_node(context, call->keeps_to_keys);
+    run->scripted.undoes_for_waits = !needs_undo && scripted_may_meet_long(&run->scripted);
+    if (needs_undo || run->scripted.undoes_for_waits) {
         script_undo_begin(&run->undo, context, run->scripted.reply_limit.bytes);
         run->scripted.before_call = prepare_undo;
     }
@@ -460,17 +463,20 @@ static void note_duration(const struct script_run *run) {
     uint64_t ticks = clock_ticks() - run->began_ticks;
     // A run that has done little was probably interrupted, unless a library function took the time.
     if (!run->scripted.may_be_long && ticks < DOUBTFUL_TICKS) ticks = 0;
-    uint32_t before_us = atomic_load_explicit(run->call->recent_us, memory_order_relaxed);
+    uint32_t before_us = atomic_load_explicit(&run->call->history->recent_us, memory_order_relaxed);
     if (LIKELY(ticks < SHORT_TICKS && before_us == 0)) return;
     uint64_t us = ticks < SHORT_TICKS ? 0 : (uint64_t)((double)ticks / clock_ticks_per_us());
     uint32_t decayed_us = before_us - (before_us + DECAY_SHARE - 1) / DECAY_SHARE;
-    atomic_store_explicit(run->call->recent_us,
+    atomic_store_explicit(&run->call->history->recent_us,
                           (uint32_t)min_u64(max_u64(us, decayed_us), INT32_MAX),
                           memory_order_relaxed);
 }
 
 static void end(struct script_run *run) {
     note_duration(run);
+    _Atomic bool *has_stopped_world = &run->call->history->has_stopped_world;
+    if (!run->scripted.must_restart && *has_stopped_world != run->scripted.has_asked_for_world)
+        *has_stopped_world = run->scripted.has_asked_for_world;
     struct interpreter *interpreter = run->call->interpreter;
     script_end_watch(interpreter->lua);
     interpreter->run = NULL;
@@ -522,8 +528,8 @@ void script_run(struct command_context *context, const struct script_call *call)
             // Drops a reply that is only half written.
             context->reply->out->len = run.answered;
         if (run.scripted.must_restart) {
-            call->kept->has_restarted = true;
-            script_undo_apply(&run.undo);
+            if (run.scripted.is_optimistic) call->kept->has_restarted = true;
+            if (run.scripted.before_call != NULL) script_undo_apply(&run.undo);
         } else if (run.scripted.shard_error != NULL) {
             refuse_for_shard(&run);
         } else {

@@ -117,7 +117,7 @@ void script_run_cached(struct command_context *context, struct script_worker *wo
                      .keeps_to_keys = script_keeps_to_slots(local->kept, &request, key_count),
                      .is_proven_parallel = concurrency == SCRIPT_PARALLEL,
                      .debugger = debugger,
-                     .recent_us = &local->kept->recent_us,
+                     .history = &local->kept->history,
                  });
 }
 
@@ -208,7 +208,8 @@ static struct script_plan plan(const struct script_request *request) {
             libraries_find_function(modules->scripts->libraries, argv[1]);
         return (struct script_plan){
             .flags = admission_flags(row->flags, function == NULL ? 0 : function->flags),
-            .recent_ns = function == NULL ? 0 : function->recent_us * UINT64_C(1000),
+            .recent_ns = function == NULL ? 0 : function->history.recent_us * UINT64_C(1000),
+            .stops_world = function != NULL && function->history.has_stopped_world,
         };
     }
     struct script_worker *worker = script_worker_of(modules->scripts, request->worker);
@@ -223,7 +224,8 @@ static struct script_plan plan(const struct script_request *request) {
         struct bytes text = argv[1];
         uint32_t flags = 0;
         if (row->handler != eval || !script_parse_first_line(NULL, &text, &flags)) flags = 0;
-        return (struct script_plan){.flags = admission_flags(row->flags, flags)};
+        return (struct script_plan){.flags = admission_flags(row->flags, flags),
+                                    .can_restart = true};
     }
     bool has_count =
         number_parse_i64(argv[2], &key_count) && key_count >= 0 && key_count < request->argc;
@@ -231,7 +233,9 @@ static struct script_plan plan(const struct script_request *request) {
         .flags = admission_flags(row->flags, local->kept->flags),
         .is_parallel = has_count && script_concurrency(local->kept, request, (uint32_t)key_count) !=
                                         SCRIPT_SERIAL,
-        .recent_ns = local->kept->recent_us * UINT64_C(1000),
+        .can_restart = true, // Unlike a function, which may have changed its library's variables.
+        .recent_ns = local->kept->history.recent_us * UINT64_C(1000),
+        .stops_world = local->kept->history.has_stopped_world,
     };
 }
 

@@ -88,6 +88,12 @@ struct interpreter {
     struct json_settings json; /* Settings of the global `cjson`. */
 };
 
+/* What the earlier runs of a script or function predict. All workers share it. */
+struct script_history {
+    _Atomic uint32_t recent_us;     /* How long its recent runs took. */
+    _Atomic bool has_stopped_world; /* Its last run has called a command for the whole server. */
+};
+
 /* A function to run, and how. */
 struct script_call {
     struct script_worker *worker;
@@ -97,12 +103,12 @@ struct script_call {
     int function;             /* The Lua function, in the interpreter's registry. */
     const char *name;         /* For errors: the script's SHA1 or the function's name. */
     uint32_t flags;
-    uint32_t key_count;          /* Index of the first key is 3. */
-    bool keeps_to_keys;          /* It is known to use the slots of its declared keys only. */
-    bool is_proven_parallel;     /* Otherwise a run without the serial lock is optimistic. */
-    bool is_function;            /* Pass keys and arguments as parameters. */
-    struct debugger *debugger;   /* NULL: nobody steps through it. */
-    _Atomic uint32_t *recent_us; /* Of the script or function: how long its recent runs took. */
+    uint32_t key_count;        /* Index of the first key is 3. */
+    bool keeps_to_keys;        /* It is known to use the slots of its declared keys only. */
+    bool is_proven_parallel;   /* Otherwise a run without the serial lock is optimistic. */
+    bool is_function;          /* Pass keys and arguments as parameters. */
+    struct debugger *debugger; /* NULL: nobody steps through it. */
+    struct script_history *history;
 };
 
 enum { PLACE_TEXT = 128 };
@@ -132,9 +138,9 @@ struct kept_script {
     _Atomic bool has_reach; /* `reach` is found when a forwarded run first needs it. */
     _Atomic enum source_reach reach;
     _Atomic bool has_restarted; /* So no further run is optimistic. */
-    _Atomic uint32_t recent_us; /* See script_call. */
-    uint64_t bytes;             /* Its text, and the approximate size of its function. */
-    uint64_t added;             /* This and last_use are by the cache's clock. */
+    struct script_history history;
+    uint64_t bytes; /* Its text, and the approximate size of its function. */
+    uint64_t added; /* This and last_use are by the cache's clock. */
     _Atomic uint64_t last_use;
     _Atomic bool is_evicted; /* Only workers still refer to it. */
     _Atomic uint32_t references;
@@ -415,8 +421,8 @@ struct function {
     char *name;
     struct bytes description; /* Owned; data is NULL without one. */
     uint32_t flags;
-    _Atomic uint32_t recent_us; /* See script_call. */
-    int reference;              /* Reference to the Lua function, in its library's interpreter. */
+    struct script_history history;
+    int reference; /* Reference to the Lua function, in its library's interpreter. */
 };
 
 /* Used by one thread at a time, so sets that have one in common are, too. */

@@ -108,7 +108,7 @@ bool sharing_needs_log(const struct sharing *sharing) {
 }
 
 bool sharing_is_due(const struct sharing *sharing) {
-    return sharing->is_due;
+    return sharing->is_due || sharing->has_skipped_work;
 }
 
 bool sharing_is_applied(const struct sharing *sharing) {
@@ -151,7 +151,7 @@ static void update_access(struct sharing *sharing) {
     dispatcher_set_admission(modules->dispatcher, ADMISSION_ACCESS, holds);
     if (holds) return;
     session_host_each(modules->host, recheck_session, sharing);
-    session_host_retry_paused(modules->host);
+    session_host_wake(modules->host, WAKE(WAIT_USERS));
 }
 
 bool sharing_keeps_clients_out(const struct sharing *sharing) {
@@ -175,17 +175,62 @@ static bool has_no_cluster(const struct sharing *sharing) {
     return sharing->peer_count == 0 && me.slot_count == 0;
 }
 
-void sharing_run(struct sharing *sharing) {
+static bool kind_differs(const struct shared_state *a, const struct shared_state *b,
+                         enum shared_kind kind) {
+    return !bytes_equal(shared_items_of_kind(a->items, kind), shared_items_of_kind(b->items, kind));
+}
+
+/* The state that the next run will adopt. The lock is held. */
+static struct shared_state next_state(const struct sharing *sharing) {
+    struct shared_state next = sharing->state;
+    if (sharing->logged.len > 0)
+        ASSERT(shared_state_decode(buffer_view(&sharing->logged), &next) == STATUS_OK);
+    return next;
+}
+
+/* Running commands read options without a lock, so only users and libraries change beside them. */
+bool sharing_can_run_beside_long(const struct sharing *sharing) {
+    if (!sharing->is_due || !sharing->state.is_on || sharing->seen.version == 0 ||
+        bus_node_count(sharing->host.bus) == 1)
+        return false;
+    const struct shared_state next = next_state(sharing);
+    return next.is_on && bytes_equal(shared_items_of_kind(next.items, SHARED_OPTION),
+                                     buffer_view(&sharing->applied_options));
+}
+
+bool sharing_needs_world(const struct sharing *sharing) {
+    return sharing->has_skipped_work || (sharing->is_due && !sharing_can_run_beside_long(sharing));
+}
+
+/* A script on the pool has a copy of its user, but every script refers to the libraries. The lock is
+ * held. */
+static bool would_disturb_script(const struct sharing *sharing) {
+    const struct dispatcher *dispatcher = sharing->modules->dispatcher;
+    const struct shared_state next = next_state(sharing);
+    return (kind_differs(&sharing->state, &next, SHARED_LIBRARY) &&
+            dispatcher_runs_script(dispatcher, true)) ||
+           (kind_differs(&sharing->state, &next, SHARED_USER) &&
+            dispatcher_runs_script(dispatcher, false));
+}
+
+bool sharing_run(struct sharing *sharing) {
     ASSERT_PARKED();
     bool is_authenticated = sharing_bus_is_authenticated(sharing);
+    bool is_partial = dispatcher_is_stop_partial(sharing->modules->dispatcher);
     struct buffer logged = {0};
     pthread_mutex_lock(sharing->host.lock);
-    bool is_due = sharing->is_due;
+    bool is_due = sharing_is_due(sharing);
+    if (!is_due ||
+        (is_partial && (!sharing_can_run_beside_long(sharing) || would_disturb_script(sharing)))) {
+        sharing->has_skipped_work = is_due;
+        pthread_mutex_unlock(sharing->host.lock);
+        return !is_due;
+    }
     struct received_note *note = sharing->first_note;
     sharing->is_due = false;
     sharing->first_note = NULL;
     sharing->note_bytes = 0;
-    if (is_due && is_authenticated) {
+    if (is_authenticated) {
         logged = sharing->logged;
         sharing->logged = (struct buffer){0};
         sharing->bus = sharing->seen;
@@ -193,7 +238,6 @@ void sharing_run(struct sharing *sharing) {
     }
     bool has_left = has_no_cluster(sharing);
     pthread_mutex_unlock(sharing->host.lock);
-    if (!is_due) return;
 
     sharing->now_ms = sharing->ran_ms = clock_monotonic_ms();
     if (logged.len > 0) sharing_adopt(sharing, buffer_view(&logged), true);
@@ -207,14 +251,19 @@ void sharing_run(struct sharing *sharing) {
             sharing_on_note(sharing, &note->sender, bytes_of(note->data, note->len));
     }
     sharing_settle(sharing);
-    sharing_run_requests(sharing);
+    // A request is tried on the served users and libraries, which it replaces by copies meanwhile.
+    if (!is_partial) sharing_run_requests(sharing);
     sharing_answer_owed(sharing);
-    sharing_journal_libraries(sharing);
+    if (!is_partial) sharing_journal_libraries(sharing);
     update_access(sharing);
+    bool has_skipped_work =
+        is_partial && (sharing->first_request != NULL || sharing_can_journal(sharing));
     pthread_mutex_lock(sharing->host.lock);
+    sharing->has_skipped_work = has_skipped_work;
     sharing->is_watching = sharing_is_wished(sharing) || sharing->first_request != NULL;
     pthread_mutex_unlock(sharing->host.lock);
     sharing->host.after_steps(sharing->host.cluster);
+    return !has_skipped_work;
 }
 
 /* Whether something waits for time to pass, or for a member. */
@@ -231,7 +280,7 @@ void sharing_tend(struct sharing *sharing) {
     uint64_t now_ms = clock_monotonic_ms();
     if (!has_work(sharing, now_ms)) return;
     if (sharing_keeps_clients_out(sharing) && now_ms >= atomic_load(&sharing->hold_until_ms))
-        session_host_retry_paused(sharing->modules->host);
+        session_host_wake(sharing->modules->host, WAKE(WAIT_USERS));
     pthread_mutex_lock(sharing->host.lock);
     sharing->is_due = true;
     pthread_mutex_unlock(sharing->host.lock);

@@ -56,9 +56,14 @@ void sharing_take_note(struct sharing *sharing, const struct bus_effect *effect)
 bool sharing_needs_log(const struct sharing *sharing);
 bool sharing_is_due(const struct sharing *sharing);
 bool sharing_is_applied(const struct sharing *sharing); /* No committed state waits for a run. */
+/* Of the work that is due: whether some is possible in a partial stop, and whether some is not. On the
+ * node's thread. */
+bool sharing_can_run_beside_long(const struct sharing *sharing);
+bool sharing_needs_world(const struct sharing *sharing);
 
-/* Does what is due. Never within a command: it replaces libraries and users. */
-void sharing_run(struct sharing *sharing);
+/* Does what is due. Never within a command: it replaces libraries and users. False: the stop is partial,
+ * and some of the work remains due. */
+bool sharing_run(struct sharing *sharing);
 void sharing_tend(struct sharing *sharing); /* From a task of the node. */
 
 bool sharing_is_on(const struct sharing *sharing);       /* In a turn. */

@@ -50,7 +50,8 @@ struct sharing {
 
     /* Under the cluster's lock. */
     bool is_due;
-    bool is_watching;             /* Every change of the bus makes it due. */
+    bool has_skipped_work; /* The last run was in a partial stop, and could not do everything. */
+    bool is_watching;      /* Every change of the bus makes it due. */
     struct bus_sharing_view seen; /* After the last step. */
     struct buffer logged;         /* The log's state, if it has changed since the last run. */
     struct received_note *first_note, *last_note;

@@ -152,7 +152,7 @@ void standby_command_install(struct command_context *context) {
     slot_set_remove_all(&modules->cluster->standby.installing, &stage->advance.slots);
     stage_remove(modules->cluster, stage);
     standby_role_update_guard(modules->cluster);
-    session_host_retry_paused(modules->host);
+    session_host_wake(modules->host, WAKE(WAIT_TOPOLOGY));
 }
 
 uint64_t install_continue(struct command_modules *modules) {

@@ -3,6 +3,7 @@
 #include "server/base/background.h"
 #include "server/base/clock.h"
 #include "server/base/mem.h"
+#include "server/dispatch/execution/suspension.h"
 #include "server/keyspace/type_options.h"
 #include "server/upkeep/container.h"
 #include "server/upkeep/defrag.h"
@@ -129,8 +130,7 @@ static uint64_t follow_container(struct command_modules *modules) {
     struct memory_options *limits = &modules->settings.types->memory;
     uint64_t bytes = container_read_limit(limits->container_bytes);
     if (bytes == limits->container_bytes) return 0;
-    struct turn *turn = dispatch_worker_turn(modules->node_worker);
-    exclusive_begin(modules->exclusive, turn);
+    if (!dispatch_try_stop_world(modules->node_worker)) return SUSPENSION_POLL_MS;
     limits->container_bytes = bytes;
     container_apply(limits);
     if (modules->settings.snapshot != NULL) container_log(limits);
@@ -138,7 +138,7 @@ static uint64_t follow_container(struct command_modules *modules) {
     for (MODULE_EACH(module, modules)) { // Other limits may be a percentage of maxmemory.
         if (module->follow != NULL) module->follow(modules, NULL);
     }
-    exclusive_end(modules->exclusive, turn);
+    dispatch_exclusive_end(modules->node_worker);
     return 0;
 }
 

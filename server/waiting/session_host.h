@@ -19,6 +19,7 @@
 #include <stdint.h>
 
 #include "server/base/bytes.h"
+#include "server/waiting/wait_reason.h"
 
 enum { SESSION_WORKERS_MAX = 64 };
 
@@ -41,7 +42,7 @@ struct session_host_calls {
                         void *arg);
     void (*post)(struct session_host *host, uint64_t session_id,
                  void (*fn)(struct session *session, void *arg), void *arg);
-    void (*retry_paused)(struct session_host *host);
+    void (*wake)(struct session_host *host, uint32_t reasons);
     void (*block)(struct session_host *host, struct session *session, uint64_t after_ms,
                   void (*fn)(struct session *session, void *arg), void *arg);
     void (*unblock)(struct session_host *host, struct session *session);
@@ -96,9 +97,10 @@ static inline void session_host_post(struct session_host *host, uint64_t session
     host->calls->post(host, session_id, fn, arg);
 }
 
-/* Commands that were put aside (by a pause, a held key, a long reply) are tried again. */
-static inline void session_host_retry_paused(struct session_host *host) {
-    host->calls->retry_paused(host);
+/* Retries the requests that were deferred for one of these reasons (a set of WAKE), in their order. Call it
+ * after the state has changed that they wait for. */
+static inline void session_host_wake(struct session_host *host, uint32_t reasons) {
+    host->calls->wake(host, reasons);
 }
 
 /* Whether the client has closed the connection, as far as the kernel knows: one system call. The

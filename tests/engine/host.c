@@ -122,18 +122,28 @@ static bool has_left(const struct session_host *sessions, const struct session *
     return false;
 }
 
-static void retry_aside(struct session *session, void *arg) {
-    struct host *host = arg;
+struct wake_up {
+    struct host *host;
+    uint32_t reasons;
+};
+
+static void retry_deferred(struct session *session, void *arg) {
+    const struct wake_up wake_up = *(const struct wake_up *)arg;
+    mem_free(arg);
     if (session == NULL) return;
     struct client *client = client_of(session);
-    if (client->state == CLIENT_ASIDE) client->state = CLIENT_ASKING;
-    blocking_retry(host->engine->workers[serving], session);
+    if (client->state == CLIENT_DEFERRED && (WAKE(client->reason) & wake_up.reasons) != 0)
+        client->state = CLIENT_ASKING;
+    blocking_retry(wake_up.host->engine->workers[serving], session);
 }
 
-static void retry_paused(struct session_host *sessions) {
+static void wake(struct session_host *sessions, uint32_t reasons) {
     struct host *host = host_of(sessions);
-    for (uint32_t i = 0; i < host_client_count(host); i++)
-        post(sessions, host_client(host, i)->session.id, retry_aside, host);
+    for (uint32_t i = 0; i < host_client_count(host); i++) {
+        struct wake_up *wake_up = mem_alloc(sizeof(*wake_up));
+        *wake_up = (struct wake_up){host, reasons};
+        post(sessions, host_client(host, i)->session.id, retry_deferred, wake_up);
+    }
 }
 
 static void pushed(struct session_host *sessions, struct session *session) {
@@ -146,7 +156,7 @@ static const struct session_host_calls calls = {
     .post = post,
     .unblock = unblock,
     .has_left = has_left,
-    .retry_paused = retry_paused,
+    .wake = wake,
     .is_worker = is_worker,
     .post_worker = post_worker,
     .find = find,
@@ -204,9 +214,10 @@ static void run_request(struct host *host, struct dispatch_worker *dispatch, str
     host->counts.put_aside += result == DISPATCH_DEFERRED;
     host->counts.long_replies += session->long_reply != NULL;
     if (result == DISPATCH_DEFERRED) {
-        client->state = CLIENT_ASIDE;
+        client->state = CLIENT_DEFERRED;
         // Nothing wakes a writer that the brake holds: the network tries it again by a timer.
-        if (command_room_take_deferred(dispatch)) client->timeout_ms = clock_monotonic_ms() + 1;
+        client->reason = session_take_reason(session);
+        if ((WAKE(client->reason) & WAKE_ALL) == 0) client->timeout_ms = clock_monotonic_ms() + 1;
     } else if (result == DISPATCH_DONE) {
         client->state = session->long_reply != NULL ? CLIENT_READING : CLIENT_ANSWERED;
     } else if (client->state == CLIENT_ASKING) { // Otherwise it was served before this returned.
@@ -311,7 +322,7 @@ static bool advance(struct host *host, uint32_t worker, struct client *client) {
         host->owner.waited(host->owner.state, client);
         client->on_timeout(&client->session, client->timeout_arg);
         return true;
-    case CLIENT_ASIDE:
+    case CLIENT_DEFERRED:
         if (clock_monotonic_ms() < client->timeout_ms) return false;
         client->state = CLIENT_ASKING;
         return true;

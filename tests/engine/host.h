@@ -21,7 +21,7 @@ enum client_state {
     CLIENT_IDLE,     /* It may send its next command. */
     CLIENT_ASKING,   /* Its command is to be run, for the first time or again. */
     CLIENT_BLOCKED,  /* Its command waits for a key. */
-    CLIENT_ASIDE,    /* Its command was put aside until host->retry_paused. */
+    CLIENT_DEFERRED, /* Its command is deferred until a wake-up names its reason. */
     CLIENT_READING,  /* A long reply continues. */
     CLIENT_ANSWERED, /* The reply is complete. */
     CLIENT_GONE,
@@ -34,7 +34,8 @@ struct client {
     struct words pipelined[BATCH_COMMANDS_MAX - 1]; /* Those that were sent together with it. */
     uint32_t pipelined_count;
     enum client_state state;
-    bool has_waited; /* Its command waited for a key. */
+    enum wait_reason reason; /* Of CLIENT_DEFERRED. */
+    bool has_waited;         /* Its command waited for a key. */
     void (*on_timeout)(struct session *session, void *arg);
     void *timeout_arg;
     uint64_t timeout_ms; /* Monotonic; UINT64_MAX: none. */

@@ -151,7 +151,8 @@ static void hold_key(struct node *node) {
     }
     dispatch_unlock_slots(worker);
     reference_note(node->reference, "releases", key.name);
-    if (hold_release(holds, holder.hold)) session_host_retry_paused(engine->modules.host);
+    if (hold_release(holds, holder.hold))
+        session_host_wake(engine->modules.host, WAKE(WAIT_HELD_KEY));
 }
 
 /* -- the thread -- */

@@ -8,6 +8,7 @@ import pytest
 import harness
 import preload
 import tls_mode
+from slow_commands import SlowCommands
 
 _PORTS = harness.Ports()
 CALM = {'cluster-node-timeout': 15000}  # Roles do not change on a busy machine.
@@ -126,3 +127,8 @@ def clock(preload_control):
 @pytest.fixture
 def stuck_disk(preload_control):
     return preload.StuckDisk(preload_control)
+
+
+@pytest.fixture
+def slow(preload_control):
+    return SlowCommands(preload_control)

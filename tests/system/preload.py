@@ -1,5 +1,5 @@
-"""A library for LD_PRELOAD with which a test stops a server's wall clock or disk. What the test does meanwhile may take any
-time. The fixtures `clock` and `stuck_disk` load it into each process that starts after them.
+"""A library for LD_PRELOAD with which a test stops a server's wall clock, its disk or a command. What the test does meanwhile may
+take any time. The fixtures `clock`, `stuck_disk` and `slow` load it into each process that starts after them.
 """
 import contextlib
 import ctypes
@@ -21,7 +21,7 @@ SOURCE = r'''
 #include <time.h>
 #include <unistd.h>
 static struct {
-    _Atomic int64_t wall_ns, ahead_seconds, begun, allowed, includes_subfolders;
+    _Atomic int64_t wall_ns, ahead_seconds, begun, allowed, includes_subfolders, parses_begun, parses_allowed;
     char call[8], pattern[512];
 } *control;
 static int (*real_clock)(clockid_t, struct timespec *);
@@ -51,6 +51,13 @@ static void hang(const char *call, int fd) {
 ssize_t write(int fd, const void *data, size_t len) { hang("write", fd); return syscall(SYS_write, fd, data, len); }
 int fdatasync(int fd) { hang("sync", fd); return syscall(SYS_fdatasync, fd); }
 int fsync(int fd) { hang("sync", fd); return syscall(SYS_fsync, fd); }
+double strtod(const char *text, char **end) {
+    static double (*_Atomic real_strtod)(const char *, char **);
+    if (real_strtod == NULL) real_strtod = dlsym(RTLD_NEXT, "strtod");
+    int64_t number = control != NULL && strcmp(text, "7.7e77") == 0 ? ++control->parses_begun : 0;
+    for (int i = 0; i < 300000 && number != 0 && number > control->parses_allowed; i++) usleep(1000);
+    return real_strtod(text, end);
+}
 '''
 
 
@@ -58,8 +65,8 @@ class Control(ctypes.Structure):
     """The memory that the test shares with the library."""
 
     _fields_ = [('wall_ns', ctypes.c_int64), ('ahead_seconds', ctypes.c_int64), ('begun', ctypes.c_int64),
-                ('allowed', ctypes.c_int64), ('includes_subfolders', ctypes.c_int64), ('call', ctypes.c_char * 8),
-                ('pattern', ctypes.c_char * 512)]
+                ('allowed', ctypes.c_int64), ('includes_subfolders', ctypes.c_int64), ('parses_begun', ctypes.c_int64),
+                ('parses_allowed', ctypes.c_int64), ('call', ctypes.c_char * 8), ('pattern', ctypes.c_char * 512)]
 
 
 def build(path, source=SOURCE):

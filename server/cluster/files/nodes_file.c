@@ -20,6 +20,7 @@
 #include "server/base/thread.h"
 #include "server/cluster/files/conf_edits.h"
 #include "server/cluster/files/latest_states.h"
+#include "server/config/file_writer.h"
 
 enum {
     PATH_BYTES = 1024,
@@ -58,9 +59,10 @@ struct nodes_file {
     uint64_t urgent_number;   /* The newest that a client or a thread waits for. */
     uint64_t required_number; /* The newest without which the node must exit. */
     _Atomic uint64_t durable_number;
-    uint64_t saved_number;   /* The state that is durable in nodes.conf. */
-    uint64_t to_save_number; /* The state that nodes_file_save waits for. */
-    uint64_t failed_number;  /* The last state that could not be saved; see `error`. */
+    uint64_t saved_number;    /* The state that is durable in nodes.conf. */
+    uint64_t to_save_number;  /* The state that nodes_file_save waits for. */
+    struct file_write *saves; /* From nodes_file_begin_save. The tag of each is its state. */
+    uint64_t failed_number;   /* The last state that could not be saved; see `error`. */
     int error;
     uint64_t next_save_ms;             /* Monotonic: no replacement before this time. */
     uint64_t next_sync_ms;             /* Monotonic: only urgent syncs before this time. */
@@ -326,6 +328,21 @@ static int replace_with_newest(struct nodes_file *file, uint64_t number) {
     return error;
 }
 
+/* The lock is held, but not during the calls. */
+static void complete_saves(struct nodes_file *file, uint64_t number, int error) {
+    for (struct file_write **link = &file->saves; *link != NULL;) {
+        struct file_write *write = *link;
+        if (write->tag > number) {
+            link = &write->next;
+            continue;
+        }
+        *link = write->next; // Other threads only append, so the link stays valid.
+        pthread_mutex_unlock(&file->lock);
+        write->done(write, error);
+        pthread_mutex_lock(&file->lock);
+    }
+}
+
 static void save_newest(struct nodes_file *file) {
     uint64_t begin_ms = clock_monotonic_ms();
     pthread_mutex_unlock(&file->lock);
@@ -343,6 +360,7 @@ static void save_newest(struct nodes_file *file) {
     }
     if (file->to_save_number <= number) file->to_save_number = 0;
     pthread_cond_broadcast(&file->done);
+    complete_saves(file, number, error);
 }
 
 /* When the next sync is due: 0 is now, UINT64_MAX is never. */
@@ -586,12 +604,28 @@ void nodes_file_wait(struct nodes_file *file, uint64_t number) {
     pthread_mutex_unlock(&file->lock);
 }
 
-int nodes_file_save(struct nodes_file *file) {
-    pthread_mutex_lock(&file->lock);
-    uint64_t number = file->number + (file->announcement != NOT_ANNOUNCED);
-    file->to_save_number = number;
+/* Returns the number of the state that will be saved. The lock is held. */
+static uint64_t request_save(struct nodes_file *file) {
+    file->to_save_number = file->number + (file->announcement != NOT_ANNOUNCED);
     file->failed_number = 0;
     pthread_cond_signal(&file->work);
+    return file->to_save_number;
+}
+
+void nodes_file_begin_save(struct nodes_file *file, struct file_write *write) {
+    pthread_mutex_lock(&file->lock);
+    write->tag = request_save(file);
+    write->next = NULL;
+    struct file_write **link = &file->saves;
+    while (*link != NULL)
+        link = &(*link)->next;
+    *link = write;
+    pthread_mutex_unlock(&file->lock);
+}
+
+int nodes_file_save(struct nodes_file *file) {
+    pthread_mutex_lock(&file->lock);
+    uint64_t number = request_save(file);
     while (file->saved_number < number && file->failed_number < number)
         pthread_cond_wait(&file->done, &file->lock);
     int error = file->saved_number < number ? file->error : 0;

@@ -24,6 +24,7 @@
 #include "server/base/bytes.h"
 #include "server/base/compiler.h"
 
+struct file_write;
 struct nodes_file;
 
 /* Opens and locks the file and reads the newest state, which is empty for a new node. The thread
@@ -59,6 +60,8 @@ void nodes_file_wait(struct nodes_file *file, uint64_t number);
 /* Replaces nodes.conf itself with the newest state, and waits until it is durable. Returns 0 or an
  * errno. */
 MUST_USE int nodes_file_save(struct nodes_file *file);
+/* The same without waiting. The file's thread calls `write->done`, and uses `write->tag`. */
+void nodes_file_begin_save(struct nodes_file *file, struct file_write *write);
 
 /* Whether the start found nodes.conf without nodes.conf.latest, which every process leaves behind. */
 bool nodes_file_is_copy(const struct nodes_file *file);

@@ -442,7 +442,7 @@ static void resume_publishers(struct cluster *cluster) {
         dispatcher_set_admission(cluster->made_of.modules->dispatcher, ADMISSION_BUS_FULL, false);
     }
     cluster_unlock(cluster);
-    if (!is_full) session_host_retry_paused(cluster->made_of.modules->host);
+    if (!is_full) session_host_wake(cluster->made_of.modules->host, WAKE(WAIT_BUS));
 }
 
 static void on_sent(void *arg, struct link *link) {

@@ -72,7 +72,7 @@ static bool is_stalled(struct cluster *cluster) {
 static void hold_writes(struct cluster *cluster, bool is_held) {
     struct command_modules *modules = cluster->made_of.modules;
     dispatcher_set_admission(modules->dispatcher, ADMISSION_STALLED, is_held);
-    if (!is_held) session_host_retry_paused(modules->host);
+    if (!is_held) session_host_wake(modules->host, WAKE(WAIT_PAUSE));
 }
 
 void stalls_wait(struct cluster *cluster) {

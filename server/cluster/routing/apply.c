@@ -1,5 +1,6 @@
 /* Applies the bus's decisions to the server: roles, routes, data and pauses. The world is stopped
- * meanwhile, so a client sees either the whole change or none of it. */
+ * meanwhile, so a client sees either the whole change or none of it. Long commands keep running unless
+ * the change concerns them. */
 #include <string.h>
 
 #include "server/base/clock.h"
@@ -9,6 +10,7 @@
 #include "server/base/slot_set.h"
 #include "server/cluster/confirmation.h"
 #include "server/cluster/node.h"
+#include "server/cluster/routing/losses.h"
 #include "server/cluster/routing/owners.h"
 #include "server/cluster/routing/standby_role.h"
 #include "server/dispatch/catalog_hooks.h"
@@ -40,24 +42,14 @@ static struct route_node *find_or_add_node(struct cluster *cluster, const struct
     return node;
 }
 
-static struct route_node *copy_addresses(struct cluster *cluster,
-                                         const struct bus_node_view *view) {
-    struct route_node *node = find_or_add_node(cluster, &view->id);
-    node->tcp_port = view->client_port;
-    node->tls_port = view->client_tls_port;
-    bytes_to_text(bytes_of_text(view->ip), node->ip, sizeof(node->ip));
-    bytes_to_text(bytes_of_text(view->client_ipv4), node->client_ipv4, sizeof(node->client_ipv4));
-    bytes_to_text(bytes_of_text(view->client_ipv6), node->client_ipv6, sizeof(node->client_ipv6));
-    bytes_to_text(bytes_of_text(view->hostname), node->hostname, sizeof(node->hostname));
-    bytes_to_text(bytes_of_text(view->external), node->external, sizeof(node->external));
-    return node;
-}
-
 static void take_nodes_of(struct cluster *cluster, struct applied_view *view) {
     const struct applied_node *me = cluster->view.applied.nodes;
     for (size_t i = 0; i < view->node_count; i++) {
         struct applied_node *from = &view->nodes[i];
-        if (from->route_node == NULL) from->route_node = copy_addresses(cluster, &from->view);
+        if (from->route_node == NULL) {
+            from->route_node = find_or_add_node(cluster, &from->view.id);
+            route_copy_addresses(from->route_node, &from->view);
+        }
         struct route_node *node = from->route_node;
         node->is_known = true;
         node->is_me = from == me;
@@ -225,15 +217,23 @@ static void update_state(struct cluster *cluster) {
     if (is_ok && status->is_primary) cluster->routing.may_hold_backup = false;
 }
 
+static void refuse_blocked(struct cluster *cluster, struct dispatch_worker *worker) {
+    bool is_complete = blocking_refuse(worker, cluster_redirect_blocked, cluster);
+    cluster->routing.has_unrefused_clients =
+        !is_complete && cluster->routing.health == CLUSTER_DOWN;
+}
+
 uint64_t cluster_end_grace(struct command_modules *modules) {
     struct cluster *cluster = modules->cluster;
-    if (cluster == NULL || cluster->routing.health != CLUSTER_DOWN_IN_GRACE ||
-        clock_monotonic_ms() < cluster->routing.grace_end_ms)
-        return 0;
+    if (cluster == NULL) return 0;
+    bool is_over = cluster->routing.health == CLUSTER_DOWN_IN_GRACE &&
+                   clock_monotonic_ms() >= cluster->routing.grace_end_ms;
+    if (!is_over && !cluster->routing.has_unrefused_clients) return 0;
     struct dispatch_worker *worker = cluster->made_of.node_worker;
-    dispatch_exclusive_begin(worker);
-    if (cluster->routing.health == CLUSTER_DOWN_IN_GRACE) cluster->routing.health = CLUSTER_DOWN;
-    blocking_refuse(worker, cluster_redirect_blocked, cluster);
+    dispatch_stop_beside_long(worker);
+    if (is_over && cluster->routing.health == CLUSTER_DOWN_IN_GRACE)
+        cluster->routing.health = CLUSTER_DOWN;
+    refuse_blocked(cluster, worker);
     dispatch_exclusive_end(worker);
     return 0;
 }
@@ -262,7 +262,7 @@ static void apply_one(struct cluster *cluster, struct dispatch_worker *worker,
                                   effect->full_resync);
         if (cluster->routing.may_hold_backup) replication_save_unserved(modules->replication);
         cluster->routing.may_hold_backup = false;
-        session_host_retry_paused(modules->host); // Paused writers are redirected now.
+        session_host_wake(modules->host, WAKE_ALL); // Paused writers are redirected now.
         atomic_store(&cluster->shared.follow_number, effect->follow_number);
         // The tick returns the read lease.
         loop_post(cluster->loop, cluster->drivers->tick, cluster);
@@ -271,6 +271,7 @@ static void apply_one(struct cluster *cluster, struct dispatch_worker *worker,
         replication_promote(modules->replication);
         if (effect->is_chosen) replication_renew_dump(modules->replication);
         atomic_fetch_add(&cluster->metrics.takeover_count, 1);
+        session_host_wake(modules->host, WAKE_ALL);
         break;
     case BUS_EFFECT_REFUSE_HELD:
         cluster_confirmation_refuse_held(cluster->confirmation);
@@ -288,7 +289,7 @@ static void apply_one(struct cluster *cluster, struct dispatch_worker *worker,
         break;
     case BUS_EFFECT_UNPAUSE_WRITES:
         dispatcher_unpause(modules->dispatcher, PAUSE_BY_FAILOVER);
-        session_host_retry_paused(modules->host);
+        session_host_wake(modules->host, WAKE(WAIT_PAUSE));
         break;
     case BUS_EFFECT_DROP_CHANNELS:
         pubsub_drop_slots(modules->pubsub, effect->slots);
@@ -305,18 +306,6 @@ static void apply_one(struct cluster *cluster, struct dispatch_worker *worker,
     }
 }
 
-/* Takes the lock once the queued changes of role and of data are durable. Changes of routes and of
- * cluster_state need not be. */
-static void lock_when_durable(struct cluster *cluster) {
-    cluster_lock(cluster);
-    while (!nodes_file_has(cluster->nodes_file, cluster->pending.conf_version)) {
-        uint64_t version = cluster->pending.conf_version;
-        cluster_unlock(cluster);
-        nodes_file_wait(cluster->nodes_file, version);
-        cluster_lock(cluster);
-    }
-}
-
 /* Slots that are not open share their owner's route, so dispatch needs one comparison to see that a
  * slot is served here. */
 static void update_home_route(struct cluster *cluster, const struct node_id *my_id) {
@@ -325,13 +314,26 @@ static void update_home_route(struct cluster *cluster, const struct node_id *my_
     standby_role_update_guard(cluster);
 }
 
-void cluster_apply(struct cluster *cluster, struct dispatch_worker *worker) {
-    ASSERT_PARKED();
+bool cluster_apply_needs_world(const struct cluster *cluster) {
+    const struct bus_epochs epochs = bus_epochs_view(cluster->bus);
+    if (epochs.is_primary != cluster->routing.is_primary || cluster_is_removed(cluster) ||
+        epochs.standby != databases_standby_epoch(cluster->made_of.databases))
+        return true;
+    for (const struct pending_effect *at = cluster->pending.first; at != NULL; at = at->next) {
+        if (at->type != BUS_EFFECT_UNPAUSE_WRITES && at->type != BUS_EFFECT_DROP_CHANNELS &&
+            at->type != BUS_EFFECT_MET && at->type != BUS_EFFECT_ANSWER &&
+            at->type != BUS_EFFECT_STATE && at->type != BUS_EFFECT_MOVE_ENDED)
+            return true;
+    }
+    return false;
+}
+
+/* The view's lock and the cluster's lock are held, and are released here. So the view, the routes and
+ * the role belong to the same step. */
+static void apply_locked(struct cluster *cluster, struct dispatch_worker *worker) {
     const struct command_modules *modules = cluster->made_of.modules;
     bool was_removed = cluster_is_removed(cluster);
-    pthread_mutex_lock(&cluster->view.lock);
-    // The lock is taken once, so that the view, the routes and the role belong to the same step.
-    lock_when_durable(cluster);
+    bool has_changed_slots = cluster->pending.has_changed_slots;
     if (!cluster_is_applied(cluster)) {
         applied_view_update(cluster);
         update_routes(cluster);
@@ -343,7 +345,7 @@ void cluster_apply(struct cluster *cluster, struct dispatch_worker *worker) {
     cluster->pending.first = cluster->pending.last = NULL;
     cluster->pending.conf_version = 0;
     struct awaited_answer *answers = answers_take(cluster);
-    cluster->pending.is_apply_posted = false;
+    losses_note_applied(cluster);
     cluster->routing.is_primary = bus_epochs_view(cluster->bus).is_primary;
     uint64_t standby_epoch = bus_epochs_view(cluster->bus).standby;
     cluster_renew_certainty(cluster); // All changes take effect before any other thread continues.
@@ -365,9 +367,42 @@ void cluster_apply(struct cluster *cluster, struct dispatch_worker *worker) {
     cluster->migration->follow(cluster->moves);
     standby_role_follow(cluster, worker, standby_epoch);
     notifications_follow(cluster);
-    blocking_refuse(worker, cluster_redirect_blocked, cluster);
+    refuse_blocked(cluster, worker);
     blocking_serve_locked(worker);
     answers_give(cluster, answers);
+    if (has_changed_slots) session_host_wake(modules->host, WAKE(WAIT_TOPOLOGY));
+}
+
+static bool meets_long_command(const struct cluster *cluster) {
+    const struct dispatcher *dispatcher = cluster->made_of.modules->dispatcher;
+    return dispatcher_is_stop_partial(dispatcher) &&
+           (cluster_apply_needs_world(cluster) ||
+            dispatcher_has_busy_slot(dispatcher, &cluster->pending.changed_slots));
+}
+
+bool cluster_try_apply(struct cluster *cluster, struct dispatch_worker *worker) {
+    ASSERT_PARKED();
+    pthread_mutex_lock(&cluster->view.lock);
+    cluster_lock(cluster);
+    if (!nodes_file_has(cluster->nodes_file, cluster->pending.conf_version) ||
+        meets_long_command(cluster)) {
+        cluster_unlock(cluster);
+        applied_view_unlock(cluster);
+        return false;
+    }
+    apply_locked(cluster, worker);
+    return true;
+}
+
+void cluster_apply(struct cluster *cluster, struct dispatch_worker *worker) {
+    ASSERT_PARKED();
+    ASSERT(!dispatcher_is_stop_partial(cluster->made_of.modules->dispatcher));
+    while (!cluster_try_apply(cluster, worker)) {
+        cluster_lock(cluster);
+        uint64_t version = cluster->pending.conf_version;
+        cluster_unlock(cluster);
+        nodes_file_wait(cluster->nodes_file, version);
+    }
 }
 
 static void apply_lent(void *arg) {
@@ -378,17 +413,4 @@ static void apply_lent(void *arg) {
 void cluster_apply_as_node(struct cluster *cluster) {
     ASSERT_PARKED();
     dispatch_lend(cluster->made_of.node_worker, apply_lent, cluster);
-}
-
-void cluster_apply_posted(void *arg) {
-    struct cluster *cluster = arg;
-    struct turn *turn = dispatch_worker_turn(cluster->made_of.node_worker);
-    turn_end(turn); // Otherwise a thread that stops the world would wait for the disk.
-    lock_when_durable(cluster);
-    cluster_unlock(cluster);
-    turn_begin(turn);
-    dispatch_exclusive_begin(cluster->made_of.node_worker);
-    cluster_apply(cluster, cluster->made_of.node_worker);
-    sharing_run(cluster->sharing);
-    dispatch_exclusive_end(cluster->made_of.node_worker);
 }

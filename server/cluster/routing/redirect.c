@@ -1,5 +1,5 @@
 /* Decides whether this node serves a command or redirects its client (specification 8.3). A slot
- * changes its owner only while the world is stopped, so the decision stays valid until the command
+ * changes its route only while no command uses it, so the decision stays valid until the command
  * has run. */
 #include <stdio.h>
 #include <string.h>
@@ -37,6 +37,16 @@ const char *route_endpoint(const struct cluster *cluster, const struct route_nod
     default:
         return route_ip(node->ip, node->client_ipv4, node->client_ipv6, session);
     }
+}
+
+void route_copy_addresses(struct route_node *node, const struct bus_node_view *view) {
+    node->tcp_port = view->client_port;
+    node->tls_port = view->client_tls_port;
+    bytes_to_text(bytes_of_text(view->ip), node->ip, sizeof(node->ip));
+    bytes_to_text(bytes_of_text(view->client_ipv4), node->client_ipv4, sizeof(node->client_ipv4));
+    bytes_to_text(bytes_of_text(view->client_ipv6), node->client_ipv6, sizeof(node->client_ipv6));
+    bytes_to_text(bytes_of_text(view->hostname), node->hostname, sizeof(node->hostname));
+    bytes_to_text(bytes_of_text(view->external), node->external, sizeof(node->external));
 }
 
 bool route_refuse(struct command_context *context, const char *text) {

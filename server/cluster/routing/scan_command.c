@@ -97,14 +97,17 @@ static unsigned skip_empty_slots(const struct command_context *context, const st
     return from;
 }
 
-/* Scans from `position` up to the slot `last`. */
+/* Scans from `position` up to the slot `last`. An offloaded scan releases its slot between steps. If the
+ * route changes meanwhile, keys may have left unseen: then the scan returns to the start of that slot. */
 static struct scan_position walk_slots(struct key_walk *walk, struct scan_position position,
-                                       unsigned last) {
+                                       unsigned last, bool *out_is_rerouted) {
     const struct route *route = route_of(walk->context, position.slot);
     for (;;) {
         unsigned slot = position.slot;
         walk->last_slot = slot;
         position = key_walk_run(walk, position);
+        *out_is_rerouted = route_of(walk->context, slot) != route;
+        if (*out_is_rerouted) return (struct scan_position){slot, 0};
         if (!key_walk_is_over(walk, position)) return position;
         unsigned next = position.slot <= last ? position.slot : last + 1;
         slot = skip_empty_slots(walk->context, route, slot + 1, next);
@@ -163,8 +166,12 @@ static void run_scan(struct command_context *context, struct scan *scan,
     size_t mark = reply_begin(context->reply);
     bool is_mine = from->maker / 2 == my_number(context, from->slot) / 2;
     struct scan_position position = {from->slot, is_mine ? from->place : 0};
-    position = walk_slots(&scan->walk, position, last);
+    const struct route *route = route_of(context, from->slot);
+    bool is_rerouted = false;
+    position = walk_slots(&scan->walk, position, last, &is_rerouted);
     struct cluster_cursor next = cursor_after(context, from, position);
+    if (is_rerouted || route_of(context, from->slot) != route)
+        next = (struct cluster_cursor){(uint16_t)position.slot, CURSOR_BY_NOBODY, 0};
     bool is_over = position.slot > last && next.maker == CURSOR_BY_NOBODY;
     reply_scan(scan, is_over ? NULL : &next, mark);
 }

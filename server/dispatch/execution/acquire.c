@@ -4,6 +4,7 @@
 #include "server/base/pressure/pressure.h"
 #include "server/dispatch/execution/acquire_internal.h"
 #include "server/dispatch/execution/between_commands.h"
+#include "server/dispatch/execution/fence_internal.h"
 #include "server/dispatch/execution/guard_internal.h"
 #include "server/dispatch/execution/invoke_internal.h"
 #include "server/dispatch/execution/keys_internal.h"
@@ -22,13 +23,16 @@ static bool will_be_denied(const struct dispatch_worker *worker, struct session 
 
 /* -- a script is over its time -- */
 
-/* False, with nothing held: no script is over its time any more. */
-static bool freeze_world(struct dispatch_worker *worker) {
+/* False, with nothing held: no script is over its time any more, or the session's watches can't be removed
+ * in this freeze. */
+static bool freeze_world(struct dispatch_worker *worker, const struct session *session) {
     if (!exclusive_try_freeze(worker->dispatcher->exclusive, worker->turn)) return false;
     worker->guard.kind = GUARD_WORLD;
     worker_read_clock(worker);
-    if (dispatcher_busy_text(worker->dispatcher) != NULL) return true;
+    bool are_watches_in_use = suspension_uses_watches(worker->dispatcher, session);
+    if (dispatcher_busy_text(worker->dispatcher) != NULL && !are_watches_in_use) return true;
     dispatch_exclusive_end(worker);
+    if (are_watches_in_use) turn_nap(worker->turn);
     return false;
 }
 
@@ -37,7 +41,7 @@ static COLD bool refuse_as_busy(struct dispatch_worker *worker, struct session *
                                 const struct command *row) {
     const char *text = dispatcher_busy_text(worker->dispatcher);
     if (text == NULL) return false;
-    if (command_is_exec(row) && session->watches != NULL && freeze_world(worker)) {
+    if (command_is_exec(row) && session->watches != NULL && freeze_world(worker, session)) {
         transaction_unwatch(worker->dispatcher->databases, session, true);
         dispatch_exclusive_end(worker);
     }
@@ -50,7 +54,7 @@ static COLD bool refuse_as_busy(struct dispatch_worker *worker, struct session *
 static COLD bool meet_busy(struct dispatch_worker *worker, struct session *session,
                            const struct command *row, enum outcome *out_outcome) {
     if ((row->flags & COMMAND_ALLOW_BUSY) != 0 && !command_is_exec(row))
-        return freeze_world(worker);
+        return freeze_world(worker, session);
     if (!refuse_as_busy(worker, session, row)) return false;
     *out_outcome = OUTCOME_REFUSED;
     return true;
@@ -86,7 +90,7 @@ bool dispatch_brake_command(struct dispatch_worker *worker) {
     struct room_wait *wait = worker->room_wait;
     if (wait == NULL || !wait->may_brake) return false;
     wait->result = LOCKS_DEFERRED;
-    worker->room.is_deferred = true;
+    session_defer(wait->session, WAIT_BRAKE);
     return true;
 }
 
@@ -227,6 +231,7 @@ static NOINLINE enum lock_result lock_offloaded(struct dispatch_worker *worker,
                                                 struct session *session,
                                                 const struct command_request *request,
                                                 struct plan *plan) {
+    suspension_await_exposed_script(worker);
     enum lock_result result = lock_for_script(worker, session, request, plan);
     if (result != LOCKS_AGAIN) return result;
     worker->offload->result = OFFLOAD_NEEDS_WORKER;
@@ -260,8 +265,8 @@ static NOINLINE enum lock_result lock_by_class(struct dispatch_worker *worker,
     if (is_queued || will_be_denied(worker, session, request)) return LOCKS_TAKEN;
     const struct command *row = request->entry->row;
     if ((row->flags & COMMAND_FANS_OUT) != 0) return LOCKS_TAKEN;
-    if ((row->flags & COMMAND_BESIDE_LONG) != 0) {
-        guard_stop_workers(worker);
+    if ((row->flags & COMMAND_BESIDE_LONG) != 0 && !plan->needs_world) {
+        dispatch_stop_beside_long(worker);
         return LOCKS_TAKEN;
     }
     enum lock_result result = LOCKS_AGAIN;
@@ -271,7 +276,11 @@ static NOINLINE enum lock_result lock_by_class(struct dispatch_worker *worker,
         result = lock_for_script(worker, session, request, plan);
     if (result != LOCKS_AGAIN) return result;
     result = guard_stop_world(worker, session);
-    if (result == LOCKS_TAKEN && !plan->is_cancelled) plan_scripts(worker, session, request, plan);
+    if (plan->is_cancelled) return result;
+    if (result == LOCKS_TAKEN) plan_scripts(worker, session, request, plan);
+    if (result == LOCKS_BUSY) fence_note_busy_refusal(worker->dispatcher, session, request);
+    if (result == LOCKS_DEFERRED && fence_request_demotes(worker->dispatcher, session, request))
+        fence_hold_for_request(worker->dispatcher, session);
     return result;
 }
 
@@ -330,7 +339,7 @@ static enum outcome lock_or_give_up(struct dispatch_worker *worker, struct sessi
     enum outcome outcome = OUTCOME_RUN;
     // DISCARD, UNWATCH and RESET would wait in their handlers for the slots of the watched keys.
     if (UNLIKELY(session->watches != NULL) && (row->flags & COMMAND_ALLOW_BUSY) != 0) {
-        if (dispatcher_busy_text(worker->dispatcher) != NULL && freeze_world(worker))
+        if (dispatcher_busy_text(worker->dispatcher) != NULL && freeze_world(worker, session))
             return outcome;
         if (watched_slot_is_delayed(worker, session)) return OUTCOME_DEFERRED;
     }

@@ -4,6 +4,7 @@
 #include "server/command/value_bytes.h"
 #include "server/dispatch/execution/admit_internal.h"
 #include "server/dispatch/execution/commit_internal.h"
+#include "server/dispatch/execution/fence_internal.h"
 #include "server/dispatch/execution/resolve_internal.h"
 #include "server/dispatch/session/long_reply.h"
 #include "server/dispatch/session/queue_internal.h"
@@ -14,7 +15,7 @@ enum {
     KEYS_IN_USE = ADMISSION_HOLD | ADMISSION_LONG_REPLY,
     PAUSES = PAUSE_BITS | ADMISSION_STALLED | ADMISSION_AWAITS_REPLICAS,
     /* A command that is only queued does not wait for these. Its EXEC does. */
-    WAITS = ADMISSION_SLOTS_LEAVE | KEYS_IN_USE | ADMISSION_BUS_FULL | PAUSES,
+    WAITS = ADMISSION_FENCE | ADMISSION_SLOTS_LEAVE | KEYS_IN_USE | ADMISSION_BUS_FULL | PAUSES,
     /* All that concerns a command that is queued here and may run on another node. */
     OF_QUEUE_ALONE = ADMISSION_ACCESS | ADMISSION_SUBSCRIBER | ADMISSION_IN_MULTI | ADMISSION_BUSY |
                      ADMISSION_QUEUE,
@@ -56,7 +57,9 @@ uint32_t admit_checks_of(const struct command_entry *entry, uint64_t flags) {
     uint32_t checks = ADMISSION_ACCESS | ADMISSION_HOLD_ALL | ADMISSION_HAND_OVER;
     if (!suits_subscriber(row)) checks |= ADMISSION_SUBSCRIBER;
     if ((flags & COMMAND_NO_MULTI) != 0) checks |= ADMISSION_IN_MULTI;
-    if ((flags & (COMMAND_ALLOW_BUSY | COMMAND_BESIDE_LONG)) == 0) checks |= ADMISSION_BUSY;
+    // CLIENT LIST and CLIENT KILL help to find a script that is over its time.
+    bool helps_operator = (flags & COMMAND_BESIDE_LONG) != 0 && row->group == GROUP_CONNECTION;
+    if ((flags & COMMAND_ALLOW_BUSY) == 0 && !helps_operator) checks |= ADMISSION_BUSY;
     if (reads || writes) checks |= ADMISSION_REDIRECT;
     if (entry->has_keys || command_covers_database(row))
         checks |= ADMISSION_SLOTS_LEAVE | ADMISSION_CLUSTER;
@@ -67,6 +70,7 @@ uint32_t admit_checks_of(const struct command_entry *entry, uint64_t flags) {
     if ((flags & COMMAND_LOADING) == 0) checks |= ADMISSION_LOADING;
     if ((flags & COMMAND_NO_ASYNC_LOADING) != 0) checks |= ADMISSION_ASYNC_LOADING;
     if (reads || writes || replicates) checks |= ADMISSION_STREAM_READER;
+    if (entry->has_keys || may_change_keys(row, flags)) checks |= ADMISSION_FENCE;
     if (may_change_keys(row, flags)) checks |= KEYS_IN_USE;
     if (reads && may_have_long_reply(row)) checks |= ADMISSION_LONG_REPLY;
     if (replicates && (flags & COMMAND_PUBSUB) != 0) checks |= ADMISSION_BUS_FULL;
@@ -83,7 +87,8 @@ static uint32_t exemptions(const struct session *session, const struct command *
         exempt = session->forwarding == FORWARDING_CLIENT ? ~(uint32_t)OF_QUEUE_ALONE : WAITS;
     // Such a client reads no data of this node, and may subscribe to shard channels of any slot.
     if (UNLIKELY(session->forwarding == FORWARDING_CLIENT))
-        exempt |= ADMISSION_STALE | ADMISSION_SLOTS_LEAVE | ADMISSION_CLUSTER | ADMISSION_HAND_OVER;
+        exempt |= ADMISSION_STALE | ADMISSION_FENCE | ADMISSION_SLOTS_LEAVE | ADMISSION_CLUSTER |
+                  ADMISSION_HAND_OVER;
     if (LIKELY(session->kind == SESSION_NORMAL) || session->kind == SESSION_IMPORTER) return exempt;
     if (session->kind == SESSION_REPLICA) return exempt | PAUSES;
     // History and the server's own commands are never refused. A primary's stream can wait.
@@ -111,8 +116,13 @@ static enum outcome refuse(const struct command_context *context, const char *te
     return OUTCOME_REFUSED;
 }
 
-static enum outcome wait_if(bool must_wait) {
-    return must_wait ? OUTCOME_DEFERRED : OUTCOME_RUN;
+static enum outcome defer(const struct command_context *context, enum wait_reason reason) {
+    return outcome_defer(context->session, reason);
+}
+
+static enum outcome defer_if(bool must_wait, const struct command_context *context,
+                             enum wait_reason reason) {
+    return must_wait ? defer(context, reason) : OUTCOME_RUN;
 }
 
 enum outcome admit_check_users(const struct dispatcher *dispatcher, struct session *session,
@@ -124,8 +134,9 @@ enum outcome admit_check_users(const struct dispatcher *dispatcher, struct sessi
     if (is_busy && (row->flags & COMMAND_ALLOW_BUSY) != 0) return OUTCOME_RUN;
     const char *text = is_busy ? dispatcher->scripts.busy_text
                                : dispatcher->hooks.refuse_client(dispatcher->modules->cluster);
-    if (text == NULL || (admission & ADMISSION_HOLD_ALL) != 0 || session->awaits_owners)
-        return OUTCOME_DEFERRED;
+    if (text == NULL) return outcome_defer(session, WAIT_USERS);
+    if ((admission & ADMISSION_HOLD_ALL) != 0) return outcome_defer(session, WAIT_PAUSE);
+    if (session->awaits_owners) return outcome_defer(session, WAIT_OWNER);
     // Scripts wait for this before they start the next node, without which there is no majority.
     if (is_named(row, "ping")) return OUTCOME_RUN;
     reply_refusal(&session->reply, row, text);
@@ -159,9 +170,13 @@ static enum outcome check_subscriber(const struct command_context *context) {
 /* A command that has got its slots is not in the way of a slow script. Those without keys get the
  * error, since clients and sentinels find such a script by PING. */
 static enum outcome check_busy(const struct command_context *context) {
-    const struct script_state *scripts = &context->worker->dispatcher->scripts;
-    if (context->worker->guard.slot_count > 0 && atomic_load(&scripts->busy_for_all_count) == 0)
-        return OUTCOME_RUN;
+    struct dispatcher *dispatcher = context->worker->dispatcher;
+    const struct script_state *scripts = &dispatcher->scripts;
+    uint64_t began_us = scripts->busy_began_us;
+    bool refuses_all = scripts->busy_for_all_count > 0 ||
+                       (began_us != 0 && scripts->refused_demotion_us == began_us);
+    if (context->worker->guard.slot_count > 0 && !refuses_all) return OUTCOME_RUN;
+    fence_note_busy_refusal(dispatcher, context->session, context->request);
     return refuse(context, scripts->busy_text);
 }
 
@@ -172,7 +187,7 @@ static enum outcome check_redirect(const struct command_context *context, const 
     bool is_allowed = context->session->is_readonly && (plan->flags & COMMAND_WRITE) == 0;
     if (role != ADMISSION_REPLICA || is_allowed) return OUTCOME_RUN;
     // Until the target of a FAILOVER has taken over, it would redirect the client back.
-    if (dispatcher->pauses[PAUSE_BY_FAILOVER].end_ms != 0) return OUTCOME_DEFERRED;
+    if (dispatcher->pauses[PAUSE_BY_FAILOVER].end_ms != 0) return defer(context, WAIT_PAUSE);
     char address[300];
     dispatcher->hooks.primary_address(dispatcher->modules->replication, address, sizeof(address));
     reply_error_format(context->reply, "REDIRECT %s", address); // EXEC gets it unchanged, too.
@@ -181,10 +196,22 @@ static enum outcome check_redirect(const struct command_context *context, const 
 
 static enum outcome check_leaving(const struct command_context *context, const struct plan *plan) {
     const struct dispatcher *dispatcher = context->worker->dispatcher;
-    return wait_if(plan->key_count > 0 &&
-                   dispatcher->hooks.is_leaving(dispatcher->modules->cluster, plan->keys,
-                                                plan->key_count,
-                                                may_change_keys(context->command, plan->flags)));
+    unsigned use = may_change_keys(context->command, plan->flags) ? SLOT_USE_WRITES : 0;
+    return defer_if(plan->key_count > 0 &&
+                        dispatcher->hooks.is_leaving(dispatcher->modules->cluster, plan->keys,
+                                                     plan->key_count, use),
+                    context, WAIT_TOPOLOGY);
+}
+
+static enum outcome check_fence(struct command_context *context, const struct plan *plan) {
+    const struct dispatcher *dispatcher = context->worker->dispatcher;
+    if (!fence_stops(dispatcher, context->session, plan->keys, plan->key_count,
+                     may_change_keys(context->command, plan->flags)))
+        return OUTCOME_RUN;
+    bool is_redirected = plan->key_count > 0 && dispatcher->hooks.redirect_fenced != NULL &&
+                         dispatcher->hooks.redirect_fenced(dispatcher->modules->cluster, context,
+                                                           plan->keys[0].slot);
+    return is_redirected ? OUTCOME_REFUSED : defer(context, WAIT_TOPOLOGY);
 }
 
 /* Whether all keys lie in one slot, which this node serves and which does not move. */
@@ -239,7 +266,7 @@ static enum outcome check_cluster(struct command_context *context, const struct 
     const struct dispatcher *dispatcher = context->worker->dispatcher;
     if (dispatcher->hooks.is_arriving(dispatcher->modules->cluster, context, plan->flags,
                                       plan->keys[0].slot))
-        return OUTCOME_DEFERRED;
+        return defer(context, WAIT_TOPOLOGY);
     bool is_answered = dispatcher->hooks.redirect(dispatcher->modules->cluster, context,
                                                   plan->flags, plan->keys, plan->key_count);
     if (is_answered) return OUTCOME_REFUSED;
@@ -260,23 +287,24 @@ static enum outcome check_holds(const struct command_context *context, const str
     struct holds *holds = &context->worker->dispatcher->holds;
     const struct session *session = context->session;
     if (holds_block(holds, session->db, plan->keys, plan->key_count, session->hold))
-        return OUTCOME_DEFERRED;
+        return defer(context, WAIT_HELD_KEY);
     // A forwarded flush must not end while a key is on its way to another node.
     bool is_flush = session->forwarding == FORWARDING_STREAM && plan->key_count == 0;
     bool reaches = is_flush || reaches_other_keys(context->command);
     for (uint32_t i = 0; !reaches && i < transaction_queued(session); i++)
         reaches = reaches_other_keys(session->transaction->commands[i].entry->row);
     uint32_t slot = databases_is_cluster(context->databases) ? plan->slot : SLOT_COUNT;
-    return wait_if(reaches && holds_block_slot(holds, slot));
+    return defer_if(reaches && holds_block_slot(holds, slot), context, WAIT_HELD_KEY);
 }
 
 static enum outcome check_long_replies(const struct command_context *context,
                                        const struct plan *plan) {
     struct dispatcher *dispatcher = context->worker->dispatcher;
-    if (may_change_keys(context->command, plan->flags))
-        return wait_if(
-            long_reply_blocks_write(dispatcher, context->session, plan->keys, plan->key_count));
-    return wait_if(long_reply_blocks_read(dispatcher, plan->keys, plan->key_count));
+    bool must_wait =
+        may_change_keys(context->command, plan->flags)
+            ? long_reply_blocks_write(dispatcher, context->session, plan->keys, plan->key_count)
+            : long_reply_blocks_read(dispatcher, plan->keys, plan->key_count);
+    return defer_if(must_wait, context, WAIT_READER);
 }
 
 /* Concerns all commands whose replies may need the read lease. */
@@ -285,8 +313,9 @@ static enum outcome check_hand_over(const struct command_context *context,
     struct dispatch_worker *worker = context->worker;
     bool may_read = worker->guard.slot_count > 0 || worker->guard.is_heavy || plan->key_count > 0 ||
                     flags_use_data(plan->flags) || command_is_exec(context->command);
-    return wait_if(may_read &&
-                   dispatcher_delays_read(worker->dispatcher, context->session->durability));
+    return defer_if(may_read &&
+                        dispatcher_delays_read(worker->dispatcher, context->session->durability),
+                    context, WAIT_PAUSE);
 }
 
 /* In a cluster the primaries store a change of a search index, and any node can coordinate it. */
@@ -376,7 +405,8 @@ static inline enum outcome check(struct command_context *context, const struct p
         return redirect_or_refuse(context, dispatch_disk_error(dispatcher));
     case ADMISSION_FEW_REPLICAS:
     case ADMISSION_ACKS:
-        if ((admission_now(dispatcher) & ADMISSION_AWAITS_REPLICAS) != 0) return OUTCOME_DEFERRED;
+        if ((admission_now(dispatcher) & ADMISSION_AWAITS_REPLICAS) != 0)
+            return defer(context, WAIT_REPLICAS);
         if (!dispatch_lacks_replicas(dispatcher, context->session)) return OUTCOME_RUN;
         return refuse(context, "NOREPLICAS Not enough good replicas to write.");
     case ADMISSION_READ_ONLY:
@@ -403,8 +433,14 @@ static inline enum outcome check(struct command_context *context, const struct p
         return queue(context, plan);
     case ADMISSION_HAND_OVER:
         return check_hand_over(context, plan);
-    default: // HOLD_ALL, BUS_FULL and the pauses.
-        return OUTCOME_DEFERRED;
+    case ADMISSION_FENCE:
+        return check_fence(context, plan);
+    case ADMISSION_BUS_FULL:
+        return defer(context, WAIT_BUS);
+    case ADMISSION_AWAITS_REPLICAS:
+        return defer(context, WAIT_REPLICAS);
+    default: // HOLD_ALL, STALLED and the pauses.
+        return defer(context, WAIT_PAUSE);
     }
 }
 

@@ -38,6 +38,7 @@ static void begin_busy(struct scripted *scripted) {
     if (began_us > dispatcher->scripts.busy_began_us) dispatcher->scripts.busy_began_us = began_us;
     dispatcher_set_admission(dispatcher, ADMISSION_BUSY, true);
     suspension_wake_all(dispatcher); // Those that have waited get BUSY, too.
+    session_host_wake(dispatcher->modules->host, WAKE(WAIT_USERS));
 }
 
 void scripted_serve_busy(struct scripted *scripted, const char *text) {

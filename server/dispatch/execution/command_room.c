@@ -255,8 +255,12 @@ static bool evict_for(const struct command_context *context, size_t bytes) {
     if (verdict == PRESSURE_REFUSE && context->is_from_primary) verdict = PRESSURE_WAIT;
     if (verdict != PRESSURE_WAIT) return verdict == PRESSURE_GO;
     claim.may_evict = !context->is_from_primary; // History only defragments.
+    // Eviction uses other slots and commits, so it must not run during a partial stop.
+    bool is_detached = worker->turn != NULL && worker->turn->is_detached;
+    if (is_detached) turn_attach(worker->turn);
     background_call(worker->dispatcher->room.evictor, run_job,
                     &(struct job){worker->dispatcher, context, claim});
+    if (is_detached) turn_detach(worker->turn);
     return pressure_fits(PRESSURE_WORK, bytes);
 }
 
@@ -542,12 +546,6 @@ bool command_room_admit_inner(const struct command_context *context) {
 
 void command_room_set_waited(struct dispatch_worker *worker, uint64_t waited_ms) {
     worker->room.waited_ms = waited_ms;
-}
-
-bool command_room_take_deferred(struct dispatch_worker *worker) {
-    bool is_deferred = worker->room.is_deferred;
-    worker->room.is_deferred = false;
-    return is_deferred;
 }
 
 void command_room_set_repeating(struct dispatch_worker *worker, const struct session *session) {

@@ -64,8 +64,6 @@ void command_room_set_repeating(struct dispatch_worker *worker, const struct ses
 
 /* Around a command that was put aside: it waits only so long for the writers' brake, or for memory. */
 void command_room_set_waited(struct dispatch_worker *worker, uint64_t waited_ms);
-/* After a command was put aside: whether that was for one of those. The owner must then try it again soon. */
-bool command_room_take_deferred(struct dispatch_worker *worker);
 
 /* -- for server/upkeep -- */
 

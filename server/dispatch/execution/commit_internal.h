@@ -2,6 +2,7 @@
  * append-only file and tracking clients learn of a key's changes in the order in which they happened. */
 #pragma once
 
+#include "server/dispatch/execution/fence_internal.h"
 #include "server/dispatch/session/tracking.h"
 #include "server/dispatch/worker_internal.h"
 #include "server/keyspace/observer.h"
@@ -47,6 +48,9 @@ static inline void commit_command(const struct command_context *context) {
         dispatch_commit_stream(worker, session);
         dispatch_publish_changes(worker);
     } else {
+        if (UNLIKELY(worker->unit.count > 0)) fence_stamp_write(context);
+        if (UNLIKELY((admission_now(worker->dispatcher) & ADMISSION_FENCE) != 0))
+            fence_check_running(context);
         dispatch_commit(worker, session);
     }
 }

@@ -4,6 +4,7 @@
 #include "server/dispatch/execution/admit_internal.h"
 #include "server/dispatch/execution/commit_internal.h"
 #include "server/dispatch/execution/consume.h"
+#include "server/dispatch/execution/fence_internal.h"
 #include "server/dispatch/execution/forward_internal.h"
 #include "server/dispatch/execution/invoke_internal.h"
 #include "server/dispatch/execution/keys_internal.h"
@@ -19,6 +20,8 @@
 static COLD enum outcome take_reply_back(const struct command_context *context, size_t lent_bytes) {
     struct session *session = context->session;
     struct reply_writer *reply = &session->reply;
+    bool lacks_headroom = context->worker->room.is_deferred;
+    context->worker->room.is_deferred = false;
     if (!reply->may_repeat) pressure_note_refusal("a reply");
     // An error would deny the command's effects, so the reply stays cut and the client is closed.
     if (!reply->may_repeat &&
@@ -28,7 +31,10 @@ static COLD enum outcome take_reply_back(const struct command_context *context, 
         return OUTCOME_RUN;
     }
     reply_take_back(reply, session->reply_from, lent_bytes);
-    if (reply->may_repeat) return OUTCOME_DEFERRED;
+    if (reply->may_repeat) {
+        session_deferral(session)->has_run = true;
+        return outcome_defer(session, lacks_headroom ? WAIT_HEADROOM : WAIT_MEMORY);
+    }
     reply->lacking_bytes = 0;
     reply_error(reply, NO_ROOM_ERROR);
     return OUTCOME_RUN;
@@ -38,10 +44,23 @@ static NOINLINE enum outcome admit_linked_keys(const struct command_context *con
     enum link_verdict verdict = linked_keys_secure(context);
     if (verdict == LINKS_SECURED) return OUTCOME_RUN;
     if (verdict == LINKS_NEED_WORLD) return OUTCOME_NEEDS_WORLD;
-    if (verdict == LINKS_HELD) return OUTCOME_DEFERRED;
+    if (verdict == LINKS_HELD) return outcome_defer(context->session, WAIT_HELD_KEY);
     if (context->session->forwarding == FORWARDING_STREAM) session_decline(context->session);
     reply_error(context->reply, LINKED_KEY_AWAY_ERROR);
     return OUTCOME_REFUSED;
+}
+
+/* The handler has returned without any effect or reply. */
+static COLD enum outcome take_retry(const struct command_context *context) {
+    struct dispatch_worker *worker = context->worker;
+    enum retry retry = worker->guard.retry;
+    worker->guard.retry = RETRY_NONE;
+    if (retry == RETRY_BUSY) {
+        reply_refusal(context->reply, context->command, worker->dispatcher->scripts.busy_text);
+        return OUTCOME_REFUSED;
+    }
+    session_deferral(context->session)->has_run = true;
+    return retry == RETRY_WITH_WORLD ? OUTCOME_NEEDS_WORLD : OUTCOME_DEFERRED;
 }
 
 /* The steps from admit to release. The guard is held, and no lock outlives this function. */
@@ -78,10 +97,7 @@ static inline enum outcome run_acquired(struct dispatch_worker *worker, struct s
             session->errors_when_blocked = session->reply.error_count;
             outcome = OUTCOME_BLOCKED;
         }
-        if (UNLIKELY(worker->guard.was_too_small)) {
-            worker->guard.was_too_small = false;
-            outcome = OUTCOME_NEEDS_WORLD;
-        }
+        if (UNLIKELY(worker->guard.retry != RETRY_NONE)) outcome = take_retry(&context);
         if (UNLIKELY(worker->consumed.request != NULL) && outcome == OUTCOME_RUN &&
             worker->unit.count > 0)
             consume_rest(&context);
@@ -111,6 +127,7 @@ static COLD enum outcome run_exclusive(struct dispatch_worker *worker, struct se
     request.has_key = false;
     plan_keys(worker, session, &request, plan);
     plan->class = COMMAND_CLASS_EXCLUSIVE;
+    plan->needs_world = true;
     return run_guarded(worker, session, &request, plan, out_ticks);
 }
 
@@ -142,6 +159,7 @@ void dispatch_refuse_for_memory(struct dispatch_worker *worker, struct session *
     }
     fail_transaction(worker, session, entry);
     if (session->transaction == NULL) session->is_asking = false;
+    fence_release_request(worker->dispatcher, session);
     session->commands_run++;
     session->usage.requests++;
     account_refusal(worker, session, entry);
@@ -162,6 +180,7 @@ static inline void end_request(struct dispatch_worker *worker, struct session *s
                                const struct command_request *request, enum outcome outcome,
                                bool was_asking, uint32_t slot, uint64_t ticks) {
     if (UNLIKELY(outcome == OUTCOME_REFUSED)) fail_transaction(worker, session, request->entry);
+    if (UNLIKELY(session->holds_fence)) fence_release_request(worker->dispatcher, session);
     end_command_modes(worker, session, request, was_asking);
     account_request(worker, session, request, outcome, slot, ticks);
 }
@@ -213,6 +232,7 @@ static enum outcome run_on_pool(struct dispatch_worker *worker,
         return OUTCOME_DEFERRED;
     }
     if (outcome != OUTCOME_RUN) return outcome;
+    offload_copy_user(offload);
     offload_queue_begin(offload);
     if ((request->entry->row->flags & COMMAND_WALKS_SLOTS) == 0) offload_begin_reply(offload);
     key_time_set_held(worker, offload->proxy->db, plan->keys, plan->key_count);

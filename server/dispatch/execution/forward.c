@@ -44,6 +44,8 @@ NOINLINE enum forward_verdict forward_offer(struct dispatch_worker *worker, stru
         dispatcher->hooks.forward(dispatcher->modules->forward, session, &offer);
     keys_trim(worker);
     if (verdict == FORWARD_REFUSED) reply_error(&session->reply, offer.refusal);
+    if (verdict == FORWARD_WAITS && session_deferral(session)->reason == WAIT_NONE)
+        session_defer(session, WAIT_OWNER);
     if (!is_valid || verdict == FORWARD_WAITS) return verdict;
     session->command = request->entry->row;
     if (LIKELY(offer.may_leave)) return verdict;

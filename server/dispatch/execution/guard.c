@@ -68,6 +68,9 @@ static bool lock_serial(struct wait *wait) {
 void guard_unlock_serial(struct dispatch_worker *worker) {
     if (!worker->guard.has_serial) return;
     worker->guard.has_serial = false;
+    atomic_store_explicit(&worker->dispatcher->scripts.is_serial_exposed, false,
+                          memory_order_release);
+    worker->guard.script = SCRIPT_CANNOT_RESTART;
     serial_order_end(worker->dispatcher);
     slot_lock_release(&worker->dispatcher->scripts.serial_lock);
 }
@@ -125,7 +128,7 @@ void dispatch_lock_slots(struct dispatch_worker *worker, const uint16_t *slots, 
 
 static bool is_in_long_command(void *arg) {
     const struct wait *wait = arg;
-    return exclusive_long_command(wait->worker->dispatcher->exclusive, wait->lock) != 0;
+    return exclusive_long_command(wait->worker->dispatcher->exclusive, NULL, wait->lock) != 0;
 }
 
 static bool stops_trying(void *arg) {
@@ -272,14 +275,67 @@ static bool meets_any_long_command(void *dispatcher) {
     return suspension_has_long_command(dispatcher);
 }
 
-void guard_stop_workers(struct dispatch_worker *worker) {
+static bool delays_timer(void *dispatcher) {
+    return suspension_delays_timer(dispatcher, SLOT_COUNT);
+}
+
+static bool try_stop_world(struct dispatch_worker *worker,
+                           bool (*stops_waiting)(void *dispatcher)) {
     struct dispatcher *dispatcher = worker->dispatcher;
     ASSERT(worker->guard.kind == GUARD_NOTHING);
-    while (!exclusive_try_freeze_workers(dispatcher->exclusive, worker->turn) &&
-           !exclusive_try_begin(dispatcher->exclusive, worker->turn, meets_any_long_command,
-                                dispatcher)) {
+    if (!exclusive_try_begin(dispatcher->exclusive, worker->turn, stops_waiting, dispatcher))
+        return false;
+    worker->guard.kind = GUARD_WORLD;
+    return true;
+}
+
+bool dispatch_try_stop_world(struct dispatch_worker *worker) {
+    return !delays_timer(worker->dispatcher) && try_stop_world(worker, delays_timer);
+}
+
+void dispatch_stop_beside_long(struct dispatch_worker *worker) {
+    while (!try_stop_world(worker, meets_any_long_command) &&
+           !exclusive_try_freeze(worker->dispatcher->exclusive, worker->turn)) {
     }
     worker->guard.kind = GUARD_WORLD;
+}
+
+bool dispatcher_is_stop_partial(const struct dispatcher *dispatcher) {
+    return exclusive_is_partial(dispatcher->exclusive);
+}
+
+bool dispatcher_is_slot_busy(const struct dispatcher *dispatcher, uint16_t slot) {
+    return dispatcher_is_stop_partial(dispatcher) &&
+           slot_lock_holder(&databases_slot(dispatcher->databases, slot)->lock) != 0;
+}
+
+bool dispatcher_has_busy_slot(const struct dispatcher *dispatcher, const struct slot_set *slots) {
+    if (!dispatcher_is_stop_partial(dispatcher)) return false;
+    SLOT_SET_FOR_EACH (slot, slots) {
+        if (dispatcher_is_slot_busy(dispatcher, (uint16_t)slot)) return true;
+    }
+    return false;
+}
+
+bool dispatcher_runs_script(const struct dispatcher *dispatcher, bool counts_pool) {
+    ASSERT_PARKED();
+    for (const struct dispatch_worker *at = dispatcher->workers; at != NULL; at = at->next) {
+        if (at->room.script != NULL && (counts_pool || at->offload == NULL)) return true;
+    }
+    return false;
+}
+
+bool context_require_world(struct command_context *context) {
+    struct dispatch_worker *worker = context->worker;
+    if (!dispatcher_is_stop_partial(worker->dispatcher)) return true;
+    worker->guard.retry = RETRY_WITH_WORLD;
+    return false;
+}
+
+bool context_await_slot(struct command_context *context, uint16_t slot) {
+    struct dispatch_worker *worker = context->worker;
+    if (!dispatcher_is_slot_busy(worker->dispatcher, slot)) return true;
+    return !suspension_interrupts(worker, context->session, lock_of(worker, slot));
 }
 
 NOINLINE void dispatch_exclusive_begin(struct dispatch_worker *worker) {

@@ -47,9 +47,6 @@ enum lock_result guard_stop_world(struct dispatch_worker *worker, struct session
 enum lock_result guard_lock_keys(struct dispatch_worker *worker, struct session *session,
                                  const struct key *keys, uint32_t count);
 
-/* Stops the workers for COMMAND_BESIDE_LONG, and the whole world if no long command runs. */
-void guard_stop_workers(struct dispatch_worker *worker);
-
 /* Locks the slots of at most LOCK_MAX keys, and prefetches their records. Never waits. False, with
  * nothing locked: another thread has one of the slots. */
 bool guard_try_keys(struct dispatch_worker *worker, uint32_t db, const struct key *keys,

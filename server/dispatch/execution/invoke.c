@@ -1,6 +1,7 @@
 #include "server/dispatch/audit_hooks.h"
 #include "server/dispatch/execution/clock_internal.h"
 #include "server/dispatch/execution/command_room.h"
+#include "server/dispatch/execution/cost.h"
 #include "server/dispatch/execution/invoke_internal.h"
 #include "server/dispatch/execution/keys_internal.h"
 #include "server/dispatch/stats/account_internal.h"
@@ -13,6 +14,25 @@ NOINLINE void invoke_add_own_effect(const struct command_context *context) {
         journal_unit_add(context->unit, db, context->argv, context->argc);
 }
 
+/* EXEC's commands decide for themselves, and a walk has a safepoint at each slot. */
+static bool may_detach(const struct command_context *context) {
+    enum { MANY_ARGUMENTS = 256 };
+    const struct command *row = context->command;
+    if (context->worker->guard.kind != GUARD_SLOTS || context->waiter != NULL ||
+        command_is_exec(row) || (row->flags & COMMAND_WALKS_SLOTS) != 0)
+        return false;
+    return !context->in_transaction || context->argc > MANY_ARGUMENTS ||
+           cost_model_applies(&row->cost, context, context->argc, false);
+}
+
+NOINLINE void invoke_on_pool(struct command_context *context) {
+    struct turn *turn = context->worker->turn;
+    bool detaches = may_detach(context);
+    if (detaches) turn_detach(turn);
+    call_handler(context);
+    if (detaches) turn_attach(turn);
+}
+
 NOINLINE void invoke_audited(struct command_context *context) {
     const struct dispatch_worker *worker = context->worker;
     const struct command_modules *modules = worker->dispatcher->modules;
@@ -22,7 +42,7 @@ NOINLINE void invoke_audited(struct command_context *context) {
     call_handler(context);
     if (record != NULL)
         hooks->end_command(modules->audit, record, context,
-                           worker->room.is_deferred || worker->guard.was_too_small);
+                           worker->room.is_deferred || worker->guard.retry != RETRY_NONE);
 }
 
 COLD void invoke_count_failure(const struct command_context *context, bool has_inner_errors) {
@@ -39,6 +59,10 @@ COLD void invoke_count_failure(const struct command_context *context, bool has_i
 void context_init_inner(struct command_context *context, const struct command_context *outer,
                         struct session *session, const struct command_request *request) {
     struct dispatch_worker *worker = outer->worker;
+    // A long transaction's safepoint. A script has its own.
+    if (UNLIKELY(worker->offload != NULL) && worker->room.script == NULL &&
+        worker->guard.kind != GUARD_WORLD)
+        turn_allow_freeze(worker->turn);
     uint32_t key_count =
         keys_append(worker, session->db, request->entry, request->argv, request->argc, 0);
     context_init(context, worker, session, outer->now_ms);

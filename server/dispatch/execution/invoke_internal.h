@@ -101,6 +101,10 @@ static inline void call_handler(struct command_context *context) {
     running_exchange(outer);
 }
 
+/* As call_handler, for a data command on a thread of the pool. A handler that may take long runs detached
+ * (base/turn.h), so that a partial stop does not wait for it. */
+void invoke_on_pool(struct command_context *context);
+
 /* As call_handler, and offers the command to the audit log. */
 void invoke_audited(struct command_context *context);
 
@@ -113,10 +117,12 @@ static inline uint64_t invoke_handler(struct command_context *context) {
     uint64_t errors_counted = worker->stats.errors;
     uint64_t began_ticks = worker->clock.ticks - lock_waited_ticks;
 
-    if (LIKELY(context->command->class == COMMAND_CLASS_KEYS)) {
-        call_handler(context);
-    } else {
+    if (UNLIKELY(context->command->class != COMMAND_CLASS_KEYS)) {
         invoke_audited(context);
+    } else if (UNLIKELY(worker->offload != NULL)) {
+        invoke_on_pool(context);
+    } else {
+        call_handler(context);
     }
 
     worker->clock.ticks = clock_ticks();
@@ -124,8 +130,7 @@ static inline uint64_t invoke_handler(struct command_context *context) {
     if (UNLIKELY(worker->dispatcher->modules->after_handler != NULL))
         worker->dispatcher->modules->after_handler(context);
     // A woken command was shown when it blocked.
-    if (UNLIKELY(has_monitors(worker->dispatcher)) && context->waiter == NULL &&
-        !worker->room.is_deferred && !worker->guard.was_too_small)
+    if (UNLIKELY(has_monitors(worker->dispatcher)) && context->waiter == NULL)
         monitor_feed(worker, context);
     if (UNLIKELY(session->tracking != NULL)) tracking_note_read(worker, context, session);
     if (is_its_own_effect(context)) invoke_add_own_effect(context);

@@ -166,6 +166,8 @@ void plan_scripts(struct dispatch_worker *worker, const struct session *session,
                                                                            .argc = request->argc,
                                                                            .db = session->db});
         plan->is_parallel = script.is_parallel;
+        plan->can_restart = script.can_restart;
+        plan->script_stops_world = script.stops_world;
         plan->scripts_ns = script.recent_ns;
         plan->flags = script.flags;
         plan->checks = script.flags == entry->row->flags ? worker->command_checks[entry->id]
@@ -187,6 +189,7 @@ void plan_scripts(struct dispatch_worker *worker, const struct session *session,
                                                    .db = queued->db,
                                                    .in_transaction = true});
         plan->is_parallel &= script.is_parallel;
+        plan->script_stops_world |= script.stops_world;
         plan->scripts_ns += script.recent_ns;
         plan->flags |= script.flags;
         plan->checks |= admit_checks_of(queued->entry, script.flags) & ~(uint32_t)ADMISSION_QUEUE;

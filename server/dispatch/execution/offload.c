@@ -51,7 +51,7 @@ static bool take_grant(struct dispatch_worker *worker, struct offload *offload,
     const struct offload_grant *grant = &offload->grant;
     ledger_reserve(grant->reserved_bytes);
     worker->room.waited_ms = grant->waited_ms;
-    worker->room.repeating = grant->is_repeating ? offload->proxy : NULL;
+    worker->room.repeating = offload->proxy->deferral.has_run ? offload->proxy : NULL;
     if (grant->is_consumed)
         worker->consumed = (struct consumed_request){.request = request, .input = &offload->offer};
     return grant->reserved_bytes < COMMAND_ROOM_STEP ||
@@ -75,11 +75,16 @@ static enum offload_result result_of(const struct offload *offload, enum outcome
 static enum offload_result attempt(struct dispatch_worker *worker, struct offload *offload) {
     if (!offload_update_proxy(offload)) return OFFLOAD_NOT_RUN;
     if (suspension_has_urgent_waiter(worker->dispatcher)) return OFFLOAD_SUSPENDED;
+    // A walk would reach that slot only after part of its work.
+    if (offload->has_given_way &&
+        suspension_awaits_slot(worker->dispatcher, (uint16_t)offload->awaited_slot))
+        return OFFLOAD_SUSPENDED;
     struct command_request request;
     dispatch_prepare(worker, offload->proxy, offload->parsed.argv, offload->parsed.argc,
                      bytes_part(offload->input, 0, offload->request_len), &request);
     offload->entry = request.entry;
     offload->result = OFFLOAD_NOT_RUN; // Until the command path knows a better reason.
+    (void)session_take_reason(offload->proxy);
     worker->offload = offload;
     enum outcome outcome = OUTCOME_DEFERRED;
     if (take_grant(worker, offload, &request)) {
@@ -87,9 +92,9 @@ static enum offload_result attempt(struct dispatch_worker *worker, struct offloa
         outcome = execute_offloaded(worker, &request);
         offload_count_running(worker->dispatcher, -1);
     } else {
-        worker->room.is_deferred = true;
+        session_defer(offload->proxy, WAIT_BRAKE);
     }
-    offload->is_deferred = command_room_take_deferred(worker);
+    offload_free_user(offload);
     end_grant(worker);
     worker->offload = NULL;
     return result_of(offload, outcome);
@@ -130,6 +135,7 @@ static bool run(void *arg, struct turn *turn) {
 void offload_init(struct offload *offload, const struct dispatch_worker *worker) {
     offload->dispatcher = worker->dispatcher;
     offload->grant = *worker->grant;
+    offload->awaited_slot = offload->grant.first_slot;
     offload->job = (struct pool_job){.run = run, .arg = offload};
 }
 
@@ -184,6 +190,24 @@ static bool may_never_be_released(const struct dispatcher *dispatcher,
            dispatcher_busy_text(dispatcher) != NULL;
 }
 
+/* A walk gives its thread back when it meets a long command, and begins again later. Long commands that
+ * follow each other could thus starve it, so one walk at a time may wait in place on a later attempt. */
+static bool gives_way(struct dispatch_worker *worker, const struct slot_lock *lock,
+                      bool *inout_is_waiting) {
+    struct session *proxy = worker->offload->proxy;
+    if (may_never_be_released(worker->dispatcher, lock)) {
+        worker->guard.retry = RETRY_WITH_WORLD;
+        return true;
+    }
+    if (!*inout_is_waiting && worker->offload->has_given_way)
+        *inout_is_waiting =
+            !atomic_exchange(&worker->dispatcher->offloading.has_waiting_walk, true);
+    if (*inout_is_waiting || !suspension_interrupts(worker, proxy, lock)) return false;
+    if (worker->guard.retry == RETRY_BUSY) worker->guard.retry = RETRY_WITH_WORLD;
+    worker->offload->has_given_way = true;
+    return true;
+}
+
 /* Other threads recognise the slots of a long command by its turn's `heavy_holder`. Without that they
  * wait in place, which is better than a suspension while each slot is held only for a moment. */
 bool offload_lock_slot(struct command_context *context, uint16_t slot) {
@@ -195,13 +219,14 @@ bool offload_lock_slot(struct command_context *context, uint16_t slot) {
     atomic_store_explicit(&worker->turn->heavy_holder, SLOT_LOCK_NOBODY, memory_order_relaxed);
     lock_order_check(LOCK_SLOT);
     turn_allow_freeze(worker->turn);
-    while (!slot_lock_try(lock) && !slot_lock_wait(lock, stops_waiting, NULL)) {
-        if (may_never_be_released(worker->dispatcher, lock)) {
-            worker->guard.was_too_small = true;
-            return false;
-        }
+    bool is_waiting = false;
+    bool is_locked = true;
+    while (is_locked && !slot_lock_try(lock) && !slot_lock_wait(lock, stops_waiting, NULL)) {
+        is_locked = !gives_way(worker, lock, &is_waiting);
         turn_allow_freeze(worker->turn);
     }
+    if (is_waiting) worker->dispatcher->offloading.has_waiting_walk = false;
+    if (!is_locked) return false;
     guard_add_slot(&worker->guard, slot);
     context->keyspace = databases_keyspace(context->databases, context->session->db, slot);
     return true;
@@ -209,10 +234,12 @@ bool offload_lock_slot(struct command_context *context, uint16_t slot) {
 
 void offload_hold_slot_long(struct command_context *context) {
     atomic_store(&context->worker->turn->heavy_holder, slot_lock_own_number());
+    turn_detach(context->worker->turn);
 }
 
 void offload_unlock_slot(struct command_context *context) {
     struct dispatch_worker *worker = context->worker;
+    if (worker->turn->is_detached) turn_attach(worker->turn);
     guard_unlock_slots(worker, false);
     context->keyspace = NULL;
     bool was_long =

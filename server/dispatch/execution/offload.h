@@ -44,7 +44,7 @@ struct offload_stats offload_stats_read(const struct dispatcher *dispatcher); /*
 enum offload_result {
     OFFLOAD_DONE,         /* The proxy's output has the reply. */
     OFFLOAD_SUSPENDED,    /* A long command has its slots. The owner never sees this result. */
-    OFFLOAD_NOT_RUN,      /* The worker must try the request again, as after a pause. */
+    OFFLOAD_NOT_RUN,      /* The worker must admit it again, or wait for the session's reason. */
     OFFLOAD_NEEDS_WORKER, /* The same, and it is not offloaded a second time. */
 };
 
@@ -56,6 +56,7 @@ struct offload_grant {
     bool may_repeat;
     bool is_consumed;    /* See consume.h. */
     bool needs_adoption; /* See struct blob_offer. */
+    uint32_t first_slot; /* Of its keys; SLOT_COUNT: unknown. */
 };
 
 /* It is part of its owner's struct. */
@@ -72,7 +73,6 @@ struct offload {
     const struct command_entry *entry;
     size_t request_len;
     struct blob_offer offer; /* Of `input`. */
-    bool is_deferred;        /* See command_room_take_deferred. */
     uint64_t waited_us;      /* Until it had a thread and its locks. */
 
     /* Any thread. */
@@ -84,15 +84,17 @@ struct offload {
     struct dispatcher *dispatcher;
     struct offload_grant grant;
     struct pool_job job;
-    struct offload *next; /* In the queue. */
-    bool is_suspended;    /* Under the queue's lock. */
+    struct offload *next;  /* In the queue. */
+    bool is_suspended;     /* Under the queue's lock. */
+    uint32_t awaited_slot; /* It is not tried while a long command holds this; SLOT_COUNT: none. */
     uint64_t queued_us;
     struct request parsed;
     struct session_tracking tracking; /* The proxy's. */
     bool has_transaction;             /* The proxy has taken the origin's, with its watches. */
     bool has_watches;
-    uint64_t first_write_offset; /* The proxy's values before the request. */
-    size_t first_kept_bytes;
+    bool has_given_way;    /* A walk has met a long command. */
+    bool has_own_user;     /* See offload_copy_user. */
+    struct session before; /* The proxy before the request. */
 };
 
 /* Directly after DISPATCH_OFFLOADED, on that worker. `offload` is all zero. */
@@ -117,13 +119,12 @@ void long_command_log(const struct dispatcher *dispatcher, const struct session 
 uint64_t offload_origin_id(const struct command_context *context);
 
 /* Whether the command is the offloaded request itself, and not a part of a transaction or script. A
- * handler with COMMAND_WALKS_SLOTS then starts with no slot locked, and uses the next two functions. No
- * other thread stops the world until it returns. */
+ * handler with COMMAND_WALKS_SLOTS then starts with no slot locked, and uses the next two functions. Other
+ * threads can make only partial stops until it returns, and only between two of its slots. */
 bool context_is_offloaded(const struct command_context *context);
 
-/* Locks one slot, and sets context->keyspace. It waits, also for a long command. False: the slot's holder
- * may never release it. The handler must then return. Its reply is discarded, and the request runs again
- * on its worker. */
+/* Locks one slot, and sets context->keyspace. False: a long command holds the slot. The handler must then
+ * return. Its reply is discarded, and the request runs again. */
 MUST_USE bool offload_lock_slot(struct command_context *context, uint16_t slot);
 
 /* The locked slot will be held for more than a moment, so requests that meet it are suspended. */

@@ -91,8 +91,10 @@ static bool is_long(const struct command_context *context, const struct plan *pl
 /* -- the choice -- */
 
 /* The reservation ends with the guard, so it is noted before that. */
-static void note_grant(struct dispatch_worker *worker, const struct session *session) {
+static void note_grant(struct dispatch_worker *worker, const struct session *session,
+                       uint32_t first_slot) {
     *worker->grant = (struct offload_grant){
+        .first_slot = first_slot,
         .reserved_bytes = ledger_own_reservation(),
         .waited_ms = worker->room.waited_ms,
         .is_repeating = worker->room.repeating == session,
@@ -109,11 +111,11 @@ NOINLINE bool offload_skips_locks(struct dispatch_worker *worker, struct session
     uint64_t count = (uint64_t)request->argc + transaction_queued(session);
     if (LIKELY(count < MANY) || count * LEAST_NS < worker->dispatcher->offloading.threshold_ns ||
         !is_of_client(worker, session, request) ||
-        session_suspension(session)->placement != PLACEMENT_ANY ||
+        session_deferral(session)->placement != PLACEMENT_ANY ||
         !request_suits_proxy(worker->dispatcher, session, request,
                              request_class(worker->dispatcher, row, request->argv, request->argc)))
         return false;
-    note_grant(worker, session);
+    note_grant(worker, session, SLOT_COUNT);
     return true;
 }
 
@@ -121,7 +123,7 @@ bool offload_takes_walk(const struct command_context *context, struct plan *plan
                         bool needs_world) {
     const struct dispatcher *dispatcher = context->worker->dispatcher;
     if (!is_of_client(context->worker, context->session, context->request) ||
-        session_suspension(context->session)->placement == PLACEMENT_WORKER ||
+        session_deferral(context->session)->placement == PLACEMENT_WORKER ||
         dispatcher->offloading.threshold_ns == OFFLOAD_NEVER)
         return false;
     // To stop the world, even a short walk would wait for all long commands.
@@ -129,18 +131,51 @@ bool offload_takes_walk(const struct command_context *context, struct plan *plan
                needs_world ? suspension_has_long_command(dispatcher) : is_long(context, plan);
 }
 
+/* A hand-over of the role or of these slots waits for the long commands that are running, so no further
+ * one may begin. */
+static enum outcome admit_long(const struct command_context *context, const struct plan *plan) {
+    const struct dispatcher *dispatcher = context->worker->dispatcher;
+    uint32_t admission = admission_now(dispatcher);
+    if ((admission & ADMISSION_HAND_OVER) != 0 && dispatcher->holds_long_until_ms != 0)
+        return outcome_defer(context->session, WAIT_PAUSE);
+    if ((admission & ADMISSION_SLOTS_LEAVE) != 0 &&
+        dispatcher->hooks.is_leaving(dispatcher->modules->cluster, plan->keys, plan->key_count,
+                                     SLOT_USE_IS_LONG))
+        return outcome_defer(context->session, WAIT_TOPOLOGY);
+    return OUTCOME_RUN;
+}
+
+/* For a request that holds the serial lock. True: it could meet a long command and can't be restarted, so
+ * it should wait on the pool. */
+static bool guard_script(struct dispatch_worker *worker, const struct plan *plan) {
+    bool is_exposed = suspension_try_expose_script(worker);
+    bool can_restart = plan->can_restart && worker->consumed.request == NULL;
+    worker->guard.script = !can_restart ? SCRIPT_CANNOT_RESTART
+                           : is_exposed ? SCRIPT_RESTARTS_IF_CLEAN
+                                        : SCRIPT_RESTARTS_BY_UNDO;
+    return !is_exposed && !can_restart;
+}
+
 NOINLINE enum outcome offload_choose(const struct command_context *context,
                                      const struct plan *plan) {
     struct dispatch_worker *worker = context->worker;
     struct session *session = context->session;
     bool has_slots = plan->class == COMMAND_CLASS_KEYS || plan->class == COMMAND_CLASS_SCRIPT;
+    if (worker->offload != NULL) return admit_long(context, plan);
     if (!(has_slots || plan->is_offloaded) || !is_of_client(worker, session, context->request))
         return OUTCOME_RUN;
+    // In its middle, the script would keep other scripts waiting with it.
+    if (UNLIKELY(plan->script_stops_world) && worker->guard.has_serial &&
+        suspension_delays(worker, session, SLOT_COUNT))
+        return OUTCOME_DEFERRED;
+    bool may_wait = worker->guard.has_serial && guard_script(worker, plan) &&
+                    worker->dispatcher->offloading.threshold_ns != OFFLOAD_NEVER;
     if (plan->is_offloaded ||
-        (UNLIKELY(is_long(context, plan)) &&
-         session_suspension(session)->placement != PLACEMENT_WORKER &&
+        (UNLIKELY(is_long(context, plan) || may_wait) &&
+         session_deferral(session)->placement != PLACEMENT_WORKER &&
          request_suits_proxy(worker->dispatcher, session, context->request, plan->class))) {
-        note_grant(worker, session);
+        if (admit_long(context, plan) != OUTCOME_RUN) return OUTCOME_DEFERRED;
+        note_grant(worker, session, plan->slot);
         return OUTCOME_OFFLOADED;
     }
     bool may_wake = (plan->flags & (COMMAND_WRITE | COMMAND_MAY_REPLICATE)) != 0;

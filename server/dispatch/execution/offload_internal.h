@@ -36,8 +36,8 @@ static inline bool offload_may_apply(const struct command_context *context,
                                     memory_order_relaxed);
 }
 
-/* After admission, with the guard held. Returns OUTCOME_RUN, OUTCOME_OFFLOADED, or OUTCOME_DEFERRED if
- * the command would wake a blocked client that has to wait for a long command. */
+/* After admission, with the guard held. Returns OUTCOME_RUN, OUTCOME_OFFLOADED, or OUTCOME_DEFERRED if a
+ * long command must not begin now, or if the command would wake a blocked client that has to wait for one. */
 enum outcome offload_choose(const struct command_context *context, const struct plan *plan);
 
 /* -- offload_queue.c: the requests that have not begun, in their order --
@@ -52,7 +52,8 @@ void offload_queue_begin(struct offload *offload);
 void offload_queue_remove(struct offload *offload);
 
 /* On its pool thread, which must not touch it afterwards. It is tried again after the next wake-up, or
- * at once if there has been one since `wake_count` was read. */
+ * at once if there has been one since `wake_count` was read. A walk that had begun loses its partial
+ * reply, and goes to the end of the queue. */
 void offload_queue_suspend(struct offload *offload, uint64_t wake_count);
 
 /* Has all suspended requests tried again. */
@@ -74,6 +75,11 @@ void offload_create_proxy(struct offload *offload, struct buffer *out, struct lo
 /* On the pool thread, whenever the world may have been stopped: copies the origin's user and rights, and
  * whether a watched key has changed. False: the request is cancelled. */
 bool offload_update_proxy(struct offload *offload);
+
+/* Once the request has its locks: gives the proxy a copy of its user, since users may change in a partial
+ * stop. offload_free_user is fine without it. */
+void offload_copy_user(struct offload *offload);
+void offload_free_user(struct offload *offload);
 
 /* -- execute.c -- */
 

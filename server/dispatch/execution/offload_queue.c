@@ -2,6 +2,7 @@
 #include "server/base/clock.h"
 #include "server/dispatch/execution/cost.h"
 #include "server/dispatch/execution/offload_internal.h"
+#include "server/dispatch/execution/suspension_internal.h"
 #include "server/waiting/session_host.h"
 
 /* After so many different commands have suspended the first request, later ones may not pass it. */
@@ -41,6 +42,13 @@ void offload_return(struct offload *offload, enum offload_result result) {
 
 /* -- the queue; the functions before start_next_and_unlock hold its lock -- */
 
+static void append(struct offloading *queue, struct offload *offload) {
+    offload->next = NULL;
+    *queue->last_link = offload;
+    queue->last_link = &offload->next;
+    queue->waiting_count++;
+}
+
 static void unlink_starting(struct offloading *queue) {
     struct offload **link = &queue->first;
     while (*link != queue->starting)
@@ -51,12 +59,23 @@ static void unlink_starting(struct offloading *queue) {
     queue->waiting_count--;
 }
 
+/* An attempt costs a thread switch, and with a crowd on one slot all but the first would fail. The first
+ * request is always tried, since it counts the long commands that pass it. */
 static struct offload *find_next(const struct offloading *queue) {
     struct offload *offload = queue->first;
     if (queue->starting != NULL || offload == NULL) return NULL;
-    if (offload->is_suspended && offload->proxy->suspension.count >= PASSED_MAX) return NULL;
-    while (offload != NULL && offload->is_suspended)
-        offload = offload->next;
+    if (!offload->is_suspended) return offload;
+    if (offload->proxy->deferral.count >= PASSED_MAX) return NULL;
+    uint32_t held_slot = SLOT_COUNT;
+    while ((offload = offload->next) != NULL) {
+        if (offload->is_suspended) continue;
+        if (offload->awaited_slot == SLOT_COUNT) break;
+        if (offload->awaited_slot != held_slot &&
+            !suspension_awaits_slot(offload->dispatcher, (uint16_t)offload->awaited_slot))
+            break;
+        held_slot = offload->awaited_slot;
+        offload->is_suspended = true;
+    }
     return offload;
 }
 
@@ -79,9 +98,7 @@ void offload_queue_add(struct offload *offload) {
     struct offloading *queue = &offload->dispatcher->offloading;
     offload->queued_us = clock_monotonic_us();
     pthread_mutex_lock(&queue->lock);
-    *queue->last_link = offload;
-    queue->last_link = &offload->next;
-    queue->waiting_count++;
+    append(queue, offload);
     start_next_and_unlock(queue);
 }
 
@@ -103,11 +120,20 @@ void offload_queue_suspend(struct offload *offload, uint64_t wake_count) {
     struct dispatcher *dispatcher = offload->dispatcher;
     struct offloading *queue = &dispatcher->offloading;
     pthread_mutex_lock(&queue->lock);
-    ASSERT(queue->starting == offload);
-    queue->starting = NULL;
+    if (offload->began_us != 0) {
+        reply_take_back(&offload->proxy->reply, 0, 0);
+        offload->proxy->reply.lacking_bytes = 0;
+        offload->began_us = 0;
+        append(queue, offload);
+    } else {
+        ASSERT(queue->starting == offload);
+        queue->starting = NULL;
+    }
     offload->is_suspended = dispatcher->scripts.wake_count == wake_count;
+    if (offload->proxy->deferral.reason == WAIT_SLOT)
+        offload->awaited_slot = offload->proxy->deferral.slot;
     // Waiting behind earlier requests is no starvation.
-    if (offload != queue->first) offload->proxy->suspension.count = 0;
+    if (offload != queue->first) offload->proxy->deferral.count = 0;
     start_next_and_unlock(queue);
 }
 

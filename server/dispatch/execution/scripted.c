@@ -83,6 +83,8 @@ void scripted_begin(struct scripted *scripted, struct command_context *outer,
     scripted->gives_up = gives_up;
     scripted->gives_up_arg = arg;
     scripted->targets = JOURNAL_FOR_ALL;
+    scripted->first_hits = outer->worker->stats.keyspace_hits;
+    scripted->first_misses = outer->worker->stats.keyspace_misses;
     outer->worker->room.script = outer;
     outer->worker->room.script_read_bytes = 0;
     command_room_spare_keys(outer);
@@ -117,8 +119,12 @@ void scripted_show(const struct command_context *outer) {
 
 void scripted_end(struct scripted *scripted) {
     scripted_end_busy(scripted);
-    scripted->outer->worker->room.script = NULL;
-    scripted->outer->worker->guard.was_too_small = scripted->must_restart;
+    struct dispatch_worker *worker = scripted->outer->worker;
+    worker->room.script = NULL;
+    if (UNLIKELY(scripted->must_restart)) { // The next run counts its look-ups.
+        worker->stats.keyspace_hits = scripted->first_hits;
+        worker->stats.keyspace_misses = scripted->first_misses;
+    }
     scripted->session.name = NULL; // It is the client's.
     session_deinit(&scripted->session);
     buffer_deinit(&scripted->out);
@@ -131,9 +137,28 @@ void scripted_end(struct scripted *scripted) {
 #define OTHER_SLOT "ERR Script attempted to access keys that do not hash to the same slot"
 
 static const char *restart(struct scripted *scripted) {
-    scripted->must_restart |= !scripted->is_killed;
-    scripted->is_killed = true;
+    struct guard *guard = &scripted->outer->worker->guard;
+    if (scripted->is_killed) return KILLED;
+    scripted->must_restart = scripted->is_killed = true;
+    if (guard->retry == RETRY_NONE) guard->retry = RETRY_WITH_WORLD;
     return KILLED;
+}
+
+bool scripted_may_meet_long(const struct scripted *scripted) {
+    return scripted->outer->worker->guard.script == SCRIPT_RESTARTS_BY_UNDO;
+}
+
+/* Ends a script on a worker that would wait for a long command: for the holder of `lock`, or with NULL for
+ * any. True: it is killed, and its request is deferred. */
+static bool gives_way(struct scripted *scripted, const struct slot_lock *lock) {
+    struct dispatch_worker *worker = scripted->outer->worker;
+    bool can_restart = scripted_may_meet_long(scripted) ||
+                       (worker->guard.script == SCRIPT_RESTARTS_IF_CLEAN && !scripted->has_effects);
+    if (!can_restart || scripted->is_killed ||
+        !suspension_interrupts(worker, scripted->outer->session, lock))
+        return false;
+    restart(scripted);
+    return true;
 }
 
 /* Leaves the lock's queue before a freeze, as turn_lock_slot does. */
@@ -142,16 +167,18 @@ static bool takes_a_break(void *arg) {
     return true;
 }
 
-static bool wait_for(const struct scripted *scripted, struct slot_lock *lock) {
+static bool wait_for(struct scripted *scripted, struct slot_lock *lock) {
     lock_order_check(LOCK_SLOT);
-    while (!slot_lock_try(lock) && !slot_lock_wait(lock, takes_a_break, NULL)) {
+    while (!slot_lock_try(lock)) {
+        if (gives_way(scripted, lock)) return false;
+        if (slot_lock_wait(lock, takes_a_break, NULL)) break;
         if (scripted->gives_up(scripted->gives_up_arg)) return false;
     }
     return true;
 }
 
 /* A parallel script never needs it, if the analysis is right. It would still be atomic otherwise. */
-static bool lock_serial(const struct scripted *scripted) {
+static bool lock_serial(struct scripted *scripted) {
     struct dispatch_worker *worker = scripted->outer->worker;
     if (LIKELY(worker->guard.has_serial)) return true;
     if (!wait_for(scripted, &worker->dispatcher->scripts.serial_lock)) return false;
@@ -160,11 +187,18 @@ static bool lock_serial(const struct scripted *scripted) {
     return true;
 }
 
-static bool stop_world(const struct scripted *scripted, struct command_context *context) {
+static bool gives_up_on_world(void *arg) {
+    struct scripted *scripted = arg;
+    return gives_way(scripted, NULL) || scripted->gives_up(scripted->gives_up_arg);
+}
+
+static bool stop_world(struct scripted *scripted, struct command_context *context) {
     struct dispatch_worker *worker = scripted->outer->worker;
+    scripted->has_asked_for_world = true;
+    if (gives_way(scripted, NULL)) return false;
     worker->dispatcher->scripts.wants_world = true;
     bool has_world = exclusive_escalate(worker->dispatcher->exclusive, worker->turn,
-                                        scripted->gives_up, scripted->gives_up_arg);
+                                        gives_up_on_world, scripted);
     worker->dispatcher->scripts.wants_world = false;
     if (!has_world) return false;
     serial_order_settle(context, scripted->outer);
@@ -265,7 +299,7 @@ static const char *refuse_keys(struct scripted *scripted, struct command_context
     bool is_write = (context->command->flags & COMMAND_WRITE) != 0;
     // A script that has begun is not refused just to slow a slot's writers down.
     if (UNLIKELY((admission_now(dispatcher) & ADMISSION_SLOTS_LEAVE) != 0) &&
-        dispatcher->hooks.is_leaving(context_modules(context)->cluster, keys, count, false))
+        dispatcher->hooks.is_leaving(context_modules(context)->cluster, keys, count, 0))
         return "ERR Script attempted to access a key of a slot that is on its way to another node";
     // The script has waited for the held keys of its own slot only.
     if (UNLIKELY((admission_now(dispatcher) & ADMISSION_HOLD) != 0) && is_write &&
@@ -485,13 +519,18 @@ const char *scripted_call(struct scripted *scripted, const struct bytes *argv, u
     const char *refused = refusal(scripted, &context, entry);
     if (UNLIKELY(scripted->before_call != NULL) && refused == NULL) {
         refused = scripted->shard_error = scripted->before_call(scripted->gives_up_arg, &context);
-        if (refused != NULL && scripted->is_optimistic) refused = restart(scripted);
+        // Without long commands beside it, the script needs no undo.
+        if (refused != NULL && scripted->undoes_for_waits) (void)gives_way(scripted, NULL);
+        if (refused != NULL && (scripted->is_optimistic || scripted->undoes_for_waits))
+            refused = restart(scripted);
     }
     if (refused != NULL) return scripted->must_restart ? refused : refuse(worker, entry, refused);
     if ((entry->row->flags & COMMAND_WRITE) != 0) {
         scripted->has_written = true;
         session_note_write(outer->session);
     }
+    scripted->has_effects |=
+        (entry->row->flags & (COMMAND_WRITE | COMMAND_MAY_REPLICATE | COMMAND_PUBSUB)) != 0;
     scripted->may_be_long |= cost_model_applies(&entry->row->cost, &context, argc, false);
     bool must_finish = scripted_must_finish(outer);
     if (must_finish) session_note_write(&scripted->session);

@@ -104,14 +104,20 @@ struct scripted {
     bool has_written;
     bool
         may_be_long; /* It has run many instructions, or a command whose cost grows with its data. */
-    bool is_optimistic;   /* It is killed when it needs more than it holds, */
-    bool must_restart;    /* and this is set. Its owner then undoes it, and answers nothing. */
+    bool has_effects;      /* It has called a command that writes or publishes. */
+    bool is_optimistic;    /* It is restarted when it needs more than it holds. */
+    bool undoes_for_waits; /* `before_call` is set only because of scripted_may_meet_long. */
+    /* It has been killed in order to run again. Its owner undoes it, and answers nothing. */
+    bool must_restart;
+    bool has_asked_for_world;
     bool has_left_slot;   /* With SLOT_RULE_COUNTED. */
     bool is_killed;       /* Every further action of the script fails. */
     bool is_busy;         /* Other clients get BUSY because of it, */
     bool is_busy_for_all; /* whatever their slots. */
     bool has_slot;        /* Slot of the first key that was declared or touched. */
     uint16_t slot;
+    uint64_t first_hits; /* The worker's counters at its start. */
+    uint64_t first_misses;
     char denial[ACCESS_TEXT_MAX]; /* The error of the last call that the ACL rules refused. */
 };
 
@@ -129,6 +135,10 @@ void scripted_begin(struct scripted *scripted, struct command_context *outer,
                     const struct script_rights *rights, bool (*gives_up)(void *arg), void *arg);
 void scripted_end(struct scripted *scripted);
 enum script_need scripted_has(const struct scripted *scripted); /* What it holds by now. */
+
+/* Whether the script runs on a worker beside long commands. It is restarted if it meets one, so its owner
+ * must be able to undo it. */
+bool scripted_may_meet_long(const struct scripted *scripted);
 
 /* Counts the last error that was answered, if its text is the script's own. An error of a command
  * in the script was counted already. READONLY after a failover becomes a redirection. */

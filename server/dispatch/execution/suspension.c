@@ -3,6 +3,7 @@
 #include <time.h>
 
 #include "server/base/clock.h"
+#include "server/base/slot_set.h"
 #include "server/dispatch/execution/offload_internal.h"
 #include "server/dispatch/execution/suspension_internal.h"
 #include "server/waiting/session_host.h"
@@ -21,22 +22,12 @@ enum {
 /* -- meeting a long command -- */
 
 bool suspension_has_long_command(const struct dispatcher *dispatcher) {
-    return exclusive_long_command(dispatcher->exclusive, NULL) != 0;
+    return exclusive_long_command(dispatcher->exclusive, NULL, NULL) != 0;
 }
 
 /* NULL for SLOT_COUNT. */
 static const struct slot_lock *lock_or_world(const struct dispatcher *dispatcher, uint32_t slot) {
     return slot == SLOT_COUNT ? NULL : &databases_slot(dispatcher->databases, (uint16_t)slot)->lock;
-}
-
-uint64_t suspension_await(struct dispatcher *dispatcher, const struct slot_lock *lock) {
-    for (;;) {
-        uint64_t began_us = exclusive_long_command(dispatcher->exclusive, lock);
-        if (began_us == 0) return 0;
-        // The command looks at this flag after it has ended, so check again that it still runs.
-        atomic_store(&dispatcher->scripts.has_waiters, true);
-        if (exclusive_long_command(dispatcher->exclusive, lock) == began_us) return began_us;
-    }
 }
 
 bool suspension_delays_world(struct dispatcher *dispatcher) {
@@ -48,25 +39,51 @@ bool suspension_delays_world(struct dispatcher *dispatcher) {
 bool suspension_delays_timer(struct dispatcher *dispatcher, uint32_t slot) {
     _Atomic uint64_t *reserved_until_us = &dispatcher->scripts.reserved_until_us;
     uint64_t now_us = clock_monotonic_us();
-    // Nothing holds back scripts on workers, so a timer that avoided those could starve.
-    bool is_delayed =
-        dispatcher->offloading.running_count > 0 &&
-        (slot == SLOT_COUNT ? suspension_delays_world(dispatcher)
-                            : suspension_await(dispatcher, lock_or_world(dispatcher, slot)) != 0);
+    // Nothing holds back scripts on workers, so a timer that always avoided those could starve.
+    uint64_t began_us = suspension_await(dispatcher, lock_or_world(dispatcher, slot));
+    bool is_delayed = began_us != 0 && (dispatcher->offloading.running_count > 0 ||
+                                        now_us > began_us + TIMER_LATE_US);
+    if (is_delayed && slot == SLOT_COUNT)
+        atomic_store(&dispatcher->scripts.has_urgent_waiter, true);
     uint64_t until_us = now_us + (is_delayed ? TIMER_LATE_US : TIMER_WORK_US);
     if (is_delayed || until_us < *reserved_until_us) *reserved_until_us = until_us;
     return is_delayed;
 }
 
-static bool can_be_put_aside(const struct dispatcher *dispatcher, const struct session *session) {
+bool suspension_delays_slots(struct dispatcher *dispatcher, const struct slot_set *slots) {
+    if (!suspension_has_long_command(dispatcher)) return false;
+    SLOT_SET_FOR_EACH (slot, slots) {
+        if (slot_lock_holder(lock_or_world(dispatcher, slot)) != 0 &&
+            suspension_delays_timer(dispatcher, slot))
+            return true;
+    }
+    return false;
+}
+
+static bool can_be_deferred(const struct dispatcher *dispatcher, const struct session *session) {
     if (session == NULL || session->id == 0 || dispatcher->modules->host == NULL) return false;
-    return session->kind == SESSION_NORMAL || session->can_wait;
+    return session->kind == SESSION_NORMAL || session->kind == SESSION_IMPORTER ||
+           session->can_wait;
+}
+
+static void state_reason(const struct dispatcher *dispatcher, struct session *session,
+                         const struct slot_lock *lock) {
+    if (lock == NULL || lock == &dispatcher->scripts.serial_lock)
+        return session_defer(session, lock == NULL ? WAIT_WORLD : WAIT_SERIAL);
+    const struct slot *slot =
+        (const struct slot *)((const char *)lock - offsetof(struct slot, lock));
+    session_defer(session, WAIT_SLOT);
+    session->deferral.slot = (uint16_t)(slot - databases_slot(dispatcher->databases, 0));
+}
+
+static void insist_if_urgent(struct dispatcher *dispatcher, const struct deferral *deferral) {
+    if (deferral->count >= URGENT_COUNT) atomic_store(&dispatcher->scripts.has_urgent_waiter, true);
 }
 
 /* False: the request has been suspended often enough. */
 static bool suspend(struct dispatch_worker *worker, struct session *session, uint64_t began_us) {
     struct dispatcher *dispatcher = worker->dispatcher;
-    struct suspension *own = session_suspension(session);
+    struct deferral *own = session_deferral(session);
     if (own->blocker != (uint32_t)began_us) {
         if (own->count == SUSPENSIONS_MAX && dispatcher->offloading.running_count == 0)
             return false;
@@ -75,30 +92,82 @@ static bool suspend(struct dispatch_worker *worker, struct session *session, uin
     }
     if (worker->offload != NULL) {
         worker->offload->result = OFFLOAD_SUSPENDED;
-    } else if (own->count >= URGENT_COUNT) {
-        atomic_store(&dispatcher->scripts.has_urgent_waiter, true);
+    } else {
+        insist_if_urgent(dispatcher, own);
     }
     return true;
+}
+
+static bool is_over_its_time(const struct dispatcher *dispatcher, uint64_t began_us) {
+    return began_us <= atomic_load(&dispatcher->scripts.busy_began_us);
 }
 
 enum lock_result suspension_check(struct dispatch_worker *worker, struct session *session,
                                   const struct slot_lock *lock) {
     struct dispatcher *dispatcher = worker->dispatcher;
-    uint64_t began_us = suspension_await(dispatcher, lock);
+    uint64_t began_us = suspension_await_other(dispatcher, worker->turn, lock);
     if (began_us == 0) return LOCKS_AGAIN;
-    bool is_busy = began_us <= atomic_load(&dispatcher->scripts.busy_began_us);
-    if (is_busy && session != NULL && session->kind == SESSION_NORMAL) return LOCKS_BUSY;
-    if (can_be_put_aside(dispatcher, session) && suspend(worker, session, began_us))
+    if (is_over_its_time(dispatcher, began_us) && session != NULL &&
+        session->kind == SESSION_NORMAL)
+        return LOCKS_BUSY;
+    if (can_be_deferred(dispatcher, session) && suspend(worker, session, began_us)) {
+        state_reason(dispatcher, session, lock);
         return LOCKS_DEFERRED;
+    }
     atomic_store(&worker->turn->is_stalled, true);
     return LOCKS_AGAIN;
 }
 
 bool suspension_delays(struct dispatch_worker *worker, struct session *session, uint32_t slot) {
     const struct slot_lock *lock = lock_or_world(worker->dispatcher, slot);
-    bool is_delayed = suspension_check(worker, session, lock) != LOCKS_AGAIN;
+    enum lock_result result = suspension_check(worker, session, lock);
     suspension_end_wait(worker);
-    return is_delayed;
+    if (result == LOCKS_BUSY) state_reason(worker->dispatcher, session, lock);
+    return result != LOCKS_AGAIN;
+}
+
+bool suspension_interrupts(struct dispatch_worker *worker, struct session *session,
+                           const struct slot_lock *lock) {
+    enum lock_result result = suspension_check(worker, session, lock);
+    suspension_end_wait(worker);
+    if (result == LOCKS_AGAIN) return false;
+    worker->guard.retry = result == LOCKS_BUSY ? RETRY_BUSY : RETRY_DEFERRED;
+    return true;
+}
+
+bool suspension_continues(struct dispatcher *dispatcher, struct session *session,
+                          enum wait_reason reason) {
+    const struct deferral *own = session_deferral(session);
+    const struct slot_lock *lock =
+        reason == WAIT_SERIAL
+            ? &dispatcher->scripts.serial_lock
+            : lock_or_world(dispatcher, reason == WAIT_SLOT ? own->slot : SLOT_COUNT);
+    uint64_t began_us = suspension_await(dispatcher, lock);
+    if (began_us == 0 || own->blocker != (uint32_t)began_us ||
+        is_over_its_time(dispatcher, began_us))
+        return false;
+    insist_if_urgent(dispatcher, own);
+    return true;
+}
+
+/* -- a serial script on a worker -- */
+
+bool suspension_try_expose_script(struct dispatch_worker *worker) {
+    struct dispatcher *dispatcher = worker->dispatcher;
+    // An offloaded request counts itself and then reads this flag, so one of the two sees the other.
+    atomic_store(&dispatcher->scripts.is_serial_exposed, true);
+    if (LIKELY(dispatcher->offloading.running_count == 0 && !suspension_is_likely(dispatcher)))
+        return true;
+    atomic_store(&dispatcher->scripts.is_serial_exposed, false);
+    return false;
+}
+
+void suspension_await_exposed_script(struct dispatch_worker *worker) {
+    const struct script_state *scripts = &worker->dispatcher->scripts;
+    // A script that has become long keeps its worker from other clients in any case.
+    while (UNLIKELY(scripts->is_serial_exposed) &&
+           exclusive_long_command(worker->dispatcher->exclusive, NULL, &scripts->serial_lock) == 0)
+        turn_nap(worker->turn);
 }
 
 /* -- waking up -- */
@@ -110,7 +179,7 @@ void suspension_wake_all(struct dispatcher *dispatcher) {
     atomic_store(&scripts->has_waiters, false);
     atomic_store(&scripts->has_urgent_waiter, false);
     atomic_fetch_add(&scripts->wake_count, 1);
-    session_host_retry_paused(dispatcher->modules->host);
+    session_host_wake(dispatcher->modules->host, WAKE_AFTER_LONG_COMMAND);
     offload_queue_wake(dispatcher);
 }
 

@@ -14,12 +14,23 @@ bool suspension_delays_world(struct dispatcher *dispatcher);
  * next offloaded request begins. */
 enum { SUSPENSION_POLL_MS = 1 };
 bool suspension_delays_timer(struct dispatcher *dispatcher, uint32_t slot);
+/* The same for several slots. */
+bool suspension_delays_slots(struct dispatcher *dispatcher, const struct slot_set *slots);
 
 /* Whether a long command holds a slot in which the session watches, waits or reads a long reply. Work
  * on these should then be tried again after the next wake-up. */
 bool suspension_delays_session(struct dispatch_worker *worker, struct session *session);
 
-/* A worker calls the first before it retries its clients for session_host_retry_paused, and the second
+/* In a freeze: whether a running handler has the slot of a key that the session watches. Its watches must
+ * not be removed then. */
+bool suspension_uses_watches(const struct dispatcher *dispatcher, const struct session *session);
+
+/* After a wake-up, for a session that was deferred for `reason`: whether the same long command is still in
+ * its way. The session is then woken again, and need not be retried now. */
+bool suspension_continues(struct dispatcher *dispatcher, struct session *session,
+                          enum wait_reason reason);
+
+/* A worker calls the first before it retries its clients for WAKE_AFTER_LONG_COMMAND, and the second
  * when it has done so and has written their output. New long commands wait for that. */
 void suspension_begin_retries(struct dispatch_worker *worker);
 void suspension_end_retries(struct dispatch_worker *worker);

@@ -201,28 +201,48 @@ bool blocking_is_delayed(struct dispatch_worker *worker, struct session *session
     return began_us != 0;
 }
 
-static bool delays_for_waiter(struct dispatch_worker *worker, struct session *session,
-                              const struct key_waiter *waiter) {
-    if (waiter->slot_count > LOCK_MAX) return suspension_delays(worker, session, SLOT_COUNT);
+/* Follows the waiters that a write could wake, and those that their commands could wake in turn. */
+struct wake_chain {
+    struct dispatch_worker *worker;
+    struct session *session;
+    uint32_t left; /* How many more waiters are looked at. Most writes wake only the first few. */
+};
+
+static bool chain_is_delayed(struct wake_chain *chain, uint32_t db, const struct key *key);
+
+static bool waiter_is_delayed(struct wake_chain *chain, const struct key_waiter *waiter) {
+    struct dispatch_worker *worker = chain->worker;
+    if (waiter->slot_count > LOCK_MAX) return suspension_delays(worker, chain->session, SLOT_COUNT);
     for (uint32_t i = 0; i < waiter->slot_count; i++) {
         if (!guard_covers(worker, waiter->slots[i]) &&
-            suspension_delays(worker, session, waiter->slots[i]))
+            suspension_delays(worker, chain->session, waiter->slots[i]))
             return true;
+    }
+    // A command such as BLMOVE waits for its first key, and writes to its second.
+    const struct key *last = &waiter->keys[waiter->key_count - 1];
+    return waiter->entry_count == 1 && !bytes_equal(last->name, waiter->keys[0].name) &&
+           guard_try_slot(worker, last->slot) && chain_is_delayed(chain, waiter->proxy.db, last);
+}
+
+/* The key's slot is locked. */
+static bool chain_is_delayed(struct wake_chain *chain, uint32_t db, const struct key *key) {
+    const struct wait_queue *queue =
+        wait_queue_find(slot_of(chain->worker, key->slot), db, key->order, key->name);
+    for (const struct wait_entry *entry = queue == NULL ? NULL : queue->first;
+         entry != NULL && chain->left > 0; entry = entry->next) {
+        chain->left--;
+        if (waiter_is_delayed(chain, entry->waiter)) return true;
     }
     return false;
 }
 
 bool blocking_delays_write(struct dispatch_worker *worker, struct session *session,
                            const struct key *keys, uint32_t count) {
-    enum { WAITERS_MAX = 16 }; /* Most writes wake only the first few. */
+    enum { WAITERS_MAX = 32 };
     if (dispatcher_busy_text(worker->dispatcher) != NULL) return false; // No wake-up may come.
     for (uint32_t i = 0; i < count; i++) {
-        const struct wait_queue *queue = wait_queue_find(slot_of(worker, keys[i].slot), session->db,
-                                                         keys[i].order, keys[i].name);
-        const struct wait_entry *entry = queue == NULL ? NULL : queue->first;
-        for (uint32_t seen = 0; entry != NULL && seen < WAITERS_MAX; entry = entry->next, seen++) {
-            if (delays_for_waiter(worker, session, entry->waiter)) return true;
-        }
+        struct wake_chain chain = {worker, session, WAITERS_MAX};
+        if (chain_is_delayed(&chain, session->db, &keys[i])) return true;
     }
     return false;
 }
@@ -298,7 +318,7 @@ bool context_block(struct command_context *context, const struct block_request *
     struct dispatcher *dispatcher = worker->dispatcher;
     if (context->in_transaction || session->kind != SESSION_NORMAL) return false;
     if (worker->offload != NULL) { // Only its own worker can wait for the keys.
-        worker->guard.was_too_small = true;
+        worker->guard.retry = RETRY_WITH_WORLD;
         return true;
     }
     ASSERT(session->waiter == NULL);
@@ -433,6 +453,7 @@ static void hand_over(struct session *session, const struct push_content *conten
         if (waiter->proxy.write_position > session->write_position)
             session->write_position = waiter->proxy.write_position;
         ack_need_add(&session->needs, &waiter->proxy.needs);
+        write_stamp_add(&session->stamp, &waiter->proxy.stamp);
         session->close_after_reply |= waiter->proxy.close_after_reply;
         if (waiter->out.len < COMMAND_ROOM_STEP) {
             reply_raw(&session->reply, buffer_view(&waiter->out));
@@ -455,10 +476,11 @@ static void deliver(struct dispatch_worker *worker, struct key_waiter *waiter) {
               &(struct push_content){.type = &answer_push, .owner = waiter}, waiter->session_id);
 }
 
-/* MIGRATE wakes the readers of a group by deleting their stream. True: the reader was redirected. */
+/* MIGRATE wakes the readers of a group by deleting their stream. And a waiter with several slots may have
+ * missed a change of one of them, while a long command held another. True: it was redirected. */
 static bool follows_moved_key(struct command_context *context) {
     const struct dispatcher *dispatcher = context->worker->dispatcher;
-    bool is_at_home = true;
+    bool is_at_home = dispatcher->home_route == NULL || context->waiter->slot_count == 1;
     for (uint32_t i = 0; dispatcher->home_route != NULL && i < context->key_count; i++)
         is_at_home &=
             slot_of(context->worker, context->keys[i].slot)->route == dispatcher->home_route;
@@ -525,7 +547,8 @@ static void run_again(struct dispatch_worker *worker, struct key_waiter *waiter)
     context.waiter = waiter;
     waiter->is_still_blocked = false;
     waiter->proxy.command = context.command;
-    if (UNLIKELY(waiter->wants_loss) && follows_moved_key(&context)) return;
+    if (UNLIKELY(waiter->wants_loss || waiter->slot_count > 1) && follows_moved_key(&context))
+        return;
     context.reply->reserve = reserve_reply;
     int64_t held_bytes = mem_thread_bytes();
     uint64_t ticks = invoke_handler(&context);
@@ -616,7 +639,7 @@ static bool has_left(const struct dispatcher *dispatcher, const struct key_waite
  * paused, or its slot about to leave. */
 static bool is_held_up(struct dispatcher *dispatcher, struct key_waiter *waiter) {
     const uint32_t pauses = PAUSE_BITS | ADMISSION_HOLD_ALL;
-    uint32_t reasons = ADMISSION_HOLD;
+    uint32_t reasons = ADMISSION_HOLD | ADMISSION_FENCE;
     if ((admission_now(dispatcher) & ADMISSION_CLUSTER) != 0)
         reasons |= pauses | ADMISSION_SLOTS_LEAVE;
     if (LIKELY((admission_now(dispatcher) & reasons) == 0) ||
@@ -628,7 +651,9 @@ static bool is_held_up(struct dispatcher *dispatcher, struct key_waiter *waiter)
     if ((reasons & pauses) != 0 ||
         ((reasons & ADMISSION_SLOTS_LEAVE) != 0 &&
          dispatcher->hooks.is_leaving(dispatcher->modules->cluster, waiter->keys, waiter->key_count,
-                                      false)) ||
+                                      0)) ||
+        ((reasons & ADMISSION_FENCE) != 0 &&
+         fence_stops(dispatcher, &waiter->proxy, waiter->keys, waiter->key_count, true)) ||
         holds_block(&dispatcher->holds, waiter->proxy.db, waiter->keys, waiter->key_count, NULL))
         return true;
     atomic_store(&waiter->is_held_up, false);
@@ -678,14 +703,38 @@ static void forget_note(struct dispatch_worker *worker, const struct noted_key *
     if (queue != NULL) queue->is_noted = false;
 }
 
+static bool has_busy_slot(const struct dispatcher *dispatcher, const struct key_waiter *waiter) {
+    for (uint32_t i = 0; i < waiter->key_count; i++) {
+        if (dispatcher_is_slot_busy(dispatcher, waiter->keys[i].slot)) return true;
+    }
+    return false;
+}
+
 /* Once the key's slot is released, a command that waits for it could take the waiter's element. */
 static bool try_its_slots(struct dispatch_worker *worker, const struct key_waiter *waiter) {
-    if (worker->guard.kind == GUARD_WORLD) return true;
+    if (worker->guard.kind == GUARD_WORLD) return !has_busy_slot(worker->dispatcher, waiter);
     if (waiter->slot_count > LOCK_MAX) return false;
     for (uint32_t i = 0; i < waiter->slot_count; i++) {
         if (!guard_try_slot(worker, waiter->slots[i])) return false;
     }
     return true;
+}
+
+/* A thread must not wait for a long command on behalf of a blocked client. True: one holds a slot of the
+ * waiter, so blocking_retry will serve it and those behind it. */
+static bool leave_to_wake_up(struct dispatch_worker *worker, struct key_waiter *waiter) {
+    if (!suspension_has_long_command(worker->dispatcher)) return false;
+    // Marked first, since the wake-up may come at once.
+    atomic_store(&waiter->is_held_up, true);
+    if (waiter->slot_count > LOCK_MAX)
+        return !worker->guard.is_heavy && suspension_delays_world(worker->dispatcher);
+    for (uint32_t i = 0; i < waiter->key_count; i++) {
+        uint16_t slot = waiter->keys[i].slot;
+        bool is_foreign =
+            !guard_covers(worker, slot) || dispatcher_is_slot_busy(worker->dispatcher, slot);
+        if (is_foreign && suspension_awaits_slot(worker->dispatcher, slot)) return true;
+    }
+    return worker->guard.kind == GUARD_WORLD; // A partial stop can't wait for the slot.
 }
 
 /* One write may wake thousands of clients. If their replies don't fit together, the later clients are
@@ -707,7 +756,8 @@ static NOINLINE struct key_waiter *serve_key(struct dispatch_worker *worker,
     struct queue_cursor cursor = {.keeps_order = true};
     for (;;) {
         struct key_waiter *waiter = next_waiter(worker, noted, round, &cursor);
-        if (waiter == NULL || !try_its_slots(worker, waiter)) return waiter;
+        if (waiter == NULL) return NULL;
+        if (!try_its_slots(worker, waiter)) return leave_to_wake_up(worker, waiter) ? NULL : waiter;
         if (postpone_for_memory(worker, waiter)) return NULL;
         waiter->attempt = round;
         attempt(worker, waiter);
@@ -948,20 +998,26 @@ void blocking_forget(struct dispatcher *dispatcher, struct session *session, boo
 
 /* -- refusing -- */
 
-void blocking_refuse(struct dispatch_worker *worker,
+bool blocking_refuse(struct dispatch_worker *worker,
                      bool (*refuse)(void *arg, struct command_context *context, uint64_t flags,
                                     const struct key *keys, uint32_t key_count),
                      void *arg) {
     ASSERT_PARKED();
     struct dispatcher *dispatcher = worker->dispatcher;
+    bool is_complete = true;
     for (unsigned i = 0; i < SLOT_COUNT && atomic_load(&dispatcher->waiter_count) > 0; i++) {
         const struct slot *slot = slot_of(worker, (uint16_t)i);
+        if (dispatcher_is_slot_busy(dispatcher, (uint16_t)i)) {
+            is_complete = false;
+            continue;
+        }
         struct slot_index_node *node = slot_index_walk(slot_listeners(slot).waiters, NULL);
         while (node != NULL) {
             struct wait_entry *entry = ((struct wait_queue *)node)->first;
             struct key_waiter *refused = NULL;
             for (; entry != NULL && refused == NULL; entry = entry->next) {
                 struct key_waiter *waiter = entry->waiter;
+                if (has_busy_slot(dispatcher, waiter)) continue;
                 struct command_context context;
                 context_init(&context, worker, &waiter->proxy, worker->clock.wall_ms);
                 context.command = waiter->entry->row;
@@ -982,4 +1038,5 @@ void blocking_refuse(struct dispatch_worker *worker,
             node = slot_index_walk(slot_listeners(slot).waiters, NULL); // This one may be gone.
         }
     }
+    return is_complete;
 }

@@ -82,8 +82,8 @@ void blocking_note_gone(const struct session *session);
 void blocking_forget(struct dispatcher *dispatcher, struct session *session, bool is_exclusive);
 
 /* Everything parked: ends the wait of every waiter that `refuse` (given its context and keys)
- * answers something to. */
-void blocking_refuse(struct dispatch_worker *worker,
+ * answers something to. False: in a partial stop, it may have skipped waiters that have a busy slot. */
+bool blocking_refuse(struct dispatch_worker *worker,
                      bool (*refuse)(void *arg, struct command_context *context, uint64_t flags,
                                     const struct key *keys, uint32_t key_count),
                      void *arg);

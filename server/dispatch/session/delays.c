@@ -12,6 +12,17 @@ bool watched_slot_is_delayed(struct dispatch_worker *worker, struct session *ses
     return false;
 }
 
+bool suspension_uses_watches(const struct dispatcher *dispatcher, const struct session *session) {
+    struct key key;
+    for (const struct watched_key *at = NULL;
+         session->watches != NULL && watch_list_next(session->watches, &at, &key);) {
+        if (exclusive_holder_is_detached(dispatcher->exclusive,
+                                         &databases_slot(dispatcher->databases, key.slot)->lock))
+            return true;
+    }
+    return false;
+}
+
 bool suspension_delays_session(struct dispatch_worker *worker, struct session *session) {
     return watched_slot_is_delayed(worker, session) || blocking_is_delayed(worker, session) ||
            long_reply_is_delayed(worker, session);

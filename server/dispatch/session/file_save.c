@@ -172,6 +172,11 @@ void file_save_begin(struct command_context *context, struct file_save *describe
         if (context->in_transaction) reply_provisional_ok(context->reply, save);
         context->session->block = SESSION_BLOCKED_DISK;
     }
+    if (described->start != NULL) {
+        ASSERT(can_block);
+        described->start(described->start_arg, &save->write);
+        return;
+    }
     file_writer_replace_take(writer, save->path, &described->text, &save->write);
     if (can_block) return;
     file_writer_wait(writer);

@@ -1,5 +1,5 @@
-/* Commands that replace a configuration file: CONFIG REWRITE and ACL SAVE. The handler composes the text,
- * and the file writer's thread makes it durable (config/file_writer.h). Only the caller waits for that.
+/* Commands that replace a configuration file: CONFIG REWRITE, ACL SAVE and CLUSTER SAVECONFIG. The handler
+ * composes the text, and another thread makes it durable (config/file_writer.h). Only the caller waits.
  *
  * A transaction can't wait between its commands. There the command writes a provisional OK, and the
  * session is blocked at the end of EXEC. Its output is held until all its files are written, and the OK
@@ -13,6 +13,8 @@
 #include "server/dispatch/context.h"
 #include "server/dispatch/session/transaction.h"
 
+struct file_write;
+
 struct file_save {
     const char *name; /* Of the command, for the log. A literal. */
     const char *path;
@@ -20,6 +22,9 @@ struct file_save {
     void (*reply_failure)(struct reply_writer *reply, int error); /* `error` is an errno. */
     _Atomic uint64_t *saved_tag;                                  /* As in struct file_write. */
     uint64_t tag;
+    /* For a file that has its own writer: begins the write, instead of `text`. Only for a client. */
+    void (*start)(void *arg, struct file_write *write);
+    void *start_arg;
 };
 
 /* The last step of a handler: takes the text, and replies when the file is durable or the save has failed.

@@ -76,7 +76,7 @@ static void leave_value(struct long_reply *reply) {
     if (reply->next != NULL) reply->next->link = reply->link;
     count_reply(reply->dispatcher, -1);
     struct dispatcher *dispatcher = reply->dispatcher;
-    if (reply->is_wanted) session_host_retry_paused(dispatcher->modules->host);
+    if (reply->is_wanted) session_host_wake(dispatcher->modules->host, WAKE(WAIT_READER));
 }
 
 static void end_walk(struct long_reply *reply) {
@@ -250,7 +250,7 @@ bool long_reply_give_way(struct session *session) {
                          hooks->has_victims(hooks->make_room_state)}) == PRESSURE_REFUSE)
         return false;
     reply->gives_way = true;
-    session_host_retry_paused(reply->dispatcher->modules->host);
+    session_host_wake(reply->dispatcher->modules->host, WAKE(WAIT_READER));
     return true;
 }
 
@@ -311,7 +311,7 @@ static void end_waiting_write(struct session *session) {
     count_reply(dispatcher, -1);
     ledger_free(LEDGER_CLIENTS, write);
     session->waiting_write = NULL;
-    if (has_reader) session_host_retry_paused(dispatcher->modules->host);
+    if (has_reader) session_host_wake(dispatcher->modules->host, WAKE(WAIT_READER));
 }
 
 bool long_reply_blocks_write(struct dispatcher *dispatcher, struct session *session,

@@ -18,6 +18,7 @@
 #include "server/resp/reply.h"
 #include "server/waiting/ack_gate.h"
 #include "server/waiting/push_queue.h"
+#include "server/waiting/wait_reason.h"
 
 struct access_grants;
 struct acl_user;
@@ -60,7 +61,7 @@ enum session_block {
     SESSION_BLOCKED_OWNER,    /* The same, or WAIT, forwarded to another session */
     /* From here on, the server is still doing the command's work: see session_awaits_work. */
     SESSION_BLOCKED_SAVE,     /* SAVE is writing the dump. */
-    SESSION_BLOCKED_DISK,     /* A configuration file is being synced. */
+    SESSION_BLOCKED_DISK,     /* A configuration file or the append-only file is being synced. */
     SESSION_BLOCKED_CLUSTER,  /* The bus, the metadata log or other nodes must decide or confirm. */
     SESSION_BLOCKED_MIGRATE,  /* MIGRATE is sending its keys. */
     SESSION_BLOCKED_FANOUT,   /* Other shards are running their parts. */
@@ -104,14 +105,32 @@ enum placement {
     PLACEMENT_WORKER,
 };
 
-/* What has happened to a request that has not run yet. The numbers are the lower 32 bits. */
-struct suspension {
+/* What has happened to a request that has not been answered yet. The numbers are the lower 32 bits. */
+struct deferral {
     uint32_t command;  /* The session's commands_run; with another value the rest is outdated. */
-    uint32_t blocker;  /* When the last long command began that it was suspended for, */
+    uint32_t blocker;  /* When the last long command began that it was deferred for, */
+    uint16_t slot;     /* with WAIT_SLOT, in which slot it met that command, */
     uint8_t count;     /* and how many different ones there were. */
+    uint8_t reason;    /* enum wait_reason, from session_defer until session_take_reason. */
     uint8_t placement; /* enum placement */
+    bool has_run;      /* Its handler has run without effect, and has counted its look-ups. */
 };
 
+/* The writes whose replies have not been released yet (execution/fence.h). */
+struct write_stamp {
+    uint64_t
+        slot_groups;  /* Bit n: a slot whose number is n modulo 64. 0: there is no such write. */
+    uint32_t epoch;   /* The fence's, at the first of them. */
+    bool is_in_doubt; /* One of them ended behind the fence. */
+};
+
+static inline void write_stamp_add(struct write_stamp *stamp, const struct write_stamp *later) {
+    if (stamp->slot_groups == 0) stamp->epoch = later->epoch;
+    stamp->slot_groups |= later->slot_groups;
+    stamp->is_in_doubt |= later->is_in_doubt;
+}
+
+/* A new field must be added to SESSION_FIELDS in execution/offload_proxy.c. */
 struct session {
     uint64_t id;
     struct reply_writer reply;
@@ -146,6 +165,7 @@ struct session {
     bool is_in_steps;  /* Several commands write one reply (forward/steps.c). */
     bool has_written;  /* Its current transaction or script has called a write command. */
     bool has_blocked;  /* One of its commands has waited for keys. */
+    bool holds_fence;  /* Its REPLICAOF is deferred (execution/fence.h). */
     bool close_after_reply;
     bool close_now;
     _Atomic bool is_dirty; /* A watched key has changed; set by the thread that changes it. */
@@ -193,7 +213,8 @@ struct session {
     struct bytes stream;
     uint64_t commands_run;
     struct session_usage usage;
-    struct suspension suspension;
+    struct deferral deferral;
+    struct write_stamp stamp;
     char peer[64]; /* "127.0.0.1:50000" or "/path:0" */
     char local[64];
     void *forwarding_state; /* Owned by server/forward; NULL: none. */
@@ -280,14 +301,26 @@ static inline bool session_is_subscriber(const struct session *session) {
 void session_deinit(struct session *session);
 
 /* Of the session's next request. */
-static inline struct suspension *session_suspension(struct session *session) {
-    if (session->suspension.command != (uint32_t)session->commands_run)
-        session->suspension = (struct suspension){.command = (uint32_t)session->commands_run};
-    return &session->suspension;
+static inline struct deferral *session_deferral(struct session *session) {
+    if (session->deferral.command != (uint32_t)session->commands_run)
+        session->deferral = (struct deferral){.command = (uint32_t)session->commands_run};
+    return &session->deferral;
 }
 
-/* Whether the session's next request has been suspended for a long command. */
+/* States why the session's request is about to be deferred. */
+static inline void session_defer(struct session *session, enum wait_reason reason) {
+    session_deferral(session)->reason = (uint8_t)reason;
+}
+
+/* For the host, after DISPATCH_DEFERRED. WAIT_NONE: no reason has been stated since the last call. */
+static inline enum wait_reason session_take_reason(struct session *session) {
+    enum wait_reason reason = session_deferral(session)->reason;
+    session->deferral.reason = WAIT_NONE;
+    return reason;
+}
+
+/* Whether the session's next request has been deferred for a long command. */
 static inline bool session_is_suspended(const struct session *session) {
-    return session->suspension.count > 0 &&
-           session->suspension.command == (uint32_t)session->commands_run;
+    return session->deferral.count > 0 &&
+           session->deferral.command == (uint32_t)session->commands_run;
 }

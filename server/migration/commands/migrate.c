@@ -436,7 +436,7 @@ static void finish(struct migrate_job *job) {
     enum { DELAYED_MS_MAX = 1000 };
     struct command_modules *modules = job->worker->migrator->modules;
     if (hold_release(dispatcher_holds(modules->dispatcher), job->hold))
-        session_host_retry_paused(modules->host);
+        session_host_wake(modules->host, WAKE(WAIT_HELD_KEY));
     job->hold = NULL;
     uint64_t now_ms = clock_monotonic_ms();
     uint64_t due_ms = modules->cluster == NULL

@@ -154,9 +154,28 @@ static void propagate(struct command_context *context, const struct bus_command 
     context_propagate_to_replicas(context, argv, argc);
 }
 
+/* False: the command runs again once a long command has ended. */
+static bool await_long_commands(struct command_context *context,
+                                const struct bus_command *command) {
+    const struct slot_moves *moves = context_modules(context)->cluster->moves;
+    bool may_delete_keys = context->session->kind == SESSION_NORMAL &&
+                           (databases_label(context->databases, command->slot) != SLOT_LABEL_NONE ||
+                            strays_are_in(moves, command->slot));
+    return may_delete_keys ? context_require_world(context)
+                           : context_await_slot(context, command->slot);
+}
+
+/* The role may not have been applied yet. */
+static bool stays_primary(struct cluster *cluster) {
+    cluster_lock(cluster);
+    bool is_primary = bus_epochs_view(cluster->bus).is_primary;
+    cluster_unlock(cluster);
+    return is_primary;
+}
+
 static void set_slot(struct command_context *context, struct bus_command *command,
                      int64_t timeout_ms) {
-    if (would_split_database(context, command)) return;
+    if (would_split_database(context, command) || !await_long_commands(context, command)) return;
     const char *refusal = make_way(context, command);
     if (refusal != NULL) {
         reply_error(context->reply, refusal);
@@ -178,7 +197,7 @@ static void set_slot(struct command_context *context, struct bus_command *comman
     // Everybody is parked until this is in the stream. If the node has just become a replica,
     // because its last slot has left, it no longer has a stream of its own, and the bus tells the
     // other nodes.
-    propagate(context, command);
+    if (stays_primary(cluster)) propagate(context, command);
     // The reply waits for no acknowledgement: an error would say that nothing has changed.
     const struct ack_need needs = context->session->needs;
     context_commit(context);

@@ -15,7 +15,9 @@
 #include "server/cluster/confirmation.h"
 #include "server/cluster/io/node_client.h"
 #include "server/dispatch/execution/own_commands.h"
+#include "server/dispatch/execution/suspension.h"
 #include "server/dispatch/session/blocking.h"
+#include "server/journal/journal.h"
 #include "server/keyspace/positions.h"
 #include "server/migration/migration_internal.h"
 #include "server/migration/stream/slot_pace.h"
@@ -65,11 +67,15 @@ struct slot_export {
     bool is_requested;       /* By the target. */
     bool knows_own_commands; /* The target and its replicas can take any value in steps. */
     bool tells_origin;       /* This node has a follower, so it sends ORIGIN. */
-    bool is_slowing;         /* Writers wait for the target. */
+    uint8_t waits;           /* The set of enum slot_wait that its slots have. */
 };
 
 static struct dispatch_worker *worker_of(const struct slot_export *export) {
     return export->moves->cluster->made_of.node_worker;
+}
+
+static struct dispatcher *dispatcher_of(const struct slot_export *export) {
+    return export->moves->cluster->made_of.modules->dispatcher;
 }
 
 /* Then the node's loop frees it, and `move` may be gone. */
@@ -79,12 +85,15 @@ static bool is_over(const struct slot_export *export) {
 
 /* -- effects; everything is parked -- */
 
-static void set_waits(struct slot_export *export, enum slot_wait wait) {
+static void set_waits(struct slot_export *export, unsigned waits) {
     struct slot_moves *moves = export->moves;
+    bool releases_some = (export->waits & ~waits) != 0;
+    export->waits = (uint8_t)waits;
     SLOT_SET_FOR_EACH (slot, &export->core.slots)
-        moves->waits[slot] = (uint8_t)wait;
+        moves->waits[slot] = (uint8_t)waits;
     moves_update_admission(moves);
-    if (wait == SLOT_WAITS_NOT) session_host_retry_paused(moves->cluster->made_of.modules->host);
+    if (releases_some)
+        session_host_wake(moves->cluster->made_of.modules->host, WAKE(WAIT_TOPOLOGY));
 }
 
 static void set_stream(struct slot_export *export, struct slot_stream *stream) {
@@ -101,7 +110,7 @@ static void finish(struct slot_export *export, const struct move_effect *end) {
     set_stream(export, NULL);
     if (export->stream != NULL) slot_stream_abort(export->stream);
     labels_hide(export->moves); // Before the bus counts the keys again.
-    set_waits(export, SLOT_WAITS_NOT);
+    set_waits(export, 0);
     labels_settle(export->moves);
 }
 
@@ -139,7 +148,7 @@ static void carry_out(struct slot_export *export, const struct move_effect *effe
         break;
     case MOVE_EFFECT_PAUSE:
         export->paused_ms = clock_monotonic_ms();
-        set_waits(export, SLOT_CLIENTS_WAIT);
+        set_waits(export, export->waits | SLOT_CLIENTS_WAIT);
         send_positions(export);
         notifications_follow(moves->cluster);
         break;
@@ -195,9 +204,31 @@ static void on_bus_result(struct cluster *cluster, uint64_t number,
 /* -- inputs from the node's loop -- */
 
 static void park_and_step(struct slot_export *export, struct move_input input) {
-    dispatch_exclusive_begin(worker_of(export));
+    dispatch_stop_beside_long(worker_of(export));
     step(export, input);
     dispatch_exclusive_end(worker_of(export));
+}
+
+static void park_and_set_waits(struct slot_export *export, enum slot_wait wait, bool is_on) {
+    if (is_on == ((export->waits & wait) != 0)) return;
+    dispatch_stop_beside_long(worker_of(export));
+    if (!is_over(export)) set_waits(export, is_on ? export->waits | wait : export->waits & ~wait);
+    dispatch_exclusive_end(worker_of(export));
+}
+
+/* For the two steps of the hand-over that no command on the slots may span. If one does, the node's loop
+ * tries again. */
+static void step_when_quiet(struct slot_export *export, enum move_input_type type) {
+    struct dispatcher *dispatcher = dispatcher_of(export);
+    if (suspension_delays_slots(dispatcher, &export->core.slots)) return moves_poll(export->moves);
+    dispatch_stop_beside_long(worker_of(export));
+    // A long write may have added to the stream since the last flush.
+    bool is_quiet =
+        !dispatcher_has_busy_slot(dispatcher, &export->core.slots) &&
+        (type != MOVE_INPUT_DRAINED || slot_stream_state(export->stream).ready_bytes == 0);
+    if (is_quiet) step(export, (struct move_input){.type = type});
+    dispatch_exclusive_end(worker_of(export));
+    if (!is_quiet) moves_poll(export->moves);
 }
 
 static void fail(struct slot_export *export, const char *message) {
@@ -338,12 +369,7 @@ static void pace_writers(struct slot_export *export) {
         fail(export, "The target takes no data, and the changes for it have reached their limit");
         return;
     }
-    bool must_slow = verdict == SLOT_PACE_SLOW;
-    if (must_slow == export->is_slowing) return;
-    export->is_slowing = must_slow;
-    dispatch_exclusive_begin(worker_of(export));
-    if (!is_over(export)) set_waits(export, must_slow ? SLOT_WRITERS_WAIT : SLOT_WAITS_NOT);
-    dispatch_exclusive_end(worker_of(export));
+    park_and_set_waits(export, SLOT_WRITERS_WAIT, verdict == SLOT_PACE_SLOW);
 }
 
 /* -- which commands the target knows -- */
@@ -442,7 +468,13 @@ static void wake_exports(void *moves) {
 /* While snapshots use all passes this does nothing, and is tried again. */
 static void start_stream(struct slot_export *export) {
     struct slot_moves *moves = export->moves;
-    dispatch_exclusive_begin(worker_of(export));
+    dispatch_stop_beside_long(worker_of(export));
+    // A script that began while nothing was journaled records no effects, and may yet reach the slots.
+    if (!journal_is_wanted(moves->cluster->made_of.modules->journal) &&
+        dispatcher_runs_script(dispatcher_of(export), true)) {
+        dispatch_exclusive_end(worker_of(export));
+        if (!dispatch_try_stop_world(worker_of(export))) return moves_poll(moves);
+    }
     if (!is_over(export) && moves->pass == NULL)
         moves->pass = slot_pass_create(moves->cluster->made_of.modules, wake_exports, moves);
     if (!is_over(export) && moves->pass != NULL) {
@@ -505,8 +537,11 @@ static void write_functions(const struct slot_export *export, struct buffer *out
         target.slot_count == 0;
     cluster_unlock(cluster);
     if (is_new && !sharing_is_on(cluster->sharing) &&
-        !databases_are_standby(cluster->made_of.databases))
+        !databases_are_standby(cluster->made_of.databases)) {
+        dispatch_stop_beside_long(worker_of(export));
         dispatch_run_own(worker_of(export), words, ARRAY_COUNT(words), &dump);
+        dispatch_exclusive_end(worker_of(export));
+    }
     struct bytes bulk = buffer_view(&dump); // Encoded like an argument of a request.
     if (bytes_start_with(bulk, "$") && !bytes_start_with(bulk, no_libraries)) {
         buffer_append_text(out, "*4\r\n$8\r\nFUNCTION\r\n$7\r\nRESTORE\r\n");
@@ -577,7 +612,9 @@ void export_start(struct slot_moves *moves, const struct node_id *target,
 static bool walk(struct slot_export *export) {
     struct slot_stream_state state = slot_stream_state(export->stream);
     if (state.ready_bytes + queued(export) >= AHEAD_BYTES) return false;
-    if (slot_stream_walk(export->stream, worker_of(export), WALK_US)) return true;
+    enum slot_walk result = slot_stream_walk(export->stream, worker_of(export), WALK_US);
+    if (result == SLOT_WALK_DELAYED) moves_poll(export->moves);
+    if (result != SLOT_WALK_OVER) return result == SLOT_WALK_CONTINUES;
     if (!slot_stream_state(export->stream).is_aborted)
         move_set_state(export->move, MOVE_STREAM, NULL);
     return false;
@@ -603,8 +640,11 @@ static bool copy(struct slot_export *export) {
     // A replica that took over without the label would keep the old keys as strays.
     if (export->core.phase == EXPORT_COPYING &&
         cluster_confirmation_has_reached(export->moves->cluster->confirmation,
-                                         export->label_offset))
-        park_and_step(export, (struct move_input){.type = MOVE_INPUT_CAUGHT_UP});
+                                         export->label_offset)) {
+        // The hand-over has deadlines. It waits for the slots' long commands once, before they start.
+        park_and_set_waits(export, SLOT_LONG_COMMANDS_WAIT, true);
+        step_when_quiet(export, MOVE_INPUT_CAUGHT_UP);
+    }
     send_word(export);
     return false;
 }
@@ -616,8 +656,7 @@ static bool carry_on(struct slot_export *export) {
     if (phase == EXPORT_PAUSED) {
         flush(export, true);
         if (is_over(export)) return false;
-        if (export->unconfirmed == 0)
-            park_and_step(export, (struct move_input){.type = MOVE_INPUT_DRAINED});
+        if (export->unconfirmed == 0) step_when_quiet(export, MOVE_INPUT_DRAINED);
     }
     send_word(export);
     return false;
@@ -638,13 +677,19 @@ static bool reap(struct slot_moves *moves) {
         if (!is_over(export) || export->stream == NULL) continue;
         resp_client_close(export->client);
         export->client = NULL;
-        if (slot_stream_walk(export->stream, worker, WALK_US)) {
-            has_more = true;
-            continue;
-        }
-        dispatch_exclusive_begin(worker);
+        enum slot_walk result = slot_stream_walk(export->stream, worker, WALK_US);
+        if (result == SLOT_WALK_DELAYED) moves_poll(moves);
+        has_more |= result == SLOT_WALK_CONTINUES;
+        if (result != SLOT_WALK_OVER) continue;
+        dispatch_stop_beside_long(worker);
         slot_stream_destroy(export->stream);
         export->stream = NULL;
+        if (slot_pass_release(moves->pass)) moves->pass = NULL;
+        dispatch_exclusive_end(worker);
+    }
+    if (moves->exports == NULL && moves->pass != NULL && // A long command has kept it in use.
+        !suspension_has_long_command(moves->cluster->made_of.modules->dispatcher)) {
+        dispatch_stop_beside_long(worker);
         if (slot_pass_release(moves->pass)) moves->pass = NULL;
         dispatch_exclusive_end(worker);
     }

@@ -75,7 +75,7 @@ struct unsaved_claim {
 static void serve_claimed(void *arg) {
     struct unsaved_claim *claim = arg;
     const struct cluster *cluster = claim->moves->cluster;
-    dispatch_exclusive_begin(cluster->made_of.node_worker);
+    dispatch_stop_beside_long(cluster->made_of.node_worker);
     cluster->migration->hold_arriving(claim->moves, &claim->slots, false);
     dispatch_exclusive_end(cluster->made_of.node_worker);
     mem_free(claim);
@@ -253,6 +253,9 @@ void import_begin(struct command_context *context, struct slot_moves *moves) {
     if (wanted == NULL && context_argument_is(context, 2, "COMPLY")) {
         reply_error(context->reply, "ERR The target does not ask for these slots any more");
         return;
+    }
+    SLOT_SET_FOR_EACH (slot, &slots) {
+        if (strays_are_in(moves, (uint16_t)slot) && !context_require_world(context)) return;
     }
     strays_before_import(moves, context->worker, &slots);
     if (!may_import(context, moves, &source, &slots)) return;

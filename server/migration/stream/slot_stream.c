@@ -11,6 +11,7 @@
 #include "server/base/slot_set.h"
 #include "server/command/command_writer.h"
 #include "server/dispatch/execution/between_commands.h"
+#include "server/dispatch/execution/suspension.h"
 #include "server/image/image.h"
 #include "server/keyspace/passes.h"
 #include "server/types/generic/generic.h"
@@ -31,7 +32,7 @@ struct slot_stream {
     struct slot_pass *pass;
     struct slot_set slots;
     bool knows_own_commands;
-    bool is_aborted; /* Changes while everything is parked. */
+    _Atomic bool is_aborted; /* A long write may read it during a partial stop. */
 
     uint8_t phases[SLOT_COUNT]; /* enum slot_phase; each is covered by its slot's lock. */
     /* The walk's position. The lock of that slot covers it, and the values. */
@@ -332,6 +333,8 @@ static bool step(struct slot_stream *stream) {
         stream->phases[stream->slot] = SLOT_IN_WALK;
     }
     if (has_failed(stream)) return false;
+    while (stream->is_aborted && stream->values != NULL)
+        drop_first_value(stream);
     if (stream->values != NULL) {
         stream->step_db = stream->values->db;
         if (image_step(stream->values->image)) drop_first_value(stream);
@@ -343,24 +346,28 @@ static bool step(struct slot_stream *stream) {
     return true;
 }
 
-bool slot_stream_walk(struct slot_stream *stream, struct dispatch_worker *worker,
-                      uint64_t budget_us) {
+enum slot_walk slot_stream_walk(struct slot_stream *stream, struct dispatch_worker *worker,
+                                uint64_t budget_us) {
     uint64_t began_us = clock_monotonic_us();
     bool goes_on = true;
     while (goes_on && clock_monotonic_us() - began_us < budget_us) {
         struct slot_range run;
-        if (!slot_set_next_range(&stream->slots, stream->slot, &run)) return false;
-        if (stream->is_aborted && stream->phases[run.first] != SLOT_IN_WALK) return false;
+        if (!slot_set_next_range(&stream->slots, stream->slot, &run)) return SLOT_WALK_OVER;
+        if (stream->is_aborted && stream->phases[run.first] != SLOT_IN_WALK) return SLOT_WALK_OVER;
         if (stream->phases[run.first] != SLOT_IN_WALK) stream->slot = run.first;
         if (stream->step_db == DATABASE_MAX || stream->is_aborted) {
-            dispatch_lock_slots(worker, &run.first, 1);
+            if (!dispatch_lock_slot_unless_long(worker, run.first)) {
+                // The walk then gets the slot before the next offloaded request does.
+                (void)suspension_delays_timer(stream->pass->modules->dispatcher, run.first);
+                return SLOT_WALK_DELAYED;
+            }
             goes_on = step(stream);
             dispatch_unlock_slots(worker);
         }
         if (stream->step_db != DATABASE_MAX && !stream->is_aborted)
             goes_on = !has_failed(stream) && queue_step(stream);
     }
-    return true;
+    return SLOT_WALK_CONTINUES;
 }
 
 /* -- life -- */
@@ -379,7 +386,6 @@ struct slot_pass *slot_pass_create(const struct command_modules *modules,
     pass->wake = wake_fn;
     pass->wake_arg = arg;
     ASSERT(databases_attach_pass(modules->databases, &pass->base));
-    dispatcher_set_admission(modules->dispatcher, ADMISSION_PASS, true);
     return pass;
 }
 
@@ -389,10 +395,10 @@ void slot_pass_destroy(struct slot_pass *pass) {
 
 bool slot_pass_release(struct slot_pass *pass) {
     ASSERT_PARKED();
-    if (pass->stream_count > 0) return false;
+    // A long write may be in one of the pass's callbacks.
+    if (pass->stream_count > 0 || dispatcher_is_stop_partial(pass->modules->dispatcher))
+        return false;
     databases_detach_pass(pass->modules->databases, &pass->base);
-    if (databases_pass_count(pass->modules->databases) == 0)
-        dispatcher_set_admission(pass->modules->dispatcher, ADMISSION_PASS, false);
     slot_pass_destroy(pass);
     return true;
 }
@@ -420,7 +426,10 @@ struct slot_stream *slot_stream_create(struct slot_pass *pass, const struct slot
 void slot_stream_abort(struct slot_stream *stream) {
     ASSERT_PARKED();
     stream->is_aborted = true;
-    while (stream->values != NULL)
+    bool is_busy =
+        stream->slot < SLOT_COUNT && // Then the walk drops the values.
+        dispatcher_is_slot_busy(stream->pass->modules->dispatcher, (uint16_t)stream->slot);
+    while (!is_busy && stream->values != NULL)
         drop_first_value(stream);
     wake(stream);
 }

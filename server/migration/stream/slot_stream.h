@@ -29,7 +29,8 @@ struct slot_pass;
  * snapshots use all passes at the moment. Everything is parked. */
 struct slot_pass *slot_pass_create(const struct command_modules *modules, void (*wake)(void *arg),
                                    void *arg);
-/* Ends and frees the pass if it has no streams, and returns whether it did. Everything is parked. */
+/* Ends and frees the pass if it has no streams and the stop is not partial, and returns whether it did.
+ * Everything is parked. */
 bool slot_pass_release(struct slot_pass *pass);
 /* Only frees it, when no worker runs any more. NULL is fine. */
 void slot_pass_destroy(struct slot_pass *pass);
@@ -38,15 +39,21 @@ void slot_pass_destroy(struct slot_pass *pass);
  * Everything is parked. */
 struct slot_stream *slot_stream_create(struct slot_pass *pass, const struct slot_set *slots,
                                        bool knows_own_commands);
-/* When slot_stream_walk has returned false, or no worker runs any more. NULL is fine. */
+/* When slot_stream_walk has returned SLOT_WALK_OVER, or no worker runs any more. NULL is fine. */
 void slot_stream_destroy(struct slot_stream *stream);
 
 /* Ends the stream. What is left for the walk is to clear its marks. Everything is parked. */
 void slot_stream_abort(struct slot_stream *stream);
 
-/* Walks on for about `budget_us`, one slot locked at a time. False: the walk is over. */
-bool slot_stream_walk(struct slot_stream *stream, struct dispatch_worker *worker,
-                      uint64_t budget_us);
+enum slot_walk {
+    SLOT_WALK_CONTINUES,
+    SLOT_WALK_DELAYED, /* A long command holds the slot: try again in SUSPENSION_POLL_MS. */
+    SLOT_WALK_OVER,
+};
+
+/* Walks on for about `budget_us`, one slot locked at a time. */
+enum slot_walk slot_stream_walk(struct slot_stream *stream, struct dispatch_worker *worker,
+                                uint64_t budget_us);
 
 /* An effect in `db`, as the journal has it. Its slot is locked. */
 void slot_stream_add_effect(struct slot_stream *stream, uint16_t slot, unsigned db,

@@ -4,6 +4,7 @@
  * its loop. It leaves alone clients that are in the middle of a command or wait for something.
  */
 #include "server/base/check.h"
+#include "server/dispatch/execution/suspension.h"
 #include "server/net/clients/client_internal.h"
 
 enum { READS_MAX = 16 }; /* For one client at a time, since all workers stand still. */
@@ -43,8 +44,8 @@ static void serve_client(struct client *client, struct request *request) {
     }
     // Memory for a long request can't be made in the middle of a script.
     if (request_is_skipping(&client->room.skip) || client->room.link != NULL) return;
-    if (client->wait == WAIT_SLICE ||
-        (client_is_deferred(client) && session_is_suspended(&client->session)))
+    if (suspension_uses_watches(network->dispatcher, &client->session)) return;
+    if (client->wait == WAIT_SLICE || wait_is_for_long_command(client->wait))
         client_set_wait(client, WAIT_NONE);
     bool has_input = client->in.len > 0;
     for (int i = 0; flush(client) && client_may_run(client) && i < READS_MAX; i++) {

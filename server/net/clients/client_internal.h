@@ -65,8 +65,9 @@ void client_want_write(struct client *client);
 void held_leave(struct client *client);
 /* To be called when its session has blocked or was unblocked. */
 void client_count_blocked(struct client *client);
-/* CLIENT LIST and INFO show a client whose command is put aside as blocked. */
-void client_set_wait(struct client *client, enum client_wait wait);
+/* Moves the client to the list of this reason, if it is deferred. CLIENT LIST and INFO then show it as
+ * blocked. */
+void client_set_wait(struct client *client, enum wait_reason wait);
 
 /* -- overdrawn.c -- */
 
@@ -338,8 +339,8 @@ static inline bool scheduling_may_yield(const struct worker *worker) {
  * `rest_bytes` of input follow it. */
 void scheduling_yield(struct client *client, const struct command_request *last, size_t rest_bytes);
 
-/* The client's next request could not run. `is_deferred`: see command_room_take_deferred. */
-void scheduling_defer(struct client *client, bool is_deferred);
+/* The client's next request could not run, for the reason that its session has. */
+void scheduling_defer(struct client *client);
 
 static inline uint64_t client_deferred_ms(const struct client *client) {
     return client->last_wait == WAIT_NONE ? 0 : clock_monotonic_ms() - client->wait_since_ms;
@@ -374,7 +375,7 @@ static inline bool request_memory_concerns_next(const struct client *client) {
     return pressure_is_on() || (client->session.transaction != NULL && pressure_is_limited());
 }
 
-/* dispatch_execute, once the request has its memory. Sets the client's `wait` if it has to wait for that. */
+/* dispatch_execute, once the request has its memory. Otherwise the request is deferred. */
 enum dispatch_result request_memory_execute(struct client *client,
                                             const struct command_request *request);
 

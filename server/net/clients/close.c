@@ -1,5 +1,6 @@
 /* Closing a client, and freeing it. */
 #include "server/audit/audit_log.h"
+#include "server/dispatch/execution/fence.h"
 #include "server/dispatch/execution/offload.h"
 #include "server/dispatch/execution/suspension.h"
 #include "server/dispatch/session/blocking.h"
@@ -30,6 +31,7 @@ NOINLINE void client_kill(struct client *client) {
     blocking_note_gone(&client->session);
     client_cancel_offload(client);
     client_set_wait(client, WAIT_NONE);
+    fence_release_request(worker->network->dispatcher, &client->session);
     if (client->feed != NULL) client->feed->closed(client->feed_state);
     pubsub_forget(worker->network->modules->pubsub, &client->session);
     monitor_forget(worker->network->dispatcher, &client->session);

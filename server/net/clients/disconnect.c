@@ -91,7 +91,8 @@ static bool has_block_option(const struct command_request *command) {
 bool disconnect_forbids(const struct client *client, const struct command_request *command) {
     const uint32_t pops = COMMAND_BLOCKING | COMMAND_WRITE;
     if (!client->has_left_in_delay ||
-        (client->last_wait != WAIT_NONE && client->last_wait != WAIT_MEMORY))
+        (client->last_wait != WAIT_NONE && client->last_wait != WAIT_POOL &&
+         !wait_is_for_memory(client->last_wait)))
         return false;
     if (command->entry == NULL || client->session.transaction != NULL) return false;
     const struct command *row = command->entry->row;

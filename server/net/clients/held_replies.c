@@ -1,5 +1,5 @@
 /* Replies that wait: for the disk with appendfsync always, for replicas with confirm-writes or
- * min-replicas-to-ack.
+ * min-replicas-to-ack. Also the replies of writes that are in doubt (dispatch/execution/fence.h).
  *
  * A client's output is one buffer. A mark divides it: what lies before `open_end` may be sent, what
  * lies between there and `gate_end` needs what the session needed when the mark was set, and the
@@ -8,6 +8,7 @@
  */
 #include "server/base/clock.h"
 #include "server/base/log.h"
+#include "server/dispatch/execution/fence.h"
 #include "server/dispatch/execution/offload.h"
 #include "server/net/clients/client_internal.h"
 
@@ -98,24 +99,30 @@ static void refuse(struct client *client, const char *text, bool stays_open, boo
     client->gate_end = 0;
     client->is_disowned = false;
     session->needs = (struct ack_need){0};
+    session->stamp = (struct write_stamp){0};
     client->passed_commands = session->commands_run;
     if (!is_last) return;
     session->write_position = 0;
     session->close_after_reply = true;
 }
 
+static const char *disowned_error(const struct dispatcher *dispatcher) {
+    if (fence_covers_role(dispatcher) ||
+        (dispatcher_admission(dispatcher) & ADMISSION_REPLICA) != 0)
+        return "UNBLOCKED This node became a replica before enough replicas had "
+               "acknowledged the data of this reply. " TELLS_NOTHING;
+    return "UNBLOCKED Another node took over before this reply could be sent. " TELLS_NOTHING;
+}
+
 /* Whether the replies have waited for replicas too long, or in vain. */
 static bool refuse_if_over(struct client *client) {
     const struct ack_gate *acks = client->worker->network->acks;
-    if (!atomic_load_explicit(&acks->is_on, memory_order_relaxed)) return false;
     if (client->is_disowned) {
-        refuse(client,
-               "UNBLOCKED This node became a replica before enough replicas had "
-               "acknowledged the data of this reply. " TELLS_NOTHING,
-               false, true);
+        refuse(client, disowned_error(client->worker->network->dispatcher), false, true);
         return true;
     }
-    if (client->gate_end == 0) return false;
+    if (!atomic_load_explicit(&acks->is_on, memory_order_relaxed) || client->gate_end == 0)
+        return false;
     enum ack_verdict verdict = check_acks(client, &client->gate_acks);
     if (verdict == ACK_PASSES) return false; // It may still wait for the disk.
     uint64_t timeout_ms = ack_gate_timeout_ms(acks, verdict);
@@ -154,6 +161,7 @@ NOINLINE size_t held_open_output(struct client *client) {
         return client->is_dying ? client->out_sent : client->out.len;
     if (may_pass(client, session->write_position, &session->needs)) {
         client->gate_end = 0;
+        session->stamp.slot_groups = 0;
         // The timeout of a blocked pop says that its keys have stayed empty.
         // That is a read, and needs the lease. A replica notes no needs, and gets no lease.
         bool keeps_reading = session->waiter != NULL && !ack_need_is_none(&session->needs);
@@ -221,6 +229,14 @@ bool network_is_gated(const struct network *network) {
     return atomic_load(&network->gate) != UINT64_MAX;
 }
 
+/* Outside a cluster, REPLICAOF may replace this primary while replies to writes wait for the disk. */
+static bool awaits_disk_in_vain(const struct client *client) {
+    const struct network *network = client->worker->network;
+    return !network->modules->is_cluster && !dispatcher_writes_paused(network->dispatcher) &&
+           !client->is_in_command && client->session.stamp.slot_groups != 0 &&
+           client->session.write_position > atomic_load(&network->gate);
+}
+
 void network_disown_held(struct network *network) {
     ASSERT_PARKED();
     for (uint32_t i = 0; i < network->host.worker_count; i++) {
@@ -228,7 +244,8 @@ void network_disown_held(struct network *network) {
         for (struct client *client = worker->clients; client != NULL; client = client->next) {
             struct session *session = &client->session;
             // A blocked client that has no reply yet is redirected instead.
-            if (client->out.len > 0 && check_acks(client, &session->needs) != ACK_PASSES)
+            if (client->out.len > 0 &&
+                (check_acks(client, &session->needs) != ACK_PASSES || awaits_disk_in_vain(client)))
                 client->is_disowned = true;
             session->needs = client->gate_acks = (struct ack_need){0};
             struct client *proxy =

@@ -57,26 +57,64 @@ static void post(struct session_host *host, uint64_t session_id,
     loop_post(worker_of(host, session_id)->loop, run_post, post);
 }
 
-static void worker_retry_paused(void *arg) {
-    struct worker *worker = arg;
+struct wake_up {
+    struct worker *worker;
+    uint32_t reasons;
+};
+
+/* Blocked commands and long replies have run in part, so they are in no list of deferred requests. */
+static void retry_unfinished(struct worker *worker) {
     struct client *next = NULL;
-    suspension_begin_retries(worker->dispatch);
-    worker->has_retried = true;
     for (struct client *client = worker->clients; client != NULL; client = next) {
         next = client->next;
-        blocking_retry(worker->dispatch, &client->session);
+        if (client->session.waiter != NULL) blocking_retry(worker->dispatch, &client->session);
         long_reply_resume(worker->dispatch, &client->session);
         if (client->is_piece_delayed) client_want_write(client);
-        if (client_is_deferred(client)) client_resume(client);
-        // The function may have closed the next client, which then no longer points to the others.
+        // Serving may have closed the next client, which then no longer points to the others.
         if (next != NULL && next->is_dying) next = worker->clients;
     }
 }
 
-static void retry_paused(struct session_host *host) {
+/* A client that is deferred again goes to the end of a list, so each is tried once. */
+static void retry_deferred(struct worker *worker, enum wait_reason reason) {
+    const struct deferred_list *list = &worker->deferred[reason];
+    size_t count = 0;
+    for (const struct client *client = list->first; client != NULL; client = client->next_deferred)
+        count++;
+    for (; count > 0 && list->first != NULL; count--) {
+        struct client *client = list->first;
+        if (wait_is_for_long_command(reason) &&
+            suspension_continues(worker->network->dispatcher, &client->session, reason)) {
+            client_set_wait(client, reason);
+        } else {
+            client_resume(client);
+        }
+    }
+}
+
+static void run_wake_up(void *arg) {
+    const uint32_t of_unfinished =
+        WAKE(WAIT_PAUSE) | WAKE(WAIT_TOPOLOGY) | WAKE(WAIT_HELD_KEY) | WAKE(WAIT_SLOT);
+    const struct wake_up wake_up = *(const struct wake_up *)arg;
+    struct worker *worker = wake_up.worker;
+    ledger_free(LEDGER_CLIENTS, arg);
+    if ((wake_up.reasons & WAKE_AFTER_LONG_COMMAND) != 0) {
+        suspension_begin_retries(worker->dispatch);
+        worker->has_retried = true;
+    }
+    if ((wake_up.reasons & of_unfinished) != 0) retry_unfinished(worker);
+    for (uint32_t left = wake_up.reasons; left != 0; left &= left - 1)
+        retry_deferred(worker, (enum wait_reason)__builtin_ctz(left));
+}
+
+static void wake(struct session_host *host, uint32_t reasons) {
     struct network *network = network_of(host);
-    for (uint32_t i = 0; i < host->worker_count; i++)
-        loop_post(network->workers[i].loop, worker_retry_paused, &network->workers[i]);
+    ASSERT((reasons & ~WAKE_ALL) == 0);
+    for (uint32_t i = 0; i < host->worker_count; i++) {
+        struct wake_up *wake_up = ledger_alloc(LEDGER_CLIENTS, sizeof(*wake_up));
+        *wake_up = (struct wake_up){&network->workers[i], reasons};
+        loop_post(network->workers[i].loop, run_wake_up, wake_up);
+    }
 }
 
 /* -- one session -- */
@@ -270,7 +308,7 @@ const struct session_host_calls network_host_calls = {
     .is_worker = is_worker,
     .post_worker = post_worker,
     .post = post,
-    .retry_paused = retry_paused,
+    .wake = wake,
     .block = block,
     .unblock = unblock,
     .pushed = pushed,

@@ -1,4 +1,5 @@
-/* A worker's lists of its clients: all of them, by id, with output to write, and with replies that wait. */
+/* A worker's lists of its clients: all of them, by id, with output to write, with replies that wait, and with
+ * deferred requests. */
 #include "server/acl/user_stats.h"
 #include "server/net/client_lookup.h"
 #include "server/net/clients/client_internal.h"
@@ -86,7 +87,28 @@ void client_count_blocked(struct client *client) {
         atomic_fetch_add(&client->worker->network->blocked_stream_count, is_blocked ? 1 : -1);
 }
 
-void client_set_wait(struct client *client, enum client_wait wait) {
+static void leave_deferred(struct client *client) {
+    *client->deferred_link = client->next_deferred;
+    if (client->next_deferred != NULL) {
+        client->next_deferred->deferred_link = client->deferred_link;
+    } else {
+        client->worker->deferred[client->wait].last_link = client->deferred_link;
+    }
+    client->deferred_link = NULL;
+}
+
+static void join_deferred(struct client *client) {
+    struct deferred_list *list = &client->worker->deferred[client->wait];
+    client->deferred_link = list->first == NULL ? &list->first : list->last_link;
+    client->next_deferred = NULL;
+    *client->deferred_link = client;
+    list->last_link = &client->next_deferred;
+}
+
+void client_set_wait(struct client *client, enum wait_reason wait) {
+    ASSERT((client->deferred_link != NULL) == client_is_deferred(client));
+    if (client_is_deferred(client)) leave_deferred(client);
     client->wait = (uint8_t)wait;
+    if (client_is_deferred(client)) join_deferred(client);
     client_count_blocked(client);
 }

@@ -126,8 +126,11 @@ static void finish(struct offload *offload) {
         scheduling_end_request(client);
         request_memory_review_output(client, offload->entry, before, client->in.len);
         client_note_memory(client);
-    } else if (offload->is_deferred || client->session.reply.lacking_bytes > 0) {
-        scheduling_defer(client, offload->is_deferred);
+    } else if (client->session.deferral.reason != WAIT_NONE) {
+        scheduling_defer(client);
+    } else if (client->session.deferral.has_run && client->last_wait == WAIT_NONE) {
+        client->last_wait = WAIT_POOL; // So request_memory_execute knows that it is a repetition.
+        client->wait_since_ms = clock_monotonic_ms();
     }
     if (!client_is_deferred(client)) network_resume(worker->network, &client->session);
     ledger_free(LEDGER_CLIENTS, own);

@@ -3,6 +3,7 @@
 
 #include "server/acl/user_stats.h"
 #include "server/base/clock.h"
+#include "server/dispatch/execution/fence.h"
 #include "server/dispatch/session/file_save.h"
 #include "server/dispatch/session/long_reply.h"
 #include "server/net/clients/client_internal.h"
@@ -72,9 +73,13 @@ static ssize_t write_some(struct client *client, struct iovec *pieces, int count
 static size_t open_output(struct client *client) {
     const struct network *network = client->worker->network;
     uint64_t gate = atomic_load_explicit(&network->gate, memory_order_acquire);
-    if (LIKELY(client->session.write_position <= gate &&
+    if (client->session.stamp.slot_groups != 0 &&
+        UNLIKELY(fence_doubts_replies(network->dispatcher, &client->session)))
+        client->is_disowned = true;
+    if (LIKELY(client->session.write_position <= gate && !client->is_disowned &&
                !atomic_load_explicit(&network->acks->is_on, memory_order_relaxed))) {
         client->gate_end = 0;
+        client->session.stamp.slot_groups = 0;
         return client->out.len;
     }
     return held_open_output(client);

@@ -53,7 +53,7 @@ void overdrawn_set(struct client *client, enum transfer transfer, size_t bytes) 
 
 void overdrawn_note_asking(struct client *client) {
     struct client_room *room = &client->room;
-    bool has_waited = room->is_waiting || client->last_wait == WAIT_MEMORY;
+    bool has_waited = room->is_waiting || wait_is_for_memory(client->last_wait);
     if (room->overdrawn != TRANSFER_NONE) return;
     room->overdrew_us = has_waited ? room->since_us : clock_monotonic_us();
     // A client that was chosen for its record tells nothing about those that asked with it.

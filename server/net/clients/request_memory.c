@@ -48,10 +48,10 @@ NOINLINE enum dispatch_result request_memory_execute(struct client *client,
     struct session *session = &client->session;
     struct dispatch_worker *dispatch = client->worker->dispatch;
     if (room_brake_delays(client, request)) {
-        client->wait = WAIT_BRAKE;
+        session_defer(session, WAIT_BRAKE);
         return DISPATCH_DEFERRED;
     }
-    bool has_run = client->room.reply_bytes > 0;
+    bool has_run = session_deferral(session)->has_run;
     bool is_large_import = session->kind == SESSION_IMPORTER && pressure_is_limited() &&
                            request->wire.len >= COMMAND_ROOM_STEP;
     enum pressure_verdict verdict =
@@ -65,7 +65,7 @@ NOINLINE enum dispatch_result request_memory_execute(struct client *client,
         dispatch_refuse_for_memory(dispatch, session, request->entry);
         result = DISPATCH_DONE;
     } else {
-        client->wait = WAIT_MEMORY;
+        session_defer(session, WAIT_MEMORY);
     }
     if (result != DISPATCH_DEFERRED && result != DISPATCH_OFFLOADED)
         client->room.complete_bytes = 0;

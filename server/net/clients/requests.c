@@ -3,7 +3,6 @@
 #include "server/acl/user_stats.h"
 #include "server/base/clock.h"
 #include "server/base/log.h"
-#include "server/dispatch/execution/command_room.h"
 #include "server/dispatch/session/transaction.h"
 #include "server/net/clients/client_internal.h"
 #include "server/structs/blob.h"
@@ -74,7 +73,7 @@ static bool run_request(struct client *client, const struct command_request *req
         if (result == DISPATCH_OFFLOADED && !session->close_now) {
             client_offload(client);
         } else {
-            scheduling_defer(client, command_room_take_deferred(dispatch));
+            scheduling_defer(client);
         }
         return false;
     }
@@ -190,8 +189,9 @@ size_t client_run_requests(struct client *client, struct bytes input) {
         client_want_write(client);
         if (UNLIKELY(needs_output_check(client)) && client_is_over_output_limit(client))
             client_close_over_output_limit(client);
-    } else if (client->out.cap > 0) {
-        client_return_output_buffer(client);
+    } else {
+        session->stamp = (struct write_stamp){0}; // No reply acknowledges those writes.
+        if (client->out.cap > 0) client_return_output_buffer(client);
     }
     return at;
 }

@@ -157,7 +157,8 @@ enum pressure_verdict room_for_input(struct client *client) {
         // More input does not help a client whose commands wait, unless it sends all before it reads.
         bool is_needed = client_may_run(client) || !input_may_evict(client);
         if (!is_needed && !pressure_fits(PRESSURE_BUFFER, cap)) {
-            if (client->wait != WAIT_MEMORY && client->wait != WAIT_BRAKE) room_wait(client, cap);
+            if (!wait_is_for_memory(client->wait) && client->wait != WAIT_BRAKE)
+                room_wait(client, cap);
             return PRESSURE_WAIT;
         }
         bool is_batch = !input_may_evict(client) && in->len >= pressure_share(SHARE_PIPELINE) &&
@@ -168,7 +169,7 @@ enum pressure_verdict room_for_input(struct client *client) {
             room_wait(client, cap);
             verdict = PRESSURE_WAIT;
         }
-        if (client->wait == WAIT_MEMORY || client->wait == WAIT_BRAKE)
+        if (wait_is_for_memory(client->wait) || client->wait == WAIT_BRAKE)
             room_enqueue(client); // For its command.
         if (verdict != PRESSURE_GO) return verdict;
     }
@@ -467,7 +468,7 @@ bool room_brake_delays(const struct client *client, const struct command_request
     const struct session *session = &client->session;
     // The writes of a forwarding client run in other sessions. A large request frees memory by running.
     if (request->entry == NULL || session->kind != SESSION_NORMAL || exclusive_is_mine() ||
-        session->forwarding == FORWARDING_CLIENT || client->last_wait == WAIT_MEMORY ||
+        session->forwarding == FORWARDING_CLIENT || wait_is_for_memory(client->last_wait) ||
         client->room.has_overdraft)
         return false;
     uint64_t flags = command_memory_flags(request->entry->row->flags);

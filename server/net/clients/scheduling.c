@@ -30,21 +30,12 @@ void scheduling_note_wait_us(struct worker *worker, uint64_t wait_us) {
     scheduling_note_wait(worker, (uint64_t)((double)wait_us * clock_ticks_per_us()));
 }
 
-static enum client_wait reason_to_wait(const struct client *client, bool is_deferred) {
-    const struct session *session = &client->session;
-    if (client_is_deferred(client)) return (enum client_wait)client->wait;
-    if (session->reply.lacking_bytes > 0) return WAIT_MEMORY;
-    if (is_deferred) return WAIT_BRAKE;
-    if (session->waiting_write != NULL) return WAIT_READER;
-    if (session_is_suspended(session)) return WAIT_SCRIPT;
-    return session->awaits_owners ? WAIT_OWNER : WAIT_PAUSE;
-}
-
-NOINLINE void scheduling_defer(struct client *client, bool is_deferred) {
-    enum client_wait wait = reason_to_wait(client, is_deferred);
+NOINLINE void scheduling_defer(struct client *client) {
+    enum wait_reason wait = session_take_reason(&client->session);
     if (client->session.close_now || client->is_dying) return client_kill(client);
+    ASSERT(wait >= WAIT_FIRST_DEFERRED);
     if (client->session.reply.lacking_bytes > 0) room_note_lack(client);
-    if (is_deferred) client->room.reply_bytes = 0; // The command lacks memory, not its reply.
+    if (wait == WAIT_HEADROOM) client->room.reply_bytes = 0; // Its reply does not lack memory.
     if (wait == WAIT_BRAKE) room_enqueue(client);
     if (client->last_wait == WAIT_NONE) client->wait_since_ms = clock_monotonic_ms();
     client->last_wait = (uint8_t)wait;
@@ -52,7 +43,7 @@ NOINLINE void scheduling_defer(struct client *client, bool is_deferred) {
 }
 
 NOINLINE void scheduling_end_wait(struct client *client) {
-    if (client->last_wait == WAIT_SCRIPT) {
+    if (wait_is_for_long_command(client->last_wait)) {
         client->worker->stats.suspended++;
         scheduling_note_wait_us(client->worker, client_deferred_ms(client) * 1000);
     }

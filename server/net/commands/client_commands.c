@@ -307,7 +307,7 @@ void client_pause(struct command_context *context) {
 
 void client_unpause(struct command_context *context) {
     dispatcher_unpause(context_modules(context)->dispatcher, PAUSE_BY_COMMAND);
-    session_host_retry_paused(context_modules(context)->host);
+    session_host_wake(context_modules(context)->host, WAKE(WAIT_PAUSE));
     reply_ok(context->reply);
 }
 

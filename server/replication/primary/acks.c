@@ -203,7 +203,7 @@ void acks_change_role(struct replication *replication, bool is_replica) {
 void replication_note_lease(struct replication *replication) {
     network_recheck_held(replication->network);
     if (atomic_load(&gate_of(replication)->hand_over_ms) != 0)
-        session_host_retry_paused(replication->host);
+        session_host_wake(replication->host, WAKE(WAIT_PAUSE));
 }
 
 void acks_tick(struct replication *replication) {
@@ -226,7 +226,7 @@ static void await_replicas(struct replication *replication) {
     bool awaits = has_too_few && expects_replicas(replication);
     dispatcher_set_admission(dispatcher, ADMISSION_AWAITS_REPLICAS, awaits);
     if (!awaits && (admission & ADMISSION_AWAITS_REPLICAS) != 0)
-        session_host_retry_paused(replication->host);
+        session_host_wake(replication->host, WAKE(WAIT_REPLICAS));
 }
 
 void replication_update_admission(struct replication *replication) {

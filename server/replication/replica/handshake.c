@@ -312,7 +312,7 @@ static void begin_partial(struct replication *replication, struct bytes words) {
     while (words.len > 0 && words.data[0] == ' ')
         words = bytes_from(words, 1);
     primary_link_end_greeting(replication);
-    dispatch_exclusive_begin(replication->worker);
+    dispatch_stop_beside_long(replication->worker);
     if (!primary_link_is_stale(&replication->primary)) {
         own_writes_forget(replication);
         if (!is_known_history(replication, words))

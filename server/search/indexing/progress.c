@@ -161,7 +161,7 @@ static void report_unfit(struct search *search) {
 }
 
 static void run_parked(struct search *search, void (*step)(struct search *search)) {
-    dispatch_exclusive_begin(search->modules->node_worker);
+    if (!dispatch_try_stop_world(search->modules->node_worker)) return; // A later tick tries again.
     if (indexer_may_work(search->indexer)) step(search);
     dispatch_exclusive_end(search->modules->node_worker);
 }

@@ -31,6 +31,8 @@ struct listing {
     size_t slot_ends[SLOT_COUNT]; /* Where those of each slot end. */
     struct buffer expiring;       /* struct expiring_name, in the order of the reply. */
     struct slot_set expiring_slots;
+    /* Hidden at the start or at the end. So the slots of an atomic move appear together or not at all. */
+    struct slot_set omitted_slots;
     struct census_changes changes[SLOT_COUNT];
 };
 
@@ -43,6 +45,15 @@ static bool matches(void *arg, struct bytes name) {
 static bool has_whole_reply(const struct listing *listing) {
     const struct reply_writer *reply = listing->reply;
     return !reply->is_muted && !reply->is_cut && reply->lacking_bytes == 0;
+}
+
+static void omit_hidden_slots(struct listing *listing) {
+    const struct databases *databases = listing->walk->context->databases;
+    if (!databases_is_cluster(databases)) return;
+    for (unsigned slot = listing->first_slot; slot <= listing->walk->last_slot; slot++) {
+        if (databases_is_hidden(databases, (uint16_t)slot))
+            slot_set_add(&listing->omitted_slots, slot);
+    }
 }
 
 /* -- the scan -- */
@@ -157,7 +168,8 @@ static void remove_outdated(struct listing *listing, int64_t hidden_until_ms) {
     size_t offset = listing->mark;
     for (unsigned slot = listing->first_slot; slot <= listing->walk->last_slot; slot++) {
         struct census_changes changes = listing->changes[slot];
-        if (changes.count == 0 && !slot_set_has(&listing->expiring_slots, slot)) {
+        bool is_omitted = slot_set_has(&listing->omitted_slots, slot);
+        if (changes.count == 0 && !is_omitted && !slot_set_has(&listing->expiring_slots, slot)) {
             end = keep_names(out, end, offset, listing->slot_ends[slot]);
             offset = listing->slot_ends[slot];
         }
@@ -167,7 +179,7 @@ static void remove_outdated(struct listing *listing, int64_t hidden_until_ms) {
             bool has_expired = false;
             if (next < expiring_count && expiring[next].offset == from)
                 has_expired = expiring[next++].deadline_ms <= hidden_until_ms;
-            if (has_expired || census_changes_have(changes, name)) {
+            if (has_expired || is_omitted || census_changes_have(changes, name)) {
                 listing->walk->found--;
             } else {
                 end = keep_names(out, end, from, offset);
@@ -183,7 +195,7 @@ static void add_changed(struct listing *listing, int64_t hidden_until_ms) {
         for (size_t i = 0; i < listing->changes[slot].count; i++) {
             const struct census_note *note = listing->changes[slot].notes[i];
             if (!note->exists || (note->deadline_ms != 0 && note->deadline_ms <= hidden_until_ms) ||
-                databases_is_hidden(walk->context->databases, note->slot))
+                slot_set_has(&listing->omitted_slots, note->slot))
                 continue;
             reply_bulk(listing->reply, census_note_name(note));
             walk->found++;
@@ -204,6 +216,7 @@ static void finish_reply(struct listing *listing) {
     if (walk->context->sees_expired) hidden_until_ms = INT64_MIN;
     for (unsigned slot = listing->first_slot; slot <= walk->last_slot; slot++)
         listing->changes[slot] = census_changes_in(listing->census, (uint16_t)slot);
+    omit_hidden_slots(listing);
     remove_outdated(listing, hidden_until_ms);
     add_changed(listing, hidden_until_ms);
     reply_end_array(listing->reply, listing->mark, walk->found);
@@ -216,6 +229,7 @@ void key_walk_list(struct key_walk *walk, unsigned first_slot) {
     listing->first_slot = first_slot;
     listing->mark = reply_begin(listing->reply);
     listing->census = census_begin(walk->context->databases);
+    omit_hidden_slots(listing);
     if (scan_slots(listing) && await_commands_on_expiring(listing)) finish_reply(listing);
     census_destroy(listing->census);
     buffer_deinit(&listing->expiring);

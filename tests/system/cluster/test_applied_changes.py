@@ -49,10 +49,11 @@ def test_a_demotion_that_waits_for_the_disk_is_not_shown(stuck_disk: StuckDisk, 
         successor.send('CLUSTER', 'FAILOVER', 'TAKEOVER')
         wait_for(lambda: 'myself as a replica' in primary.log_text(), 'the bus has decided')
         said = says_primary(primary)
+        assert not said.pop('GET'), 'the fence redirects commands on keys'
         assert all(said.values()), said
         stuck_disk.release()
         assert successor.read() == b'OK'
-    wait_for(lambda: not all(says_primary(primary).values()), 'a command shows the demotion', every=0)
+    wait_for(lambda: sum(says_primary(primary).values()) < len(said), 'a command shows the demotion', every=0)
     said = says_primary(primary)
     assert not any(said.values()), said
 

@@ -66,11 +66,11 @@ def test_a_read_after_the_lease_has_ended_waits_for_the_demotion(stuck_disk, lab
         searcher.send(*SEARCH)
         counter.send('EXEC')
         getter.send('HGET', KEY, 'n')
-        assert searcher.is_silent() and counter.is_silent(0.01) and getter.is_silent(0.01)
+        assert getter.read().code == 'MOVED'  # It has a key, so the node knows where it belongs.
+        assert searcher.is_silent() and counter.is_silent(0.01)
         stuck_disk.release()
         assert searcher.read() == [1, KEY.encode()]
         assert counter.read() == [1]
-        assert getter.read().code == 'MOVED'
         assert searcher.call('PING') == counter.call('PING') == getter.call('PING') == b'PONG'
 
 
