@@ -34,10 +34,17 @@ struct startup_choice startup_choose(const struct startup_facts *facts) {
 
 /* -- what the node has -- */
 
+/* The last process had closed the log and went on without it, perhaps with another primary's data. After a
+ * failed fsync it accepted no writes instead. */
+static bool is_log_superseded(const struct startup_facts *facts) {
+    return facts->has_slots && facts->log.order != STARTUP_ORDER_NONE &&
+           !facts->log.has_failed_sync;
+}
+
 static enum bus_loaded kind_of_files(const struct startup_facts *facts,
                                      const struct startup_load *load) {
     if (!load->has_file) return BUS_LOADED_NOTHING;
-    if (load->source == STARTUP_FROM_DUMP) return BUS_LOADED_SNAPSHOT;
+    if (load->source == STARTUP_FROM_DUMP || is_log_superseded(facts)) return BUS_LOADED_SNAPSHOT;
     // A copy of a dump may be as far behind the replicas as that dump was.
     return facts->log.is_base_of_dump && !load->has_changes ? BUS_LOADED_SNAPSHOT : BUS_LOADED_LOG;
 }
@@ -70,6 +77,9 @@ static void decide_action(const struct startup_facts *facts, const struct startu
             "dump file");
     else if (is_restored)
         act(data, STARTUP_REWRITE, "Rewriting the restored append-only file");
+    else if (load->has_file && is_log_superseded(facts))
+        act(data, STARTUP_REWRITE_AS_DUMP,
+            "The append-only file was no longer in use when the server ended: rewriting it");
     else if (load->has_skipped)
         act(data, STARTUP_REWRITE, "Rewriting the append-only file without the data of modules");
     else if (facts->log.has_failed_sync)

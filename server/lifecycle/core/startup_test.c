@@ -132,9 +132,19 @@ static struct loaded_data old_conclude(const struct startup_facts *facts,
     return old;
 }
 
+/* The one difference: release 0.7 took such a log of a primary for one with all its writes. */
+static bool has_superseded_log(const struct startup_facts *facts, const struct startup_load *load) {
+    return load->source == STARTUP_FROM_LOG && load->has_file && facts->has_slots &&
+           facts->log.order != STARTUP_ORDER_NONE && !facts->log.has_failed_sync;
+}
+
 static bool agrees_with_old_rules(const struct startup_facts *facts,
                                   const struct startup_load *load, const struct loaded_data *data) {
     struct loaded_data old = old_conclude(facts, load);
+    if (has_superseded_log(facts, load) && old.kind != BUS_LOADED_RESTORED) {
+        old.kind = BUS_LOADED_SNAPSHOT;
+        old.action = STARTUP_REWRITE_AS_DUMP;
+    }
     return (data->source == STARTUP_FROM_DUMP) == old_loads_dump(facts) && data->kind == old.kind &&
            data->action == old.action && data->position.term_id == old.position.term_id &&
            data->position.offset == old.position.offset &&
