@@ -45,6 +45,16 @@ static void become_cleared(struct bus *bus) {
     set_state(bus, RESTART_CLEARED, NULL);
 }
 
+/* Where the append-only file ends; 0: unknown. The file and nodes.conf become durable independently, so
+ * after a power cut either may lack the last change of the history. Offsets carry over from one history
+ * to the next, and a file from before `served` ends at its fork at the latest. */
+static uint64_t log_end_offset(const struct own_data *data) {
+    if (data->log_end.id == data->served.id || data->served.id == 0) return data->log_offset;
+    if (data->log_end.offset != 0) return data->log_end.offset;
+    bool is_earlier = data->log_end.id == 0 || data->log_end.id == data->served.parent_id;
+    return is_earlier ? later_of(data->served.parent_offset, 1) : 0;
+}
+
 void restart_begin(struct bus *bus, enum bus_loaded loaded, bool has_stopped_cleanly) {
     const struct own_data *data = &bus->gossip->data;
     if (!i_am_primary(bus)) return;
@@ -52,9 +62,10 @@ void restart_begin(struct bus *bus, enum bus_loaded loaded, bool has_stopped_cle
     /* An earlier start may have found no data, and saved files without keys. */
     bool is_lost = (loaded == BUS_LOADED_NOTHING || data->origin == DATA_OF_OTHERS) && has_place &&
                    loaded != BUS_LOADED_RESTORED && key_count(bus) == 0;
+    uint64_t log_offset = log_end_offset(data);
     data_note_primary_start(bus, is_lost, has_stopped_cleanly || loaded == BUS_LOADED_RESTORED);
-    bool is_log = loaded == BUS_LOADED_LOG && data->log_offset != 0;
-    uint64_t offset = is_log ? data->log_offset : history_shared(data->served, bus->facts.history);
+    bool is_log = loaded == BUS_LOADED_LOG && log_offset != 0;
+    uint64_t offset = is_log ? log_offset : history_shared(data->served, bus->facts.history);
     struct restart_facts facts = {
         .may_lack_writes =
             !has_stopped_cleanly && (is_lost || is_log || loaded == BUS_LOADED_SNAPSHOT),
@@ -84,6 +95,17 @@ void restart_end_wait(struct bus *bus) {
 
 /* ---- The survey ---- */
 
+/* Whether the replica has a history that this node began, and that nodes.conf does not name yet: the
+ * append-only file names it, or it continues all that was loaded. */
+static bool is_unrecorded(const struct bus *bus, struct bus_history history) {
+    const struct own_data *data = &bus->gossip->data;
+    if (history.id == 0 || history.id == data->served.id || history.id == data->served.parent_id)
+        return false;
+    return history.id == data->log_end.id ||
+           (history.parent_id != 0 && history.parent_id == data->served.id &&
+            history.parent_offset >= bus->elections->restart.facts.loaded_offset);
+}
+
 /* How much of the history that this node served the replica has. */
 static uint64_t offset_of(const struct bus *bus, const struct node *replica) {
     const struct own_data *data = &bus->gossip->data;
@@ -98,7 +120,7 @@ static uint64_t offset_of(const struct bus *bus, const struct node *replica) {
     if (data->served.id == 0 && data->origin == DATA_OF_OTHERS) return history.offset;
     /* Keys from before a primary's first replica are at offset 0. */
     if (history.id != 0 && history.id == data->served.id && history.offset == 0) return 1;
-    return history_shared(data->served, history);
+    return is_unrecorded(bus, history) ? history.offset : history_shared(data->served, history);
 }
 
 /* The node's state is from nodes.conf. A failure since the crash shows only in the others' reports. */

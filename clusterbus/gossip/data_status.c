@@ -46,6 +46,7 @@ void data_note_loaded(struct bus *bus, const struct bus_input *input, bool has_p
     data->has_loaded_keys = key_count(bus) > 0;
     data->is_from_stale_file = input->is_volatile;
     data->is_from_aof = input->loaded == BUS_LOADED_LOG;
+    data->log_end = input->log_history;
     if (input->log_history.id == data->served.id) data->log_offset = input->log_history.offset;
     if (!has_position && data->log_offset == 0) return;
     /* A dump may be from several histories ago, which no other node remembers. But the history that

@@ -44,6 +44,7 @@ struct own_data {
     bool is_from_stale_file; /* The data is from a file that no option keeps up to date. */
     bool is_from_aof;    /* The data is from an append-only file, and has had no writes since. */
     uint64_t log_offset; /* How much of `served` that file has; 0: unknown. */
+    struct bus_history log_end; /* Where that file ends, in whichever history it names. */
     /* `served` as it was at the start, with the offset of the last write in the loaded files. Zero if
      * those files are not of this shard. */
     struct bus_history loaded;
