@@ -158,9 +158,8 @@ static void check_continuations(struct sim *sim, uint32_t node) {
     const struct data_set *loaded = &machine->server.memory;
     uint64_t waited_ms = sim->now_ms - machine->started_ms;
     uint64_t timeout_ms = sim->config.node_timeout_ms * 9 / 10; /* Clocks drift. */
-    bool is_unplaced =
-        machine->disk.files == SIM_FILES_AOF && loaded->shard != NO_SHARD &&
-        (machine->server.logged.id != machine->served_branch || machine->server.logged.offset == 0);
+    bool is_unplaced = machine->disk.files == SIM_FILES_AOF && loaded->shard != NO_SHARD &&
+                       machine->server.logged.offset == 0;
     if (is_unplaced || machine->had_clean_stop || waited_ms > timeout_ms * 4 ||
         bus_config_view(machine->bus)->allow_data_loss)
         return;

@@ -3,6 +3,7 @@
 
 #include "clusterbus/nodes_conf.h"
 #include "server/base/check.h"
+#include "server/lifecycle/core/startup.h"
 #include "tests/sim/sim_internal.h"
 
 #define DUMP_EVERY_TICKS 100u
@@ -103,27 +104,61 @@ void sim_save_if_due(struct sim *sim, uint32_t node) {
     if (sim_draw(sim, is_aof ? FSYNC_EVERY_TICKS : DUMP_EVERY_TICKS) == 0) sim_save(sim, node);
 }
 
+/* A full synchronization closes the append-only file, which has no new base until the next save. The
+ * snapshot stays on the disk, unless it was loaded from the socket. */
+void sim_note_full_sync(struct sim *sim, uint32_t node) {
+    struct machine *machine = &sim->machines[node];
+    struct data_file *file = &machine->disk.data;
+    bool is_diskless =
+        file->exists && file->data.shard == machine->server.memory.shard && sim_happens(sim, 250);
+    bool had_dump = file->order == STARTUP_ORDER_DUMP_IS_NEWER;
+    if (!is_diskless) sim_save(sim, node);
+    if (machine->disk.files == SIM_FILES_AOF && file->exists)
+        file->order =
+            is_diskless && !had_dump ? STARTUP_ORDER_LOG_IS_NEWER : STARTUP_ORDER_DUMP_IS_NEWER;
+}
+
+static struct startup_facts gather_facts(const struct machine *machine) {
+    const struct data_file *file = &machine->disk.data;
+    bool is_aof_on = machine->disk.files == SIM_FILES_AOF;
+    struct bus_node_view me;
+    bus_node_view_at(machine->bus, 0, &me);
+    return (struct startup_facts){
+        .is_aof_on = is_aof_on,
+        .is_cluster = true,
+        .will_follow = me.has_primary,
+        .has_slots = !me.has_primary && me.slot_count > 0,
+        .has_dump = file->exists && (!is_aof_on || file->order == STARTUP_ORDER_DUMP_IS_NEWER),
+        .log.files = is_aof_on && file->exists ? STARTUP_LOG_PRESENT : STARTUP_LOG_ABSENT,
+        .log.order = file->order,
+        .stop.is_clean = machine->had_clean_stop,
+    };
+}
+
 struct bus_input sim_load(struct sim *sim, uint32_t node) {
     struct machine *machine = &sim->machines[node];
     const struct data_file *file = &machine->disk.data;
     struct data_set *memory = &machine->server.memory;
-    struct bus_input input = {.type = BUS_INPUT_DATASET_LOADED, .loaded = BUS_LOADED_NOTHING};
+    const struct startup_facts facts = gather_facts(machine);
+    struct startup_load load = {.source = startup_choose(&facts).source, .has_file = file->exists};
     *memory = (struct data_set){.shard = NO_SHARD};
-    if (!file->exists) return input;
-    *memory = file->data;
-    input.position = file->position;
-    sim_trace(sim, node, "loads the term %u, offset %" PRIu64, (uint32_t)file->position.term_id,
-              file->position.offset);
-    input.loaded = machine->disk.files == SIM_FILES_AOF ? BUS_LOADED_LOG : BUS_LOADED_SNAPSHOT;
-    /* An append-only file does not always record its position in the replication stream. */
-    if (input.loaded == BUS_LOADED_LOG && sim_happens(sim, 300)) {
-        memory->branch = memory->parent = memory->left_at = memory->offset = 0;
-        for (uint32_t i = 0; i <= HOME_VALUE; i++)
-            memory->values[i].offset = 0;
+    if (file->exists) {
+        *memory = file->data;
+        load.position = file->position;
+        sim_trace(sim, node, "loads the term %u, offset %" PRIu64, (uint32_t)file->position.term_id,
+                  file->position.offset);
+        /* An append-only file does not always record its position in the replication stream. */
+        if (load.source == STARTUP_FROM_LOG && sim_happens(sim, 300)) {
+            memory->branch = memory->parent = memory->left_at = memory->offset = 0;
+            for (uint32_t i = 0; i <= HOME_VALUE; i++)
+                memory->values[i].offset = 0;
+        }
+        machine->server.logged =
+            (struct bus_history){.id = file->data.branch, .offset = memory->offset};
+        if (load.source == STARTUP_FROM_LOG) load.history = machine->server.logged;
     }
-    input.log_history = (struct bus_history){.id = memory->branch, .offset = memory->offset};
-    machine->server.logged = input.log_history;
-    return input;
+    const struct loaded_data data = startup_conclude(&facts, &load);
+    return startup_bus_input(&data, false);
 }
 
 /* ---- Crashes and losses ---- */
@@ -137,7 +172,9 @@ void sim_crash_disk(struct sim *sim, uint32_t node) {
         end_log_write(sim, disk, false);
         disk->log_write_count = 0;
     }
-    if (disk->files == SIM_FILES_AOF && !machine->is_off && !machine->server.is_incomplete)
+    /* A power cut leaves the last fsync, whatever the node's role has been since. */
+    if (disk->files == SIM_FILES_AOF && !machine->is_off && !machine->server.is_incomplete &&
+        disk->data.order == STARTUP_ORDER_NONE)
         sim_save(sim, node);
     else
         sim_note_data_loss(sim, node);

@@ -339,13 +339,12 @@ void sim_start(struct sim *sim, uint32_t node) {
     machine->out_count = machine->answer_count = 0;
     machine->paused_until_ms = machine->due_mono_ms = 0;
     memset(machine->answers, 0, sizeof(machine->answers));
-    struct bus_input loaded = sim_load(sim, node);
-    loaded.has_stopped_cleanly = machine->had_clean_stop;
     if (bus_create(&options, sim_now_of(sim, node), &machine->rng, &machine->effects,
                    &machine->bus) != STATUS_OK) {
         sim_fail(sim, "node %u cannot read its own nodes.conf", node);
         return;
     }
+    const struct bus_input loaded = sim_load(sim, node);
     struct bus_node_view me;
     bus_node_view_at(machine->bus, 0, &me);
     machine->id = me.id;

@@ -12,7 +12,7 @@ sim_sources = files(
 
 # In one piece with the bus: most of its time goes into small functions that call each other.
 sim_flags = cc.get_id() == 'gcc' and get_option('b_sanitize') == 'none' ? ['-O3', '-flto=2'] : []
-sim_exe = executable('sim_test', 'sim_test.c', sim_sources, migration_core_sources, clusterbus_sources, dependencies: base_dep,
+sim_exe = executable('sim_test', 'sim_test.c', sim_sources, migration_core_sources, startup_sources, clusterbus_sources, dependencies: base_dep,
                      c_args: sim_flags, link_args: sim_flags)
 # One process for each test, and the longest first, so that no core waits for another.
 test('sim-large', sim_exe, suite: ['sim', 'deep'], timeout: 600, priority: 2,
@@ -34,14 +34,14 @@ endforeach
 
 # Every set of cut links among six nodes.
 cuts_exe = executable(
-  'cuts_test', 'cuts_test.c', sim_sources, objects: migration_lib.extract_objects(migration_core_sources),
+  'cuts_test', 'cuts_test.c', sim_sources, startup_sources, objects: migration_lib.extract_objects(migration_core_sources),
   dependencies: clusterbus_dep)
 test('sim-cuts', cuts_exe, suite: 'sim', timeout: 600, env: ['DUNLIN_CUTS_EVERY=101'])
 test('sim-all-cuts', cuts_exe, suite: ['sim', 'deep'], timeout: 3600, priority: 2)
 
 # Each scenario is a test: see scenario.h.
 scenario_exe = executable(
-  'scenario_test', 'scenario.c', 'scenario_test.c', sim_sources, objects: migration_lib.extract_objects(migration_core_sources),
+  'scenario_test', 'scenario.c', 'scenario_test.c', sim_sources, startup_sources, objects: migration_lib.extract_objects(migration_core_sources),
   dependencies: clusterbus_dep)
 foreach scenario : [
     'auto-gossip', 'auto-few-primaries', 'auto-confirmed',

@@ -275,10 +275,7 @@ static bool sync_fully(struct sim *sim, uint32_t node) {
     server->is_incomplete = server->needs_full_sync = false;
     server->sync_ends_ms = 0;
     sim_trace(sim, node, "has the data of n%u", server->primary);
-    /* The snapshot stays on the disk, unless it was loaded from the socket. */
-    bool may_be_diskless = machine->disk.files == SIM_FILES_DUMP && machine->disk.data.exists &&
-                           machine->disk.data.data.shard == server->memory.shard;
-    if (!may_be_diskless || sim_happens(sim, 750)) sim_save(sim, node);
+    sim_note_full_sync(sim, node);
     return true;
 }
 

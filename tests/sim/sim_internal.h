@@ -8,6 +8,7 @@
 #include "clusterbus/bus.h"
 #include "server/base/buffer.h"
 #include "server/base/rng.h"
+#include "server/lifecycle/core/startup.h"
 #include "server/migration/core/core.h"
 #include "tests/sim/lasting.h"
 #include "tests/sim/sim.h"
@@ -106,6 +107,7 @@ struct data_file {
     bool exists;
     struct data_set data;
     struct bus_position position;
+    enum startup_order order; /* While the append-only file waits for its first base. */
 };
 
 /* A connection of replication. Its id is its index, from 1 on. At most one message is on its way in
@@ -548,6 +550,7 @@ void sim_on_network(struct sim *sim, const struct event *event);
 bool sim_persist(struct sim *sim, uint32_t node, bool must_fsync);
 void sim_write_log(struct sim *sim, uint32_t node, const struct bus_effect *effect);
 void sim_on_log_written(struct sim *sim, uint32_t node);
+void sim_note_full_sync(struct sim *sim, uint32_t node);
 void sim_save(struct sim *sim, uint32_t node); /* Writes a dump, or fsyncs the append-only file. */
 void sim_save_if_due(struct sim *sim, uint32_t node);
 /* Decides what the files keep. To be called while the bus still exists. */
