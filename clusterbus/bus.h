@@ -155,6 +155,8 @@ struct bus_facts {
     uint64_t repl_offset; /* Produced by a primary, or applied by a replica. */
     struct bus_history history;
     uint64_t idle_bytes; /* The history ends with this many bytes that change no data. */
+    /* On a replica with appendfsync always: so many bytes before repl_offset are not durable yet. */
+    uint64_t unsynced_bytes;
     /* On a primary: what a replica with all writes acknowledges. It lacks a GETACK at the end. */
     uint64_t full_offset;
     /* The links that have acknowledged something since their synchronisation. The array must stay

@@ -207,8 +207,9 @@ void manual_failover_run(struct bus *bus) {
         ask_primary(bus);
     if (manual->state != MANUAL_CATCHING_UP) return;
     /* The offset can pass the primary's, which still replicates the state of moving slots. Without a
-     * link, a higher offset may be of another history. */
-    if (bus->facts.repl_offset < manual->offset)
+     * link, a higher offset may be of another history. Writes that the primary has acknowledged as
+     * durable must be durable here, too. */
+    if (bus->facts.repl_offset - bus->facts.unsynced_bytes < manual->offset)
         bus_tick_at(bus, bus->now_ms + CATCH_UP_POLL_MS);
     else if (bus->facts.repl_offset == manual->offset || my_primary_link(bus) == BUS_PRIMARY_LINKED)
         become_ready(bus);

@@ -104,6 +104,8 @@ void cluster_confirmation_fill_facts(struct cluster_confirmation *confirmation,
     facts->replicas = confirmation->replicas;
     facts->replica_count = confirmation->replica_count;
     facts->full_offset = replication_full_offset(confirmation->replication);
+    facts->unsynced_bytes =
+        replication_unsynced_bytes(confirmation->replication, facts->repl_offset);
     facts->acks_wanted = atomic_load(&gate->wanted);
     facts->confirms_all = ack_gate_holds(gate, DURABILITY_DEFAULT);
     facts->confirms_some = facts->confirms_all || atomic_load(&gate->is_on);

@@ -82,7 +82,7 @@ static bool find_heir(struct replication *replication, bool is_forced) {
          replica != NULL && !is_found; replica = replica->next) {
         if (failover->has_target && !is_target(failover, replica)) continue;
         if (replica->peer.port == 0) continue; // A tool that reads the stream.
-        bool has_everything = replica_has(replica, offset);
+        bool has_everything = replica_has_safely(replica, offset);
         if (!is_forced && !has_everything) continue;
         is_found = true;
         if (failover->has_target) continue;

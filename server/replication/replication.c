@@ -155,9 +155,10 @@ static void follow(struct command_modules *modules, const struct config_change *
 
 /* -- life -- */
 
-/* Clients may wait for that (WAITAOF). */
+/* Clients may wait for that (WAITAOF), and so may the primary. */
 static void aof_synced(void *replication) {
     waiters_check(replication);
+    primary_link_note_synced(replication);
 }
 
 static bool create(struct command_modules *modules, struct start_error *error) {

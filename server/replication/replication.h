@@ -304,6 +304,9 @@ struct replication_facts {
     uint64_t stream_number; /* Grows whenever a primary's stream begins. */
 };
 void replication_facts_read(const struct replication *replication, struct replication_facts *out);
+/* On a replica with appendfsync always: how many bytes before `offset` are not durable. Otherwise 0. Any
+ * thread. */
+uint64_t replication_unsynced_bytes(const struct replication *replication, uint64_t offset);
 
 /* -- standby clusters -- */
 

@@ -376,10 +376,12 @@ static bool set_unsharded(struct command_context *context, uint32_t i) {
     return false;
 }
 
-/* ACK offset [FACK offset] [INCARNATION number] [COMPRESSION yes|no]. Other words are ignored. */
+/* ACK offset [FACK offset] [APPENDFSYNC always] [INCARNATION number] [COMPRESSION yes|no]. Other words
+ * are ignored. */
 static void take_acknowledgement(struct command_context *context, uint32_t i) {
     int64_t offset = 0;
     int64_t durable = NOTHING_DURABLE;
+    bool syncs_always = false;
     uint64_t incarnation = 0;
     if (context->session->kind != SESSION_REPLICA || !number_parse_i64(context->argv[i], &offset))
         return;
@@ -390,6 +392,8 @@ static void take_acknowledgement(struct command_context *context, uint32_t i) {
         if (context_argument_is(context, i, "fack") &&
             (!number_parse_i64(value, &durable) || durable < 0))
             durable = NOTHING_DURABLE;
+        if (context_argument_is(context, i, "appendfsync"))
+            syncs_always = context_argument_is(context, i + 1, "always");
         if (context_argument_is(context, i, "incarnation") &&
             !number_parse_u64(value, &incarnation))
             incarnation = 0;
@@ -399,7 +403,8 @@ static void take_acknowledgement(struct command_context *context, uint32_t i) {
     }
     // A follower's acknowledgement is only a sign of life.
     if (replica->purpose != PURPOSE_FOLLOWER)
-        replica_acknowledge(replica, offset < 0 ? 0 : (uint64_t)offset, durable, incarnation);
+        replica_acknowledge(replica, offset < 0 ? 0 : (uint64_t)offset, durable, syncs_always,
+                            incarnation);
     renewal_begin_if_due(replica, wish);
 }
 

@@ -151,8 +151,9 @@ struct primary_link {
     size_t running_bytes;     /* Of the command before apply_at, while it is in dispatch; else 0. */
     uint64_t failures_before; /* The worker's count of failed commands when that one began. */
     bool is_applying;
-    bool has_getack;        /* The batch had a GETACK, which is answered at its end. */
-    uint64_t getack_offset; /* The offset before the last one. */
+    bool has_getack;               /* The batch had a GETACK, which is answered at its end. */
+    uint64_t getack_offset;        /* The offset before the last one. */
+    _Atomic bool owes_durable_ack; /* The answer to that one came before the fsync. */
     struct stream_errors errors;
 
     uint64_t targeted_ms; /* When it got this target. */

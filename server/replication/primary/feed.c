@@ -421,7 +421,7 @@ void replica_ask_full(struct replica *replica) {
 }
 
 void replica_acknowledge(struct replica *replica, uint64_t offset, int64_t durable_offset,
-                         uint64_t incarnation) {
+                         bool syncs_always, uint64_t incarnation) {
     struct replication *replication = replica->replication;
     pthread_mutex_lock(&replication->lock);
     bool is_first = !replica->ack.has_come;
@@ -431,6 +431,7 @@ void replica_acknowledge(struct replica *replica, uint64_t offset, int64_t durab
     bool has_advanced = offset > replica->ack.offset;
     if (is_first || has_advanced) replica->ack.offset = offset;
     replica->ack.durable_offset = durable_offset;
+    replica->ack.syncs_always = syncs_always;
     replica->ack.has_come = replication->has_confirmed = true;
     if (replica->ack.offset > replication->confirmed_offset)
         replication->confirmed_offset = replica->ack.offset;

@@ -61,6 +61,7 @@ struct replica_ack {
     bool has_come; /* Since it synchronised. Until then the offsets are void: ask replica_has. */
     uint64_t offset;
     int64_t durable_offset; /* On its disk, as it says; or NOTHING_DURABLE. */
+    bool syncs_always;      /* It has appendfsync always. */
     uint64_t incarnation;   /* 0: none. */
     uint64_t heard_ms;      /* Monotonic: last sign of life. */
 };
@@ -265,6 +266,8 @@ bool replica_is_listed(const struct replica *replica);
 /* Whether it has said that it has everything up to `offset`. A replica that is still being
  * synchronised, or has not said anything yet, has nothing. The lock is held. */
 bool replica_has(const struct replica *replica, uint64_t offset);
+/* The same for a successor, which with appendfsync always must have it on its disk. */
+bool replica_has_safely(const struct replica *replica, uint64_t offset);
 /* False for a tool that reads the stream. WAIT and WAITAOF count only servers. */
 bool replica_is_server(const struct replica *replica);
 /* False for a tool, and for a server outside the cluster. min-replicas-to-write and INFO count those
@@ -406,7 +409,7 @@ void replica_serve_partial(struct replica *replica, struct journal_reader *reade
 void replica_ask_full(struct replica *replica);
 void replica_feed_more(struct replica *replica); /* There may be more to send. Own worker. */
 void replica_acknowledge(struct replica *replica, uint64_t offset, int64_t durable_offset,
-                         uint64_t incarnation);
+                         bool syncs_always, uint64_t incarnation);
 /* Closes all replica links: their history is no longer ours. Everything parked. */
 void replicas_drop_all(struct replication *replication, const char *why);
 void replicas_tick(struct replication *replication); /* Once a second, worker 0. */

@@ -194,6 +194,11 @@ bool replica_has(const struct replica *replica, uint64_t offset) {
            replica->purpose != PURPOSE_FOLLOWER && replica->ack.offset >= offset;
 }
 
+bool replica_has_safely(const struct replica *replica, uint64_t offset) {
+    return replica_has(replica, offset) &&
+           (!replica->ack.syncs_always || replica->ack.durable_offset >= (int64_t)offset);
+}
+
 static uint32_t count_good(struct replication *replication, bool counts_readers) {
     uint64_t lag_ms = replication->options->min_replicas_max_lag_s * SECOND_MS + SECOND_MS - 1;
     uint64_t now_ms = clock_monotonic_ms();

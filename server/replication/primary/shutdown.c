@@ -10,7 +10,7 @@ bool replication_caught_up(void *state) {
     bool is_caught_up = !renewal_is_pending(replication);
     for (REPLICAS_EACH(replica, replication))
         if (replica_is_listed(replica) &&
-            !replica_has(replica, replication->downstream->end_offset))
+            !replica_has_safely(replica, replication->downstream->end_offset))
             is_caught_up = false;
     pthread_mutex_unlock(&replication->lock);
     return is_caught_up;
@@ -42,7 +42,7 @@ void replication_report_end(void *state) {
     for (REPLICAS_EACH(replica, replication)) {
         if (!replica_is_listed(replica)) continue;
         count++;
-        if (replica_has(replica, replication->downstream->end_offset)) continue;
+        if (replica_has_safely(replica, replication->downstream->end_offset)) continue;
         report_laggard(replication, replica);
         lagging++;
     }

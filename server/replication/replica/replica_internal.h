@@ -135,6 +135,8 @@ bool stream_room_admit_more(struct replication *replication, int64_t *inout_aske
 /* -- stream.c -- */
 
 void primary_link_acknowledge(struct replication *replication);
+/* More of the append-only file is durable. Any thread. */
+void primary_link_note_synced(struct replication *replication);
 /* The stream's current command is a GETACK. A batch gets one answer, for the last of them. */
 void primary_link_note_getack(struct replication *replication);
 /* Applies the complete commands that were received and not yet applied. Everything is parked. */

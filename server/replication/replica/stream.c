@@ -7,6 +7,7 @@
 #include "server/base/ledger.h"
 #include "server/base/log.h"
 #include "server/base/mem.h"
+#include "server/base/minmax.h"
 #include "server/base/number.h"
 #include "server/replication/archiving.h"
 #include "server/replication/replica/replica_internal.h"
@@ -29,6 +30,12 @@ static uint64_t durable_offset(const struct replication *replication) {
                                                                     : aof_synced_offset(aof);
 }
 
+uint64_t replication_unsynced_bytes(const struct replication *replication, uint64_t offset) {
+    if (!atomic_load(&replication->is_replica) || !aof_syncs_always(replication->modules->aof))
+        return 0;
+    return sub_or_zero(offset, durable_offset(replication));
+}
+
 static struct bytes number_word(uint64_t number, char digits[NUMBER_TEXT_MAX]) {
     return bytes_of(digits, number_format_u64(number, digits));
 }
@@ -38,13 +45,17 @@ static void acknowledge(struct replication *replication, uint64_t offset) {
     struct primary_link *primary = &replication->primary;
     if (primary->link == NULL || primary->is_plain) return;
     char digits[3][NUMBER_TEXT_MAX];
-    struct bytes words[9] = {BYTES_LITERAL("REPLCONF"), BYTES_LITERAL("ACK"),
-                             number_word(offset, digits[0])};
+    struct bytes words[11] = {BYTES_LITERAL("REPLCONF"), BYTES_LITERAL("ACK"),
+                              number_word(offset, digits[0])};
     uint32_t count = 3;
     if (aof_has(replication->modules->aof, 0)) {
         uint64_t durable = durable_offset(replication);
         words[count++] = BYTES_LITERAL("FACK");
         words[count++] = number_word(durable < offset ? durable : offset, digits[1]);
+    }
+    if (aof_syncs_always(replication->modules->aof)) {
+        words[count++] = BYTES_LITERAL("APPENDFSYNC");
+        words[count++] = BYTES_LITERAL("always");
     }
     uint64_t incarnation = atomic_load(&replication->confirmation.incarnation);
     if (incarnation != 0) {
@@ -77,6 +88,25 @@ static void acknowledge_posted(void *arg) {
     if (atomic_load(&replication->primary.state) == LINK_CONNECTED &&
         !primary_link_is_stale(&replication->primary))
         primary_link_acknowledge(replication);
+}
+
+/* A primary that hands over its role waits for the fsync, so it gets a second answer after that. */
+static void answer_getack(struct replication *replication) {
+    struct primary_link *primary = &replication->primary;
+    // The flag comes first, since the fsync may end at any moment.
+    atomic_store(&primary->owes_durable_ack, aof_syncs_always(replication->modules->aof));
+    if (replication_unsynced_bytes(replication, primary->getack_offset) == 0)
+        atomic_store(&primary->owes_durable_ack, false);
+    acknowledge(replication, primary->getack_offset);
+}
+
+void primary_link_note_synced(struct replication *replication) {
+    struct primary_link *primary = &replication->primary;
+    if (!atomic_load(&primary->owes_durable_ack)) return;
+    // The fsync that was running may not have covered all.
+    if (replication_unsynced_bytes(replication, journal_offset(replication->journal)) > 0) return;
+    if (atomic_exchange(&primary->owes_durable_ack, false))
+        loop_post(replication->loop, acknowledge_posted, replication);
 }
 
 /* Tells the primary this replica's incarnation soon, if it has one. Any thread. */
@@ -352,7 +382,7 @@ static size_t apply(struct replication *replication, struct bytes bytes) {
     if (primary->link != NULL)
         link_set_read_size(primary->link,
                            replayed > bytes.len / 2 ? replay_wanted_bytes(primary->replay) : 0);
-    if (primary->has_getack) acknowledge(replication, primary->getack_offset);
+    if (primary->has_getack) answer_getack(replication);
     if (is_broken) {
         primary_link_drop(replication, true);
         stream_errors_wait(replication);
