@@ -1,0 +1,446 @@
+"""Records the file operations of a real process, and builds the directories that a power cut may leave.
+
+A library for LD_PRELOAD appends each operation below one directory to a trace. The test appends a *promise* to the same
+trace whenever the process has acknowledged something as durable. `Disk` replays the trace, and keeps apart what is durable
+and what is not:
+
+- An fsync of a file covers the writes to it that had returned before the fsync began. It does not cover the file's name.
+- An fsync of a directory covers the creations, renames and removals in it in the same way.
+- Of the other changes of names, any subset may survive. A rename is atomic.
+- Of the other appends to a file, any prefix may survive, with or without zeros up to the full length. Of the other writes
+  over existing bytes, any subset of sectors may survive.
+"""
+from __future__ import annotations
+
+import dataclasses
+import os
+import random
+import struct
+from collections.abc import Callable, Iterator
+from typing import NamedTuple
+
+SOURCE = r'''
+#define _GNU_SOURCE
+#include <dlfcn.h>
+#include <errno.h>
+#include <fcntl.h>
+#include <limits.h>
+#include <pthread.h>
+#include <stdarg.h>
+#include <stdint.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/stat.h>
+#include <sys/syscall.h>
+#include <sys/uio.h>
+#include <unistd.h>
+
+static pthread_mutex_t lock = PTHREAD_MUTEX_INITIALIZER; /* The trace has the order of the operations. */
+static const char *root;
+static int trace = -1;
+
+__attribute__((constructor)) static void attach(void) {
+    root = getenv("POWER_CUT_ROOT");
+    trace = syscall(SYS_openat, AT_FDCWD, getenv("POWER_CUT_TRACE"), O_WRONLY | O_APPEND | O_CLOEXEC, 0);
+}
+
+static void note(char kind, uint64_t inode, uint64_t number, const void *data, size_t len) {
+    int error = errno;
+    uint64_t head[] = {kind, inode, number, len};
+    writev(trace, (struct iovec[]){{head, sizeof(head)}, {(void *)data, len}}, 2);
+    errno = error;
+}
+
+static int is_below_root(const char *path) {
+    return trace >= 0 && strncmp(path, root, strlen(root)) == 0 && (path[strlen(root)] == '/' || path[strlen(root)] == 0);
+}
+
+static void path_of(int fd, char *out) {
+    char link[64] = "/proc/self/cwd";
+    if (fd != AT_FDCWD) snprintf(link, sizeof(link), "/proc/self/fd/%d", fd);
+    ssize_t len = readlink(link, out, PATH_MAX / 2);
+    out[len < 0 ? 0 : len] = 0;
+}
+
+/* The inode of a file or directory below the root; otherwise 0. */
+static uint64_t inode_of(int fd) {
+    char path[PATH_MAX];
+    struct stat about;
+    int error = errno;
+    int is_file = fstat(fd, &about) == 0 && (S_ISREG(about.st_mode) || S_ISDIR(about.st_mode));
+    if (is_file) path_of(fd, path);
+    errno = error;
+    return is_file && is_below_root(path) ? about.st_ino : 0;
+}
+
+static int resolve(int folder, const char *name, char *out) {
+    out[0] = 0;
+    if (name[0] != '/') path_of(folder, out);
+    snprintf(out + strlen(out), PATH_MAX / 2, name[0] == '/' ? "%s" : "/%s", name);
+    return is_below_root(out);
+}
+
+static void note_name(char kind, const char *path) {
+    struct stat about = {0};
+    stat(path, &about);
+    note(kind, about.st_ino, 0, path, strlen(path));
+}
+
+int openat(int folder, const char *name, int flags, ...) {
+    char path[PATH_MAX];
+    va_list rest;
+    va_start(rest, flags);
+    int mode = va_arg(rest, int);
+    va_end(rest);
+    if (!(flags & (O_CREAT | O_TRUNC)) || !resolve(folder, name, path)) return syscall(SYS_openat, folder, name, flags, mode);
+    pthread_mutex_lock(&lock);
+    int existed = access(path, F_OK) == 0;
+    int fd = syscall(SYS_openat, folder, name, flags, mode);
+    if (fd >= 0 && !existed) note_name('c', path);
+    if (fd >= 0 && existed && flags & O_TRUNC) note('t', inode_of(fd), 0, "", 0);
+    pthread_mutex_unlock(&lock);
+    return fd;
+}
+int openat64(int folder, const char *name, int flags, ...) __attribute__((alias("openat")));
+
+int open(const char *name, int flags, ...) {
+    va_list rest;
+    va_start(rest, flags);
+    int mode = va_arg(rest, int);
+    va_end(rest);
+    return openat(AT_FDCWD, name, flags, mode);
+}
+int open64(const char *name, int flags, ...) __attribute__((alias("open")));
+
+int mkostemp64(char *name, int flags) {
+    char path[PATH_MAX];
+    int (*real)(char *, int) = dlsym(RTLD_NEXT, "mkostemp64");
+    pthread_mutex_lock(&lock);
+    int fd = real(name, flags);
+    if (fd >= 0 && resolve(AT_FDCWD, name, path)) note_name('c', path);
+    pthread_mutex_unlock(&lock);
+    return fd;
+}
+
+ssize_t write(int fd, const void *data, size_t len) {
+    uint64_t inode = inode_of(fd);
+    if (inode == 0) return syscall(SYS_write, fd, data, len);
+    pthread_mutex_lock(&lock);
+    ssize_t done = syscall(SYS_write, fd, data, len);
+    if (done > 0) note('w', inode, lseek(fd, 0, SEEK_CUR) - done, data, done);
+    pthread_mutex_unlock(&lock);
+    return done;
+}
+
+ssize_t pwrite64(int fd, const void *data, size_t len, off64_t offset) {
+    uint64_t inode = inode_of(fd);
+    pthread_mutex_lock(&lock);
+    ssize_t done = syscall(SYS_pwrite64, fd, data, len, offset);
+    if (done > 0 && inode != 0) note('w', inode, offset, data, done);
+    pthread_mutex_unlock(&lock);
+    return done;
+}
+
+int ftruncate64(int fd, off64_t len) {
+    uint64_t inode = inode_of(fd);
+    pthread_mutex_lock(&lock);
+    int result = syscall(SYS_ftruncate, fd, len);
+    if (result == 0 && inode != 0) note('t', inode, len, "", 0);
+    pthread_mutex_unlock(&lock);
+    return result;
+}
+
+/* It takes a while, so that other threads work meanwhile, and a reply that is sent too early arrives before its end. */
+int fsync(int fd) {
+    uint64_t inode = inode_of(fd);
+    if (inode == 0) return syscall(SYS_fsync, fd);
+    pthread_mutex_lock(&lock);
+    note('b', inode, gettid(), "", 0);
+    pthread_mutex_unlock(&lock);
+    usleep(3000);
+    note('e', inode, gettid(), "", 0);
+    return 0;
+}
+int fdatasync(int fd) { return fsync(fd); }
+
+static int change_name(char kind, int from_folder, const char *from, int to_folder, const char *to, int flags) {
+    char paths[2 * PATH_MAX];
+    int is_noted = resolve(from_folder, from, paths);
+    size_t len = strlen(paths) + 1;
+    is_noted &= resolve(to_folder, to, paths + len);
+    pthread_mutex_lock(&lock);
+    int result = syscall(kind == 'r' ? SYS_renameat2 : SYS_linkat, from_folder, from, to_folder, to, flags);
+    if (result == 0 && is_noted) note(kind, 0, 0, paths, len + strlen(paths + len));
+    pthread_mutex_unlock(&lock);
+    return result;
+}
+int renameat(int a, const char *from, int b, const char *to) { return change_name('r', a, from, b, to, 0); }
+int rename(const char *from, const char *to) { return renameat(AT_FDCWD, from, AT_FDCWD, to); }
+int linkat(int a, const char *from, int b, const char *to, int flags) { return change_name('l', a, from, b, to, flags); }
+
+static int change_entry(char kind, long call, int folder, const char *name, int argument) {
+    char path[PATH_MAX];
+    int is_noted = resolve(folder, name, path);
+    pthread_mutex_lock(&lock);
+    int result = syscall(call, folder, name, argument);
+    if (result == 0 && is_noted) note_name(kind, path);
+    pthread_mutex_unlock(&lock);
+    return result;
+}
+int unlinkat(int folder, const char *name, int flags) { return change_entry('u', SYS_unlinkat, folder, name, flags); }
+int unlink(const char *name) { return unlinkat(AT_FDCWD, name, 0); }
+int mkdirat(int folder, const char *name, mode_t mode) { return change_entry('d', SYS_mkdirat, folder, name, mode); }
+int mkdir(const char *name, mode_t mode) { return mkdirat(AT_FDCWD, name, mode); }
+'''
+
+HEAD = struct.Struct('=4Q')
+SECTOR_BYTES = 512
+ROOT = 0  # The number of the recorded directory. Files and directories are numbered as they appear.
+
+
+class Operation(NamedTuple):
+    kind: str  # The letters of the library, and p for a promise.
+    inode: int
+    number: int
+    data: bytes
+
+
+def append_promise(trace: str, promise: int) -> None:
+    with open(trace, 'ab', buffering=0) as file:
+        file.write(HEAD.pack(ord('p'), 0, promise, 0))
+
+
+def read_trace(trace: str) -> list[Operation]:
+    with open(trace, 'rb') as file:
+        text = file.read()
+    operations, at = [], 0
+    while at + HEAD.size <= len(text):
+        kind, inode, number, length = HEAD.unpack_from(text, at)
+        at += HEAD.size + length
+        if at <= len(text):  # The process may have been killed amid the last one.
+            operations.append(Operation(chr(kind), inode, number, text[at - length:at]))
+    return operations
+
+
+class Write(NamedTuple):
+    time: int
+    file: int
+    offset: int
+    data: bytes | None  # None: a truncation to `offset`.
+
+    def applied_to(self, content: bytes) -> bytes:
+        head = content[:self.offset].ljust(self.offset, b'\0')
+        return head if self.data is None else head + self.data + content[self.offset + len(self.data):]
+
+
+Place = tuple[int, str]  # A directory, and a name in it.
+
+
+class Naming(NamedTuple):
+    time: int
+    file: int
+    old: Place | None
+    new: Place | None
+
+    def apply(self, names: dict[Place, int]) -> None:
+        if self.old is not None and names.get(self.old) == self.file:
+            del names[self.old]
+        if self.new is not None:
+            names[self.new] = self.file
+
+    @property
+    def directory(self) -> int:
+        place = self.new or self.old
+        assert place is not None
+        return place[0]
+
+
+@dataclasses.dataclass
+class Disk:
+    """What is durable, and the changes since. A directory has the content None."""
+
+    contents: dict[int, bytes | None] = dataclasses.field(default_factory=lambda: {ROOT: None})
+    names: dict[Place, int] = dataclasses.field(default_factory=dict)
+    writes: list[Write] = dataclasses.field(default_factory=list)
+    namings: list[Naming] = dataclasses.field(default_factory=list)
+    modified: dict[int, int] = dataclasses.field(default_factory=dict)
+    time: int = 0
+    promise: int = 0
+    last_operation: str = 'nothing'
+
+    def copy(self) -> Disk:
+        return dataclasses.replace(self, contents=dict(self.contents), names=dict(self.names), writes=list(self.writes),
+                                   namings=list(self.namings), modified=dict(self.modified))
+
+    def visible_names(self) -> dict[Place, int]:
+        names = dict(self.names)
+        for naming in self.namings:
+            naming.apply(names)
+        return names
+
+    def paths(self, directory: int = ROOT) -> dict[str, int]:
+        """Each path that a process sees, parents first."""
+        found = {}
+        for (parent, name), file in sorted(self.visible_names().items()):
+            if parent == directory:
+                found[name] = file
+                if self.contents[file] is None:
+                    found.update({name + '/' + path: inner for path, inner in self.paths(file).items()})
+        return found
+
+    def visible_content(self, file: int) -> bytes | None:
+        content = self.contents[file]
+        for write in self.writes:
+            if write.file == file and content is not None:
+                content = write.applied_to(content)
+        return content
+
+    def listing(self) -> tuple[tuple[str, bytes | None], ...]:
+        return tuple((path, self.visible_content(file)) for path, file in self.paths().items())
+
+    def describe(self) -> str:
+        return ', '.join('%s (%d)' % (path, len(content)) for path, content in self.listing() if content is not None)
+
+    def sync(self, file: int, began: int) -> None:
+        for write in self.writes:
+            content = self.contents[file]
+            if write.file == file and write.time < began and content is not None:
+                self.contents[file] = write.applied_to(content)
+        self.writes = [write for write in self.writes if write.file != file or write.time >= began]
+        for naming in self.namings:
+            if naming.directory == file and naming.time < began:
+                naming.apply(self.names)
+        self.namings = [naming for naming in self.namings if naming.directory != file or naming.time >= began]
+
+    def build(self, root: str) -> dict[int, int]:
+        """Creates what a process sees in the empty directory `root`. Returns the file of each inode."""
+        built = {ROOT: root}
+        for path, file in self.paths().items():
+            target, content = os.path.join(root, path), self.visible_content(file)
+            if content is None:
+                os.mkdir(target)
+            elif file in built:
+                os.link(built[file], target)
+            else:
+                with open(target, 'wb') as out:
+                    out.write(content)
+                os.utime(target, (10 ** 9 + self.modified.get(file, 0),) * 2)
+            built[file] = target
+        return {os.stat(path).st_ino: file for file, path in built.items()}
+
+    # -- power cuts --
+
+    def after_cut(self, namings: list[Naming], content_of: Callable[[int], bytes | None]) -> Disk:
+        cut = dataclasses.replace(self, names=dict(self.names), writes=[], namings=[], modified=dict(self.modified))
+        cut.contents = {**self.contents, **{file: content_of(file) for file in sorted({write.file for write in self.writes})}}
+        for naming in namings:
+            naming.apply(cut.names)
+        return cut
+
+    def torn_content(self, file: int, draw: random.Random) -> bytes:
+        content = self.contents[file] or b''
+        writes = [write for write in self.writes if write.file == file]
+        last = draw.randrange(len(writes))
+        for index, write in enumerate(writes):
+            if write.data is not None and write.offset + len(write.data) <= len(self.contents[file] or b''):
+                for at in range(write.offset - write.offset % SECTOR_BYTES, write.offset + len(write.data), SECTOR_BYTES):
+                    if draw.random() < 0.5:
+                        part = write.data[max(at - write.offset, 0):at + SECTOR_BYTES - write.offset]
+                        content = write._replace(offset=max(at, write.offset), data=part).applied_to(content)
+            elif index < last or index == last and write.data is None:
+                content = write.applied_to(content)
+            elif index == last and write.data is not None:
+                length = draw.choice([0, draw.randrange(len(write.data))])
+                content = write._replace(data=write.data[:length]).applied_to(content)
+        return content.ljust(len(self.visible_content(file) or b''), b'\0') if draw.random() < 0.3 else content
+
+    def cuts(self, draw: random.Random) -> Iterator[Disk]:
+        """The extremes, each change of a name alone and missing, each file alone and torn, and a random mixture."""
+        subsets = [[], self.namings]
+        for index, naming in enumerate(self.namings):
+            subsets += [[naming], self.namings[:index] + self.namings[index + 1:]]
+        for namings in subsets:
+            yield self.after_cut(namings, self.contents.get)
+            yield self.after_cut(namings, self.visible_content)
+        for odd in sorted({write.file for write in self.writes}):
+            for content in self.contents[odd], self.torn_content(odd, draw):
+                cut = self.after_cut(self.namings, self.visible_content)
+                cut.contents[odd] = content
+                yield cut
+        yield self.after_cut([naming for naming in self.namings if draw.random() < 0.5],
+                             lambda file: self.torn_content(file, draw))
+
+
+class Replay:
+    """Applies the operations of one trace to a disk. `inodes` is the result of its `build`."""
+
+    def __init__(self, disk: Disk, root: str, inodes: dict[int, int]):
+        self.disk, self.root, self.inodes = disk.copy(), root, dict(inodes)
+        self.syncs_began: dict[int, int] = {}
+
+    def place_of(self, path: bytes) -> Place:
+        parent, name = os.path.split(os.path.relpath(path.decode(), self.root))
+        return self.disk.paths()[parent] if parent else ROOT, name
+
+    def name_of(self, file: int) -> str:
+        return next((path for path, each in self.disk.paths().items() if each == file), '.' if file == ROOT else '(removed)')
+
+    def change_name(self, operation: Operation) -> int:
+        disk = self.disk
+        places = [self.place_of(path) for path in operation.data.split(b'\0')]
+        if operation.kind in 'cd':
+            self.inodes[operation.inode] = file = len(disk.contents)
+            disk.contents[file] = b'' if operation.kind == 'c' else None
+        else:
+            file = disk.visible_names()[places[0]]
+        disk.namings.append(Naming(disk.time, file, old=places[0] if operation.kind in 'ru' else None,
+                                   new=None if operation.kind == 'u' else places[-1]))
+        return file
+
+    def apply(self, operation: Operation, is_left_out: Callable[[str], bool]) -> None:
+        disk, kind = self.disk, operation.kind
+        disk.time += 1
+        if kind == 'p':
+            disk.promise, disk.last_operation = operation.number, 'promise %d' % operation.number
+            return
+        file = self.change_name(operation) if kind in 'cdrlu' else self.inodes.get(operation.inode)
+        if file is None:  # It has never had a name.
+            return
+        if kind in 'wt':
+            disk.writes.append(Write(disk.time, file, operation.number, operation.data if kind == 'w' else None))
+        if kind in 'cwt':
+            disk.modified[file] = disk.time
+        if kind == 'b':
+            self.syncs_began[operation.number] = disk.time
+        if kind == 'e' and not is_left_out(self.name_of(file)):
+            disk.sync(file, self.syncs_began[operation.number])
+        disk.last_operation = '%s %s at %d' % (kind, self.name_of(file), disk.time)
+
+    def moments(self, operations: list[Operation], is_left_out: Callable[[str], bool] = lambda name: False) -> list[Disk]:
+        """The disk after each operation. `is_left_out` names the files and directories whose fsyncs do nothing."""
+        found = [self.disk.copy()]
+        for operation in operations:
+            self.apply(operation, is_left_out)
+            if operation.kind != 'b':
+                found.append(self.disk.copy())
+        return found
+
+
+def distinct_cuts(moments: list[Disk], draw: random.Random) -> list[Disk]:
+    """Each directory that a cut may leave, with the last promise that it must keep."""
+    found = {}
+    for moment in moments:
+        for cut in moment.cuts(draw):
+            found[cut.listing()] = cut
+    return list(found.values())
+
+
+def read_listing(root: str) -> dict[str, bytes | None]:
+    found: dict[str, bytes | None] = {}
+    for parent, directories, files in os.walk(root):
+        found.update({os.path.relpath(os.path.join(parent, name), root): None for name in directories})
+        for name in files:
+            with open(os.path.join(parent, name), 'rb') as file:
+                found[os.path.relpath(file.name, root)] = file.read()
+    return found
