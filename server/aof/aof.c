@@ -24,9 +24,9 @@ bool aof_is_on(const struct aof *aof) {
 
 void aof_set_state(struct aof *aof, enum aof_state state) {
     ASSERT_PARKED();
-    STORAGE_INVARIANT(4, journal_is_logged(aof->journal) == (state != AOF_OFF));
-    STORAGE_INVARIANT(5, state != AOF_ON || (aof->file >= 0 && aof->manifest.increments.count > 0));
-    STORAGE_INVARIANT(6, state != AOF_ON ||
+    STORAGE_INVARIANT(3, journal_is_logged(aof->journal) == (state != AOF_OFF));
+    STORAGE_INVARIANT(4, state != AOF_ON || (aof->file >= 0 && aof->manifest.increments.count > 0));
+    STORAGE_INVARIANT(5, state != AOF_ON ||
                              !aof_is_marked_outdated(aof, aof->manifest.increment_sequence));
     pthread_mutex_lock(&aof->file_lock); // The log's thread may be noting a failure.
     atomic_store(&aof->state, state);

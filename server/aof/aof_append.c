@@ -320,7 +320,7 @@ static bool sync_files_locked(struct aof *aof) {
         sync_oldest_retired(aof);
     bool is_synced = !aof_has_failed(aof, AOF_FAILED_SYNC);
     if (is_synced) confirm_link(aof);
-    STORAGE_INVARIANT(3, !is_synced || aof->link_state != AOF_LINK_DUE);
+    STORAGE_INVARIANT(2, !is_synced || aof->link_state != AOF_LINK_DUE);
     uint64_t request = aof->sync_requests;
     bool syncs_folder = aof->folder_request > aof->served_requests;
     uint64_t era = aof->closed_count;
@@ -335,7 +335,7 @@ static bool sync_files_locked(struct aof *aof) {
     atomic_store(&aof->sync_began_ms, 0);
 
     pthread_mutex_lock(&aof->file_lock);
-    STORAGE_INVARIANT(2, atomic_load(&aof->synced) <= position &&
+    STORAGE_INVARIANT(1, atomic_load(&aof->synced) <= position &&
                              position <= atomic_load(&aof->written));
     bool has_advanced = is_synced && position > atomic_load(&aof->synced);
     if (has_advanced) atomic_store(&aof->synced, position);
@@ -597,7 +597,7 @@ void aof_switch_file(struct aof *aof, int file, uint64_t sequence, uint64_t byte
     pthread_mutex_lock(&aof->file_lock);
     write_pending(aof);
     // A link names one increment, so all before that one are durable.
-    STORAGE_INVARIANT(3, aof->file < 0 || aof->retired_count == 0);
+    STORAGE_INVARIANT(2, aof->file < 0 || aof->retired_count == 0);
     bool needs_link = aof->file_synced_bytes < aof->file_bytes;
     aof->link = (struct increment_link){aof->file_sequence, aof->file_bytes};
     retire_file(aof, AOF_RETIRED_REPLACED);

@@ -231,7 +231,7 @@ static enum status list_base(struct aof_rewrite *rewrite) {
     if (is_listed)
         rewrite->listing = status == STATUS_OK ? AOF_LISTING_DURABLE : AOF_LISTING_UNSYNCED;
     // The marks of a cancelled rewrite rely on this number.
-    STORAGE_INVARIANT(7, !is_listed || aof->manifest.increment_sequence == rewrite->sequence);
+    STORAGE_INVARIANT(6, !is_listed || aof->manifest.increment_sequence == rewrite->sequence);
     if (is_listed && !rewrite->is_from_dump) aof_flag_set(aof, AOF_FLAG_FROM_DUMP, false);
     // If the fsync that failed was the new increment's, abandon_files sets the flag again.
     if (status == STATUS_OK && rewrite->kind != REWRITE_OF_LOG)

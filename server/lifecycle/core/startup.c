@@ -109,10 +109,10 @@ struct loaded_data startup_conclude(const struct startup_facts *facts,
         .stopped_ago_ms = stop->age_ms,
     };
     decide_action(facts, load, &data);
-    STORAGE_INVARIANT(8, data.action != STARTUP_APPEND ||
+    STORAGE_INVARIANT(7, data.action != STARTUP_APPEND ||
                              (data.source == STARTUP_FROM_LOG && data.kind != BUS_LOADED_RESTORED &&
                               !facts->log.has_failed_sync));
-    STORAGE_INVARIANT(9, data.kind != BUS_LOADED_LOG || data.source == STARTUP_FROM_LOG);
+    STORAGE_INVARIANT(8, data.kind != BUS_LOADED_LOG || data.source == STARTUP_FROM_LOG);
     return data;
 }
 
