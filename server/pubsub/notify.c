@@ -111,12 +111,14 @@ struct event {
     unsigned db;
     enum message_source source;
     bool is_dropped; /* The event's texts don't fit into memory, so its subscribers are closed. */
+    bool is_miss;
 };
 
 /* `bytes` is what the texts of the event take while they are put together. */
 static struct event event_of(struct pubsub *pubsub, unsigned db, bool is_copy, size_t bytes) {
     bool fits = LIKELY(bytes < UNASKED_BYTES) || pressure_fits(PRESSURE_FINISH, bytes);
-    return (struct event){pubsub, db, is_copy ? MESSAGE_COPY : MESSAGE_ORIGINAL, !fits};
+    return (struct event){pubsub, db, is_copy ? MESSAGE_COPY : MESSAGE_ORIGINAL,
+                          .is_dropped = !fits};
 }
 
 /* The beginning of a name finds the subscribers of a dropped event. */
@@ -136,11 +138,13 @@ static void publish_event(const struct event *event, const char *kind, struct by
     if (held == NULL || event->is_dropped) {
         send_event(pubsub, buffer_view(&channel), message, source, event->is_dropped);
     } else if (pubsub_enqueue(pubsub, NULL, buffer_view(&channel), message, false, source) > 0) {
-        // The keys of a write expire before it runs, when the undo looks them up.
+        // The keys of a write expire before it runs, when the undo looks them up. A script that runs
+        // again reports its misses again.
+        bool survives_undo = (context->command->flags & COMMAND_WRITE) == 0 && !event->is_miss;
         held_messages_add(held, &(struct held_message){
                                     .send = send_held,
                                     .kind = source,
-                                    .survives_undo = (context->command->flags & COMMAND_WRITE) == 0,
+                                    .survives_undo = survives_undo,
                                     .channel = buffer_view(&channel),
                                     .text = message,
                                 });
@@ -154,7 +158,8 @@ void pubsub_notify(void *state, unsigned db, struct bytes key, unsigned event_cl
     const struct pubsub_options *options = pubsub->options;
     if ((options->events & event_class) == 0) return;
     struct bytes name = bytes_of_text(event);
-    const struct event about = event_of(pubsub, db, is_copy, 3 * key.len);
+    struct event about = event_of(pubsub, db, is_copy, 3 * key.len);
+    about.is_miss = event_class == EVENT_MISS;
     if ((options->events & EVENTS_KEYSPACE) != 0) publish_event(&about, "keyspace", key, name);
     if ((options->events & EVENTS_KEYEVENT) != 0) publish_event(&about, "keyevent", name, key);
 }

@@ -150,9 +150,12 @@ static enum outcome admit_long(const struct command_context *context, const stru
 static bool guard_script(struct dispatch_worker *worker, const struct plan *plan) {
     bool is_exposed = suspension_try_expose_script(worker);
     bool can_restart = plan->can_restart && worker->consumed.request == NULL;
+    // Only an undo can take back the keyspace event of a read that misses its key.
+    const uint32_t *events = worker->dispatcher->hooks.notify_events;
+    bool needs_undo = !is_exposed || (events != NULL && (*events & EVENT_MISS) != 0);
     worker->guard.script = !can_restart ? SCRIPT_CANNOT_RESTART
-                           : is_exposed ? SCRIPT_RESTARTS_IF_CLEAN
-                                        : SCRIPT_RESTARTS_BY_UNDO;
+                           : needs_undo ? SCRIPT_RESTARTS_BY_UNDO
+                                        : SCRIPT_RESTARTS_IF_CLEAN;
     return !is_exposed && !can_restart;
 }
 

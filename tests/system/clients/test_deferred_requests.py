@@ -55,6 +55,19 @@ def test_a_short_script_that_has_written_gives_way_and_runs_once(slow, lab, form
     assert node.call('GET', 'runs') == b'1'
 
 
+def test_a_script_that_gives_way_reports_a_miss_once(slow, lab):
+    node = lab.node({**OPTIONS, 'notify-keyspace-events': 'Km'})
+    slow.prepare(node, 'held')
+    with node.connect() as client, node.connect() as listener:
+        listener.call('SUBSCRIBE', '__keyspace@0__:missing')
+        with slow.read(node, 'held'):
+            client.send('EVAL', "redis.call('GET', 'missing') " + BODIES['computes its key'], 0, 'he')
+            for count in range(1, 6):
+                assert node.call('INCR', 'free') == count
+        assert client.read() == 30001
+        assert listener.read()[2] == b'keymiss' and listener.is_silent(0.05)
+
+
 def test_a_chain_of_blocked_moves_through_a_held_slot_holds_up_nobody_else(slow, lab):
     node = lab.node(OPTIONS)
     with contextlib.ExitStack() as stack:
