@@ -4,6 +4,10 @@
  * the points where threads meet: locks, condition variables, futexes, sleeps and allocations (which
  * occur everywhere). So a race can be repeated exactly from its seed.
  *
+ * Two thirds of the seeds choose uniformly among the runnable threads, which rarely starves one. The
+ * others use PCT (probabilistic concurrency testing): each thread has a random priority, the runnable
+ * thread with the highest one runs, and at a few random points that thread drops to the lowest priority.
+ *
  * The code under test does not know about this. The linker's --wrap (meson.build) replaces
  * functions of the C library and of server/base by those of points.c. So the tested objects are the
  * same as those of the server.
@@ -31,6 +35,14 @@ bool schedule_is_on(void);
 /* A point at which other threads may run. */
 void schedule_point(void);
 
+/* Makes each reading of a clock a point too. Lock-free code often has no other. */
+void schedule_add_clock_points(void);
+void schedule_clock_point(void); /* For points.c. */
+
+/* From now on, about one in `mean_points` points stalls its thread for up to `max_ns` of virtual time,
+ * as a busy machine does. So other threads' timers can expire in the middle of a short race. 0: none. */
+void schedule_set_stalls(uint64_t mean_points, uint64_t max_ns);
+
 /* Waits until schedule_wake is called for the address, or until `deadline_ns` on the monotonic
  * clock (UINT64_MAX: none). False: the deadline has passed. */
 bool schedule_wait(const void *address, uint64_t deadline_ns);
@@ -42,6 +54,9 @@ void schedule_wake(const void *address, bool is_all);
 uint64_t schedule_now_ns(void);
 /* Lets virtual time pass for the calling thread. */
 void schedule_sleep_ns(uint64_t ns);
+
+/* Reports a livelock if schedule_now_ns passes this time. UINT64_MAX: no limit. */
+void schedule_set_time_limit(uint64_t limit_ns);
 
 /* Until schedule_thaw the calling thread reads this time from the wall clock, and no other thread
  * runs. */
