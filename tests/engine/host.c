@@ -2,11 +2,15 @@
 
 #include "server/base/clock.h"
 #include "server/base/mem.h"
+#include "server/base/minmax.h"
 #include "server/dispatch/execution/command_room.h"
+#include "server/dispatch/execution/fence.h"
+#include "server/dispatch/execution/suspension.h"
 #include "server/dispatch/session/blocking.h"
 #include "server/dispatch/session/long_reply.h"
 #include "server/dispatch/session/tracking.h"
 #include "server/dispatch/session/transaction.h"
+#include "tests/engine/schedule.h"
 
 struct host_mail {
     struct host_mail *next;
@@ -127,23 +131,46 @@ struct wake_up {
     uint32_t reasons;
 };
 
-static void retry_deferred(struct session *session, void *arg) {
+static void retry_deferred(struct host *host, struct client *client, uint32_t reasons) {
+    if (client->state != CLIENT_DEFERRED || (WAKE(client->reason) & reasons) == 0) return;
+    if (wait_is_for_long_command(client->reason) &&
+        suspension_continues(host->engine->modules.dispatcher, &client->session, client->reason))
+        return;
+    client->state = CLIENT_ASKING;
+}
+
+/* As run_wake_up in server/net/clients/host.c. */
+static void run_wake_up(void *arg) {
+    const uint32_t of_blocked =
+        WAKE(WAIT_PAUSE) | WAKE(WAIT_TOPOLOGY) | WAKE(WAIT_HELD_KEY) | WAKE(WAIT_SLOT);
     const struct wake_up wake_up = *(const struct wake_up *)arg;
     mem_free(arg);
-    if (session == NULL) return;
-    struct client *client = client_of(session);
-    if (client->state == CLIENT_DEFERRED && (WAKE(client->reason) & wake_up.reasons) != 0)
-        client->state = CLIENT_ASKING;
-    blocking_retry(wake_up.host->engine->workers[serving], session);
+    struct host *host = wake_up.host;
+    struct host_worker *worker = &host->workers[serving];
+    struct dispatch_worker *dispatch = host->engine->workers[serving];
+    if ((wake_up.reasons & WAKE_AFTER_LONG_COMMAND) != 0) {
+        suspension_begin_retries(dispatch);
+        worker->has_retried = true;
+    }
+    for (uint32_t i = 0; i < host->clients_a_worker; i++) {
+        struct client *client = &worker->clients[i];
+        if ((wake_up.reasons & of_blocked) != 0) blocking_retry(dispatch, &client->session);
+        retry_deferred(host, client, wake_up.reasons);
+    }
 }
 
 static void wake(struct session_host *sessions, uint32_t reasons) {
-    struct host *host = host_of(sessions);
-    for (uint32_t i = 0; i < host_client_count(host); i++) {
+    ASSERT((reasons & ~WAKE_ALL) == 0);
+    for (uint32_t i = 0; i < sessions->worker_count; i++) {
         struct wake_up *wake_up = mem_alloc(sizeof(*wake_up));
-        *wake_up = (struct wake_up){host, reasons};
-        post(sessions, host_client(host, i)->session.id, retry_deferred, wake_up);
+        *wake_up = (struct wake_up){host_of(sessions), reasons};
+        post_worker(sessions, i, run_wake_up, wake_up);
     }
+}
+
+static void feed_links(struct session_host *sessions, struct session *session) {
+    (void)sessions;
+    (void)session; // There are no replicas.
 }
 
 static void pushed(struct session_host *sessions, struct session *session) {
@@ -161,7 +188,75 @@ static const struct session_host_calls calls = {
     .post_worker = post_worker,
     .find = find,
     .pushed = pushed,
+    .feed_links = feed_links,
 };
+
+static void defer(struct host *host, struct client *client) {
+    client->state = CLIENT_DEFERRED;
+    client->reason = session_take_reason(&client->session);
+    ASSERT(client->reason >= WAIT_FIRST_DEFERRED);
+    // Nothing wakes a writer that the brake holds: the network tries it again by a timer.
+    if (client->reason >= WAIT_BRAKE) client->timeout_ms = clock_monotonic_ms() + 1;
+    if (host->owner.deferred != NULL) host->owner.deferred(host->owner.state, client);
+}
+
+/* -- the thread pool, as in server/net/clients/offload.c -- */
+
+static struct bytes name_user(const struct session *session) {
+    (void)session;
+    return BYTES_LITERAL("default");
+}
+
+void host_enable_offloading(struct host *host, int64_t threshold_us) {
+    struct dispatcher *dispatcher = host->engine->modules.dispatcher;
+    dispatcher_create_pool(dispatcher, host->sessions.worker_count);
+    dispatcher_set_offload_threshold(dispatcher, threshold_us);
+    dispatcher_hooks(dispatcher)->user_name = name_user; // For the log of long commands.
+    for (uint32_t i = 0; i < host->sessions.worker_count; i++)
+        dispatch_worker_serve_clients(host->engine->workers[i]);
+}
+
+static void finish_offload(struct offload *offload) {
+    struct client *client = client_of(offload->origin);
+    struct host_offload *own = client->offload;
+    struct host *host = own->host;
+    bool is_done = offload->result == OFFLOAD_DONE;
+    ASSERT(own->loans.count == 0);
+    if (is_done) buffer_append_bytes(&client->out, buffer_view(&own->out));
+    offload_merge(offload, host->engine->workers[serving]);
+    client->offload = NULL;
+    host->counts.returned += !is_done;
+    if (is_done) {
+        client->state = client->session.long_reply != NULL ? CLIENT_READING : CLIENT_ANSWERED;
+    } else if (client->session.deferral.reason != WAIT_NONE) {
+        defer(host, client);
+    } else {
+        client->state = CLIENT_ASKING;
+    }
+    buffer_deinit(&own->in);
+    buffer_deinit(&own->out);
+    mem_free(own);
+}
+
+static void start_offload(void *arg) {
+    struct host_offload *own = arg;
+    own->loans.buffer = &own->out;
+    offload_start(&own->offload, &own->out, &own->loans);
+}
+
+static void begin_offload(struct host *host, struct client *client, struct bytes request) {
+    struct host_offload *own = mem_alloc_zero(sizeof(*own));
+    offload_init(&own->offload, host->engine->workers[serving]);
+    buffer_append_bytes(&own->in, request);
+    own->offload.input = buffer_view(&own->in);
+    own->offload.origin = &client->session;
+    own->offload.proxy = &own->proxy;
+    own->offload.finished = finish_offload;
+    own->host = host;
+    client->offload = own;
+    client->state = CLIENT_OFFLOADED;
+    post_worker(&host->sessions, serving, start_offload, own);
+}
 
 /* -- serving -- */
 
@@ -208,21 +303,31 @@ static void run_request(struct host *host, struct dispatch_worker *dispatch, str
     struct session *session = &client->session;
     atomic_fetch_add(&host->command_count, 1);
     client->timeout_ms = UINT64_MAX;
+    client->attempt_ns = schedule_now_ns();
+    command_room_set_repeating(dispatch, session_deferral(session)->has_run ? session : NULL);
     enum dispatch_result result = dispatch_execute(dispatch, session, request);
+    command_room_set_repeating(dispatch, NULL);
     client->has_waited = result == DISPATCH_BLOCKED;
     host->counts.waited += client->has_waited;
     host->counts.put_aside += result == DISPATCH_DEFERRED;
     host->counts.long_replies += session->long_reply != NULL;
     if (result == DISPATCH_DEFERRED) {
-        client->state = CLIENT_DEFERRED;
-        // Nothing wakes a writer that the brake holds: the network tries it again by a timer.
-        client->reason = session_take_reason(session);
-        if ((WAKE(client->reason) & WAKE_ALL) == 0) client->timeout_ms = clock_monotonic_ms() + 1;
+        defer(host, client);
+    } else if (result == DISPATCH_OFFLOADED) {
+        begin_offload(host, client, request->wire);
     } else if (result == DISPATCH_DONE) {
         client->state = session->long_reply != NULL ? CLIENT_READING : CLIENT_ANSWERED;
     } else if (client->state == CLIENT_ASKING) { // Otherwise it was served before this returned.
         client->state = CLIENT_BLOCKED;
     }
+}
+
+/* Checks the fence as open_output in server/net/clients/output.c does. */
+static void release_reply(struct host *host, struct client *client) {
+    client->is_in_doubt = fence_doubts_replies(host->engine->modules.dispatcher, &client->session);
+    client->session.stamp = (struct write_stamp){0};
+    host->owner.answered(host->owner.state, client);
+    buffer_clear(&client->out);
 }
 
 /* As the network does: parses all that the client has sent into a batch, and executes the requests until
@@ -240,8 +345,7 @@ static void run_commands(struct host *host, uint32_t worker, struct client *clie
                               &need) == REQUEST_COMPLETE);
     run_request(host, dispatch, client, &batch->commands[0]);
     for (uint32_t i = 1; i < batch->count && client->state == CLIENT_ANSWERED; i++) {
-        host->owner.answered(host->owner.state, client);
-        buffer_clear(&client->out);
+        release_reply(host, client);
         ASSERT(next_command(host, client));
         client->state = CLIENT_ASKING;
         host->counts.pipelined++;
@@ -263,6 +367,7 @@ static void init_client(struct host *host, struct client *client, uint64_t id) {
 /* Ends the connection as the network does. */
 static void hang_up(struct host *host, struct client *client) {
     struct session *session = &client->session;
+    ASSERT(client->offload == NULL);
     session->block = SESSION_NOT_BLOCKED;
     blocking_note_gone(session);
     tracking_stop(host->engine->modules.dispatcher, session);
@@ -295,6 +400,8 @@ static bool advance(struct host *host, uint32_t worker, struct client *client) {
         hang_up(host, client);
         return true;
     }
+    if (schedule_now_ns() < client->resume_ns) return false;
+    client->resume_ns = 0;
     switch (client->state) {
     case CLIENT_IDLE:
         if (next_command(host, client)) {
@@ -312,8 +419,12 @@ static bool advance(struct host *host, uint32_t worker, struct client *client) {
             client->state = CLIENT_ANSWERED;
         return true;
     case CLIENT_ANSWERED:
-        host->owner.answered(host->owner.state, client);
-        buffer_clear(&client->out);
+        if (client->reply_delay_ns != 0) {
+            client->resume_ns = schedule_now_ns() + client->reply_delay_ns;
+            client->reply_delay_ns = 0;
+            return true;
+        }
+        release_reply(host, client);
         client->state = CLIENT_IDLE;
         return true;
     case CLIENT_BLOCKED:
@@ -326,31 +437,36 @@ static bool advance(struct host *host, uint32_t worker, struct client *client) {
         if (clock_monotonic_ms() < client->timeout_ms) return false;
         client->state = CLIENT_ASKING;
         return true;
+    case CLIENT_OFFLOADED:
     case CLIENT_GONE:
         return false;
     }
     return false;
 }
 
-static uint64_t next_timeout_ms(const struct host *host, const struct host_worker *worker) {
-    uint64_t first_ms = UINT64_MAX;
+static uint64_t next_timeout_ns(const struct host *host, const struct host_worker *worker) {
+    uint64_t first_ns = UINT64_MAX;
     for (uint32_t i = 0; i < host->clients_a_worker; i++) {
-        if (worker->clients[i].timeout_ms < first_ms) first_ms = worker->clients[i].timeout_ms;
+        const struct client *client = &worker->clients[i];
+        if (client->resume_ns != 0) {
+            first_ns = min_u64(first_ns, client->resume_ns);
+        } else if (client->timeout_ms != UINT64_MAX) {
+            first_ns = min_u64(first_ns, client->timeout_ms * 1000000);
+        }
     }
-    return first_ms;
+    return first_ns;
 }
 
 static void wait_for_mail(struct host *host, struct host_worker *worker) {
-    uint64_t timeout_ms = next_timeout_ms(host, worker);
-    uint64_t left_ms = timeout_ms - clock_monotonic_ms();
-    uint64_t end_ms = clock_wall_ms() + left_ms;
-    struct timespec end = {(time_t)(end_ms / 1000), (long)(end_ms % 1000) * 1000000};
+    uint64_t timeout_ns = next_timeout_ns(host, worker);
+    const struct timespec end = {(time_t)(timeout_ns / 1000000000),
+                                 (long)(timeout_ns % 1000000000)};
     pthread_mutex_lock(&worker->lock);
     if (worker->first == NULL && atomic_load(&host->clients_left) > 0) {
-        if (timeout_ms == UINT64_MAX) {
+        if (timeout_ns == UINT64_MAX) {
             pthread_cond_wait(&worker->has_mail, &worker->lock);
         } else {
-            pthread_cond_timedwait(&worker->has_mail, &worker->lock, &end);
+            pthread_cond_clockwait(&worker->has_mail, &worker->lock, CLOCK_MONOTONIC, &end);
         }
     }
     pthread_mutex_unlock(&worker->lock);
@@ -365,10 +481,19 @@ void host_serve(struct host *host, uint32_t index) {
         bool has_advanced = false;
         for (uint32_t i = 0; i < host->clients_a_worker; i++)
             has_advanced |= advance(host, index, &worker->clients[i]);
+        if (worker->has_retried) suspension_end_retries(host->engine->workers[index]);
+        worker->has_retried = false;
         engine_end_turn(host->engine, index);
         if (!has_advanced) wait_for_mail(host, worker);
     }
     serving = UINT32_MAX;
+}
+
+void host_restart(struct host *host) {
+    ASSERT(atomic_load(&host->clients_left) == 0);
+    for (uint32_t i = 0; i < host_client_count(host); i++)
+        host_client(host, i)->state = CLIENT_IDLE;
+    atomic_store(&host->clients_left, host_client_count(host));
 }
 
 /* -- life -- */

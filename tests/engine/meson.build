@@ -6,7 +6,7 @@ foreach name : [
     'pthread_rwlock_unlock', 'pthread_cond_wait', 'pthread_cond_timedwait', 'pthread_cond_clockwait', 'pthread_cond_signal',
     'pthread_cond_broadcast', 'pthread_create', 'pthread_join', 'pthread_detach', 'syscall', 'clock_gettime', 'nanosleep',
     'clock_ticks_per_us', 'getrandom', 'setpriority', 'mem_alloc', 'mem_alloc_zero', 'mem_realloc', 'mem_free',
-    'lua_newstate']
+    'lua_newstate', 'cpu_quota_read_exact']
   schedule_wraps += '-Wl,--wrap=' + name
 endforeach
 # The linker would also replace the locks and the clock of a linked-in jemalloc, so these programs take the shared one first.
@@ -31,6 +31,11 @@ foreach name, timeout : {'scan': 120, 'image': 600}
     objects: engine_exe.extract_objects('engine.c', 'host.c', 'points.c', 'schedule.c'))
   test('engine_' + name, exe, suite: 'sim', timeout: timeout)
 endforeach
+
+offload_exe = executable(
+  'engine_offload_test', 'control.c', 'history.c', 'offload_test.c', 'operations.c', link_args: schedule_wraps,
+  dependencies: engine_deps, objects: engine_exe.extract_objects('engine.c', 'host.c', 'points.c', 'schedule.c'))
+test('engine_offload', offload_exe, suite: 'sim', timeout: 600)
 
 replay_exe = executable(
   'engine_replay_test', 'follower.c', 'pipeline.c', 'replay_test.c', link_args: schedule_wraps, dependencies: engine_deps,

@@ -13,6 +13,7 @@
 #include <sys/types.h>
 #include <unistd.h>
 
+#include "server/base/cgroup.h"
 #include "server/base/clock.h"
 #include "server/base/ledger.h"
 #include "server/base/mem.h"
@@ -25,6 +26,10 @@
     result __wrap_##name(__VA_ARGS__)
 
 /* -- locks: the real ones are taken, but only when they are free -- */
+
+/* From a mutex's lock to the thread's next unlock, a reading of a clock is no point. Slot locks share
+ * mutexes by their addresses, so contention for one of those would differ between two runs of a seed. */
+static _Thread_local bool is_in_critical_section;
 
 static void wait_for_lock(int (*try)(void *lock), void *lock) {
     schedule_point();
@@ -47,11 +52,13 @@ static int try_writing(void *lock) {
 WRAP(int, pthread_mutex_lock, pthread_mutex_t *lock) {
     if (!schedule_is_on()) return __real_pthread_mutex_lock(lock);
     wait_for_lock(try_mutex, lock);
+    is_in_critical_section = true;
     return 0;
 }
 
 WRAP(int, pthread_mutex_unlock, pthread_mutex_t *lock) {
     int result = __real_pthread_mutex_unlock(lock);
+    is_in_critical_section = false;
     if (!schedule_is_on()) return result;
     schedule_wake(lock, true);
     schedule_point();
@@ -254,6 +261,7 @@ WRAP(int, setpriority, __priority_which_t which, id_t who, int priority) {
 WRAP(int, clock_gettime, clockid_t clock, struct timespec *out) {
     if (!schedule_is_there()) return __real_clock_gettime(clock, out);
     schedule_read_clock(clock, out);
+    if (!is_in_critical_section) schedule_clock_point();
     return 0;
 }
 
@@ -261,6 +269,13 @@ WRAP(int, clock_gettime, clockid_t clock, struct timespec *out) {
  * each call, independently of real time. */
 WRAP(double, clock_ticks_per_us, void) {
     return schedule_is_there() ? 1e-6 : __real_clock_ticks_per_us();
+}
+
+/* Under a CPU quota, the thread pool would be throttled by timers that run in real time. */
+WRAP(uint32_t, cpu_quota_read_exact, const char *root, struct cgroup_failure *out_failure) {
+    if (!schedule_is_there()) return __real_cpu_quota_read_exact(root, out_failure);
+    out_failure->error = 0;
+    return 0;
 }
 
 WRAP(int, nanosleep, const struct timespec *length, struct timespec *rest) {
