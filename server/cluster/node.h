@@ -124,8 +124,8 @@ bool cluster_try_deliver(struct cluster *cluster, uint64_t link, struct bytes pa
 
 /* -- apply.c, apply_schedule.c -- */
 
-/* Applies all queued effects, or none. False: they wait for the disk, or for a long command beside a
- * partial stop; the node's thread applies them after cluster_after_steps. Everything is parked, and the
+/* Applies all queued effects, or none. False: they wait for the disk, for the primary's stream, or for a
+ * long command beside a partial stop; the node's thread applies them after cluster_after_steps. Everything is parked, and the
  * lock is not held. `worker` is the caller's. */
 MUST_USE bool cluster_try_apply(struct cluster *cluster, struct dispatch_worker *worker);
 /* The same, but it waits for the disk, and all clients wait with it. The stop is not partial. */
@@ -137,6 +137,13 @@ void cluster_apply_posted(void *cluster); /* On the node's thread. */
 bool cluster_is_applied(const struct cluster *cluster);
 /* Whether effects are queued, and what they rely on is durable. The lock is held. */
 bool cluster_can_apply(const struct cluster *cluster);
+/* Whether the bus has made this replica a primary, and that is not applied yet. The lock is held. */
+static inline bool cluster_awaits_promotion(const struct cluster *cluster) {
+    return !cluster->routing.is_primary && cluster_is_started(cluster) &&
+           bus_epochs_view(cluster->bus).is_primary;
+}
+/* Whether such a promotion must wait until the primary's stream has been applied. The lock is held. */
+bool cluster_apply_awaits_stream(const struct cluster *cluster);
 /* Whether the queued effects concern every command in progress. The lock is held. */
 bool cluster_apply_needs_world(const struct cluster *cluster);
 /* A task: refuses blocked clients when the cluster has been down for long enough. */

@@ -118,6 +118,15 @@ enum forward_verdict {
     FORWARD_REFUSED, /* It gets the error in `refusal`. */
 };
 
+/* What a command with COMMAND_SETS_ROLE means at this moment. */
+enum role_order {
+    ROLE_ORDER_OTHER,
+    ROLE_ORDER_DEMOTES, /* It turns a primary into a replica. */
+    /* It promotes a replica that must first apply the stream that a long command has held up. WAIT_TOPOLOGY
+     * is woken afterwards. */
+    ROLE_ORDER_WAITS,
+};
+
 /* What a request does to its slots, for hooks.is_leaving. */
 enum { SLOT_USE_WRITES = 1 << 0, SLOT_USE_IS_LONG = 1 << 1 };
 
@@ -141,8 +150,8 @@ struct dispatch_hooks {
      * redirected to the slot's new owner. NULL: it waits. */
     bool (*redirect_fenced)(struct cluster *cluster, struct command_context *context,
                             uint16_t slot);
-    /* Whether a command with COMMAND_SETS_ROLE and these arguments would turn a primary into a replica. */
-    bool (*demotes)(const struct replication *replication, const struct bytes *argv);
+    enum role_order (*classify_order)(const struct replication *replication,
+                                      const struct bytes *argv);
     /* With ADMISSION_SLOTS_MOVE: a unit was journaled. `slots` are those that are locked; none:
      * everything is parked. */
     void (*unit_done)(struct cluster *cluster, const struct journal_unit *unit,
@@ -371,6 +380,9 @@ bool dispatcher_runs_script(const struct dispatcher *dispatcher, bool counts_poo
 MUST_USE bool context_require_world(struct command_context *context);
 /* The same for one slot. If the request can't be deferred, it continues although the slot is busy. */
 MUST_USE bool context_await_slot(struct command_context *context, uint16_t slot);
+
+/* While a change of role is imminent, no request is offloaded. That ends after two seconds at the latest. */
+void dispatcher_hold_long(struct dispatcher *dispatcher, bool is_held);
 
 /* Ends any of these stops. */
 void dispatch_exclusive_end(struct dispatch_worker *worker);

@@ -3,6 +3,7 @@
 #include "server/dispatch/dispatch.h"
 #include "server/dispatch/users_lease.h"
 #include "server/dispatch/worker_internal.h"
+#include "server/waiting/session_host.h"
 
 struct holds *dispatcher_holds(struct dispatcher *dispatcher) {
     return &dispatcher->holds;
@@ -102,12 +103,19 @@ bool dispatcher_delays_read(struct dispatcher *dispatcher, unsigned durability) 
 /* Most hand-overs take milliseconds. One that waits for a lagging replica must not hold reads as well. */
 enum { HAND_OVER_HOLDS_LONG_MS = 2000 };
 
+void dispatcher_hold_long(struct dispatcher *dispatcher, bool is_held) {
+    uint64_t until_ms = is_held ? clock_monotonic_ms() + HAND_OVER_HOLDS_LONG_MS : 0;
+    bool was_held = atomic_exchange(&dispatcher->holds_long_until_ms, until_ms) != 0;
+    if (was_held && !is_held && dispatcher->modules->host != NULL)
+        session_host_wake(dispatcher->modules->host, WAKE(WAIT_HAND_OVER));
+}
+
 static void apply_hand_over(struct dispatcher *dispatcher) {
     bool is_on = dispatcher->pauses[PAUSE_BY_FAILOVER].end_ms != 0 ||
                  dispatcher->pauses[PAUSE_BY_SHUTDOWN].end_ms != 0;
     if (is_on == (atomic_load(&dispatcher->acks.hand_over_ms) != 0)) return;
     atomic_store(&dispatcher->acks.hand_over_ms, is_on ? max_u64(clock_monotonic_ms(), 1) : 0);
-    dispatcher->holds_long_until_ms = is_on ? clock_monotonic_ms() + HAND_OVER_HOLDS_LONG_MS : 0;
+    dispatcher_hold_long(dispatcher, is_on);
     dispatcher_set_admission(dispatcher, ADMISSION_HAND_OVER, is_on);
 }
 
@@ -140,16 +148,15 @@ void dispatcher_unpause(struct dispatcher *dispatcher, enum pause_reason reason)
 bool dispatcher_expire_pauses(struct dispatcher *dispatcher, uint64_t monotonic_ms) {
     const uint32_t bits = PAUSE_BITS | ADMISSION_HAND_OVER;
     uint32_t before = dispatcher_admission(dispatcher) & bits;
+    uint64_t held_until_ms = dispatcher->holds_long_until_ms;
+    if (held_until_ms != 0 && monotonic_ms >= held_until_ms)
+        dispatcher_hold_long(dispatcher, false);
     if (before == 0) return false;
     for (int i = 0; i < PAUSE_REASON_COUNT; i++) {
         struct pause *pause = &dispatcher->pauses[i];
         if (pause->end_ms != 0 && pause->end_ms <= monotonic_ms) *pause = (struct pause){0};
     }
     apply_pauses(dispatcher);
-    if (dispatcher->holds_long_until_ms != 0 && monotonic_ms >= dispatcher->holds_long_until_ms) {
-        dispatcher->holds_long_until_ms = 0;
-        return true;
-    }
     return (dispatcher_admission(dispatcher) & bits) != before;
 }
 

@@ -157,8 +157,13 @@ void replication_hand_over(struct replication *replication, struct bytes node_id
  * all are parked. */
 void replication_primary_address(const struct replication *replication, char *out, size_t size);
 
-/* Whether REPLICAOF with these arguments would turn this primary into a replica. Any thread. */
-bool replication_order_demotes(const struct replication *replication, const struct bytes *argv);
+/* What REPLICAOF with these arguments would do. Any thread. */
+enum role_order replication_classify_order(const struct replication *replication,
+                                           const struct bytes *argv);
+
+/* Whether a long command has held up the primary's stream, and the rest of it is not applied yet. A promotion
+ * waits for that, or it would lose writes that this replica has received. Any thread. */
+bool replication_is_held_up(const struct replication *replication);
 
 /* -- for the cluster's adapter -- */
 

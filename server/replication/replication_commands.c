@@ -12,12 +12,18 @@
 
 /* -- REPLICAOF -- */
 
-bool replication_order_demotes(const struct replication *replication, const struct bytes *argv) {
-    int64_t port = 0; // NO ONE has none.
-    return !replication->modules->is_cluster && !atomic_load(&replication->is_replica) &&
-           atomic_load(&replication->failover.state) == FAILOVER_NONE &&
-           number_parse_i64(argv[2], &port) && port >= 0 && port <= UINT16_MAX &&
-           argv[1].len < sizeof(replication->upstream->target.host);
+enum role_order replication_classify_order(const struct replication *replication,
+                                           const struct bytes *argv) {
+    int64_t port = 0;
+    if (replication->modules->is_cluster ||
+        atomic_load(&replication->failover.state) != FAILOVER_NONE)
+        return ROLE_ORDER_OTHER;
+    if (bytes_equal_text_nocase(argv[1], "NO") && bytes_equal_text_nocase(argv[2], "ONE"))
+        return replication_is_held_up(replication) ? ROLE_ORDER_WAITS : ROLE_ORDER_OTHER;
+    bool is_valid = number_parse_i64(argv[2], &port) && port >= 0 && port <= UINT16_MAX &&
+                    argv[1].len < sizeof(replication->upstream->target.host);
+    return is_valid && !atomic_load(&replication->is_replica) ? ROLE_ORDER_DEMOTES
+                                                              : ROLE_ORDER_OTHER;
 }
 
 static void replication_command_replicaof(struct command_context *context) {

@@ -92,9 +92,10 @@ struct primary_channel {
 /* The stream that is not applied yet, because it came before the end of the load (catch_up.c). */
 struct catch_up {
     struct spool spool;
-    struct buffer taken;  /* Out of the spool: the beginning of a command or a transaction. */
-    size_t arrived_bytes; /* Since the last step. */
-    bool is_full;         /* The link is not read. */
+    struct buffer taken;     /* Out of the spool: the beginning of a command or a transaction. */
+    size_t arrived_bytes;    /* Since the last step. */
+    bool is_full;            /* The link is not read. */
+    _Atomic bool is_held_up; /* See replication_is_held_up. */
     struct loop_timer *timer;
     _Atomic uint64_t memory_bytes; /* The spool's figures, for other threads. */
     _Atomic uint64_t peak_bytes;

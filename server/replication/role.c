@@ -122,6 +122,7 @@ void replication_promote(struct replication *replication) {
     replication_set_role(replication, false);
     primary_link_retarget(replication);
     atomic_store(&replication->primary.lost_ms, 0);
+    dispatcher_hold_long(replication->modules->dispatcher, false);
     log_notice("MASTER MODE enabled");
     // The data in memory is all that is left, while the append-only file still has what was
     // deleted.

@@ -19,15 +19,16 @@ enum wait_reason {
 
     /* Deferred until session_host_wake names the reason. */
     WAIT_PAUSE, /* Clients are paused: by a command, a failover, a shutdown, a stall or the start. */
-    WAIT_REPLICAS, /* A new primary expects the replicas that writes need. */
-    WAIT_USERS,    /* The node's copy of the shared users may be outdated. */
-    WAIT_TOPOLOGY, /* The slot's owner or the node's role is changing. */
-    WAIT_HELD_KEY, /* MIGRATE is sending the key. */
-    WAIT_BUS,      /* The cluster bus has too many unsent messages. */
-    WAIT_READER,   /* A long reply is reading the key, or a write waits for such a reply. */
-    WAIT_SLOT,     /* A long command holds one of its slots, */
-    WAIT_SERIAL,   /* or the scripts' serial lock, */
-    WAIT_WORLD,    /* or keeps it from stopping the world. */
+    WAIT_REPLICAS,  /* A new primary expects the replicas that writes need. */
+    WAIT_USERS,     /* The node's copy of the shared users may be outdated. */
+    WAIT_TOPOLOGY,  /* The slot's owner or the node's role is changing. */
+    WAIT_HAND_OVER, /* It is long, and would delay a change of role. */
+    WAIT_HELD_KEY,  /* MIGRATE is sending the key. */
+    WAIT_BUS,       /* The cluster bus has too many unsent messages. */
+    WAIT_READER,    /* A long reply is reading the key, or a write waits for such a reply. */
+    WAIT_SLOT,      /* A long command holds one of its slots, */
+    WAIT_SERIAL,    /* or the scripts' serial lock, */
+    WAIT_WORLD,     /* or keeps it from stopping the world. */
 
     /* Deferred until the client itself is resumed. */
     WAIT_OWNER,    /* Forwarded commands must have their replies first. */

@@ -26,15 +26,16 @@ class SlowCommands:
 
     @staticmethod
     def prepare(node: Any, key: str) -> None:
-        if not node.call('EXISTS', key):
+        if node.role() == 'master' and not node.call('EXISTS', key):
             node.call('RPUSH', key, *ELEMENTS)
 
     @contextlib.contextmanager
     def _sort(self, node: Any, key: str, *words: str) -> Iterator[Any]:
         self.prepare(node, key)
         connection = node.connect()
+        connection.call('READONLY')
         begun = self.control.parses_begun
-        connection.send('SORT', key, 'LIMIT', 0, 1, *words)
+        connection.send('SORT' if words else 'SORT_RO', key, 'LIMIT', 0, 1, *words)
         wait_for(lambda: self.control.parses_begun > begun, 'SORT has begun', every=0.005)
         assert running_count(node) >= 1
         try:

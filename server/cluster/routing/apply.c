@@ -373,6 +373,11 @@ static void apply_locked(struct cluster *cluster, struct dispatch_worker *worker
     if (has_changed_slots) session_host_wake(modules->host, WAKE(WAIT_TOPOLOGY));
 }
 
+bool cluster_apply_awaits_stream(const struct cluster *cluster) {
+    return cluster_awaits_promotion(cluster) &&
+           replication_is_held_up(cluster->made_of.modules->replication);
+}
+
 static bool meets_long_command(const struct cluster *cluster) {
     const struct dispatcher *dispatcher = cluster->made_of.modules->dispatcher;
     return dispatcher_is_stop_partial(dispatcher) &&
@@ -385,7 +390,7 @@ bool cluster_try_apply(struct cluster *cluster, struct dispatch_worker *worker) 
     pthread_mutex_lock(&cluster->view.lock);
     cluster_lock(cluster);
     if (!nodes_file_has(cluster->nodes_file, cluster->pending.conf_version) ||
-        meets_long_command(cluster)) {
+        meets_long_command(cluster) || cluster_apply_awaits_stream(cluster)) {
         cluster_unlock(cluster);
         applied_view_unlock(cluster);
         return false;
@@ -397,12 +402,15 @@ bool cluster_try_apply(struct cluster *cluster, struct dispatch_worker *worker) 
 void cluster_apply(struct cluster *cluster, struct dispatch_worker *worker) {
     ASSERT_PARKED();
     ASSERT(!dispatcher_is_stop_partial(cluster->made_of.modules->dispatcher));
-    while (!cluster_try_apply(cluster, worker)) {
-        cluster_lock(cluster);
+    pthread_mutex_lock(&cluster->view.lock);
+    cluster_lock(cluster);
+    while (!nodes_file_has(cluster->nodes_file, cluster->pending.conf_version)) {
         uint64_t version = cluster->pending.conf_version;
         cluster_unlock(cluster);
         nodes_file_wait(cluster->nodes_file, version);
+        cluster_lock(cluster);
     }
+    apply_locked(cluster, worker);
 }
 
 static void apply_lent(void *arg) {

@@ -243,6 +243,23 @@ static bool runs_scripts_alone(const struct session *session) {
     return session->kind != SESSION_NORMAL || session->debugging != SESSION_DEBUGS_NOTHING;
 }
 
+/* After an attempt to stop the world for a request that may change the role. */
+static enum lock_result follow_role_order(struct dispatch_worker *worker, struct session *session,
+                                          const struct command_request *request,
+                                          enum lock_result result) {
+    struct dispatcher *dispatcher = worker->dispatcher;
+    enum role_order order = fence_classify_request(dispatcher, session, request);
+    if (result == LOCKS_BUSY) fence_note_busy_refusal(dispatcher, session, request);
+    if (result == LOCKS_DEFERRED && order == ROLE_ORDER_DEMOTES)
+        fence_hold_for_request(dispatcher, session);
+    if (result != LOCKS_TAKEN || order != ROLE_ORDER_WAITS || session->kind != SESSION_NORMAL)
+        return result;
+    dispatcher_hold_long(dispatcher, true); // Or the next one would hold up the stream again.
+    session_defer(session, WAIT_TOPOLOGY);
+    dispatch_exclusive_end(worker);
+    return LOCKS_DEFERRED;
+}
+
 static NOINLINE enum lock_result lock_by_class(struct dispatch_worker *worker,
                                                struct session *session,
                                                const struct command_request *request,
@@ -278,10 +295,7 @@ static NOINLINE enum lock_result lock_by_class(struct dispatch_worker *worker,
     result = guard_stop_world(worker, session);
     if (plan->is_cancelled) return result;
     if (result == LOCKS_TAKEN) plan_scripts(worker, session, request, plan);
-    if (result == LOCKS_BUSY) fence_note_busy_refusal(worker->dispatcher, session, request);
-    if (result == LOCKS_DEFERRED && fence_request_demotes(worker->dispatcher, session, request))
-        fence_hold_for_request(worker->dispatcher, session);
-    return result;
+    return follow_role_order(worker, session, request, result);
 }
 
 /* -- the time -- */

@@ -60,22 +60,25 @@ void fence_lower(struct dispatcher *dispatcher) {
 
 /* -- orders to become a replica -- */
 
-static bool command_demotes(const struct dispatcher *dispatcher, const struct command *row,
-                            const struct bytes *argv) {
-    return (row->flags & COMMAND_SETS_ROLE) != 0 && dispatcher->hooks.demotes != NULL &&
-           dispatcher->hooks.demotes(dispatcher->modules->replication, argv);
+static enum role_order classify_command(const struct dispatcher *dispatcher,
+                                        const struct command *row, const struct bytes *argv) {
+    if ((row->flags & COMMAND_SETS_ROLE) == 0 || dispatcher->hooks.classify_order == NULL)
+        return ROLE_ORDER_OTHER;
+    return dispatcher->hooks.classify_order(dispatcher->modules->replication, argv);
 }
 
-bool fence_request_demotes(const struct dispatcher *dispatcher, const struct session *session,
-                           const struct command_request *request) {
+enum role_order fence_classify_request(const struct dispatcher *dispatcher,
+                                       const struct session *session,
+                                       const struct command_request *request) {
     if (!transaction_is_executed_by(session, request->entry->row))
-        return command_demotes(dispatcher, request->entry->row, request->argv);
+        return classify_command(dispatcher, request->entry->row, request->argv);
     const struct transaction *transaction = session->transaction;
-    for (uint32_t i = 0; !transaction->is_failed && i < transaction->count; i++) {
-        const struct queued_command *queued = &transaction->commands[i];
-        if (command_demotes(dispatcher, queued->entry->row, queued->argv)) return true;
-    }
-    return false;
+    enum role_order order = ROLE_ORDER_OTHER;
+    for (uint32_t i = 0;
+         !transaction->is_failed && order == ROLE_ORDER_OTHER && i < transaction->count; i++)
+        order = classify_command(dispatcher, transaction->commands[i].entry->row,
+                                 transaction->commands[i].argv);
+    return order;
 }
 
 void fence_hold_for_request(struct dispatcher *dispatcher, struct session *session) {
@@ -106,7 +109,7 @@ void fence_release_request(struct dispatcher *dispatcher, struct session *sessio
 void fence_note_busy_refusal(struct dispatcher *dispatcher, const struct session *session,
                              const struct command_request *request) {
     struct script_state *scripts = &dispatcher->scripts;
-    if (fence_request_demotes(dispatcher, session, request))
+    if (fence_classify_request(dispatcher, session, request) == ROLE_ORDER_DEMOTES)
         scripts->refused_demotion_us = atomic_load(&scripts->busy_began_us);
 }
 

@@ -8,11 +8,12 @@
 bool fence_stops(const struct dispatcher *dispatcher, const struct session *session,
                  const struct key *keys, uint32_t key_count, bool is_write);
 
-/* Whether the request is a valid order to become a replica, or a transaction with one. */
-bool fence_request_demotes(const struct dispatcher *dispatcher, const struct session *session,
-                           const struct command_request *request);
+/* What the request, or the transaction that it executes, does to the role. */
+enum role_order fence_classify_request(const struct dispatcher *dispatcher,
+                                       const struct session *session,
+                                       const struct command_request *request);
 
-/* Such a request has been deferred. It holds the fence up until fence_release_request. */
+/* A request with ROLE_ORDER_DEMOTES has been deferred. It holds the fence up until fence_release_request. */
 void fence_hold_for_request(struct dispatcher *dispatcher, struct session *session);
 
 /* Such a request has been refused with BUSY. Until the script ends, every other command is, too. */

@@ -136,8 +136,8 @@ bool offload_takes_walk(const struct command_context *context, struct plan *plan
 static enum outcome admit_long(const struct command_context *context, const struct plan *plan) {
     const struct dispatcher *dispatcher = context->worker->dispatcher;
     uint32_t admission = admission_now(dispatcher);
-    if ((admission & ADMISSION_HAND_OVER) != 0 && dispatcher->holds_long_until_ms != 0)
-        return outcome_defer(context->session, WAIT_PAUSE);
+    if (dispatcher->holds_long_until_ms != 0)
+        return outcome_defer(context->session, WAIT_HAND_OVER);
     if ((admission & ADMISSION_SLOTS_LEAVE) != 0 &&
         dispatcher->hooks.is_leaving(dispatcher->modules->cluster, plan->keys, plan->key_count,
                                      SLOT_USE_IS_LONG))

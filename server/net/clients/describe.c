@@ -58,12 +58,12 @@ static void append_text(struct buffer *out, const char *label, const char *text)
 
 static void append_wait(const struct client *client, struct buffer *out) {
     static const char *const names[] = {
-        [WAIT_OUTPUT] = "output", [WAIT_PAUSE] = "pause",     [WAIT_SLOT] = "script",
-        [WAIT_SERIAL] = "script", [WAIT_WORLD] = "script",    [WAIT_REPLICAS] = "pause",
-        [WAIT_USERS] = "pause",   [WAIT_TOPOLOGY] = "pause",  [WAIT_HELD_KEY] = "pause",
-        [WAIT_BUS] = "pause",     [WAIT_HEADROOM] = "memory", [WAIT_READER] = "reader",
-        [WAIT_OWNER] = "owner",   [WAIT_BRAKE] = "brake",     [WAIT_MEMORY] = "memory",
-        [WAIT_SLICE] = "slice",   [WAIT_POOL] = "pool",
+        [WAIT_OUTPUT] = "output",  [WAIT_PAUSE] = "pause",    [WAIT_SLOT] = "script",
+        [WAIT_SERIAL] = "script",  [WAIT_WORLD] = "script",   [WAIT_REPLICAS] = "pause",
+        [WAIT_USERS] = "pause",    [WAIT_TOPOLOGY] = "pause", [WAIT_HAND_OVER] = "pause",
+        [WAIT_HELD_KEY] = "pause", [WAIT_BUS] = "pause",      [WAIT_HEADROOM] = "memory",
+        [WAIT_READER] = "reader",  [WAIT_OWNER] = "owner",    [WAIT_BRAKE] = "brake",
+        [WAIT_MEMORY] = "memory",  [WAIT_SLICE] = "slice",    [WAIT_POOL] = "pool",
     };
     // A request that is still arriving is no command yet.
     uint8_t wait =

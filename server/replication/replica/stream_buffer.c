@@ -6,6 +6,7 @@
 #include "server/base/log.h"
 #include "server/base/pressure/pressure.h"
 #include "server/replication/replica/replica_internal.h"
+#include "server/waiting/session_host.h"
 
 enum {
     MEMORY_DEFAULT_BYTES = 256 << 20,
@@ -30,7 +31,26 @@ static uint64_t memory_max(const struct replication *replication) {
     return pressure_cap_queue(SHARE_SYNC_BUFFER, max);
 }
 
+bool replication_is_held_up(const struct replication *replication) {
+    return atomic_load(&replication->primary.catch_up.is_held_up);
+}
+
+/* It lasts from a suspension until the spool is empty, or the stream waits for anything else. */
+static void update_held_up(struct replication *replication) {
+    struct primary_link *primary = &replication->primary;
+    struct catch_up *catch_up = &primary->catch_up;
+    bool is_held_up = primary->waits_for_pass
+                          ? session_is_suspended(&primary->session) && catch_up_is_pending(primary)
+                          : catch_up->is_held_up && !spool_is_empty(&catch_up->spool);
+    is_held_up = is_held_up && !primary->waits_for_log &&
+                 !dispatcher_writes_paused(replication->modules->dispatcher);
+    if (is_held_up == catch_up->is_held_up) return;
+    catch_up->is_held_up = is_held_up;
+    if (!is_held_up) session_host_wake(replication->host, WAKE(WAIT_TOPOLOGY));
+}
+
 void catch_up_note_change(struct replication *replication) {
+    update_held_up(replication);
     struct catch_up *catch_up = &replication->primary.catch_up;
     uint64_t memory_bytes = catch_up->spool.memory_bytes;
     atomic_store(&catch_up->memory_bytes, memory_bytes);

@@ -142,6 +142,32 @@ def test_slow_reads_without_a_pause_do_not_prevent_a_planned_failover(slow, lab)
         wait_for(lambda: replica.role() == 'master' and primary.role() == 'slave', 'the roles have changed')
 
 
+@pytest.mark.parametrize('way', ['FORCE', 'TAKEOVER', 'REPLICAOF'])
+def test_a_promoted_replica_first_applies_the_writes_that_its_slow_read_has_held_up(slow, lab, way):
+    if way == 'REPLICAOF':
+        primary, replica = (lab.node({**OPTIONS, 'repl-diskless-sync-delay': 0}, workers=4) for _ in range(2))
+        replica.follow(primary)
+    else:
+        _, primary, replica = three_shards(lab)
+    slow.prepare(primary, HELD)
+    primary.wait_replicated(replica)
+    with primary.connect() as writer, replica.connect() as operator, replica.connect() as client:
+        with slow.read(replica, HELD):
+            writer.call_all([['RPUSH', HELD, 1], *[['INCR', FREE]] * 20000])
+            wait_for(lambda: int(replica.info('replication')['replicas_repl_buffer_size']) > 20000 * 20, 'it has received them')
+            operator.send(*('REPLICAOF', 'NO', 'ONE') if way == 'REPLICAOF' else ('CLUSTER', 'FAILOVER', way))
+            if way == 'REPLICAOF':
+                wait_for(lambda: b'wait=script' in replica.call('CLIENT', 'LIST'), 'the order waits')
+            else:
+                wait_for(lambda: 'Reconfiguring myself as a replica' in primary.log_text(), 'the old primary knows it')
+                client.send('INCR', FREE)
+                assert client.is_silent(0.1)  # MOVED would lead to the old primary, and from there back.
+        assert operator.read() == b'OK'
+        if way == 'REPLICAOF':
+            client.send('INCR', FREE)
+        assert client.read() == 20001
+
+
 @pytest.mark.parametrize('kind', ['read', 'write', 'script'])
 @pytest.mark.parametrize('is_transaction', [False, True], ids=['alone', 'as a sentinel sends it'])
 def test_a_primary_that_was_told_to_follow_acknowledges_no_write(slow, stuck_disk, lab, is_transaction, kind):
