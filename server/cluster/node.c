@@ -28,6 +28,11 @@ bool cluster_can_apply(const struct cluster *cluster) {
            nodes_file_has(cluster->nodes_file, cluster->pending.conf_version);
 }
 
+bool cluster_apply_awaits_stream(const struct cluster *cluster) {
+    return cluster_awaits_promotion(cluster) &&
+           replication_is_held_up(cluster->made_of.modules->replication);
+}
+
 bool cluster_is_serving(const struct cluster *cluster) {
     return cluster_is_ok_at(cluster, clock_monotonic_ms()) &&
            !atomic_load(&cluster->shared.awaits_successor);

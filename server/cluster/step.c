@@ -254,7 +254,8 @@ enum bus_result cluster_step(struct cluster *cluster, const struct bus_input *in
     replication_require_node_ids(replication, !bus_has_foreign_replica(cluster->bus));
     sharing_note_step(cluster->sharing);
     replication_prove_primary(replication, bus_primary_proven_mono_ms(cluster->bus),
-                              bus_primary_is_gone(cluster->bus));
+                              bus_primary_is_gone(cluster->bus) &&
+                                  !cluster_apply_awaits_stream(cluster));
     // The refusal of commands begins at once, and ends only when the new role has been applied.
     if (bus_awaits_successor(cluster->bus)) cluster_set_awaits_successor(cluster, true);
     replication_waive_acks(replication, is_unjoined(cluster->bus));

@@ -373,11 +373,6 @@ static void apply_locked(struct cluster *cluster, struct dispatch_worker *worker
     if (has_changed_slots) session_host_wake(modules->host, WAKE(WAIT_TOPOLOGY));
 }
 
-bool cluster_apply_awaits_stream(const struct cluster *cluster) {
-    return cluster_awaits_promotion(cluster) &&
-           replication_is_held_up(cluster->made_of.modules->replication);
-}
-
 static bool meets_long_command(const struct cluster *cluster) {
     const struct dispatcher *dispatcher = cluster->made_of.modules->dispatcher;
     return dispatcher_is_stop_partial(dispatcher) &&

@@ -349,8 +349,7 @@ static size_t apply(struct replication *replication, struct bytes bytes) {
     struct turn *turn = dispatch_worker_turn(replication->worker);
     bool is_broken = false;
     primary->waits_for_pass = false;
-    // When the primary is gone, a promotion may come at any time.
-    primary->session.can_wait = primary->link != NULL;
+    primary->session.can_wait = true; // A promotion waits for it: see replication_is_held_up.
     if (!stream_room_admit(replication, bytes.len)) return primary->waits_for_pass ? 0 : bytes.len;
     if (bytes.len < primary->need_bytes) return 0;
     stream_errors_check_disk(replication);
