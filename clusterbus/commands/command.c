@@ -375,8 +375,8 @@ enum bus_result command_run(struct bus *bus, const struct bus_command *command) 
         gossip_raise_standby_epoch(bus, command->epoch);
         message_broadcast_pong(bus, false);
         return BUS_OK;
-    case BUS_COMMAND_SAVECONFIG:
-        bus_save_durably(bus);
+    case BUS_COMMAND_SAVECONFIG: /* The server syncs the file. No packet depends on that. */
+        bus_save(bus);
         return BUS_OK;
     case BUS_COMMAND_TAKE_SLOTS:
         /* The replica is about to claim the slots that it knew of when this node paused. */

@@ -150,6 +150,7 @@ struct dispatch_hooks {
      * redirected to the slot's new owner. NULL: it waits. */
     bool (*redirect_fenced)(struct cluster *cluster, struct command_context *context,
                             uint16_t slot);
+    bool (*has_sentinels)(const struct replication *replication); /* May be NULL. */
     enum role_order (*classify_order)(const struct replication *replication,
                                       const struct bytes *argv);
     /* With ADMISSION_SLOTS_MOVE: a unit was journaled. `slots` are those that are locked; none:

@@ -249,6 +249,7 @@ struct script_state {
     _Atomic uint32_t busy_for_all_count;
     _Atomic uint64_t busy_began_us;       /* When the youngest of them began. */
     _Atomic uint64_t refused_demotion_us; /* busy_began_us when REPLICAOF last got BUSY. */
+    _Atomic bool has_sentinels;           /* When the oldest of them became busy. */
     const char *busy_text;
     struct script_plan (*plan)(const struct script_request *request); /* May be NULL. */
     /* Its holder may wait for slots in any order. */

@@ -195,6 +195,7 @@ static bool create(struct command_modules *modules, struct start_error *error) {
     replication_derive_defaults(replication);
     dispatcher_hooks(modules->dispatcher)->primary_address = replication_primary_address;
     dispatcher_hooks(modules->dispatcher)->classify_order = replication_classify_order;
+    dispatcher_hooks(modules->dispatcher)->has_sentinels = replication_has_sentinels;
     dispatcher_hooks(modules->dispatcher)->predates_hand_over = acks_predates_hand_over;
     // Passes and saves carry the history with them.
     snapshot_set_history(modules->snapshotter, replication_read_history, modules->replication);

@@ -161,6 +161,9 @@ void replication_primary_address(const struct replication *replication, char *ou
 enum role_order replication_classify_order(const struct replication *replication,
                                            const struct bytes *argv);
 
+/* Whether a sentinel monitors this server: sentinels subscribe to a channel of it. In a turn. */
+bool replication_has_sentinels(const struct replication *replication);
+
 /* Whether a long command has held up the primary's stream, and the rest of it is not applied yet. A promotion
  * waits for that, or it would lose writes that this replica has received. Any thread. */
 bool replication_is_held_up(const struct replication *replication);

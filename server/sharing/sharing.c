@@ -254,7 +254,8 @@ bool sharing_run(struct sharing *sharing) {
     // A request is tried on the served users and libraries, which it replaces by copies meanwhile.
     if (!is_partial) sharing_run_requests(sharing);
     sharing_answer_owed(sharing);
-    if (!is_partial) sharing_journal_libraries(sharing);
+    if (!is_partial || !dispatcher_runs_script(sharing->modules->dispatcher, true))
+        sharing_journal_libraries(sharing);
     update_access(sharing);
     bool has_skipped_work =
         is_partial && (sharing->first_request != NULL || sharing_can_journal(sharing));

@@ -6,6 +6,7 @@
 #include "server/base/log.h"
 #include "server/cluster/answers.h"
 #include "server/cluster/cluster.h"
+#include "server/cluster/routing/losses.h"
 #include "server/cluster/sharing_host.h"
 #include "server/dispatch/dispatch.h"
 #include "server/dispatch/module.h"
@@ -175,9 +176,13 @@ static uint64_t watch_spare(struct command_modules *modules) {
 }
 
 static const struct module_task tasks[] = {
-    {.period_ms = 100, .run = watch_spare},          {.period_ms = 100, .run = count_replicas},
-    {.period_ms = 100, .run = cluster_end_grace},    {.period_ms = 100, .run = notifications_tend},
-    {.period_ms = 100, .run = cluster_tend_sharing}, {.run = NULL},
+    {.period_ms = 100, .run = watch_spare},
+    {.period_ms = 100, .run = count_replicas},
+    {.period_ms = 100, .run = losses_tend},
+    {.period_ms = 100, .run = cluster_end_grace},
+    {.period_ms = 100, .run = notifications_tend},
+    {.period_ms = 100, .run = cluster_tend_sharing},
+    {.run = NULL},
 };
 
 static void reset_statistics(const struct command_modules *modules) {

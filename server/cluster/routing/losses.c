@@ -5,6 +5,7 @@
 #include "server/cluster/node.h"
 #include "server/cluster/routing/owners.h"
 #include "server/dispatch/execution/fence.h"
+#include "server/dispatch/session/blocking.h"
 #include "server/waiting/session_host.h"
 
 /* A change is normally applied within milliseconds. Until then CLUSTER SLOTS still names this node, so an
@@ -82,9 +83,7 @@ void losses_tick(struct cluster *cluster) {
 }
 
 bool losses_redirect(struct cluster *cluster, struct command_context *context, uint16_t slot) {
-    if (!is_overdue(cluster) || context->session->kind != SESSION_NORMAL ||
-        context->session->forwarding != FORWARDING_NONE)
-        return false;
+    if (!is_overdue(cluster) || context->session->kind != SESSION_NORMAL) return false;
     struct bus_slot_view view;
     struct bus_node_view owner;
     struct route_node node = {0};
@@ -94,6 +93,22 @@ bool losses_redirect(struct cluster *cluster, struct command_context *context, u
         view.has_owner && !view.is_mine &&
         bus_node_find(cluster->bus, bytes_of(view.owner.text, NODE_ID_LENGTH), &owner);
     if (has_other_owner) route_copy_addresses(&node, &owner);
+    node.id = view.owner;
     cluster_unlock(cluster);
     return has_other_owner && route_send_to(cluster, context, "MOVED", slot, &node);
+}
+
+static bool redirect_blocked(void *cluster, struct command_context *context, uint64_t flags UNUSED,
+                             const struct key *keys, uint32_t key_count UNUSED) {
+    return fence_covers_slot(context_modules(context)->dispatcher, keys[0].slot) &&
+           losses_redirect(cluster, context, keys[0].slot);
+}
+
+uint64_t losses_tend(struct command_modules *modules) {
+    if (modules->cluster == NULL || !is_overdue(modules->cluster)) return 0;
+    dispatch_stop_beside_long(modules->node_worker);
+    (void)blocking_refuse(modules->node_worker, redirect_blocked, modules->cluster);
+    blocking_serve_locked(modules->node_worker);
+    dispatch_exclusive_end(modules->node_worker);
+    return 0;
 }

@@ -8,6 +8,7 @@
 struct bus_input;
 struct cluster;
 struct command_context;
+struct command_modules;
 
 /* Compares the result of the last step with what has been applied. The cluster's lock is held. */
 void losses_note_step(struct cluster *cluster, const struct bus_input *input);
@@ -17,6 +18,9 @@ void losses_note_applied(struct cluster *cluster);
 
 /* Wakes the fenced requests once they can be redirected. On the bus's thread. */
 void losses_tick(struct cluster *cluster);
+
+/* A task: redirects the clients that were blocked on a slot when it was fenced. */
+uint64_t losses_tend(struct command_modules *modules);
 
 /* hooks.redirect_fenced of dispatch. */
 bool losses_redirect(struct cluster *cluster, struct command_context *context, uint16_t slot);

@@ -168,14 +168,16 @@ static enum outcome check_subscriber(const struct command_context *context) {
 }
 
 /* A command that has got its slots is not in the way of a slow script. Those without keys get the
- * error, since clients and sentinels find such a script by PING. */
-static enum outcome check_busy(const struct command_context *context) {
+ * error, since clients and sentinels find such a script by PING. Sentinels may then replace this server
+ * without being able to tell it, so it takes no writes if it has any. */
+static enum outcome check_busy(const struct command_context *context, const struct plan *plan) {
     struct dispatcher *dispatcher = context->worker->dispatcher;
     const struct script_state *scripts = &dispatcher->scripts;
     uint64_t began_us = scripts->busy_began_us;
     bool refuses_all = scripts->busy_for_all_count > 0 ||
                        (began_us != 0 && scripts->refused_demotion_us == began_us);
-    if (context->worker->guard.slot_count > 0 && !refuses_all) return OUTCOME_RUN;
+    bool may_be_lost = scripts->has_sentinels && may_change_keys(context->command, plan->flags);
+    if (context->worker->guard.slot_count > 0 && !refuses_all && !may_be_lost) return OUTCOME_RUN;
     fence_note_busy_refusal(dispatcher, context->session, context->request);
     return refuse(context, scripts->busy_text);
 }
@@ -389,7 +391,7 @@ static inline enum outcome check(struct command_context *context, const struct p
     case ADMISSION_IN_MULTI:
         return refuse(context, "ERR Command not allowed inside a transaction");
     case ADMISSION_BUSY:
-        return check_busy(context);
+        return check_busy(context, plan);
     case ADMISSION_REDIRECT:
         return check_redirect(context, plan);
     case ADMISSION_SLOTS_LEAVE:

@@ -34,7 +34,10 @@ static void begin_busy(struct scripted *scripted) {
     struct dispatcher *dispatcher = worker->dispatcher;
     uint64_t began_us = worker->guard.is_heavy ? worker->turn->heavy_began_us : 0;
     scripted->is_busy = true;
-    atomic_fetch_add(&dispatcher->scripts.busy_count, 1);
+    if (atomic_fetch_add(&dispatcher->scripts.busy_count, 1) == 0)
+        dispatcher->scripts.has_sentinels =
+            dispatcher->hooks.has_sentinels != NULL &&
+            dispatcher->hooks.has_sentinels(dispatcher->modules->replication);
     if (began_us > dispatcher->scripts.busy_began_us) dispatcher->scripts.busy_began_us = began_us;
     dispatcher_set_admission(dispatcher, ADMISSION_BUSY, true);
     suspension_wake_all(dispatcher); // Those that have waited get BUSY, too.

@@ -10,7 +10,6 @@
 #include "server/base/mem.h"
 #include "server/base/number.h"
 #include "server/base/thread.h"
-#include "server/pubsub/pubsub.h"
 #include "server/replication/lost_found/lost_found_internal.h"
 #include "server/replication/primary/primary_internal.h"
 #include "server/replication/replica/replica_internal.h"
@@ -89,12 +88,6 @@ static void on_loaded(void *arg) {
     loader_free(loader);
 }
 
-/* Sentinels listen here for each other. */
-static bool is_watched(const struct replication *replication) {
-    return pubsub_listener_count(replication->modules->pubsub, SUBSCRIPTION_CHANNEL,
-                                 BYTES_LITERAL("__sentinel__:hello")) > 0;
-}
-
 static void start_loader(struct replication *replication) {
     struct primary_link *primary = &replication->primary;
     int mode = replication->options->diskless_load;
@@ -107,8 +100,8 @@ static void start_loader(struct replication *replication) {
     loader->drops_old = loader->is_through_file || mode == DISKLESS_LOAD_FLUSH;
     loader->is_same_history = strcmp(primary->id, replication->id) == 0;
     loader->is_doubtful = primary->errors.wait_ms != 0;
-    loader->guards_data =
-        atomic_load(&primary->was_up) && !loader->is_same_history && is_watched(replication);
+    loader->guards_data = atomic_load(&primary->was_up) && !loader->is_same_history &&
+                          replication_has_sentinels(replication);
     loader->total_bytes = primary->total_bytes;
     loader->memory_limit = replication_memory_limit(replication);
     loader->queue_max = loader->memory_limit / QUEUE_SHARES_OF_LIMIT;

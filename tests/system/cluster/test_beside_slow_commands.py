@@ -93,6 +93,9 @@ def test_a_failure_elsewhere_and_a_change_of_a_shared_user_go_unnoticed(slow, la
     with busy.connect() as client, slow.read(busy, '{b}held') as connection:
         other.call('ACL', 'SETUSER', 'reports', 'on', '>secret', '~*', '+@all')
         wait_for(lambda: client.call('AUTH', 'reports', 'secret'), 'the user has arrived')
+        other.call('FUNCTION', 'LOAD', "#!lua name=lib\nredis.register_function('f', function() return 1 end)")
+        wait_for(lambda: client.call('FCALL', 'f', 0), 'the library has arrived')
+        assert client.call('EXISTS', *['{f}missing'] * 30000) == 0  # The pool takes further requests.
         cluster.replica_of(other).kill()
 
         def has_noticed_failure():
@@ -103,11 +106,14 @@ def test_a_failure_elsewhere_and_a_change_of_a_shared_user_go_unnoticed(slow, la
     assert connection.read() == [b'0']
 
 
+def pongs_received(node):
+    return int(node.cluster_info()['cluster_stats_messages_pong_received'])
+
+
 @pytest.mark.parametrize('is_transaction', [False, True], ids=['alone', 'in a transaction'])
 def test_only_the_caller_of_saveconfig_waits_for_the_disk(stuck_disk, lab, is_transaction):
-    node = lab.cluster_node()
-    node.call('CLUSTER', 'ADDSLOTSRANGE', 0, 16383)
-    wait_for(lambda: node.cluster_info()['cluster_state'] == 'ok', 'the cluster is up')
+    node, peer = join([lab.cluster_node({'cluster-ping-interval': 100}) for _ in range(2)], [(0, 16383)]).nodes
+    node.call('CLUSTER', 'SAVECONFIG')  # Earlier states, for which packets would wait, are durable now.
     stuck_disk.hold('sync', os.path.join(node.folder, '*'))
     with node.connect() as caller:
         if is_transaction:
@@ -117,6 +123,8 @@ def test_only_the_caller_of_saveconfig_waits_for_the_disk(stuck_disk, lab, is_tr
         assert caller.is_silent()
         assert node.call('INCR', 'served') == 1
         assert node.call('CONFIG', 'SET', 'maxmemory-samples', 6) == b'OK'
+        pongs = pongs_received(peer)
+        wait_for(lambda: pongs_received(peer) > pongs + 1, 'the node answers heartbeats')
         stuck_disk.release()
         assert caller.read() == ([b'OK'] if is_transaction else b'OK')
 

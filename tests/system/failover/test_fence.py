@@ -5,7 +5,7 @@ import signal
 
 import pytest
 
-from forwarding import error_of
+from forwarding import error_of, forwarding_cluster, forwarding_node, plain, wait_blocked
 from harness import Cluster, is_stand_in, wait_for
 from resp import Closed, ReplyError
 
@@ -19,8 +19,8 @@ OBSTACLES = ['read', 'write', 'script', 'disk']
 def three_shards(lab, options=None):
     """Returns the cluster, the first primary and the only replica."""
     options = {**OPTIONS, **(options or {})}
-    cluster = lab.cluster(3, 0, options, workers=2)
-    primary, replica = cluster.owner_of(0), lab.cluster_node(options)
+    cluster = forwarding_cluster(lab, 3, 0, options, workers=2)
+    primary, replica = cluster.owner_of(0), forwarding_node(lab, options)
     replica.call('CLUSTER', 'MEET', '127.0.0.1', primary.port)
     cluster = Cluster([*cluster.nodes, replica])
     cluster.wait_ok()
@@ -83,6 +83,19 @@ def test_a_replaced_primary_redirects_writes_before_it_can_change_its_role(slow,
     expect_outcome(kind, connection)
     wait_for(lambda: primary.role() == 'slave', 'the role has been applied')
     cluster.wait_ok()
+    assert replica.call('GET', FREE) == b'1'
+
+
+@pytest.mark.parametrize('kind', ['read', 'disk'])
+def test_blocked_and_forwarded_clients_follow_the_successor_meanwhile(slow, stuck_disk, lab, kind):
+    _, primary, replica = three_shards(lab)
+    with primary.connect() as blocked, plain(primary) as forwarded, obstacle(kind, primary, slow, stuck_disk):
+        blocked.send('BLPOP', '{f}jobs', 0)
+        wait_blocked(primary, 1)
+        replace('TAKEOVER', primary, replica)
+        assert str(blocked.read()).endswith(replica.address)
+        assert forwarded.call('INCR', FREE) == 1
+        assert primary.role() == 'master'
     assert replica.call('GET', FREE) == b'1'
 
 
@@ -183,6 +196,19 @@ def test_a_primary_that_was_told_to_follow_acknowledges_no_write(slow, stuck_dis
             assert primary.call('GET', FREE) is None
         assert writer.read().code == 'READONLY'
         expect_outcome(kind, connection)
+
+
+def test_a_primary_that_answers_its_sentinels_with_busy_acknowledges_no_write(lab):
+    primary = lab.node({**OPTIONS, 'busy-reply-threshold': 50}, workers=2)
+    with primary.connect() as sentinel, primary.connect() as script, primary.connect() as client:
+        sentinel.call('SUBSCRIBE', '__sentinel__:hello')
+        script.send('EVAL', 'while true do end', 1, HELD)
+        wait_for(lambda: error_of(client, 'PING').startswith('BUSY'), 'the script is over its time')
+        assert error_of(client, 'SET', FREE, 1).startswith('BUSY')
+        assert client.call('GET', FREE) is None
+        client.call('SCRIPT', 'KILL')
+        script.read()
+        assert client.call('SET', FREE, 1) == b'OK'
 
 
 def test_writes_continue_when_the_client_of_a_waiting_order_is_killed(slow, lab):
