@@ -76,6 +76,7 @@ struct impairment {
     bool is_severe;        /* They also agree that the primary hardly answers. */
     uint64_t retry_at_ms;
     uint64_t unpaused_ms; /* When the present handover last waited for the primary to pause. */
+    uint64_t silent_ms;   /* When the primary had last been silent for the node timeout. */
     uint64_t failed_ms;   /* When a handover last timed out. */
     uint32_t attempt_count;
     struct node_id replaced; /* The primary of the last attempt. */

@@ -11,6 +11,7 @@
 #include "clusterbus/election/election.h"
 
 #define LONE_WITNESS_TIMEOUTS 4u /* One witness can be prompt by chance while all nodes are slow. */
+#define RECONNECT_TIMEOUTS 2u
 #define RETRY_DOUBLINGS_MAX 5u
 #define FORGET_ATTEMPTS_TIMEOUTS 100u
 
@@ -54,6 +55,13 @@ static bool ask_witnesses(struct bus *bus, enum wire_data_flag flag) {
 
 /* ---- What to do about an impaired primary ---- */
 
+/* When a partition heals, the primary's packets arrive before its answers do. It may have served
+ * all along, so it gets time to reconnect, unless this replica has all of its writes. */
+static bool is_reconnecting(const struct bus *bus) {
+    return !bus->log.has_all_writes && bus->now_ms - bus->elections->impairment.silent_ms <
+                                           bus->config.node_timeout_ms * RECONNECT_TIMEOUTS;
+}
+
 /* Silence, which includes a single long pause, is left to the failure detector and the election. */
 static bool is_alive_but_impaired(const struct bus *bus) {
     const struct node *primary = bus->myself->primary;
@@ -86,6 +94,7 @@ static bool has_rank_delay_passed(const struct bus *bus, bool is_forced) {
 static bool may_force(const struct bus *bus) {
     if (bus->log.has_all_writes) return true;
     uint64_t timeout_ms = bus->config.node_timeout_ms;
+    if (is_reconnecting(bus)) return false;
     return bus->elections->impairment.is_severe && !bus->facts.confirms_some &&
            !bus->log.is_confirming && replica_has_recent_data(bus) &&
            (node_lateness(bus, bus->myself->primary).longest_ms > timeout_ms ||
@@ -140,7 +149,7 @@ static void become_forcing(struct bus *bus) {
 static void run_inquiry(struct bus *bus) {
     struct impairment *impairment = &bus->elections->impairment;
     if (impairment->confirmed_ms == 0 || bus->elections->manual.state != MANUAL_NONE ||
-        !is_alive_but_impaired(bus) || !replica_has_data(bus))
+        !is_alive_but_impaired(bus) || is_reconnecting(bus) || !replica_has_data(bus))
         return;
     bool is_forced = may_force(bus);
     bool is_due = bus->now_ms >= impairment->retry_at_ms;
@@ -175,6 +184,7 @@ void impairment_run(struct bus *bus) {
         impairment->failed_ms = bus->now_ms;
         impairment_become_none(bus);
     }
+    if (bus->now_ms - node_packet_ms(primary) > timeout_ms) impairment->silent_ms = bus->now_ms;
     if (primary->has_data_status && !(primary->data.flags & WIRE_DATA_HAS_SPARE_CAPACITY) &&
         !node_is_late(bus, primary))
         node_forget_lateness(primary);

@@ -63,13 +63,28 @@ void reports_prune(struct bus *bus, struct node *node) {
     truncate_reports(node, count);
 }
 
-/* Whether the primary and the responsive primaries that don't suspect it are a majority. */
+/* The log's votes of this node and of the nodes that report that one. */
+static uint32_t suspecting_weight(const struct bus *bus, const struct node *node) {
+    uint32_t weight = bus->myself->log.vote_weight;
+    for (uint32_t i = 0; i < node->report_count; i++)
+        weight += node->reports[i].reporter->log.vote_weight;
+    return weight;
+}
+
+/* It answers this node, or most voters. */
+static bool may_be_alive(const struct bus *bus, const struct node *node) {
+    return node_contact(bus, node) == CONTACT_RESPONSIVE ||
+           (node_state(node) != NODE_FAILED &&
+            suspecting_weight(bus, node) * 2 < bus->log.total_weight);
+}
+
+/* Whether the primary and the living primaries that don't report it are a majority. */
 static bool is_backed_by_primaries(const struct bus *bus, const struct node *node) {
     uint32_t backers = 0;
     uint32_t at;
     FOR_EACH_OTHER_NODE (other, bus)
-        backers += other != node && node_is_voting(bus, other) &&
-                   node_contact(bus, other) == CONTACT_RESPONSIVE && !find_report(node, other, &at);
+        backers += other != node && node_is_voting(bus, other) && !find_report(node, other, &at) &&
+                   may_be_alive(bus, other);
     return primary_keeps_role(bus, node, backers);
 }
 
@@ -83,12 +98,9 @@ static bool reaches_most_voters(const struct bus *bus) {
 /* FAIL can stop the cluster, so it must not be declared of a primary that nobody will replace. */
 enum quorum reports_find_quorum(const struct bus *bus, const struct node *node) {
     uint32_t primaries = node_is_voting(bus, bus->myself);
-    uint32_t weight = bus->myself->log.vote_weight;
-    for (uint32_t i = 0; i < node->report_count; i++) {
+    for (uint32_t i = 0; i < node->report_count; i++)
         primaries += node_is_voting(bus, node->reports[i].reporter);
-        weight += node->reports[i].reporter->log.vote_weight;
-    }
-    if (weight > bus->log.total_weight / 2)
+    if (suspecting_weight(bus, node) > bus->log.total_weight / 2)
         return is_backed_by_primaries(bus, node) ? QUORUM_NONE : QUORUM_FULL;
     if (primaries < primary_quorum(bus) || reaches_most_voters(bus)) return QUORUM_NONE;
     return bus->log.total_weight > 0 ? QUORUM_LOCAL : QUORUM_FULL;
