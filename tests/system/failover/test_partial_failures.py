@@ -1,7 +1,9 @@
 """Nodes that are slow rather than dead, and what the operator is told. tests/sim/ has the faults of the network."""
 import contextlib
 import itertools
+import os
 import re
+import shutil
 import threading
 import time
 
@@ -91,12 +93,25 @@ def test_a_slow_replica_leaves_the_in_sync_set_and_is_named(lab):
     replica_id = replica.id
     with writing(primary, set()), slowed(replica):
         removal = 'Replica %s.* has left the in-sync set: it delays confirmations' % replica_id
-        wait_for(lambda: re.search(removal, primary.log_text()),
-                 'the replica is removed', PATIENCE_S)
+        wait_for(lambda: re.search(removal, primary.log_text()), 'the replica is removed', PATIENCE_S)
         wait_for(lambda: 'delays_confirmations=1' in primary.cluster_info()['cluster_peer_' + replica_id], 'a metric names it')
         problem = wait_for(lambda: problems(primary)['slow-replica'], 'check names it')
         assert problem['nodes'] == [replica.address, primary.address]
     wait_for(lambda: standings(primary)[replica.port] == 'in-sync', 'the replica returns', PATIENCE_S)
+
+
+def test_check_names_a_process_that_runs_from_a_copied_directory(lab):
+    cluster = lab.cluster(3, 1, OPTIONS)
+    primary = cluster.owner_of(0)
+    original = cluster.replica_of(primary)
+    copy = lab.cluster_node(OPTIONS, start=False)
+    shutil.copy(os.path.join(original.folder, 'nodes.conf'), copy.folder)
+    copy.start()
+
+    def finding():
+        done = run(DUNLIN_CLI, '--cluster', 'check', primary.address, check=False)
+        return done.returncode == 1 and re.search('Node (\\S+) has the same ID as the process at (\\S+)\\. ', done.stdout)
+    assert set(wait_for(finding, 'check names the copy').groups()) == {original.address, copy.address}
 
 
 def test_fix_and_check_name_the_remedy_when_no_election_is_possible(lab):

@@ -126,7 +126,7 @@ void check_tell_refusals(const struct findings *findings, struct report *report)
             finding->code != FINDING_WRITES_LACK_REPLICAS &&
             finding->code != FINDING_AWAITS_REPLICA && finding->code != FINDING_AWAITS_PRIMARY &&
             finding->code != FINDING_CANNOT_DIAL && finding->code != FINDING_NO_HOSTNAME &&
-            !finding_is_outage(finding))
+            finding->code != FINDING_DUPLICATE_ID && !finding_is_outage(finding))
             continue;
         struct buffer text = {0};
         finding_describe(finding, &text);

@@ -39,6 +39,7 @@ static const struct {
         {"no-leader", "bring its voters back; if they are lost, run CLUSTER FAILOVER TAKEOVER"},
     [FINDING_LOG_ENDED] = {"log-ended",
                            "stop any process that runs from a copy of a node's directory"},
+    [FINDING_DUPLICATE_ID] = {"duplicate-id", "stop the process that runs from the copy"},
     [FINDING_CANNOT_DIAL] = {"cannot-dial", DIAL_HINT},
     [FINDING_NO_HOSTNAME] = {"no-hostname", HOSTNAME_HINT},
     [FINDING_UNREACHABLE] = {"unreachable", "start the node, or remove it with del-node"},
@@ -572,6 +573,10 @@ static bool has_lost_log(const struct cluster_node *node) {
     return node->facts.has_lost_log;
 }
 
+static bool has_copy(const struct cluster_node *node) {
+    return node->facts.copy_port != 0;
+}
+
 /* A link that both of its nodes report is one finding. */
 static void find_cut_links(const struct node_list *nodes, struct findings *out) {
     for (size_t i = 0; i < nodes->count; i++) {
@@ -635,6 +640,7 @@ void findings_collect(const struct node_list *nodes, const struct finding_option
         if (lacks_leader(nodes)) add(out, FINDING_NO_LEADER);
         find_group(nodes, FINDING_LOG_ENDED, has_lost_log, out);
     }
+    find_nodes(nodes, FINDING_DUPLICATE_ID, has_copy, out);
     find_nodes(nodes, FINDING_CANNOT_DIAL, cannot_dial, out);
     find_missing_hostnames(nodes, FINDING_NO_HOSTNAME, out);
     if (options->searches_extra) find_extra(nodes, options, out);
@@ -848,6 +854,12 @@ void finding_describe(const struct finding *finding, struct buffer *out) {
         break;
     case FINDING_AWAITS_REPLICA:
         describe_waiting_primary(finding, out);
+        break;
+    case FINDING_DUPLICATE_ID:
+        append_sentence(finding, "Node %1 has the same ID as the process at ", out);
+        buffer_append_format(out, "%s:%d. One of them runs from a copy of the other's directory",
+                             finding->nodes[0]->facts.copy_host,
+                             finding->nodes[0]->facts.copy_port);
         break;
     case FINDING_CUT_LINK:
         append_sentence(finding, "Node %1 can't reach %2", out);

@@ -31,6 +31,7 @@ enum finding_code {
     FINDING_NOT_SERVING,    /* All slots have an owner, but these primaries answer CLUSTERDOWN. */
     FINDING_NO_LEADER,      /* A metadata log is in force, and has no leader. */
     FINDING_LOG_ENDED,      /* These nodes had a metadata log, and no new one starts. */
+    FINDING_DUPLICATE_ID,   /* A second process has this node's ID. */
     FINDING_CANNOT_DIAL,    /* The node's queries or forwarded commands can't reach a member. */
     FINDING_NO_HOSTNAME,    /* The primary has none, and the second node redirects by host name. */
 

@@ -85,6 +85,9 @@ struct node_facts {
     struct log_facts log;
     /* Its metadata log has ended, and no new one starts although all members support it and answer. */
     bool has_lost_log;
+    /* A second process has its ID. Loaded by executor_find_copies; a port of 0 means none. */
+    char copy_host[NODE_HOST_MAX];
+    int copy_port;
     struct peer_faults peers;
 };
 

@@ -42,6 +42,7 @@ int executor_run_check(struct executor *executor, size_t count, const struct byt
         executor_load_buses(executor);
         executor_load_endpoint_types(executor);
         executor_probe_members(executor);
+        executor_find_copies(executor);
     }
     is_clean &= executor_check_into(executor, &findings);
     int status = is_clean ? CLUSTER_DONE : CLUSTER_FAILED;

@@ -3,9 +3,11 @@
 
 #include <stdio.h>
 #include <stdlib.h>
+#include <string.h>
 
 #include "server/base/mem.h"
 #include "tools/client/parallel.h"
+#include "tools/cluster/executor/nodes/connect.h"
 #include "tools/cluster/executor/nodes/connection.h"
 #include "tools/cluster/executor/nodes/load.h"
 #include "tools/cluster/plan/info_text.h"
@@ -287,6 +289,48 @@ static void probe_from(void *context, size_t i) {
 
 void executor_probe_members(struct executor *executor) {
     parallel_for(executor->nodes.count, probe_from, executor);
+}
+
+/* Two processes with one ID keep overwriting each other's address in the views of the others. */
+static const struct cluster_node *find_other_listing(const struct executor *executor,
+                                                     const struct cluster_node *node) {
+    for (size_t i = 0; i < executor->nodes.count; i++) {
+        const struct cluster_node *seen = node_list_find(&executor->members[i].view, node->id);
+        if (seen != NULL && !seen->is_myself && !seen->is_failed && !seen->is_suspected &&
+            seen->listed_host[0] != 0 && seen->listed_port != 0 &&
+            (seen->listed_port != node->listed_port ||
+             strcmp(seen->listed_host, node->listed_host) != 0))
+            return seen;
+    }
+    return NULL;
+}
+
+static void find_copy(void *context, size_t i) {
+    const struct executor *executor = context;
+    struct cluster_node *node = executor->members[i].node;
+    if (!node->is_reachable || !node->process.is_known) return;
+    const struct cluster_node *seen = find_other_listing(executor, node);
+    if (seen == NULL) return;
+    struct address address = {.port = seen->listed_port};
+    snprintf(address.host, sizeof(address.host), "%s", seen->listed_host);
+    struct buffer error = {0};
+    struct client *client = executor_try_connect(executor, &address, &error);
+    buffer_deinit(&error);
+    if (client == NULL) return;
+    struct reply *id = executor_ask(client, "CLUSTER MYID");
+    struct reply *info = executor_ask(client, "INFO server");
+    if (!query_has_failed(id) && bytes_equal_text(id->text, node->id) && !query_has_failed(info) &&
+        !info_has_value(info->text, "run_id", node->process.run_id)) {
+        snprintf(node->facts.copy_host, sizeof(node->facts.copy_host), "%s", seen->listed_host);
+        node->facts.copy_port = address.port;
+    }
+    reply_destroy(id);
+    reply_destroy(info);
+    client_destroy(client);
+}
+
+void executor_find_copies(struct executor *executor) {
+    parallel_for(executor->nodes.count, find_copy, executor);
 }
 
 /* Returns false, and leaves `out` empty, if the member can't describe a log. */

@@ -21,6 +21,10 @@ void executor_load_endpoint_types(struct executor *executor);
 /* Has each node of Dunlin dial the others, and sets its `dial_failure`. Needs the nodes' `facts`. */
 void executor_probe_members(struct executor *executor);
 
+/* Looks for a second process with a node's ID, at the other addresses that the views list for it.
+ * Needs the nodes' `facts`, and adds to them. */
+void executor_find_copies(struct executor *executor);
+
 /* Fills in the `slot_keys` of all reachable primaries: how many keys each of the wanted slots has
  * there. */
 MUST_USE bool executor_load_slot_keys(struct executor *executor, const struct slot_set *slots);
