@@ -43,6 +43,9 @@ class SlowCommands:
         finally:
             self.control.parses_allowed = self.control.parses_begun
 
+    def release_oldest(self) -> None:
+        self.control.parses_allowed = min(self.control.parses_allowed + 1, self.control.parses_begun)
+
     def read(self, node: Any, key: str) -> contextlib.AbstractContextManager[Any]:
         return self._sort(node, key)
 
@@ -78,7 +81,7 @@ class SlowCommands:
 
         def release_one_by_one() -> None:
             while not is_over.wait(0.1):
-                self.control.parses_allowed = min(self.control.parses_allowed + 1, self.control.parses_begun)
+                self.release_oldest()
             self.control.parses_allowed = 2 ** 62
 
         for node, key in places:

@@ -61,6 +61,24 @@ def test_an_atomic_move_waits_for_a_slow_write_to_its_slot_and_takes_it_along(sl
     assert target.call('LRANGE', '{f}held:sorted', 0, -1) == [b'0']
 
 
+def test_a_hand_over_waits_for_a_slow_write_that_began_after_its_slot_was_copied(slow, lab):
+    cluster, source, target = two_shards(lab)
+    later = slot_of('{b}')
+    slow.prepare(source, '{f}held')
+    with slow.read(source, '{b}held'):  # The copy stops there.
+        source.call('CLUSTER', 'MIGRATESLOTS', 'SLOTSRANGE', MOVING, later, 'NODE', target.id)
+        wait_for(lambda: target.call('CLUSTER', 'COUNTKEYSINSLOT', MOVING) == 101, 'the first slot has been copied')
+        with slow.write(source, '{f}held') as connection:
+            slow.release_oldest()
+            wait_for(lambda: b'replicating' in source.call('CLUSTER', 'GETSLOTMIGRATIONS')[0], 'the copy is complete')
+            assert connection.is_silent(0.5)
+            assert source.call('INCR', '{b}free') == 1
+    assert connection.read() == 1
+    wait_for(lambda: cluster.owner_of(MOVING) is target, 'the slots have moved')
+    cluster.wait_ok()
+    assert target.call('LRANGE', '{f}held:sorted', 0, -1) == [b'0']
+
+
 def test_slow_reads_of_the_moving_slot_without_a_pause_do_not_prevent_an_atomic_move(slow, lab):
     cluster, source, target = two_shards(lab)
     with slow.unending_reads((source, '{f}held'), (source, '{f}held'), (target, '{a}held')):
