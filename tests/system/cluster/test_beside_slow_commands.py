@@ -67,7 +67,7 @@ def test_a_hand_over_waits_for_a_slow_write_that_began_after_its_slot_was_copied
     slow.prepare(source, '{f}held')
     with slow.read(source, '{b}held'):  # The copy stops there.
         source.call('CLUSTER', 'MIGRATESLOTS', 'SLOTSRANGE', MOVING, later, 'NODE', target.id)
-        wait_for(lambda: target.call('CLUSTER', 'COUNTKEYSINSLOT', MOVING) == 101, 'the first slot has been copied')
+        wait_for(lambda: b'cmdstat_restore:calls=10' in target.call('INFO', 'commandstats'), 'the first slot has been copied')
         with slow.write(source, '{f}held') as connection:
             slow.release_oldest()
             wait_for(lambda: b'replicating' in source.call('CLUSTER', 'GETSLOTMIGRATIONS')[0], 'the copy is complete')
@@ -87,7 +87,9 @@ def test_slow_reads_of_the_moving_slot_without_a_pause_do_not_prevent_an_atomic_
 
 
 def test_a_slot_that_another_node_takes_is_fenced_and_the_others_are_served(slow, lab):
-    _, source, target = two_shards(lab)
+    cluster = lab.cluster(3, 1, OPTIONS, workers=2)  # Only a primary that can be replaced needs a lease.
+    source, target = cluster.owner_of(MOVING), cluster.owner_of(16383)
+    source.call('SET', '{f}0', 0)
     with source.connect() as writer, slow.write(source, '{b}held') as connection:
         target.call('CLUSTER', 'SETSLOT', MOVING, 'NODE', target.id)
         target.call('CLUSTER', 'BUMPEPOCH')
@@ -99,7 +101,7 @@ def test_a_slot_that_another_node_takes_is_fenced_and_the_others_are_served(slow
         # The change waits for the slow command, since it deletes keys. That must not end the lease.
         deadline = time.monotonic() + 2.5
         while time.monotonic() < deadline:
-            assert writer.call('SET', '{c}free', 1) == b'OK' and writer.is_silent(0.05)
+            assert writer.call('SET', '{3560}free', 1) == b'OK' and writer.is_silent(0.05)
     assert connection.read() == 1
 
 
