@@ -135,6 +135,9 @@ void dispatch_worker_destroy(struct dispatch_worker *worker) {
     key_usage_end(worker);
     key_time_end(worker);
     mem_free(worker->noted);
+    for (uint32_t i = 0; i < worker->delayed_count; i++)
+        mem_free(worker->delayed[i].name);
+    mem_free(worker->delayed);
     mem_free(worker->grant);
     buffer_deinit(&worker->invalidations);
     if (worker->eviction != NULL) candidates_deinit(&worker->eviction->candidates);

@@ -173,6 +173,8 @@ struct dispatch_worker {
     struct noted_key *noted;       /* Changed keys that somebody waits for. */
     uint32_t noted_count;
     uint32_t noted_cap;
+    struct noted_key *delayed; /* Noted keys that wait for the end of a long command. */
+    uint32_t delayed_count;
     struct dispatch_stats stats;
     struct dispatch_failure failure;
     struct command_stats *command_stats; /* By id; `usec` in ticks until it is shown. */

@@ -150,6 +150,7 @@ static void run_wake_up(void *arg) {
     struct dispatch_worker *dispatch = host->engine->workers[serving];
     if ((wake_up.reasons & WAKE_AFTER_LONG_COMMAND) != 0) {
         suspension_begin_retries(dispatch);
+        blocking_serve_delayed(dispatch);
         worker->has_retried = true;
     }
     for (uint32_t i = 0; i < host->clients_a_worker; i++) {

@@ -14,6 +14,7 @@ struct wait {
     const struct slot_lock *lock; /* NULL: for the world. */
     enum lock_result result;      /* Why it has given up. */
     bool has_met_serial;
+    bool avoids_long; /* It has no session, but does not wait for a long command either. */
 };
 
 /* The holder of the serial lock may be waiting for a slot of this worker. */
@@ -27,7 +28,11 @@ static bool meets_serial(struct wait *wait) {
 
 static bool meets_long_command(void *arg) {
     struct wait *wait = arg;
-    wait->result = suspension_check(wait->worker, wait->session, wait->lock);
+    if (!wait->avoids_long) {
+        wait->result = suspension_check(wait->worker, wait->session, wait->lock);
+    } else if (suspension_await(wait->worker->dispatcher, wait->lock) != 0) {
+        wait->result = LOCKS_DEFERRED;
+    }
     return wait->result != LOCKS_AGAIN;
 }
 
@@ -106,6 +111,15 @@ NOINLINE enum lock_result guard_lock_slots(struct dispatch_worker *worker, struc
         is_locked = lock_ascending(&wait, slots, count);
     suspension_end_wait(worker);
     return is_locked ? LOCKS_TAKEN : wait.result;
+}
+
+bool guard_lock_slots_unless_long(struct dispatch_worker *worker, const uint16_t *slots,
+                                  uint32_t count) {
+    struct wait wait = {.worker = worker, .result = LOCKS_AGAIN, .avoids_long = true};
+    while (wait.result == LOCKS_AGAIN) {
+        if (lock_ascending(&wait, slots, count)) return true;
+    }
+    return false;
 }
 
 NOINLINE enum lock_result guard_lock_keys(struct dispatch_worker *worker, struct session *session,

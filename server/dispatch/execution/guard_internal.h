@@ -43,6 +43,11 @@ enum lock_result guard_lock_slots(struct dispatch_worker *worker, struct session
                                   const uint16_t *slots, uint32_t count);
 enum lock_result guard_stop_world(struct dispatch_worker *worker, struct session *session);
 
+/* As guard_lock_slots, for work without a session. False: a long command is in the way, and its end will
+ * cause a wake-up. */
+bool guard_lock_slots_unless_long(struct dispatch_worker *worker, const uint16_t *slots,
+                                  uint32_t count);
+
 /* As guard_lock_slots, for the slots of any number of keys. */
 enum lock_result guard_lock_keys(struct dispatch_worker *worker, struct session *session,
                                  const struct key *keys, uint32_t count);

@@ -786,18 +786,30 @@ void blocking_serve_locked(struct dispatch_worker *worker) {
     worker->noted_count = kept;
 }
 
-/* Serves one waiter after the other, each with all its slots locked. */
-static void serve_key_unlocked(struct dispatch_worker *worker, const struct noted_key *noted) {
+/* Locks the slots, or stops the world for more than LOCK_MAX. A long command may have taken a slot since
+ * the key was noted. False: this is a worker, which must not wait for it. */
+static bool lock_for_serving(struct dispatch_worker *worker, const uint16_t *slots,
+                             uint32_t count) {
+    if (worker->serves_clients)
+        return count > LOCK_MAX ? dispatch_try_stop_world(worker)
+                                : guard_lock_slots_unless_long(worker, slots, count);
+    if (count > LOCK_MAX) {
+        dispatch_exclusive_begin(worker);
+    } else {
+        dispatch_lock_slots(worker, slots, count);
+    }
+    return true;
+}
+
+/* Serves one waiter after the other, each with all its slots locked. False: the rest must be served after
+ * the next wake-up. */
+static bool serve_key_unlocked(struct dispatch_worker *worker, const struct noted_key *noted) {
     uint64_t round = next_round(worker);
     uint16_t slots[LOCK_MAX] = {noted->slot};
     uint32_t slot_count = 1;
     for (;;) {
         bool is_exclusive = slot_count > LOCK_MAX;
-        if (is_exclusive) {
-            dispatch_exclusive_begin(worker);
-        } else {
-            dispatch_lock_slots(worker, slots, slot_count);
-        }
+        if (!lock_for_serving(worker, slots, slot_count)) return false;
         forget_note(worker, noted);
         const struct key_waiter *waiter = serve_key(worker, noted, round);
         if (waiter != NULL) {
@@ -809,8 +821,27 @@ static void serve_key_unlocked(struct dispatch_worker *worker, const struct note
         } else {
             dispatch_unlock_slots(worker);
         }
-        if (waiter == NULL) return;
+        if (waiter == NULL) return true;
     }
+}
+
+/* Takes the key's name. */
+static COLD void delay_key(struct dispatch_worker *worker, const struct noted_key *noted) {
+    worker->delayed = mem_realloc(worker->delayed, (worker->delayed_count + 1) * sizeof(*noted));
+    worker->delayed[worker->delayed_count++] = *noted;
+}
+
+/* Takes the list. */
+static void serve_keys_unlocked(struct dispatch_worker *worker, struct noted_key *noted,
+                                uint32_t count) {
+    for (uint32_t i = 0; i < count; i++) {
+        if (serve_key_unlocked(worker, &noted[i])) {
+            mem_free(noted[i].name);
+        } else {
+            delay_key(worker, &noted[i]);
+        }
+    }
+    mem_free(noted);
 }
 
 /* The list is taken from the worker first, since the worker may be lent while it waits for a slot. */
@@ -820,12 +851,18 @@ NOINLINE void blocking_serve(struct dispatch_worker *worker) {
         uint32_t count = worker->noted_count;
         worker->noted = NULL;
         worker->noted_count = worker->noted_cap = 0;
-        for (uint32_t i = 0; i < count; i++) {
-            serve_key_unlocked(worker, &noted[i]);
-            mem_free(noted[i].name);
-        }
-        mem_free(noted);
+        serve_keys_unlocked(worker, noted, count);
     }
+}
+
+void blocking_serve_delayed(struct dispatch_worker *worker) {
+    struct noted_key *delayed = worker->delayed;
+    uint32_t count = worker->delayed_count;
+    if (LIKELY(count == 0)) return;
+    worker->delayed = NULL;
+    worker->delayed_count = 0;
+    serve_keys_unlocked(worker, delayed, count);
+    blocking_serve(worker);
 }
 
 void blocking_retry(struct dispatch_worker *worker, struct session *session) {

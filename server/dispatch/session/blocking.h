@@ -54,6 +54,9 @@ void blocking_note_all(struct dispatch_worker *worker);
 void blocking_serve_locked(struct dispatch_worker *worker);
 void blocking_serve(struct dispatch_worker *worker);
 
+/* After a wake-up, with nothing locked: serves the keys for which blocking_serve met a long command. */
+void blocking_serve_delayed(struct dispatch_worker *worker);
+
 /* Keys are no longer held (waiting/holds.h): serves the session if that was all it still waited
  * for. On its worker, with nothing locked. */
 void blocking_retry(struct dispatch_worker *worker, struct session *session);

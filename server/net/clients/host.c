@@ -100,6 +100,7 @@ static void run_wake_up(void *arg) {
     ledger_free(LEDGER_CLIENTS, arg);
     if ((wake_up.reasons & WAKE_AFTER_LONG_COMMAND) != 0) {
         suspension_begin_retries(worker->dispatch);
+        blocking_serve_delayed(worker->dispatch);
         worker->has_retried = true;
     }
     if ((wake_up.reasons & of_unfinished) != 0) retry_unfinished(worker);
