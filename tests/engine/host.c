@@ -478,12 +478,15 @@ void host_serve(struct host *host, uint32_t index) {
     serving = index;
     while (atomic_load(&host->clients_left) > 0) {
         engine_begin_turn(host->engine, index);
+        uint64_t began_ns = schedule_now_ns();
         deliver(host, worker);
         bool has_advanced = false;
         for (uint32_t i = 0; i < host->clients_a_worker; i++)
             has_advanced |= advance(host, index, &worker->clients[i]);
         if (worker->has_retried) suspension_end_retries(host->engine->workers[index]);
         worker->has_retried = false;
+        host->longest_iteration_ns =
+            max_u64(host->longest_iteration_ns, schedule_now_ns() - began_ns);
         engine_end_turn(host->engine, index);
         if (!has_advanced) wait_for_mail(host, worker);
     }

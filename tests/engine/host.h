@@ -107,6 +107,7 @@ struct host {
     struct host_owner owner;
     struct host_worker workers[ENGINE_WORKERS_MAX];
     uint32_t clients_a_worker;
+    uint64_t longest_iteration_ns; /* Of any worker's loop. The owner may reset it. */
     _Atomic uint32_t clients_left;
     _Atomic uint64_t command_count; /* Replies so far, */
     struct host_counts counts;      /* and how the commands ended. */

@@ -20,7 +20,7 @@
 
 enum {
     SEED_FIRST = 1,
-    SEED_COUNT = 300,
+    SEED_COUNT = 600,
     AGAIN_EVERY = 10,
     ROUNDS = 12,
     WORKERS_MAX = 3,
@@ -31,6 +31,7 @@ enum {
     BYSTANDER = 0,         /* The client that uses BYSTANDER_KEY. */
     STREAM_KEYS = 3,       /* The next clients send the stream, one key each. */
     STREAM_VICTIM = STREAM_KEYS + 1,
+    BURST_KEYS = 3,
 };
 
 /* A request or a stop of the world may wait for a few long commands of a stream, but not for ever. */
@@ -61,6 +62,7 @@ struct run {
     uint64_t seed;
     bool offloads_all;
     enum round_kind kind;
+    bool is_burst; /* The clients hardly pause, and use few keys. */
     bool has_control_work;
     struct part parts[WORKERS_MAX * CLIENTS_A_WORKER];
 };
@@ -79,13 +81,17 @@ static uint64_t choose_work_us(const struct run *run) {
     return TIMED_WORK_US + schedule_random(TIMED_WORK_US);
 }
 
+static uint32_t choose_key(const struct run *run) {
+    return (uint32_t)schedule_random(run->is_burst ? BURST_KEYS : BYSTANDER_KEY);
+}
+
 static struct step choose_step(const struct run *run, enum form form, bool may_be_slow) {
     static const enum step_kind kinds[] = {STEP_READ,  STEP_READ, STEP_WRITE,  STEP_WRITE,
                                            STEP_WRITE, STEP_MISS, STEP_DBSIZE, STEP_SCAN};
     bool may_stop_world = form >= FORM_SCRIPT && form != FORM_FUNCTION && one_in(2);
     struct step step = {.kind =
                             kinds[schedule_random(ARRAY_COUNT(kinds) - (may_stop_world ? 0 : 2))],
-                        .key = (uint32_t)schedule_random(BYSTANDER_KEY)};
+                        .key = choose_key(run)};
     if (may_be_slow && step.kind <= STEP_WRITE && one_in(2)) step.work_us = choose_work_us(run);
     return step;
 }
@@ -103,6 +109,11 @@ static struct operation *choose_operation(struct run *run) {
     operation->is_new_script = one_in(2);
     for (uint32_t i = 0; i < operation->step_count; i++)
         operation->steps[i] = choose_step(run, form, may_be_slow);
+    // A script that is still short leaves time for an offloaded request to take the slot that it needs next.
+    struct step *first = &operation->steps[0];
+    if (form == FORM_COMPUTED_SCRIPT && operation->is_new_script && !may_be_slow &&
+        first->kind <= STEP_WRITE)
+        first->work_us = LONG_COMMAND_US / 2;
     return operation;
 }
 
@@ -182,6 +193,7 @@ static void pause_client(struct run *run, struct client *client) {
     bool streams = run->kind == ROUND_STREAM && number != BYSTANDER && number <= STREAM_KEYS;
     uint64_t pause_ns =
         streams ? 0 : schedule_random(run->kind == ROUND_UNTIMED ? 3 * MS_NS : 15 * MS_NS);
+    if (run->is_burst && number != BYSTANDER) pause_ns /= 100;
     client->resume_ns = run->parts[number].due_ns = schedule_now_ns() + pause_ns;
     run->parts[number].stopped_ns = run->trial.stopped_ns;
 }
@@ -225,7 +237,7 @@ static void plan_chain(struct run *run) {
         struct operation *operation = operation_add(&run->trial, (enum form)(FORM_PUSH + i));
         if (i > 0)
             operation->steps[operation->step_count++] = (struct step){STEP_WRITE, .key = key};
-        key = (uint32_t)schedule_random(BYSTANDER_KEY);
+        key = choose_key(run);
         operation->steps[operation->step_count++] = (struct step){STEP_WRITE, .key = key};
         struct part *part = &run->parts[1 + (first + i) % others];
         part->last = run->trial.chain[i] = operation;
@@ -245,6 +257,7 @@ static void plan_round(struct run *run) {
     run->kind = run->offloads_all || one_in(2) ? ROUND_UNTIMED
                 : one_in(4)                    ? ROUND_STREAM
                                                : ROUND_TIMED;
+    run->is_burst = run->kind != ROUND_STREAM && one_in(2);
     uint64_t most = run->kind == ROUND_STREAM ? 0 : 1 + schedule_random(3);
     for (uint32_t i = 0; i < host_client_count(host); i++) {
         run->parts[i] = (struct part){.left_count = (uint32_t)schedule_random(most + 1)};
@@ -301,6 +314,8 @@ static void run_round(struct run *run) {
     struct host *host = &run->trial.host;
     struct worker_start starts[WORKERS_MAX];
     uint32_t worker_count = host->sessions.worker_count;
+    uint64_t stopped_ns = run->trial.stopped_ns;
+    host->longest_iteration_ns = 0;
     plan_round(run);
     for (uint32_t i = 0; i < worker_count; i++) {
         starts[i] = (struct worker_start){.host = host, .worker = i};
@@ -310,6 +325,9 @@ static void run_round(struct run *run) {
     run->has_control_work = false;
     for (uint32_t i = 0; i < worker_count; i++)
         pthread_join(starts[i].thread, NULL);
+    if (run->kind != ROUND_UNTIMED &&
+        host->longest_iteration_ns > PROMPT_NS + run->trial.stopped_ns - stopped_ns)
+        trial_fail(NULL, "a worker has waited for a long command");
     schedule_set_stalls(0, 0);
     schedule_sleep_ns(5 * MS_NS); // Lets stalled threads of the pool finish.
     host_restart(host);

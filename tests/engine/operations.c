@@ -120,7 +120,8 @@ static void run_step(struct command_context *context) {
     current->seen[SEEN_UNDONE_SCRIPT] += ++step->run_count > 1 && step->kind == STEP_WRITE;
     current->seen[SEEN_SCRIPT_ON_POOL] += context->in_script && is_on_pool;
     if (step->work_us > 0) {
-        current->seen[SEEN_LONG_SCRIPT_ON_WORKER] += context->in_script && !is_on_pool;
+        current->seen[SEEN_LONG_SCRIPT_ON_WORKER] +=
+            context->in_script && !is_on_pool && step->work_us > LONG_COMMAND_US;
         if (current->in_handler[step->key]++ > 0 && step->kind == STEP_WRITE)
             trial_fail(operation, "a write shares its slot with another command");
         schedule_sleep_ns(step->work_us * 1000);
