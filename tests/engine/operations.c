@@ -143,10 +143,11 @@ static uint64_t estimate_step(const struct cost_query *query) {
     return cost_number(query, 3, 0) * 1000;
 }
 
-static bool demotes(const struct replication *replication, const struct bytes *argv) {
+static enum role_order classify_order(const struct replication *replication,
+                                      const struct bytes *argv) {
     (void)replication;
     (void)argv;
-    return true;
+    return ROLE_ORDER_DEMOTES;
 }
 
 /* DEMOTE token */
@@ -426,7 +427,7 @@ void operations_attach(struct trial *trial) {
     current = trial;
     create_data(trial);
     struct dispatch_hooks *hooks = dispatcher_hooks(trial->host.engine->modules.dispatcher);
-    hooks->demotes = demotes;
+    hooks->classify_order = classify_order;
     hooks->notify = notify;
     // Events of misses change how a script is restarted.
     trial->event_classes = EVENT_STRING | EVENT_LIST | (schedule_random(2) == 0 ? EVENT_MISS : 0);
