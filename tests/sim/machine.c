@@ -121,6 +121,9 @@ struct request sim_command(struct sim *sim, uint32_t node, struct bus_command wh
         sim->may_end_log = true;
     enum bus_result result =
         sim_step(sim, node, &(struct bus_input){.type = BUS_INPUT_COMMAND, .command = what});
+    // The server syncs the file before it replies.
+    if (what.type == BUS_COMMAND_SAVECONFIG && sim->machines[node].bus != NULL)
+        (void)sim_persist(sim, node, true);
     if (machine->bus == NULL) return request;
     request.result = result;
     request.epoch = machine->effects.result_args.epoch;
