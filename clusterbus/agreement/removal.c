@@ -2,7 +2,7 @@
  * 9.5). No confirmed write depends on these rules. They decide how long clients wait for a replica, and
  * whether the shard keeps a successor.
  *
- * A replica leaves only if that lets writes go on, and only if the voters' answers show that the fault
+ * A replica leaves only if that lets writes resume, and only if the voters' answers show that the fault
  * is not the primary's. It returns after a *probation*: a time of good behaviour that doubles with each
  * removal.
  */

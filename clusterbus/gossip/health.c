@@ -71,7 +71,7 @@ static bool may_be_replaced_soon(const struct bus *bus, const struct node *prima
     return false;
 }
 
-/* A node that serves goes on while another shard fails over, so that the healthy shards don't stop. */
+/* A node keeps serving while another shard fails over, so that the healthy shards don't stop. */
 static bool check_coverage(struct bus *bus) {
     struct cluster_health *health = &bus->gossip->health;
     FOR_EACH_NODE (node, bus) {

@@ -3,11 +3,17 @@
 #include "server/base/ledger.h"
 #include "server/base/pressure/pressure.h"
 #include "server/dispatch/sizing.h"
+#include "server/pubsub/pubsub.h"
 #include "server/replication/replication_internal.h"
 
 bool replication_is_volatile(const struct replication *replication) {
     const struct command_modules *modules = replication->modules;
     return !aof_is_on(modules->aof) && !snapshot_wants_save(modules->snapshotter);
+}
+
+bool replication_has_sentinels(const struct replication *replication) {
+    return pubsub_listener_count(replication->modules->pubsub, SUBSCRIPTION_CHANNEL,
+                                 BYTES_LITERAL("__sentinel__:hello")) > 0;
 }
 
 bool replication_removes_sync_files(const struct replication *replication) {

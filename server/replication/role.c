@@ -7,7 +7,6 @@
 #include "server/base/log.h"
 #include "server/dispatch/module.h"
 #include "server/dispatch/session/blocking.h"
-#include "server/pubsub/pubsub.h"
 #include "server/replication/lost_found/lost_found_internal.h"
 #include "server/replication/primary/primary_internal.h"
 #include "server/replication/replica/replica_internal.h"
@@ -130,11 +129,6 @@ void replication_promote(struct replication *replication) {
     if (atomic_exchange(&replication->data_are_incomplete, false))
         aof_begin_anew(replication->modules->aof, false);
     log_history_note(replication);
-}
-
-bool replication_has_sentinels(const struct replication *replication) {
-    return pubsub_listener_count(replication->modules->pubsub, SUBSCRIPTION_CHANNEL,
-                                 BYTES_LITERAL("__sentinel__:hello")) > 0;
 }
 
 void replication_renew_dump(struct replication *replication) {

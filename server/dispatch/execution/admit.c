@@ -169,7 +169,7 @@ static enum outcome check_subscriber(const struct command_context *context) {
 
 /* A command that has got its slots is not in the way of a slow script. Those without keys get the
  * error, since clients and sentinels find such a script by PING. Sentinels may then replace this server
- * without being able to tell it, so it takes no writes if it has any. */
+ * without being able to notify it, so it takes no writes if it has any. */
 static enum outcome check_busy(const struct command_context *context, const struct plan *plan) {
     struct dispatcher *dispatcher = context->worker->dispatcher;
     const struct script_state *scripts = &dispatcher->scripts;
