@@ -173,8 +173,8 @@ bool removal_decide(struct bus *bus, struct shard_peer *peer, bool is_needed) {
     /* Nothing could be confirmed without it anyway, and in the set it can still take over. Only a
      * process that has ended has lost that ability. */
     const struct node *node = node_find(bus, &peer->id);
-    bool has_ended =
-        reason == REMOVAL_FAILED && (node == NULL || node_shows(bus, node, SIGN_REFUSAL));
+    bool has_ended = (reason == REMOVAL_FAILED || reason == REMOVAL_UNREACHABLE) &&
+                     (node == NULL || node_shows(bus, node, SIGN_REFUSAL));
     if (is_needed && reason >= REMOVAL_IMPAIRED && !has_ended) reason = REMOVAL_NONE;
     if (reason == REMOVAL_NONE) {
         conduct->reason_ms = 0;

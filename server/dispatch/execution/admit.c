@@ -266,6 +266,12 @@ static enum outcome check_cluster(struct command_context *context, const struct 
                    : check_queued_queries(context, plan);
     if (LIKELY(is_at_home(context->worker, plan))) return OUTCOME_RUN;
     const struct dispatcher *dispatcher = context->worker->dispatcher;
+    // The cluster's health may be as outdated as the route, and CLUSTERDOWN would hide the new owner.
+    if (UNLIKELY(fence_covers_slot(dispatcher, plan->keys[0].slot)) &&
+        dispatcher->hooks.redirect_fenced != NULL &&
+        dispatcher->hooks.redirect_fenced(dispatcher->modules->cluster, context,
+                                          plan->keys[0].slot))
+        return OUTCOME_REFUSED;
     if (dispatcher->hooks.is_arriving(dispatcher->modules->cluster, context, plan->flags,
                                       plan->keys[0].slot))
         return defer(context, WAIT_TOPOLOGY);

@@ -220,7 +220,7 @@ def test_a_number_of_replicas_refuses_writes_but_not_reads(cluster):
     replica.kill()
     primary.call('CONFIG', 'SET', 'min-replicas-to-ack-timeout', 100)  # For a write that comes before the news.
     wait_for(lambda: 'Not enough good replicas' in str(reply_to(primary, 'SET', 'b', 1)), 'writes are refused')
-    assert read([primary], 'GET', KEY) == b'value'
+    assert primary.call('GET', KEY) == b'value'  # Long before the node timeout.
 
 
 def test_a_primary_without_a_majority_tells_its_clients_that_their_writes_are_in_doubt(cluster):

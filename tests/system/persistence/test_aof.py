@@ -503,7 +503,8 @@ def test_a_crash_while_the_first_base_is_listed_loses_nothing(lab, had_log, poin
     node.fill(200, 'new')
     node.call('SAVE')
     node.call('DEBUG', 'DISK-FAULT', 'kill-after', *point.split())
-    node.call('CONFIG', 'SET', 'appendonly', 'yes')
+    with contextlib.suppress(Closed, ConnectionError):  # The reply waits for the disk, so the crash may come first.
+        node.call('CONFIG', 'SET', 'appendonly', 'yes')
     wait_for(lambda: not node.is_running(), 'it is killed')
     node.options['appendonly'] = 'yes'
     node.write_conf()

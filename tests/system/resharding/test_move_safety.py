@@ -22,7 +22,7 @@ def test_a_primary_that_waits_for_its_replica_hands_nothing_on(lab):
     source.wait_replicated(replica)
     replica.call('CONFIG', 'SET', 'cluster-secret', 'keeps the restarted primary from hearing this replica')
     source.restart()
-    wait_for(lambda: target.cluster_info()['cluster_state'] == 'fail', 'the outage shows on another node')
+    wait_for(lambda: target.cluster_info()['cluster_slots_fail'] != '0', 'the outage shows on another node')
     for words in (('MIGRATESLOTS', 'SLOTSRANGE', 0, 99, 'NODE', target.id), ('SYNCSLOTS', 'REQUEST', NAME, target.id, 0, 99),
                   ('SETSLOT', 0, 'MIGRATING', target.id), ('SETSLOT', 0, 'NODE', target.id), ('DELSLOTS', 0),
                   ('DELSLOTSRANGE', 0, 99), ('FLUSHSLOTS',), ('RESET', 'SOFT'), ('COUNTKEYSINSLOT', 0), ('GETKEYSINSLOT', 0, 1)):

@@ -481,7 +481,7 @@ def test_a_shared_change_of_the_events_is_recorded_by_every_node(lab):
         for node in nodes:
             expect(node, user='ann', arguments=['RESET', 'audit-log-events'])
             wait_for(lambda: len(lines_of(node, reason='shared-state')) == 2, 'both changes are in force')
-        absent.kill()
+        absent.stop()  # After a crash it may start from an earlier state, and record that change again.
         wait_for(lambda: ann.call('CLUSTER', 'CONFIG', 'SET', 'audit-log-events', 'flush'), 'the change is made')
     absent.start()
     wait_for(lambda: len(lines_of(absent, user='(server)', arguments=['audit-log-events'])) == 3, 'it records what it has missed')

@@ -132,7 +132,7 @@ def test_keys_follows_changes_of_expiry_times(lab):
         assert all(keys == names for keys in listings(node, 'w:*'))
 
 
-def test_keys_lists_a_new_key_that_a_running_script_prolongs(lab):
+def test_keys_lists_a_new_key_that_a_running_script_prolongs(slow, lab):
     """The key is created behind the scan, and its time passes while the script runs."""
     node = lab.cluster_node({**OFFLOAD_ALL, 'busy-reply-threshold': 600000}, workers=4)
     node.call('CLUSTER', 'ADDSLOTSRANGE', 0, 16383)
@@ -146,7 +146,9 @@ def test_keys_lists_a_new_key_that_a_running_script_prolongs(lab):
         holder.call('SUBSCRIBE', 'hold')
         obstacle.send('EVAL', hold, 1, 'a')
         wait_for(lambda: 'still running' in node.log_text(), 'the script has its slot')
-        lister.send('KEYS', '*')
+        with slow.read(node, 'c'):  # KEYS gives its thread back at the first obstacle, and waits in place at the next.
+            lister.send('KEYS', 'b*')
+            wait_for(lambda: node.info('stats')['offloaded_requests_waiting'] == '1' and lister.is_silent(0.1), 'KEYS gives way')
         wait_for(lambda: 'cmd=keys' in node.log_text(), 'KEYS waits for that slot')
         prolonger.call('SET', 'b', 1, 'PX', 150)
         prolonger.send('EVAL', prolong, 1, 'b', 3 * 10 ** 8)
