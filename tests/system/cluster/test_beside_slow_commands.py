@@ -4,7 +4,7 @@ import time
 
 import pytest
 
-from forwarding import error_of, join, move_slots
+from forwarding import error_of, join, keys_in, move_slots
 from harness import is_stand_in, wait_for
 from resp import slot_of
 
@@ -61,13 +61,19 @@ def test_an_atomic_move_waits_for_a_slow_write_to_its_slot_and_takes_it_along(sl
     assert target.call('LRANGE', '{f}held:sorted', 0, -1) == [b'0']
 
 
+def restored_count(node):
+    return int(node.info('commandstats').get('cmdstat_restore', 'calls=0').split(',')[0].removeprefix('calls='))
+
+
 def test_a_hand_over_waits_for_a_slow_write_that_began_after_its_slot_was_copied(slow, lab):
     cluster, source, target = two_shards(lab)
     later = slot_of('{b}')
     slow.prepare(source, '{f}held')
+    [between] = keys_in((MOVING + 1, later - 1), 1)
+    source.call('MSET', *[word for i in range(5) for word in (f'{{{between}}}{i}', i)])
     with slow.read(source, '{b}held'):  # The copy stops there.
         source.call('CLUSTER', 'MIGRATESLOTS', 'SLOTSRANGE', MOVING, later, 'NODE', target.id)
-        wait_for(lambda: b'cmdstat_restore:calls=10' in target.call('INFO', 'commandstats'), 'the first slot has been copied')
+        wait_for(lambda: restored_count(target) >= 105, 'the copy has passed the first slot')
         with slow.write(source, '{f}held') as connection:
             slow.release_oldest()
             wait_for(lambda: b'replicating' in source.call('CLUSTER', 'GETSLOTMIGRATIONS')[0], 'the copy is complete')

@@ -308,17 +308,28 @@ def test_only_those_who_need_a_slow_script_get_busy(lab):
         assert other.call('MGET', 'first', 'second', 'free') == [None, None, b'1']
 
 
-def test_a_script_that_waits_for_a_slow_one_goes_on_when_that_is_killed(lab):
+@pytest.mark.parametrize('can_be_undone', [False, True], ids=['in a transaction', 'alone'])
+def test_a_script_that_waits_for_a_slow_one_goes_on_when_that_is_killed(lab, can_be_undone):
+    """One that can be undone gets BUSY instead if the slow one has passed its time, and then leaves no trace."""
     node = lab.node({**SEED, 'busy-reply-threshold': 100}, workers=WORKERS)
     with clients(node, 0, 1, 2) as (spinner, writer, killer):
         for number, call in enumerate(("'SET', ARGV[2], 1", "'FLUSHDB'")):
             name = 'held%d' % number
-            start(node, spinner, PARALLEL_SPIN, name)
             script = "redis.call('SET', KEYS[1], 1) redis.log(redis.LOG_WARNING, ARGV[1]) return redis.call(%s)" % call
-            writer.send('EVAL', script, 1, 'free', 'wrote %d' % number, name)
+            words = ('EVAL', script, 1, 'free', 'wrote %d' % number, name)
+            node.call('DEL', 'free')
+            if not can_be_undone:
+                assert writer.call_all([('MULTI',), words]) == [b'OK', b'QUEUED']
+            start(node, spinner, PARALLEL_SPIN, name)
+            writer.send(*words if can_be_undone else ['EXEC'])
             wait_for(lambda: 'wrote %d' % number in node.log_text(), 'it has written')
             wait_for(lambda: answer(killer, 'SCRIPT', 'KILL') == b'OK', 'the other one is killed')
-            assert 'Script killed' in str(spinner.read()) and writer.read() == b'OK'
+            assert 'Script killed' in str(spinner.read())
+            reply = writer.read()
+            if can_be_undone and reply != b'OK':
+                assert reply.code == 'BUSY' and node.call('GET', 'free') is None
+            else:
+                assert reply == (b'OK' if can_be_undone else [b'OK'])
 
 
 def test_replicas_get_the_writes_of_others_meanwhile(lab):

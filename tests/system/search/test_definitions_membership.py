@@ -54,8 +54,10 @@ def test_a_replica_without_a_link_opens_cursors_while_other_indexes_change(lab):
     wait_same(cluster)
     primary.call('CONFIG', 'SET', 'repl-diskless-sync', 'yes', 'repl-diskless-sync-delay', 3600)
     primary.call('CONFIG', 'SET', 'repl-diskless-sync-max-replicas', 0)
-    with primary.connect() as client:
-        client.call_all([('MULTI',), ('DEBUG', 'CHANGE-REPL-ID'), ('CLIENT', 'KILL', 'TYPE', 'replica'), ('EXEC',)])
+    primary.call('CONFIG', 'SET', 'repl-backlog-size', 16384)
+    with primary.connect() as client:  # The write overflows the backlog, so the replica waits for a full synchronisation.
+        replies = client.call_all([('MULTI',), ('CLIENT', 'KILL', 'TYPE', 'replica'), ('SET', 'gap', 'x' * 2 ** 22), ('EXEC',)])
+    assert replies[-1] == [1, b'OK']
     wait_for(lambda: b'master_link_status:down' in replica.call('INFO', 'replication'), 'the link is down')
     primary.call('FT.CREATE', 'other', 'SCHEMA', 'n', 'NUMERIC')
     _, cursor = replica.call('FT.AGGREGATE', 'goods', '*', 'WITHCURSOR', 'COUNT', 1)
