@@ -342,6 +342,9 @@ class Node:
     def rss_bytes(self):
         return self._status_bytes('VmRSS')
 
+    def anonymous_bytes(self):
+        return self._status_bytes('RssAnon')
+
     def peak_rss_bytes(self):
         """The most it ever had, also while it could not answer."""
         return self._status_bytes('VmHWM')

@@ -60,7 +60,8 @@ def test_eight_that_rest(lab):
         time.sleep(0.5)
         return len(before) == 7 and wakeups(node) == before
     wait_for(rest, 'the start is over, and no worker wakes up')
-    assert node.rss_bytes() <= 12 << 20
+    # How much of the program's own file is resident depends on the page cache, and varies by more than a megabyte.
+    assert node.anonymous_bytes() <= 4800 << 10
 
 
 def test_lasting_connections_are_spread_while_others_come_and_go(lab):
