@@ -219,6 +219,31 @@ Test(candidacy, a_replica_that_missed_an_election_is_a_candidate_only_if_chosen)
     fixture_end(&f);
 }
 
+static void receive_choice(struct fixture *f, bool is_chosen, bool is_from_primary) {
+    struct wire_header header;
+    struct wire_data_status status = {.flags = is_chosen ? WIRE_DATA_CHOOSES_YOU : 0};
+    uint8_t extension[WIRE_EXTENSION_SIZE(sizeof(status))];
+    wire_put_data_status(extension, &status);
+    fixture_header(f, 'd', WIRE_PONG, &header);
+    header.replica_of = is_from_primary ? (struct node_id){0} : fixture_id('a');
+    header.flags = BUS_NODE_MYSELF | (is_from_primary ? BUS_NODE_PRIMARY : BUS_NODE_REPLICA);
+    header.extension_count = 1;
+    fixture_receive(f, BUS_LINK_NONE, &header, bytes_of(extension, sizeof(extension)));
+}
+
+/* The successor saves only if it knows that it was chosen. */
+Test(candidacy, a_choice_stands_if_the_primary_applies_the_election_first) {
+    for (int is_withdrawn = 0; is_withdrawn <= 1; is_withdrawn++) {
+        struct fixture f;
+        start(&f);
+        receive_choice(&f, true, true);
+        receive_choice(&f, false, is_withdrawn);
+        cr_assert(wins(&f));
+        cr_assert_eq(fixture_effect(&f, BUS_EFFECT_BECOME_PRIMARY)->is_chosen, !is_withdrawn);
+        fixture_end(&f);
+    }
+}
+
 static bool proposes_after(struct fixture *f, struct wire_log_status status) {
     fixture_receive_status(f, 'd', status);
     if (fixture_sent(f, 'b', WIRE_LOG, NULL)) return true;

@@ -38,17 +38,11 @@ void role_become_replica(struct bus *bus, struct node *primary, struct replicate
     bus->wants_health_check = true;
 }
 
-/* A replica that has missed an election is chosen by the winner, which it does not follow yet. */
-static bool is_chosen_by_a_primary(const struct bus *bus) {
-    FOR_EACH_OTHER_NODE (node, bus)
-        if (node->data.flags & WIRE_DATA_CHOOSES_YOU && node_is_in_my_shard(bus, node)) return true;
-    return false;
-}
-
 void role_become_primary(struct bus *bus) {
     struct node *me = bus->myself;
     if (i_am_primary(bus)) return;
-    bool is_chosen = is_chosen_by_a_primary(bus);
+    bool is_chosen = !node_id_is_zero(&bus->gossip->data.chooser);
+    bus->gossip->data.chooser = (struct node_id){0};
     node_set_primary(me, NULL);
     node_drop_flags(me, BUS_NODE_REPLICA);
     node_add_flags(me, BUS_NODE_PRIMARY);

@@ -191,11 +191,22 @@ static void note_impairment(struct bus *bus, struct node *sender) {
         node_watch(bus, sender->primary);
 }
 
+/* With the metadata log, the primary may apply its successor's election and step down before the
+ * successor has applied it. The choice therefore stands unless the sender withdraws it as a primary. */
+static void note_choice(struct bus *bus, const struct node *sender) {
+    struct node_id *chooser = &bus->gossip->data.chooser;
+    if (sender->data.flags & WIRE_DATA_CHOOSES_YOU && !i_am_primary(bus))
+        *chooser = sender->id;
+    else if (sender->claims_primary && node_id_equal(chooser, &sender->id))
+        *chooser = (struct node_id){0};
+}
+
 void data_status_note(struct bus *bus, struct node *sender, const struct wire_message *message) {
     bool was_undecided = sender->data.flags & WIRE_DATA_IS_UNDECIDED;
     sender->data = (struct wire_data_status){0};
     sender->has_data_status = wire_find_data_status(message, &sender->data);
     note_stop(bus, sender);
+    note_choice(bus, sender);
     note_impairment(bus, sender);
     /* A crash can come after the dump of a synchronisation, and before nodes.conf records it. A former
      * primary is a different case: it may have deleted keys within the same history. */

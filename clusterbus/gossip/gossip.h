@@ -51,6 +51,7 @@ struct own_data {
     bool has_stopped;
     bool lacks_indexes;     /* As last advertised. */
     uint64_t follow_number; /* Of the last BECOME_REPLICA effect. */
+    struct node_id chooser; /* The restarted primary that yields to this node; zero: none. */
 };
 
 /* See health.c. */
