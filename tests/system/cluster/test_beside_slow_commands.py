@@ -96,18 +96,21 @@ def test_a_slot_that_another_node_takes_is_fenced_and_the_others_are_served(slow
     cluster = lab.cluster(3, 1, OPTIONS, workers=2)  # Only a primary that can be replaced needs a lease.
     source, target = cluster.owner_of(MOVING), cluster.owner_of(16383)
     source.call('SET', '{f}0', 0)
-    with source.connect() as writer, slow.write(source, '{b}held') as connection:
+    with slow.write(source, '{b}held') as connection:
         target.call('CLUSTER', 'SETSLOT', MOVING, 'NODE', target.id)
         target.call('CLUSTER', 'BUMPEPOCH')
 
         def is_redirected():
-            writer.send('INCR', '{f}counter')
-            return str(writer.read()).startswith('MOVED')
+            # A write that is running when the fence rises is in doubt, which ends its connection.
+            with source.connect() as writer:
+                writer.send('INCR', '{f}counter')
+                return str(writer.read()).startswith('MOVED')
         wait_for(is_redirected, 'the writer is redirected')
         # The change waits for the slow command, since it deletes keys. That must not end the lease.
         deadline = time.monotonic() + 2.5
-        while time.monotonic() < deadline:
-            assert writer.call('SET', '{3560}free', 1) == b'OK' and writer.is_silent(0.05)
+        with source.connect() as writer:
+            while time.monotonic() < deadline:
+                assert writer.call('SET', '{3560}free', 1) == b'OK' and writer.is_silent(0.05)
     assert connection.read() == 1
 
 
