@@ -239,12 +239,6 @@ void config_on_changed(struct config *config,
     config->changed_context = context;
 }
 
-void config_each_row(const struct config *config,
-                     void (*visit)(void *context, const struct option *row), void *context) {
-    for (size_t i = 0; i < config->entry_count; i++)
-        visit(context, config->entries[i].row);
-}
-
 /* Redis takes a text without these three for a name, whatever else it holds. */
 static bool is_pattern(struct bytes text) {
     for (size_t i = 0; i < text.len; i++) {

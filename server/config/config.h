@@ -224,10 +224,6 @@ struct bytes config_warnings(const struct config *config);
 /* Whether the option of this name or alias holds a password. */
 bool config_option_is_secret(const struct config *config, struct bytes name);
 
-/* Visits all rows in the order of registration, hidden ones included (docs, tests). */
-void config_each_row(const struct config *config,
-                     void (*visit)(void *context, const struct option *row), void *context);
-
 /* Options that other servers know and that no module here reads, with what becomes of them: to be
  * registered without a struct. */
 extern const struct option foreign_option_rows[];

@@ -1,6 +1,5 @@
 #include "server/dispatch/context.h"
 
-#include <stdarg.h>
 #include <stdio.h>
 
 #include "server/base/check.h"
@@ -363,18 +362,6 @@ void context_propagate_to_replicas(struct command_context *context, const struct
 
 void context_commit(struct command_context *context) {
     if (!context->in_transaction) dispatch_commit(context->worker, context->session);
-}
-
-void context_propagate_texts(struct command_context *context, uint32_t argc, ...) {
-    enum { TEXTS_MAX = 16 };
-    ASSERT(argc <= TEXTS_MAX);
-    struct bytes argv[TEXTS_MAX];
-    va_list args;
-    va_start(args, argc);
-    for (uint32_t i = 0; i < argc; i++)
-        argv[i] = bytes_of_text(va_arg(args, const char *));
-    va_end(args);
-    context_propagate(context, argv, argc);
 }
 
 bool context_log_own_effects(struct command_context *context) {

@@ -231,8 +231,6 @@ void context_subkey_event(struct command_context *context, const struct key *key
 /* Adds an effect: a command that does the same on a replica or when a file is replayed. The first
  * call replaces the command as it was sent. Costs nothing while nobody reads the journal. */
 void context_propagate(struct command_context *context, const struct bytes *argv, uint32_t argc);
-void context_propagate_texts(struct command_context *context, uint32_t argc,
-                             ...); /* const char * */
 /* The same for an effect that must not be in the append-only file. */
 void context_propagate_to_replicas(struct command_context *context, const struct bytes *argv,
                                    uint32_t argc);

@@ -91,9 +91,6 @@ enum option_result { OPTION_IS_OTHER, OPTION_IS_TAKEN, OPTION_IS_WRONG };
  * WITHCOUNT, WITHOUTCOUNT, FORMAT, and those that are refused by name. */
 enum option_result request_take_option(struct search_request *request, uint32_t *inout_at);
 
-/* The value that PARAMS gives a name. Its data is NULL if there is none. */
-struct bytes request_parameter(const struct search_request *request, struct bytes name);
-
 /* Parses a query, after all options were taken. Scores are 0 unless `is_scored`, which costs a cluster
  * a round trip for statistics. NULL: the error is set. */
 const struct search_query *request_add_query(struct search_request *request, struct bytes text,

@@ -17,7 +17,7 @@ struct cluster;
 struct cluster_peer;
 
 #define FANOUT_VERSION "1"
-/* The reply to FANOUT with this task id is the node's id. Dunlin 0.5 answers OK. */
+/* The reply to FANOUT with this task id is the node's id. */
 #define FANOUT_ASKS_NODE_ID "-1"
 
 struct node_client_options {

@@ -32,8 +32,7 @@ struct peer {
     /* Silence is counted in ticks, so that a pause of this worker does not count against the node. */
     uint32_t silent_ticks;
     uint32_t idle_ticks;
-    bool has_declined; /* Since the last tick. */
-    bool is_retired;   /* TLS was switched on or off: it only completes its attempts. */
+    bool is_retired; /* TLS was switched on or off: it only completes its attempts. */
 };
 
 struct remote_attempt {
@@ -178,7 +177,6 @@ static void on_pushed(void *arg, const struct reply *push) {
                                                  : take_piece(remote, push->items[1].text);
     if (error != NULL) return attempt_fail(remote->attempt, TASK_FAILED, error);
     if (remote->part.len < remote->answer.part_len) return;
-    peer->has_declined |= remote->answer.status == TASK_DECLINED;
     remote->id = 0; // There is no task left to cancel.
     attempt_end(remote->attempt, &remote->answer, &remote->part);
 }
@@ -203,9 +201,7 @@ static void on_tick(void *arg) {
     } else {
         peer->idle_ticks++;
     }
-    // A node of Dunlin 0.5 does not tell its id, and declines the tasks that are meant for another one.
-    bool is_in_doubt = peer->has_declined || peer->silent_ticks >= SUSPECTED_TICKS;
-    peer->has_declined = false;
+    bool is_in_doubt = peer->silent_ticks >= SUSPECTED_TICKS;
     peer->is_retired |= node_client_has_old_transport(cluster_of(peer), &peer->dialled);
     if (peer->idle_ticks >= IDLE_TICKS || (peer->is_retired && peer->attempts == NULL) ||
         (is_in_doubt && node_client_has_moved(cluster_of(peer), &peer->dialled))) {

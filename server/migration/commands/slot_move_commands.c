@@ -210,8 +210,6 @@ void cluster_command_syncslots(struct command_context *context) {
     } else if (argc == 3 && context_argument_is(context, 2, "FEATURES")) {
         bool knows = replication_all_know_vrestore(context_modules(context)->replication);
         reply_simple(context->reply, knows ? MOVE_FEATURE_VRESTORE : "none");
-    } else if (argc == 3 && context_argument_is(context, 2, "ORIGIN")) {
-        reply_ok(context->reply); // A source of 0.5 or 0.6 asks whether ORIGIN is known.
     } else if (argc == 6 && context_argument_is(context, 2, "ORIGIN")) {
         import_note_origin(context, moves);
     } else if (argc == 5 && context_argument_is(context, 2, "READY")) {

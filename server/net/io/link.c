@@ -351,11 +351,6 @@ void link_redeliver(struct link *link) {
     if (link->transport.fd >= 0 && link->in.len > 0) deliver(link);
 }
 
-void link_detach_received(struct link *link, struct buffer *out) {
-    *out = link->in;
-    link->in = (struct buffer){.account = out->account};
-}
-
 /* Adds up to `chunk` bytes to the input, and returns the result of the last read. TLS gives only a few
  * records at a time. */
 static ssize_t read_chunk(struct link *link, size_t chunk) {

@@ -99,10 +99,6 @@ void link_pause_reading(struct link *link, bool is_paused);
  */
 void link_redeliver(struct link *link);
 
-/* Moves the bytes that `received` left into `out`, which is empty. For `closed`: otherwise these
- * bytes are freed with the link. */
-void link_detach_received(struct link *link, struct buffer *out);
-
 /* Any thread that can be sure that the link exists. */
 size_t link_queued_bytes(const struct link *link);
 size_t link_urgent_bytes(const struct link *link); /* The urgent part of these. */

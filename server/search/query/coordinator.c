@@ -17,8 +17,6 @@
 enum {
     WORKER_MERGE_BYTES = 64 << 10, /* Longer parts are merged on a search thread. */
     REFRESHES_MAX = 16,
-    ARRAY_ATTEMPTS_MAX =
-        3, /* A shard that declines DIGEST_ASKS_FOR_ARRAYS so often has version 0.5. */
     VALKEY_DIALECT = 2,
 };
 
@@ -77,7 +75,7 @@ static void order_nearest_by_distance(struct call *call) {
         call->message.defaults.scorer = query->scorer = SCORER_DOCSCORE;
 }
 
-/* The message has what version 0.5 does not know only if the answer depends on it. */
+/* The optional parts of the message are sent only if the answer depends on them. */
 static void complete_message(struct call *call) {
     const struct parsed_request *request = &call->request;
     struct task_message *message = &call->message;
@@ -137,8 +135,7 @@ static bool is_known_here(const struct call *call, uint32_t db, struct bytes nam
 static void parse(struct call *call, const struct command_context *context) {
     struct task_message message = call->message;
     message.defaults.min_prefix_bytes = call->search->options->min_prefix_bytes;
-    message.steps_show_arrays =
-        call->command->has_steps && call->refresh_count < ARRAY_ATTEMPTS_MAX;
+    message.steps_show_arrays = call->command->has_steps;
     if (message.argc == 0) {
         message.argv = context->argv;
         message.argc = context->argc;

@@ -12,15 +12,13 @@ struct query_defaults {
     uint64_t rows_max;
     uint32_t dialect;
     uint32_t scorer;
-    uint32_t
-        min_prefix_bytes; /* 0: the default. Others end the message, which version 0.5 refuses. */
+    uint32_t min_prefix_bytes; /* 0: the default. Another value ends the message. */
 };
 
-/* The coordinator asks for `steps_show_arrays` by flipping these bits of the schema's digest. A shard of
- * version 0.5, whose parts lack the columns for the arrays, then declines without an error (adr/0224). */
+/* The coordinator asks for `steps_show_arrays` by flipping these bits of the schema's digest (adr/0224). */
 #define DIGEST_ASKS_FOR_ARRAYS UINT64_C(1)
 
-/* A command with one query sends its paging in place of these statistics. Version 0.5 ignores it there. */
+/* A command with one query sends its paging in place of these statistics. */
 enum { STATISTICS_WITH_PAGING = 1 };
 
 struct task_message {

@@ -11,7 +11,7 @@
 
 /* Nodes send these numbers to each other. */
 enum paging_mode {
-    PAGING_ALL,      /* Every row that may be on the page. Version 0.5 knows only this. */
+    PAGING_ALL,      /* Every row that may be on the page. */
     PAGING_OWN_PAGE, /* The coordinator expects one part, so the shard's ranks are final. */
     PAGING_SHALLOW,  /* As PAGING_ALL unless the page is deep, and then no row. */
     PAGING_BY_KEY,

@@ -287,14 +287,6 @@ enum option_result request_take_option(struct search_request *request, uint32_t 
     return OPTION_IS_TAKEN;
 }
 
-struct bytes request_parameter(const struct search_request *request, struct bytes name) {
-    const struct query_source *source = &parsed_of(request)->source;
-    for (size_t i = 0; i < source->param_count; i++) {
-        if (bytes_equal(source->params[2 * i], name)) return source->params[2 * i + 1];
-    }
-    return bytes_of(NULL, 0);
-}
-
 /* -- queries and columns -- */
 
 const struct search_query *request_add_query(struct search_request *request, struct bytes text,
