@@ -12,6 +12,7 @@
 #include "tools/client/interrupt.h"
 #include "tools/cluster/archive/archiver_internal.h"
 #include "tools/cluster/executor/backup/backup_folder.h"
+#include "tools/cluster/executor/output/waiting.h"
 #include "tools/cluster/plan/moment.h"
 
 enum {
@@ -71,11 +72,12 @@ static bool have_all_stored(struct archiver *archiver) {
 }
 
 static bool close_round(struct archiver *archiver) {
-    uint64_t end_ms = clock_monotonic_ms() + (archiver->is_draining ? DRAIN_MS : ROUND_MS);
+    struct waiting waiting = waiting_poll(archiver->is_draining ? DRAIN_MS : ROUND_MS, NAP_US);
+    waiting.ignores_interrupt = true;
     archiver->has_writes = false;
     archiver->round++;
-    while (!have_all_stored(archiver) && clock_monotonic_ms() < end_ms && !interrupt_is_urgent())
-        usleep(NAP_US);
+    while (!have_all_stored(archiver) && !interrupt_is_urgent() && waiting_next(&waiting))
+        continue;
     archiver->is_backlog_filling = false;
     return log_rotate(archiver);
 }
@@ -103,7 +105,7 @@ static bool advance(struct archiver *archiver) {
 static bool drain(struct archiver *archiver) {
     uint64_t began_ms = archiver_steady_ms();
     archiver->is_draining = true;
-    for (usleep(NAP_US);; usleep(ROUND_MS * 1000)) {
+    for (waiting_sleep_us(NAP_US);; waiting_sleep_us(ROUND_MS * 1000)) {
         advance(archiver);
         if (archiver->log.file < 0) return !archiver->is_stopping;
         if (!close_round(archiver)) return false;
@@ -119,7 +121,7 @@ static bool record(struct archiver *archiver) {
     bool has_told = false;
     archiver->is_stopping = false;
     nodes_start(archiver);
-    for (; goes_on(archiver) && !archiver->is_stopping; usleep(2 * NAP_US)) {
+    for (; goes_on(archiver) && !archiver->is_stopping; waiting_sleep_us(2 * NAP_US)) {
         nodes_join(archiver);
         if (!advance(archiver) || !close_round(archiver)) continue;
         if (has_told || archiver->summary.restorable_ms == recovered_ms) continue;
@@ -140,9 +142,9 @@ static void run(struct archiver *archiver) {
     if (!log_recover(archiver) || !upkeep_start(archiver)) return;
     do {
         is_stored = record(archiver);
-        for (uint64_t end_ms = clock_monotonic_ms() + RETRY_MS;
-             goes_on(archiver) && clock_monotonic_ms() < end_ms;)
-            usleep(NAP_US);
+        const struct waiting waiting = waiting_poll(RETRY_MS, NAP_US);
+        while (goes_on(archiver) && waiting_next(&waiting))
+            continue;
     } while (goes_on(archiver) && log_recover(archiver));
     upkeep_finish(archiver);
     if (!is_stored)

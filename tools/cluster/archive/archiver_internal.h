@@ -36,7 +36,6 @@ struct node_state {
     uint64_t database_count;
     uint64_t backlog_size; /* 0: the node does not say. */
     struct unsharded_text unsharded;
-    bool takes_health; /* Its heartbeat has more arguments than that of Dunlin 0.5. */
     bool has_backlog;
     bool is_cluster;
     bool is_primary;

@@ -2,12 +2,12 @@
 #include <signal.h>
 #include <spawn.h>
 #include <sys/wait.h>
-#include <unistd.h>
 
 #include "server/base/clock.h"
 #include "server/base/minmax.h"
 #include "tools/client/interrupt.h"
 #include "tools/cluster/archive/archiver_internal.h"
+#include "tools/cluster/executor/output/waiting.h"
 
 enum {
     FIRST_WARNING_MS = 30000,
@@ -54,7 +54,7 @@ static bool await_exit(struct archiver *archiver, pid_t child, int *out_status) 
     uint64_t timeout_ms = find_timeout_ms(archiver);
     uint64_t warning_ms = FIRST_WARNING_MS;
     for (uint64_t began_ms = clock_monotonic_ms(); waitpid(child, out_status, WNOHANG) == 0;
-         usleep(NAP_US)) {
+         waiting_sleep_us(NAP_US)) {
         uint64_t running_ms = clock_monotonic_ms() - began_ms;
         archiver->health.copy_running_ms = running_ms;
         if (archiver->upkeep.is_ending) timeout_ms = min_u64(timeout_ms, running_ms + LAST_COPY_MS);
@@ -79,7 +79,7 @@ bool copy_command_run(struct archiver *archiver, const char *generations) {
         archiver->upkeep.timeout_count++;
         kill(-child, SIGKILL);
         while (waitpid(child, NULL, WNOHANG) == 0 && !interrupt_is_urgent())
-            usleep(NAP_US);
+            waiting_sleep_us(NAP_US);
     }
     if (status == 0) archiver->upkeep.timeout_count = 0;
     archiver->health.copy_failure_count = status == 0 ? 0 : archiver->health.copy_failure_count + 1;

@@ -6,6 +6,7 @@
 #include "server/base/minmax.h"
 #include "tools/cluster/archive/archiver_internal.h"
 #include "tools/cluster/executor/nodes/connection.h"
+#include "tools/cluster/executor/output/waiting.h"
 #include "tools/cluster/plan/info_text.h"
 
 enum { VIEW_EVERY_MS = 200, FOREIGN_MS = 3000 };
@@ -130,7 +131,6 @@ static void read_state(struct source_node *node, struct bytes info, uint64_t ste
         .steady_ms = steady_ms,
         .database_count = info_number(info, "databases"),
         .backlog_size = info_number(info, "backlog_size"),
-        .takes_health = info_number(info, "takes_health") != 0,
         .has_backlog = info_number(info, "backlog_first_byte") != 0,
         .is_cluster = !info_find(info, "folder", &folder),
         .is_primary = info_number(info, "is_primary") != 0,
@@ -194,7 +194,7 @@ static uint64_t find_copied_ms(const struct source_node *node) {
 static struct reply *send_heartbeat(const struct source_node *node, bool tells_health) {
     const struct archiver *archiver = node->archiver;
     uint64_t copied_ms = tells_health ? find_copied_ms(node) : 0;
-    if (!tells_health || !node->state.takes_health)
+    if (!tells_health)
         return executor_ask(node->client, "STANDBY ARCHIVE %llu", (unsigned long long)copied_ms);
     return executor_ask(node->client, "STANDBY ARCHIVE %llu %llu %llu %llu %llu",
                         (unsigned long long)copied_ms,
@@ -311,7 +311,7 @@ static bool is_spared(const struct source_node *node) {
 static void *watch(void *arg) {
     struct source_node *node = arg;
     const struct node_state *state = &node->state;
-    for (; is_watched(node); usleep(HEARTBEAT_EVERY_MS * 1000)) {
+    for (; is_watched(node); waiting_sleep_us(HEARTBEAT_EVERY_MS * 1000)) {
         if (is_spared(node)) continue;
         if (!(node->is_sentinel ? sentinel_ask(node) : node_ask(node)))
             complain(node);

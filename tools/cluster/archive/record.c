@@ -6,6 +6,7 @@
 #include "tools/cluster/archive/archiver_internal.h"
 #include "tools/cluster/archive/core/segmenter.h"
 #include "tools/cluster/executor/nodes/connection.h"
+#include "tools/cluster/executor/output/waiting.h"
 
 enum {
     CATCH_UP_MS = 250,      /* A round takes what a reader has by then. */
@@ -285,7 +286,7 @@ void node_record(struct source_node *node) {
     if (!node->state.has_backlog) offer.backlog_begin = UINT64_MAX;
     for (uint64_t began_ms = clock_monotonic_ms();
          !claim(&recorder, &offer, clock_monotonic_ms() - began_ms);)
-        usleep(NAP_US);
+        waiting_sleep_us(NAP_US);
     if (node->recording == NULL) return;
     read_stream(&recorder);
     pthread_mutex_lock(&node->archiver->lock);

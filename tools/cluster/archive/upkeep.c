@@ -1,11 +1,11 @@
 /* Runs the copy command, and removes the generations that no kept moment needs. Both may take long, so
  * they have a thread of their own. */
-#include <unistd.h>
 
 #include "server/base/clock.h"
 #include "server/base/mem.h"
 #include "server/base/minmax.h"
 #include "tools/cluster/archive/archiver_internal.h"
+#include "tools/cluster/executor/output/waiting.h"
 
 enum { COPY_RETRY_MS = 2000, EXPIRY_EVERY_MS = 60000 };
 
@@ -58,7 +58,7 @@ static void *run(void *arg) {
     uint64_t copy_ms = 0;
     uint64_t expiry_ms = 0;
     struct retention_clock clock = {0};
-    for (bool is_last = false; !is_last; usleep(5 * NAP_US)) {
+    for (bool is_last = false; !is_last; waiting_sleep_us(5 * NAP_US)) {
         is_last = archiver->upkeep.is_ending;
         pthread_mutex_lock(&archiver->lock);
         uint64_t source_ms = archiver->source.time_ms;

@@ -10,6 +10,7 @@
 #include "tools/client/interrupt.h"
 #include "tools/cluster/compare/deployment.h"
 #include "tools/cluster/executor/output/event.h"
+#include "tools/cluster/executor/output/waiting.h"
 
 enum {
     BATCH_KEYS_MIN = 1,
@@ -65,7 +66,7 @@ static bool goes_on(const struct comparison *comparison) {
 static void nap(const struct comparison *comparison, uint64_t us) {
     for (uint64_t end_us = clock_monotonic_us() + us, now_us;
          goes_on(comparison) && (now_us = clock_monotonic_us()) < end_us;)
-        usleep((useconds_t)min_u64(end_us - now_us, NAP_US));
+        waiting_sleep_us(min_u64(end_us - now_us, NAP_US));
 }
 
 static void fail(struct comparison *comparison, enum side side) {

@@ -5,6 +5,7 @@
 #include "server/base/clock.h"
 #include "server/base/mem.h"
 #include "tools/cluster/executor/nodes/connection.h"
+#include "tools/cluster/executor/output/waiting.h"
 
 enum { READ_BYTES = 256 << 10, SHORT_BYTES = 8 << 10, ALIVE_MS = 1000, GATHER_US = 2000 };
 
@@ -74,7 +75,7 @@ void stream_reader_run(struct stream_reader *reader) {
         reader->take(reader->arg, bytes_of(data, len));
         // No byte is used before the next heartbeat, so fewer and longer reads cost no time.
         // With TLS a short read is one record, and more may be waiting.
-        if (len < SHORT_BYTES && !reader->is_encrypted) usleep(GATHER_US);
+        if (len < SHORT_BYTES && !reader->is_encrypted) waiting_sleep_us(GATHER_US);
     }
     mem_free(data);
 }

@@ -2,10 +2,9 @@
 
 #include <unistd.h>
 
-#include "server/base/clock.h"
 #include "server/base/mem.h"
 #include "server/base/minmax.h"
-#include "tools/client/interrupt.h"
+#include "tools/cluster/executor/output/waiting.h"
 
 enum { PROGRESS_MS = 5000, POLL_US = 50000 };
 enum { ADVANCE_MS = 200 }; /* More than the jitter in the times of a chain that has stalled. */
@@ -47,10 +46,9 @@ bool survey_await_progress(struct site *site) {
     uint64_t epoch = site->epoch;
     uint64_t link = standby_epoch_of(epoch).link;
     uint64_t *first_times_ms = mem_alloc_zero(CLUSTER_SLOTS * sizeof(*first_times_ms));
-    uint64_t end_ms = clock_monotonic_ms() + PROGRESS_MS;
+    const struct waiting waiting = waiting_poll(PROGRESS_MS, POLL_US);
     bool has_advanced = have_all_advanced(site, link, first_times_ms);
-    while (!has_advanced && clock_monotonic_ms() < end_ms && !interrupt_is_requested()) {
-        usleep(POLL_US);
+    while (!has_advanced && waiting_next(&waiting)) {
         has_advanced = site_read(site, "STATUS") && site_agrees(site, epoch) &&
                        have_all_advanced(site, link, first_times_ms);
     }

@@ -6,9 +6,8 @@
 
 #include "server/base/clock.h"
 #include "server/base/thread.h"
+#include "tools/cluster/executor/output/waiting.h"
 #include "tools/cluster/standby/link.h"
-
-enum { NAP_MS = 20 };
 
 void link_lock(struct link *link) {
     pthread_mutex_lock(&link->lock);
@@ -20,8 +19,7 @@ void link_unlock(struct link *link) {
 }
 
 void link_sleep(const struct link *link, unsigned ms) {
-    for (unsigned slept = 0; slept < ms && !link->is_ending; slept += NAP_MS)
-        usleep(NAP_MS * 1000);
+    waiting_sleep_unless(ms * UINT64_C(1000), &link->is_ending);
 }
 
 void link_say(struct link *link, enum link_message kind, const char *format, ...) {

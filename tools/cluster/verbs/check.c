@@ -11,6 +11,7 @@
 #include "tools/cluster/executor/nodes/standby_state.h"
 #include "tools/cluster/executor/nodes/usage.h"
 #include "tools/cluster/executor/output/show.h"
+#include "tools/cluster/executor/output/waiting.h"
 #include "tools/cluster/plan/findings.h"
 #include "tools/cluster/verbs/verbs.h"
 
@@ -55,10 +56,10 @@ int executor_run_check(struct executor *executor, size_t count, const struct byt
 /* Rates by user are the difference of two samples. */
 static void measure_rates(struct executor *executor, struct usage_view *view,
                           struct buffer *errors) {
-    enum { PAUSE_NS = 500 * 1000 * 1000 };
+    enum { PAUSE_US = 500 * 1000 };
     struct usage_view earlier = *view;
     uint64_t began_us = clock_monotonic_us();
-    nanosleep(&(struct timespec){.tv_nsec = PAUSE_NS}, NULL);
+    waiting_sleep_us(PAUSE_US);
     *view = (struct usage_view){.by = earlier.by};
     buffer_clear(errors);
     executor_load_usage(executor, view, errors);

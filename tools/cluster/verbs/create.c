@@ -3,7 +3,6 @@
 #include <string.h>
 #include <unistd.h>
 
-#include "server/base/clock.h"
 #include "server/base/mem.h"
 #include "tools/cluster/executor/executor.h"
 #include "tools/cluster/executor/nodes/connect.h"
@@ -12,6 +11,7 @@
 #include "tools/cluster/executor/nodes/load.h"
 #include "tools/cluster/executor/output/question.h"
 #include "tools/cluster/executor/output/show.h"
+#include "tools/cluster/executor/output/waiting.h"
 #include "tools/cluster/executor/shape/formation.h"
 #include "tools/cluster/executor/shape/reach.h"
 #include "tools/cluster/plan/allocation.h"
@@ -120,16 +120,15 @@ static enum ensure_verdict judge(struct executor *executor, const struct address
     struct gathering gathering = {0};
     struct plan plan = {0};
     struct buffer why = {0};
-    enum ensure_verdict verdict = ENSURE_WAITING;
-    uint64_t end = clock_monotonic_ms() + JUDGE_MS;
-    while (verdict == ENSURE_WAITING && clock_monotonic_ms() < end) {
+    enum ensure_verdict verdict;
+    const struct waiting waiting = waiting_poll(JUDGE_MS, JUDGE_POLL_US);
+    do {
         plan_deinit(&plan);
         buffer_clear(&why);
         bool is_usable = executor_gather(executor, addresses, count, &gathering);
         verdict = is_usable ? ensure_plan(gathering.nodes, executor->nodes.count, wish, &plan, &why)
                             : ENSURE_REFUSED;
-        if (verdict == ENSURE_WAITING) usleep(JUDGE_POLL_US);
-    }
+    } while (verdict == ENSURE_WAITING && waiting_next(&waiting));
     if (verdict != ENSURE_DONE && executor->context->options.is_verbose && why.len > 0) {
         fprintf(executor->context->err, "%.*s\n", BYTES_PRINTED(buffer_view(&why)));
     }

@@ -9,6 +9,7 @@
 #include "tools/cluster/executor/nodes/load.h"
 #include "tools/cluster/executor/nodes/slot_loads.h"
 #include "tools/cluster/executor/output/event.h"
+#include "tools/cluster/executor/output/waiting.h"
 #include "tools/cluster/executor/plans/journal.h"
 #include "tools/cluster/executor/plans/run_plan.h"
 #include "tools/cluster/executor/plans/transfer.h"
@@ -182,7 +183,7 @@ static bool can_spread(struct executor *executor) {
 static bool measure_traffic(struct executor *executor, const char *measure, uint64_t *out) {
     double seconds = executor->context->options.interval_seconds;
     if (executor_read_loads(executor, measure, out) == NULL) return false;
-    usleep((useconds_t)((seconds > 0 ? seconds : SAMPLE_SECONDS) * 1e6));
+    waiting_sleep_us((uint64_t)((seconds > 0 ? seconds : SAMPLE_SECONDS) * 1e6));
     uint64_t *after = mem_alloc(CLUSTER_SLOTS * sizeof(*after));
     bool is_read = executor_read_loads(executor, measure, after) != NULL;
     for (unsigned slot = 0; slot < CLUSTER_SLOTS && is_read; slot++)

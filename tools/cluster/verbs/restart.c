@@ -174,7 +174,7 @@ static bool find_cluster(struct restart *restart) {
         is_found = look(restart, &waiting.why);
         const char *refusal = restart->gathering.nodes[0].refusal;
         if (refusal != NULL && strcmp(refusal, REFUSAL_LOADING) == 0)
-            waiting.seconds = restart->turn_seconds;
+            waiting.limit_ms = waiting_limit_ms(restart->turn_seconds);
     } while (!is_found && report->reason_count == 0 && waiting_pause(&waiting, restart->executor));
     if (!is_found && report->reason_count == 0)
         report_error(report, "[ERR] %.*s.\n", BYTES_PRINTED(buffer_view(&waiting.why)));
@@ -368,7 +368,8 @@ static bool change_role(struct restart *restart, const struct plan *plan) {
     if (!keeps_users(restart, plan->items) ||
         !executor_run_plan(restart->executor, &(struct plan){.items = plan->items, .count = 1}))
         return false;
-    if (plan->count > 1 && plan->items[1].kind == STEP_RESTART) sleep(REDIRECT_SECONDS);
+    if (plan->count > 1 && plan->items[1].kind == STEP_RESTART)
+        waiting_sleep_us(REDIRECT_SECONDS * UINT64_C(1000000));
     return true;
 }
 

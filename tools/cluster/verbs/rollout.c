@@ -6,6 +6,7 @@
 #include "tools/client/interrupt.h"
 #include "tools/cluster/executor/nodes/entry.h"
 #include "tools/cluster/executor/nodes/gather.h"
+#include "tools/cluster/executor/output/waiting.h"
 #include "tools/cluster/executor/rollout/preflight.h"
 #include "tools/cluster/executor/shape/reach.h"
 #include "tools/cluster/executor/shape/reshape_lock.h"
@@ -42,7 +43,7 @@ static bool wait_until_formed(struct executor *executor, const struct address *a
         if (round == 0)
             report_info(&executor->report, ">>> Waiting: the nodes have yet to form a cluster\n");
         executor_flush(executor);
-        usleep(FORMED_POLL_US);
+        waiting_sleep_us(FORMED_POLL_US);
     }
     gathering_deinit(&gathering);
     return is_formed;

@@ -9,6 +9,7 @@
 #include "tools/cluster/executor/nodes/connection.h"
 #include "tools/cluster/executor/nodes/entry.h"
 #include "tools/cluster/executor/output/event.h"
+#include "tools/cluster/executor/output/waiting.h"
 #include "tools/cluster/executor/plans/run_plan.h"
 #include "tools/cluster/plan/figures.h"
 #include "tools/cluster/standby/link.h"
@@ -147,10 +148,10 @@ static bool can_take_over(struct executor *executor, struct site *site) {
 
 /* A former source becomes a standby a moment after its successor takes writes. */
 static void await_last_switchover(struct site *site) {
-    uint64_t end_ms = clock_monotonic_ms() + CURRENT_MS;
+    const struct waiting waiting = waiting_poll(CURRENT_MS, POLL_US);
     while (standby_epoch_of(site->epoch).role == STANDBY_HANDING_OVER &&
-           clock_monotonic_ms() < end_ms && site_read(site, "STATUS"))
-        usleep(POLL_US);
+           site_read(site, "STATUS") && waiting_next(&waiting))
+        continue;
 }
 
 static int plan_switchover(struct executor *executor, const struct site *site) {
@@ -177,7 +178,7 @@ enum outcome {
 static enum outcome await_outcome(struct executor *executor, struct site *site, uint64_t request) {
     uint64_t end_ms = deadline_ms(executor);
     uint64_t patient_ms = min_u64(end_ms, clock_monotonic_ms() + SWITCHOVER_MAX_MS + CURRENT_MS);
-    for (;; usleep(POLL_US)) {
+    for (;; waiting_sleep_us(POLL_US)) {
         bool is_last = clock_monotonic_ms() >= end_ms || interrupt_is_requested();
         bool is_over = is_last || clock_monotonic_ms() >= patient_ms;
         bool has_answered = site_read(site, "STATUS");
@@ -335,7 +336,7 @@ static int report_promotion(struct executor *executor, int status, const struct 
  * owners that don't answer may have theirs. A follower gets a moment to copy a slot that has moved. */
 static bool lacks_copy(struct site *site, uint64_t link) {
     enum { COPY_MS = 1000 };
-    for (uint64_t end_ms = clock_monotonic_ms() + COPY_MS;; usleep(POLL_US)) {
+    for (uint64_t end_ms = clock_monotonic_ms() + COPY_MS;; waiting_sleep_us(POLL_US)) {
         struct slot_set at_rest = site->stable;
         const struct survey survey = survey_of(site, link);
         slot_set_remove_all(&at_rest, &survey.incomplete);
@@ -369,7 +370,7 @@ static bool confirm_writes(struct executor *executor, struct site *site) {
             slot_set_count(&site->known) == CLUSTER_SLOTS && !site_agrees(site, site->epoch);
         if (clock_monotonic_ms() >= (site->is_installing ? end_ms : is_spreading ? agreed_ms : 0))
             break;
-        usleep(POLL_US);
+        waiting_sleep_us(POLL_US);
     }
     if (slot_set_count(&site->known) < CLUSTER_SLOTS)
         fail(executor,

@@ -20,6 +20,7 @@
 #include "tools/cluster/executor/nodes/slot_stats.h"
 #include "tools/cluster/executor/nodes/usage.h"
 #include "tools/cluster/executor/output/event.h"
+#include "tools/cluster/executor/output/waiting.h"
 #include "tools/cluster/plan/slot_picture.h"
 #include "tools/cluster/plan/slot_stats.h"
 #include "tools/cluster/plan/top_table.h"
@@ -276,9 +277,7 @@ static void run_tables(struct top *top, struct executor *speaker) {
     for (int64_t i = 0; !interrupt_is_requested(); i++) {
         write_table(top, speaker);
         if (count > 0 && i + 1 >= count) return;
-        struct timespec pause = {.tv_sec = interval_of(top) / 1000,
-                                 .tv_nsec = (long)(interval_of(top) % 1000) * 1000000};
-        nanosleep(&pause, NULL); /* A signal ends it. */
+        waiting_sleep_us((uint64_t)interval_of(top) * 1000);
         if (!interrupt_is_requested()) refresh(top);
     }
 }

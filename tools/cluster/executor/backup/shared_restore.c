@@ -3,7 +3,6 @@
 #include <string.h>
 #include <unistd.h>
 
-#include "server/base/clock.h"
 #include "server/base/words.h"
 #include "server/resp/request.h"
 #include "tools/client/interrupt.h"
@@ -13,9 +12,10 @@
 #include "tools/cluster/executor/keys/target_watch.h"
 #include "tools/cluster/executor/nodes/connect.h"
 #include "tools/cluster/executor/nodes/connection.h"
+#include "tools/cluster/executor/output/waiting.h"
 
 #define WAITING_POLL_US 100000u /* A new cluster needs a moment to switch its shared state on. */
-#define WAITING_TRIES 100u
+#define WAITING_LIMIT_MS 10000u
 #define SWITCH_LIMIT_MS 30000u
 
 void shared_restore_deinit(struct shared_restore *restore) {
@@ -174,7 +174,8 @@ static const char *find_member(struct shared_restore *restore) {
     if ((options->match != NULL || options->from_db >= 0 || options->restored_slots != NULL) &&
         !executor_requires_shared(executor))
         return "only some keys were asked for. --cluster-shared require restores them, too.";
-    for (unsigned i = 1;; i++) {
+    const struct waiting waiting = waiting_poll(WAITING_LIMIT_MS, WAITING_POLL_US);
+    for (;;) {
         enum shared_mode mode = executor_find_shared_state(executor, &restore->member);
         /* A node that is alone switches the state on at its first change. */
         if (mode == SHARED_ON || (mode == SHARED_WAITING && executor->nodes.count == 1))
@@ -189,9 +190,8 @@ static const char *find_member(struct shared_restore *restore) {
         if (mode == SHARED_OFF)
             return "the cluster has no shared state. Switch cluster-shared-state on and restore "
                    "again, or put the file's lines into the configuration of each node.";
-        if (i == WAITING_TRIES || interrupt_is_requested())
+        if (!waiting_next(&waiting))
             return "the cluster's shared state takes no changes now; see --cluster check.";
-        usleep(WAITING_POLL_US);
     }
 }
 
@@ -513,14 +513,11 @@ static bool start_sharing(struct shared_restore *restore) {
     report_info(
         &executor->report,
         ">>> The keys are restored. Switching cluster-shared-state on for the users and options\n");
-    uint64_t end_ms = clock_monotonic_ms() + SWITCH_LIMIT_MS;
+    const struct waiting waiting = waiting_poll(SWITCH_LIMIT_MS, WAITING_POLL_US);
     while (executor_keep_connected(executor, member)) {
         reply_destroy(reply);
         reply = executor_ask(member->client, "CONFIG SET cluster-shared-state yes");
-        if (!executor_is_error(reply, "can't be switched on") || interrupt_is_requested() ||
-            clock_monotonic_ms() >= end_ms)
-            break;
-        usleep(WAITING_POLL_US);
+        if (!executor_is_error(reply, "can't be switched on") || !waiting_next(&waiting)) break;
     }
     return executor_expect_ok(executor, member->node, member->client, reply) &&
            set_options(restore, true);

@@ -17,6 +17,7 @@
 #include "tools/cluster/executor/keys/target_watch.h"
 #include "tools/cluster/executor/nodes/connect.h"
 #include "tools/cluster/executor/nodes/connection.h"
+#include "tools/cluster/executor/output/waiting.h"
 #include "tools/cluster/plan/address.h"
 #include "tools/payload/payload.h"
 
@@ -743,7 +744,7 @@ static void repeat(struct key_sender *sender) {
         must_wait |= entry->tries > TRIES_AT_ONCE;
         dispatch(sender, entry);
     }
-    if (must_wait) nanosleep(&(struct timespec){.tv_nsec = RETRY_EVERY_MS * 1000000}, NULL);
+    if (must_wait) waiting_sleep_us(RETRY_EVERY_MS * UINT64_C(1000));
 }
 
 bool key_sender_send(struct key_sender *sender, const struct sent_key *key) {

@@ -6,13 +6,13 @@
 #include <unistd.h>
 
 #include "server/base/mem.h"
-#include "tools/client/interrupt.h"
 #include "tools/client/parallel.h"
+#include "tools/cluster/executor/output/waiting.h"
 #include "tools/cluster/plan/info_text.h"
 
 #define COMMAND_TEXT_MAX 1024u
 #define LOADING_POLL_US 100000u
-#define LOADING_TRIES 300u
+#define LOADING_LIMIT_MS 30000u
 
 struct reply *executor_ask(struct client *client, const char *format, ...) {
     if (!client_is_connected(client)) return NULL; /* client_error keeps the reason. */
@@ -98,14 +98,14 @@ struct reply *executor_ask_when_loaded(struct client *client, const char *format
     va_start(args, format);
     vsnprintf(text, sizeof(text), format, args);
     va_end(args);
-    for (unsigned i = 1;; i++) {
+    const struct waiting waiting = waiting_poll(LOADING_LIMIT_MS, LOADING_POLL_US);
+    for (;;) {
         struct reply *reply = NULL;
         if (client_call_text(client, text, &reply) != STATUS_OK) return NULL;
         bool is_loading = reply->kind == REPLY_ERROR && reply->text.len >= 7 &&
                           memcmp(reply->text.data, "LOADING", 7) == 0;
-        if (!is_loading || i == LOADING_TRIES || interrupt_is_requested()) return reply;
+        if (!is_loading || !waiting_next(&waiting)) return reply;
         reply_destroy(reply);
-        usleep(LOADING_POLL_US);
     }
 }
 

@@ -263,7 +263,7 @@ void executor_load_endpoint_types(struct executor *executor) {
     parallel_for(executor->nodes.count, learn_endpoint_type, executor->members);
 }
 
-/* server/forward/fanout/probe.c describes the reply. Dunlin 0.5 answers with an error. */
+/* server/forward/fanout/probe.c describes the reply. */
 static void probe_from(void *context, size_t i) {
     const struct executor *executor = context;
     struct cluster_node *node = executor->members[i].node;

@@ -3,11 +3,10 @@
 #include <string.h>
 #include <unistd.h>
 
-#include "server/base/clock.h"
-#include "tools/client/interrupt.h"
 #include "tools/cluster/executor/nodes/connection.h"
 #include "tools/cluster/executor/nodes/facts.h"
 #include "tools/cluster/executor/nodes/load.h"
+#include "tools/cluster/executor/output/waiting.h"
 #include "tools/cluster/plan/findings.h"
 #include "tools/cluster/plan/info_text.h"
 
@@ -82,22 +81,16 @@ bool executor_has_syncing_shard(const struct executor *executor) {
     return false;
 }
 
-static bool sleep_if_before(uint64_t end_ms) {
-    if (clock_monotonic_ms() >= end_ms || interrupt_is_requested()) return false;
-    usleep(SYNC_POLL_US);
-    return true;
-}
-
 void executor_wait_for_writes(const struct executor *executor) {
-    uint64_t end_ms = clock_monotonic_ms() + SYNC_WAIT_MS;
-    while (executor_has_syncing_shard(executor) && sleep_if_before(end_ms))
+    const struct waiting waiting = waiting_poll(SYNC_WAIT_MS, SYNC_POLL_US);
+    while (executor_has_syncing_shard(executor) && waiting_next(&waiting))
         continue;
 }
 
 bool executor_expect_writable(struct executor *executor, const struct member *source,
                               const struct member *target) {
-    uint64_t end_ms = clock_monotonic_ms() + SYNC_WAIT_MS;
-    while (is_syncing(executor, target) && sleep_if_before(end_ms))
+    const struct waiting waiting = waiting_poll(SYNC_WAIT_MS, SYNC_POLL_US);
+    while (is_syncing(executor, target) && waiting_next(&waiting))
         continue;
     struct write_facts to = {0};
     struct write_facts from = {0};
@@ -127,8 +120,8 @@ static bool has_only_outage(const struct node_list *nodes) {
 bool executor_wait_out_outage(struct executor *executor) {
     int64_t seconds = executor->context->options.wait_seconds;
     if (seconds <= 0 || seconds > OUTAGE_WAIT_SECONDS) seconds = OUTAGE_WAIT_SECONDS;
-    uint64_t end_ms = clock_monotonic_ms() + (uint64_t)seconds * 1000;
-    while (has_only_outage(&executor->nodes) && sleep_if_before(end_ms)) {
+    const struct waiting waiting = waiting_poll(waiting_limit_ms(seconds), SYNC_POLL_US);
+    while (has_only_outage(&executor->nodes) && waiting_next(&waiting)) {
         executor_refresh(executor);
         if (!executor_load_facts(executor)) return false;
     }

@@ -18,7 +18,6 @@
 #include "server/base/clock.h"
 #include "server/base/mem.h"
 #include "server/base/minmax.h"
-#include "tools/client/interrupt.h"
 #include "tools/cluster/executor/nodes/load.h"
 #include "tools/cluster/executor/output/waiting.h"
 #include "tools/cluster/executor/plans/run_plan.h"
@@ -31,6 +30,7 @@
 #define REPLICA_WAIT_MS 5000u
 #define REPLICA_QUIET_MS 1000u /* A shorter wait is normal, and is not reported. */
 #define REPLICA_WAIT_US 100000u
+#define LEFTOVER_POLL_US 1000000u
 #define FILES_MAX 32u /* The oldest ones of dead runs go. */
 
 /* ---- the folder ---- */
@@ -356,19 +356,17 @@ static size_t count_marks(const struct executor *executor, bool of_replicas) {
 /* Replicas hear of the end of a move a moment after their primary: waits while only they say that
  * slots are open. */
 static bool wait_for_replicas(struct executor *executor, const struct address *entry) {
-    uint64_t began_ms = clock_monotonic_ms();
-    struct buffer told = {0};
+    struct waiting waiting = waiting_poll(REPLICA_WAIT_MS, REPLICA_WAIT_US);
     bool is_loaded = true;
-    while (is_loaded && count_marks(executor, false) == 0 && count_marks(executor, true) > 0 &&
-           clock_monotonic_ms() - began_ms < REPLICA_WAIT_MS && !interrupt_is_requested()) {
-        if (clock_monotonic_ms() - began_ms > REPLICA_QUIET_MS)
-            executor_tell_waiting(
-                executor, BYTES_LITERAL("a slot is open only on a replica; fix closes it"), &told);
-        usleep(REPLICA_WAIT_US);
+    while (is_loaded && count_marks(executor, false) == 0 && count_marks(executor, true) > 0) {
+        if (waiting_elapsed_ms(&waiting) > REPLICA_QUIET_MS)
+            buffer_append_bytes(&waiting.why,
+                                BYTES_LITERAL("a slot is open only on a replica; fix closes it"));
+        if (!waiting_pause(&waiting, executor)) break;
         executor_unload(executor);
         is_loaded = executor_load_settled(executor, entry);
     }
-    buffer_deinit(&told);
+    waiting_deinit(&waiting);
     return is_loaded;
 }
 
@@ -376,17 +374,15 @@ static bool wait_for_replicas(struct executor *executor, const struct address *e
  * servers that a killed run has started is always awaited. */
 static bool wait_until_idle(struct executor *executor, const struct address *entry,
                             struct leftovers *leftovers) {
-    uint64_t end_ms =
-        clock_monotonic_ms() + (uint64_t)executor->context->options.idle_seconds * 1000;
+    uint64_t idle_ms = (uint64_t)executor->context->options.idle_seconds * 1000;
+    struct waiting waiting = waiting_poll(idle_ms, LEFTOVER_POLL_US);
     for (;;) {
         bool is_exporting = slot_set_count(&leftovers->exported) > 0;
         bool is_idle = !is_exporting && slot_set_count(&leftovers->open) == 0 &&
                        slot_set_count(&leftovers->busy) == 0;
-        bool is_patient =
-            clock_monotonic_ms() < end_ms || (is_exporting && leftovers->has_dead_run);
-        if (is_idle || !is_patient || interrupt_is_requested()) return true;
+        waiting.limit_ms = is_exporting && leftovers->has_dead_run ? WAITING_UNLIMITED : idle_ms;
+        if (is_idle || !waiting_next(&waiting)) return true;
         plan_deinit(&leftovers->plan);
-        sleep(1);
         if (!reload(executor, entry)) return false;
         *leftovers = find_leftovers(executor);
     }
@@ -411,7 +407,7 @@ bool executor_finish_leftovers(struct executor *executor, const struct address *
     if (leftovers.has_dead_run) {
         /* Its last commands may still be spreading through the cluster. */
         plan_deinit(&leftovers.plan);
-        sleep(1);
+        waiting_sleep_us(LEFTOVER_POLL_US);
         if (!reload(executor, entry)) return false;
         leftovers = find_leftovers(executor);
     }

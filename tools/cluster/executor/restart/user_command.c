@@ -12,6 +12,7 @@
 #include "server/base/check.h"
 #include "server/base/clock.h"
 #include "tools/client/interrupt.h"
+#include "tools/cluster/executor/output/waiting.h"
 
 #define POLL_US 20000u
 #define TREE_DEPTH_MAX 16u
@@ -109,7 +110,7 @@ static void wait_for_shell(const struct cluster_context *context, pid_t pid, int
                                        "interrupt ends it at once.\n");
             is_explained = true;
         }
-        usleep(POLL_US);
+        waiting_sleep_us(POLL_US);
     }
     if (WIFSIGNALED(status))
         buffer_append_format(failure, "was ended by signal %d", WTERMSIG(status));

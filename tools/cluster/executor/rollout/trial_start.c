@@ -11,9 +11,9 @@
 #include <sys/wait.h>
 #include <unistd.h>
 
-#include "server/base/clock.h"
 #include "tools/client/interrupt.h"
 #include "tools/cluster/executor/nodes/connection.h"
+#include "tools/cluster/executor/output/waiting.h"
 
 #define START_POLL_US 20000u
 #define START_LIMIT_MS 120000u
@@ -54,14 +54,14 @@ static bool wait_for_start(pid_t pid, const char *folder, struct client *client)
     char path[PATH_MAX + sizeof(SOCKET_NAME)];
     snprintf(path, sizeof(path), "%s/" SOCKET_NAME, folder);
     const struct client_target target = {.socket_path = path, .io_timeout_ms = CONTROL_TIMEOUT_MS};
-    uint64_t end_ms = clock_monotonic_ms() + START_LIMIT_MS;
-    while (!has_ended(pid) && !interrupt_is_requested() && clock_monotonic_ms() < end_ms) {
+    const struct waiting waiting = waiting_poll(START_LIMIT_MS, START_POLL_US);
+    while (!has_ended(pid)) {
         struct reply *reply =
             client_connect(client, &target) == STATUS_OK ? executor_ask(client, "DBSIZE") : NULL;
         bool is_started = reply != NULL && !executor_is_error(reply, "LOADING");
         reply_destroy(reply);
         if (is_started) return true;
-        usleep(START_POLL_US);
+        if (!waiting_next(&waiting)) break;
     }
     return false;
 }

@@ -7,7 +7,6 @@
 
 #include "server/base/clock.h"
 #include "server/base/minmax.h"
-#include "tools/client/interrupt.h"
 #include "tools/cluster/executor/nodes/connection.h"
 #include "tools/cluster/executor/nodes/load.h"
 #include "tools/cluster/executor/output/waiting.h"
@@ -94,7 +93,7 @@ static bool wait_for_replica(struct executor *executor, const struct cluster_nod
         }
         struct reply *info = executor_ask(client, "INFO");
         if (!query_has_failed(info)) node_read_process(&now, info->text);
-        uint64_t waited_seconds = (clock_monotonic_ms() - waiting.began_ms) / 1000;
+        uint64_t waited_seconds = waiting_elapsed_ms(&waiting) / 1000;
         bool is_too_soon = takes_over && !query_has_failed(info) &&
                            is_in_election_pause(client, info->text, waited_seconds);
         now.is_reachable = executor_expect_ok(executor, replica, client, info);
@@ -125,8 +124,8 @@ bool executor_wait_for_replica(struct executor *executor, const struct cluster_n
 
 static bool take_over(struct executor *executor, const struct step *step) {
     struct client *client = executor_member(executor, step->node)->client;
-    uint64_t patience_ms = (uint64_t)executor->context->options.wait_seconds * 1000;
-    uint64_t start_ms = clock_monotonic_ms();
+    const struct waiting waiting =
+        waiting_poll(waiting_limit_ms(executor->context->options.wait_seconds), TAKE_OVER_POLL_US);
     uint64_t asked_ms = 0;
     struct cluster_node now = {.is_replica = true};
     do {
@@ -139,9 +138,7 @@ static bool take_over(struct executor *executor, const struct step *step) {
         }
         read_role(client, &now);
         if (!now.is_replica) return true;
-        if (patience_ms > 0 && now_ms - start_ms > patience_ms) break;
-        usleep(TAKE_OVER_POLL_US);
-    } while (!interrupt_is_requested());
+    } while (waiting_next(&waiting));
     report_error(&executor->report, "[ERR] Node %s:%d has not taken over.\n", step->node->host,
                  step->node->port);
     return false;

@@ -3,12 +3,11 @@
 #include <stdio.h>
 #include <unistd.h>
 
-#include "server/base/clock.h"
-#include "tools/client/interrupt.h"
 #include "tools/cluster/executor/nodes/connect.h"
 #include "tools/cluster/executor/nodes/connection.h"
 #include "tools/cluster/executor/nodes/load.h"
 #include "tools/cluster/executor/output/show.h"
+#include "tools/cluster/executor/output/waiting.h"
 #include "tools/cluster/executor/plans/run_plan.h"
 #include "tools/cluster/executor/shape/joining.h"
 #include "tools/cluster/plan/info_text.h"
@@ -98,10 +97,11 @@ static bool is_log_coming(const struct executor *executor) {
 
 /* So a new cluster has the log's guarantees from its first write on. */
 static void wait_for_log(const struct executor *executor) {
-    uint64_t end_ms =
-        clock_monotonic_ms() + LOG_WAIT_MS + executor->nodes.count * LOG_WAIT_MS_PER_NODE;
-    while (is_log_coming(executor) && clock_monotonic_ms() < end_ms && !interrupt_is_requested())
-        usleep((useconds_t)executor->nodes.count * LOG_POLL_US_PER_NODE);
+    size_t count = executor->nodes.count;
+    const struct waiting waiting =
+        waiting_poll(LOG_WAIT_MS + count * LOG_WAIT_MS_PER_NODE, count * LOG_POLL_US_PER_NODE);
+    while (is_log_coming(executor) && waiting_next(&waiting))
+        continue;
 }
 
 int executor_show_formed(struct executor *executor, const struct address *entry) {

@@ -6,6 +6,7 @@
 
 #include "server/base/clock.h"
 #include "server/base/mem.h"
+#include "server/base/minmax.h"
 #include "tools/client/interrupt.h"
 #include "tools/client/parallel.h"
 #include "tools/cluster/executor/nodes/connect.h"
@@ -13,6 +14,7 @@
 #include "tools/cluster/executor/nodes/load.h"
 #include "tools/cluster/executor/nodes/readiness.h"
 #include "tools/cluster/executor/output/event.h"
+#include "tools/cluster/executor/output/waiting.h"
 #include "tools/cluster/plan/info_text.h"
 #include "tools/cluster/plan/join.h"
 
@@ -24,7 +26,7 @@
 #define INCOMPLETE_VIEWS_MAX 32u
 #define JOIN_WARNING_MS 20000u /* Until links are looked at, and this for each node more. */
 #define JOIN_WARNING_PER_NODE_MS 150u
-#define REPLICATE_TRIES 50u
+#define REPLICATE_LIMIT_MS 5000u
 #define SETTLE_MS 5000u
 #define SETTLE_MS_PER_NODE 20u
 
@@ -119,14 +121,14 @@ static bool has_lost_a_node(const struct executor *executor) {
     return false;
 }
 
-static void pause_between_looks(const struct executor *executor) {
-    useconds_t pause_us = (useconds_t)executor->nodes.count * JOIN_POLL_US_PER_NODE;
-    usleep(pause_us > JOIN_POLL_US ? pause_us : JOIN_POLL_US);
+static uint64_t poll_interval_us(const struct executor *executor) {
+    return max_u64(JOIN_POLL_US, executor->nodes.count * JOIN_POLL_US_PER_NODE);
 }
 
 static bool wait_loop(struct executor *executor, struct node_view *views) {
-    int64_t patience = executor->context->options.wait_seconds;
-    uint64_t start = clock_monotonic_ms();
+    const struct waiting waiting = waiting_poll(
+        waiting_limit_ms(executor->context->options.wait_seconds), poll_interval_us(executor));
+    uint64_t start = waiting.began_ms;
     uint64_t warning_every = JOIN_WARNING_MS + JOIN_WARNING_PER_NODE_MS * executor->nodes.count;
     uint64_t dot_at = start + JOIN_DOT_MS;
     uint64_t warning_at = start + warning_every;
@@ -136,8 +138,7 @@ static bool wait_loop(struct executor *executor, struct node_view *views) {
         size_t known_before = known_count;
         if (look_at_all(executor, views, &view_count, &known_count)) return true;
         uint64_t now = clock_monotonic_ms();
-        bool is_over = interrupt_is_requested() || has_lost_a_node(executor) ||
-                       (patience > 0 && now - start >= (uint64_t)patience * 1000);
+        bool is_over = waiting_is_over(&waiting) || has_lost_a_node(executor);
         if (executor->report.is_brief) {
             executor_progress(executor, known_count, 0);
         } else if (now >= dot_at) {
@@ -155,7 +156,7 @@ static bool wait_loop(struct executor *executor, struct node_view *views) {
         }
         executor_flush(executor);
         if (is_over) return false;
-        pause_between_looks(executor);
+        waiting_sleep_us(waiting.poll_us);
     }
 }
 
@@ -228,22 +229,22 @@ void executor_settle(struct executor *executor) {
             meet_at = end;
         }
         if (now >= end) break;
-        pause_between_looks(executor);
+        waiting_sleep_us(poll_interval_us(executor));
     }
     mem_free(views);
     executor_wait_for_writes(executor);
 }
 
 bool executor_replicate(struct executor *executor, struct member *member, const char *primary_id) {
-    for (unsigned i = 1;; i++) {
+    const struct waiting waiting = waiting_poll(REPLICATE_LIMIT_MS, JOIN_POLL_US);
+    for (;;) {
         struct reply *reply =
             executor_ask_when_loaded(member->client, "CLUSTER REPLICATE %s", primary_id);
         bool is_unknown = executor_is_error(reply, "Unknown node");
-        if (!is_unknown || i == REPLICATE_TRIES || interrupt_is_requested()) {
+        if (!is_unknown || !waiting_next(&waiting)) {
             return executor_expect_ok(executor, member->node, member->client, reply);
         }
         reply_destroy(reply);
-        usleep(JOIN_POLL_US);
     }
 }
 

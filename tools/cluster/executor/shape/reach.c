@@ -251,7 +251,7 @@ int executor_reach(struct executor *executor, const struct address *addresses, s
             executor_gather(executor, at, is_named ? resolved.count : count, &course.gathering);
         status = is_usable ? take_turn(executor, &course) : CLUSTER_FAILED;
         bool is_waiting = course.plan.count == 0 || course.failure.len > 0;
-        if (status < 0 && is_waiting) usleep(ROUND_US);
+        if (status < 0 && is_waiting) waiting_sleep_us(ROUND_US);
     }
     mem_free(resolved.items);
     course_deinit(&course);

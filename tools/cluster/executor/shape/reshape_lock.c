@@ -17,6 +17,7 @@
 #include "tools/client/parallel.h"
 #include "tools/cluster/executor/nodes/connect.h"
 #include "tools/cluster/executor/nodes/connection.h"
+#include "tools/cluster/executor/output/waiting.h"
 
 #define CHANNEL_PREFIX "__dunlin__:reshape:"
 #define LIST_RUNS "PUBSUB CHANNELS " CHANNEL_PREFIX "*"
@@ -84,7 +85,7 @@ static void *watch(void *context) {
             fprintf(lock->dialler.context->progress, "A newer run takes over, so this one ends.\n");
             kill(getpid(), SIGTERM);
         }
-        usleep(POLL_US);
+        waiting_sleep_us(POLL_US);
     }
     return NULL;
 }
@@ -169,7 +170,7 @@ bool reshape_lock_wait(struct reshape_lock *lock, struct executor *executor) {
                          "[ERR] The other run does not end. Stop it, and try again.\n");
             return false;
         }
-        usleep(POLL_US / 10);
+        waiting_sleep_us(POLL_US / 10);
     }
     return !interrupt_is_requested();
 }

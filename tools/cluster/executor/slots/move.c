@@ -21,6 +21,7 @@
 #include "tools/cluster/executor/nodes/databases.h"
 #include "tools/cluster/executor/nodes/load.h"
 #include "tools/cluster/executor/output/event.h"
+#include "tools/cluster/executor/output/waiting.h"
 #include "tools/cluster/executor/slots/slot_export.h"
 #include "tools/cluster/executor/slots/slot_mover.h"
 #include "tools/cluster/plan/info_text.h"
@@ -82,11 +83,7 @@ struct pool {
 
 /* Sleeps, but wakes up early when all threads must stop. */
 static void nap(const struct pool *pool, uint64_t us) {
-    while (us > 0 && !atomic_load(&pool->begins_no_group)) {
-        uint64_t part = us < NAP_US ? us : NAP_US;
-        usleep((useconds_t)part);
-        us -= part;
-    }
+    waiting_sleep_unless(us, &pool->begins_no_group);
 }
 
 static void book(struct pool *pool, double amount) {
@@ -342,7 +339,7 @@ static MUST_USE bool target_outranks_source(struct job *job) {
             slot_mover_fail(mover, "the target does not hear of the source's epoch");
             return false;
         }
-        usleep(EPOCH_POLL_US);
+        waiting_sleep_us(EPOCH_POLL_US);
     }
 }
 

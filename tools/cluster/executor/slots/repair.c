@@ -5,13 +5,13 @@
 #include <string.h>
 #include <unistd.h>
 
-#include "server/base/clock.h"
 #include "server/base/number.h"
 #include "server/resp/request.h"
 #include "tools/client/interrupt.h"
 #include "tools/cluster/executor/executor.h"
 #include "tools/cluster/executor/nodes/connection.h"
 #include "tools/cluster/executor/nodes/load.h"
+#include "tools/cluster/executor/output/waiting.h"
 #include "tools/cluster/executor/slots/move.h"
 #include "tools/cluster/executor/slots/slot_mover.h"
 #include "tools/cluster/plan/info_text.h"
@@ -118,16 +118,14 @@ static bool wait_for_epoch(struct executor *executor, const struct member *membe
         uint64_t epoch = executor->nodes.items[i]->config_epoch;
         if (epoch > newest) newest = epoch;
     }
-    uint64_t end = clock_monotonic_ms() + GOSSIP_WAIT_MS;
-    for (;;) {
+    const struct waiting waiting = waiting_poll(GOSSIP_WAIT_MS, POLL_US);
+    do {
         struct reply *reply = executor_ask(member->client, "CLUSTER INFO");
         bool has_heard =
             !query_has_failed(reply) && info_number(reply->text, "cluster_current_epoch") >= newest;
         if (!executor_expect_ok(executor, member->node, member->client, reply)) return false;
         if (has_heard) return true;
-        if (clock_monotonic_ms() >= end || interrupt_is_requested()) break;
-        usleep(POLL_US);
-    }
+    } while (waiting_next(&waiting));
     report_reason(&executor->report, "Node %s:%d does not hear from the others\n",
                   member->node->host, member->node->port);
     return false;
@@ -235,23 +233,22 @@ static void tell_owner(const struct member *member, const struct cluster_node *o
  * think that the owner has given the slot up, and take it over. */
 bool executor_import_slots(struct executor *executor, const struct step *step) {
     const struct member *member = executor_member(executor, step->node);
-    uint64_t end = clock_monotonic_ms() + GOSSIP_WAIT_MS;
+    const struct waiting waiting = waiting_poll(GOSSIP_WAIT_MS, POLL_US);
     bool is_told = false;
     while (!knows_owner(member, step->other, &step->slots)) {
         if (interrupt_is_requested()) return false;
         /* Older messages have arrived by now, so something else keeps the node from learning the
          * owner. */
-        if (!is_told && clock_monotonic_ms() + GOSSIP_WAIT_MS / 2 >= end) {
+        if (!is_told && waiting_elapsed_ms(&waiting) >= GOSSIP_WAIT_MS / 2) {
             struct slot_set slots = step->slots;
             tell_owner(member, step->other, &step->slots, &slots);
             is_told = true;
         }
-        if (clock_monotonic_ms() >= end || !client_is_connected(member->client)) {
+        if (!client_is_connected(member->client) || !waiting_next(&waiting)) {
             report_reason(&executor->report, "Node %s:%d does not hear that %s:%d has the slot\n",
                           step->node->host, step->node->port, step->other->host, step->other->port);
             return false;
         }
-        usleep(POLL_US);
     }
     for (unsigned slot = 0; slot < CLUSTER_SLOTS; slot++) {
         if (!slot_set_has(&step->slots, slot)) continue;
@@ -291,11 +288,10 @@ static void tell_owners(struct executor *executor, const struct member *member) 
 
 void executor_wait_until_up(struct executor *executor, struct member *member) {
     if (member->stays_down) return;
-    uint64_t start = clock_monotonic_ms();
-    uint64_t end = start + CLUSTER_UP_WAIT_MS;
+    const struct waiting waiting = waiting_poll(CLUSTER_UP_WAIT_MS, POLL_US);
     bool is_told = false;
     for (;;) {
-        if (!is_told && clock_monotonic_ms() - start > OWNERS_WAIT_MS) {
+        if (!is_told && waiting_elapsed_ms(&waiting) > OWNERS_WAIT_MS) {
             tell_owners(executor, member);
             is_told = true;
         }
@@ -303,9 +299,9 @@ void executor_wait_until_up(struct executor *executor, struct member *member) {
         bool is_up = !query_has_failed(reply) && info_has_value(reply->text, "cluster_state", "ok");
         bool has_answered = reply != NULL;
         reply_destroy(reply);
-        member->stays_down = !is_up && clock_monotonic_ms() >= end;
-        if (is_up || !has_answered || member->stays_down || interrupt_is_requested()) return;
-        usleep(POLL_US);
+        if (!is_up && has_answered && waiting_next(&waiting)) continue;
+        member->stays_down = !is_up && waiting_elapsed_ms(&waiting) >= CLUSTER_UP_WAIT_MS;
+        return;
     }
 }
 

@@ -5,11 +5,12 @@
 #include <unistd.h>
 
 #include "tools/cluster/executor/nodes/connection.h"
+#include "tools/cluster/executor/output/waiting.h"
 #include "tools/cluster/executor/slots/slot_mover.h"
 
 #define POLL_FIRST_US 5000u
 #define POLL_LAST_US 100000u
-#define CLEANUP_POLLS 600u
+#define CLEANUP_LIMIT_MS 60000u
 
 /* One migration, as CLUSTER GETSLOTMIGRATIONS describes it. */
 struct migration {
@@ -172,17 +173,17 @@ static enum export_state look(struct slot_mover *mover, const struct slot_set *s
 /* The target refuses SETSLOT until it has seen the move end and has deleted the keys that arrived.
  * The probe names no node, so it fails in any case. */
 static void await_cleanup(const struct slot_mover *mover, const struct slot_set *slots) {
-    unsigned polls = 0;
+    struct waiting waiting = waiting_poll(CLEANUP_LIMIT_MS, POLL_LAST_US);
+    waiting.ignores_interrupt = true;
     for (unsigned slot = 0; slot < CLUSTER_SLOTS; slot++) {
-        while (slot_set_has(slots, slot) && polls < CLEANUP_POLLS) {
+        while (slot_set_has(slots, slot)) {
             struct reply *reply =
                 executor_ask(mover->target_client, "CLUSTER SETSLOT %u IMPORTING -", slot);
             bool is_busy =
                 executor_is_error(reply, "TRYAGAIN") || executor_is_error(reply, "in progress");
             reply_destroy(reply);
             if (!is_busy) break;
-            polls++;
-            usleep(POLL_LAST_US);
+            if (!waiting_next(&waiting)) return;
         }
     }
 }
@@ -191,7 +192,7 @@ enum export_state slot_export_move(struct slot_mover *mover, const struct slot_s
                                    bool has_fallback) {
     enum export_state state = begin(mover, slots, has_fallback);
     if (state != EXPORT_RUNS) return state;
-    for (useconds_t wait_us = POLL_FIRST_US;;
+    for (uint64_t wait_us = POLL_FIRST_US;;
          wait_us = wait_us * 2 < POLL_LAST_US ? wait_us * 2 : POLL_LAST_US) {
         state = look(mover, slots, has_fallback);
         if (state != EXPORT_RUNS) break;
@@ -199,7 +200,7 @@ enum export_state slot_export_move(struct slot_mover *mover, const struct slot_s
             reply_destroy(executor_ask(mover->source_client, "CLUSTER CANCELSLOTMIGRATIONS"));
             return EXPORT_FAILED;
         }
-        usleep(wait_us);
+        waiting_sleep_us(wait_us);
     }
     for (unsigned slot = 0; slot < CLUSTER_SLOTS && state == EXPORT_DONE && !mover->is_quiet;
          slot++) {

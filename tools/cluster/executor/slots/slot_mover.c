@@ -8,6 +8,7 @@
 #include "server/base/mem.h"
 #include "server/base/number.h"
 #include "tools/cluster/executor/nodes/connection.h"
+#include "tools/cluster/executor/output/waiting.h"
 #include "tools/payload/payload.h"
 
 #define MIGRATE_GRACE_MS 10000u /* How much longer than MIGRATE's own timeout we wait for it. */
@@ -409,7 +410,7 @@ static bool wait_for_target(struct slot_mover *mover) {
         bool has_answered = reply != NULL;
         reply_destroy(reply);
         if (!has_answered) return false;
-        usleep(STALE_WAIT_US);
+        waiting_sleep_us(STALE_WAIT_US);
     }
     return true;
 }
