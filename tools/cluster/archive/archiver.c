@@ -105,7 +105,7 @@ static bool advance(struct archiver *archiver) {
 static bool drain(struct archiver *archiver) {
     uint64_t began_ms = archiver_steady_ms();
     archiver->is_draining = true;
-    for (waiting_sleep_us(NAP_US);; waiting_sleep_us(ROUND_MS * 1000)) {
+    for (waiting_sleep_us(NAP_US);; waiting_sleep_us(ROUND_MS * UINT64_C(1000))) {
         advance(archiver);
         if (archiver->log.file < 0) return !archiver->is_stopping;
         if (!close_round(archiver)) return false;
@@ -121,7 +121,7 @@ static bool record(struct archiver *archiver) {
     bool has_told = false;
     archiver->is_stopping = false;
     nodes_start(archiver);
-    for (; goes_on(archiver) && !archiver->is_stopping; waiting_sleep_us(2 * NAP_US)) {
+    for (; goes_on(archiver) && !archiver->is_stopping; waiting_sleep_us(UINT64_C(2) * NAP_US)) {
         nodes_join(archiver);
         if (!advance(archiver) || !close_round(archiver)) continue;
         if (has_told || archiver->summary.restorable_ms == recovered_ms) continue;

@@ -311,7 +311,7 @@ static bool is_spared(const struct source_node *node) {
 static void *watch(void *arg) {
     struct source_node *node = arg;
     const struct node_state *state = &node->state;
-    for (; is_watched(node); waiting_sleep_us(HEARTBEAT_EVERY_MS * 1000)) {
+    for (; is_watched(node); waiting_sleep_us(HEARTBEAT_EVERY_MS * UINT64_C(1000))) {
         if (is_spared(node)) continue;
         if (!(node->is_sentinel ? sentinel_ask(node) : node_ask(node)))
             complain(node);

@@ -58,7 +58,7 @@ static void *run(void *arg) {
     uint64_t copy_ms = 0;
     uint64_t expiry_ms = 0;
     struct retention_clock clock = {0};
-    for (bool is_last = false; !is_last; waiting_sleep_us(5 * NAP_US)) {
+    for (bool is_last = false; !is_last; waiting_sleep_us(UINT64_C(5) * NAP_US)) {
         is_last = archiver->upkeep.is_ending;
         pthread_mutex_lock(&archiver->lock);
         uint64_t source_ms = archiver->source.time_ms;
