@@ -142,6 +142,17 @@ keys are evicted next. Ctrl-C stops the scan and prints the results so far.
 *--scan*
 	List the keys, one per line. At a terminal they are quoted.
 
+*--unlink*, *--expire* _seconds_
+	With *--scan*: delete the keys, or set this TTL on those that have none. The tool first shows their number, their memory and
+	some names, and changes them only if that is confirmed at a terminal. It scans slots again after a failover or a slot move,
+	and exits with 0 only if it has covered every slot.
+
+*--yes*
+	Let *--unlink* or *--expire* change the keys without a preview or a question.
+
+*--rate* _count_
+	The number of keys that *--unlink* or *--expire* changes per second. The default is 5000.
+
 *--bigkeys*, *--memkeys*
 	Report the longest key of each type, or the one that uses the most memory, together with averages. With *-c*, this and the
 	other reports cover all databases unless *-n* selects one.
@@ -159,6 +170,9 @@ keys are evicted next. Ctrl-C stops the scan and prints the results so far.
 
 *--pattern* _glob_, *--quoted-pattern* _glob_, *--type* _type_
 	Include only keys that match the pattern, or that have this type.
+
+*--except* _glob_, *--quoted-except* _glob_
+	Leave out the keys that match. Can be repeated.
 
 *--count* _count_
 	COUNT of each SCAN call. The default is 10, or more in a large database.

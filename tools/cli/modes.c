@@ -1,6 +1,7 @@
 #include "tools/cli/modes.h"
 
 #include <stddef.h>
+#include <stdio.h>
 #include <unistd.h>
 
 #include "tools/cli/hint_test.h"
@@ -58,6 +59,12 @@ static bool lists_keys(const struct cli_options *options) {
     return options->scan.lists_keys;
 }
 
+static bool removes_keys(const struct cli_options *options) {
+    return options->scan.unlinks || options->scan.expire_seconds > 0;
+}
+
+static int run_removal_alone(const struct cli_options *options, bool is_terminal);
+
 static bool shows_stat(const struct cli_options *options) {
     return options->watch.shows_stat;
 }
@@ -91,6 +98,7 @@ static bool is_left(const struct cli_options *options UNUSED) {
 }
 
 static const struct cli_mode modes[] = {
+    {"removal", removes_keys, run_removal_alone},
     {"test_hint", tests_hint, hint_test_line},
     {"test_hint_file", tests_hint_file, hint_test_file},
     {"cluster", manages_cluster, run_cluster},
@@ -114,6 +122,17 @@ static const struct cli_mode modes[] = {
     {"interactive", has_typist, run_interactive},
     {"lines", is_left, run_lines},
 };
+
+/* Otherwise one mode silently overrides another, which is too risky for this one. */
+static int run_removal_alone(const struct cli_options *options, bool is_terminal) {
+    for (const struct cli_mode *mode = modes + 1; mode->is_wanted != has_typist; mode++) {
+        if (mode->is_wanted == lists_keys || !mode->is_wanted(options)) continue;
+        fprintf(stderr, "--unlink and --expire can't be combined with %s%s.\n",
+                mode->is_wanted == has_command ? "a " : "--", mode->name);
+        return 1;
+    }
+    return run_removal(options, is_terminal);
+}
 
 const struct cli_mode *cli_mode_find(const struct cli_options *options) {
     const struct cli_mode *mode = modes;

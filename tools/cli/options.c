@@ -238,6 +238,27 @@ static bool read_result(struct parser *parser, const char *value UNUSED) {
     return false;
 }
 
+/* An empty glob is most likely a shell variable that is not set. */
+static bool read_except(struct parser *parser, const char *value) {
+    if (value[0] == '\0') return fail(parser, "The glob of --except is empty.");
+    word_list_append(&parser->options->scan.except, bytes_of_text(value));
+    return true;
+}
+
+static bool read_quoted_except(struct parser *parser, const char *value) {
+    struct word_list *except = &parser->options->scan.except;
+    size_t count = except->count;
+    if (word_list_append_line(except, bytes_of_text(value)) && except->count == count + 1)
+        return true;
+    return fail(parser, "Invalid quoted string specified for --quoted-except.");
+}
+
+static bool read_positive(struct parser *parser, const char *value) {
+    int64_t *number = (int64_t *)((char *)parser->options + parser->row->offset);
+    if (number_parse_i64(bytes_of_text(value), number) && *number > 0) return true;
+    return fail(parser, "%s needs a whole number above 0, not '%s'.", parser->row->name, value);
+}
+
 #define FIELD(member) offsetof(struct cli_options, member)
 #define CLUSTER(member) offsetof(struct cli_options, cluster.member)
 #define WATCH(member) offsetof(struct cli_options, watch.member)
@@ -366,6 +387,12 @@ static const struct row rows[] = {
     TEXT("--type", SCAN(type)),
     READ("--pattern", 1, read_pattern),
     READ("--quoted-pattern", 1, read_quoted_pattern),
+    READ("--except", 1, read_except),
+    READ("--quoted-except", 1, read_quoted_except),
+    FLAG("--unlink", SCAN(unlinks)),
+    READ_INTO("--expire", SCAN(expire_seconds), read_positive),
+    READ_INTO("--rate", SCAN(rate), read_positive),
+    FLAG("--yes", SCAN(says_yes)),
 
     FLAG("--cluster", FIELD(is_cluster_command)),
     NUMBER("--cluster-replicas", CLUSTER(replicas)),
@@ -699,6 +726,29 @@ static bool debugs_script(const struct cli_options *options) {
     return options->script.is_debugged || options->script.is_debugged_in_place;
 }
 
+static bool check_removal(struct parser *parser) {
+    const struct cli_scan_options *scan = &parser->options->scan;
+    bool scans = scan->lists_keys || scan->finds_big_keys || scan->finds_memory_keys ||
+                 scan->finds_hot_keys || scan->finds_key_stats;
+    if (scan->except.count > 0 && !scans)
+        return fail(parser, "Option --except requires --scan or a report about keys.");
+    if (!scan->unlinks && scan->expire_seconds == 0) {
+        if (scan->rate == 0 && !scan->says_yes) return true;
+        return fail(parser, "Options --rate and --yes require --unlink or --expire.%s",
+                    parser->options->is_cluster_command ? " --cluster has --cluster-yes." : "");
+    }
+    if (!scan->lists_keys) return fail(parser, "Options --unlink and --expire require --scan.");
+    if (scan->unlinks && scan->expire_seconds > 0)
+        return fail(parser, "Options --unlink and --expire are mutually exclusive.");
+    if (scan->cursor != NULL)
+        return fail(parser, "Options --unlink and --expire cover all keys, and take no --cursor.");
+    // Options after such a word would be ignored, among them --except.
+    if (parser->options->words.count > 0)
+        return fail(parser, "Unexpected argument '%s'. Give a glob with --pattern, in quotes.",
+                    (const char *)parser->options->words.items[0].data);
+    return true;
+}
+
 static bool check_together(struct parser *parser) {
     struct cli_options *options = parser->options;
     bool is_json = options->has_style &&
@@ -774,7 +824,7 @@ enum cli_parse cli_options_parse(int argc, char **argv, cli_getenv *env, struct 
     if (!read_arguments(&parser, argc, argv))
         return asks_about_verb(&parser) ? CLI_PARSE_OK : parser.result;
     if (!read_environment(&parser, env)) return parser.result;
-    if (!check_together(&parser)) return parser.result;
+    if (!check_together(&parser) || !check_removal(&parser)) return parser.result;
     return CLI_PARSE_OK;
 }
 
@@ -799,6 +849,7 @@ void cli_options_deinit(struct cli_options *options) {
     word_list_deinit(&options->words);
     word_list_deinit(&options->cluster.weights);
     word_list_deinit(&options->scan.pattern);
+    word_list_deinit(&options->scan.except);
 }
 
 struct format cli_options_format(const struct cli_options *options, bool is_terminal) {

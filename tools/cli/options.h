@@ -65,12 +65,19 @@ struct cli_scan_options {
     bool finds_hot_keys;
     bool finds_key_stats;
     struct word_list pattern; /* One word that may hold any bytes; none: all keys. */
+    struct word_list except;  /* Globs of the keys to leave out. */
     char *type;               /* --scan: keys of this type alone. NULL: all. */
     int64_t count;            /* Keys that a server looks at for one answer; negative: not given. */
     char *cursor;             /* Where to begin. NULL: at the beginning. */
     int64_t memory_samples;   /* Nested values that MEMORY USAGE looks at; negative: not given. */
     int64_t hot_count;        /* How many keys --hotkeys shows, */
     int64_t top_count;        /* and --keystats in its list of sizes. */
+
+    /* --scan changes the keys instead of listing them. */
+    bool unlinks;
+    int64_t expire_seconds; /* 0: not given, */
+    int64_t rate;           /* as here. Keys a second. */
+    bool says_yes;
 };
 
 struct cli_options {

@@ -22,6 +22,7 @@ MUST_USE int run_cluster(const struct cli_options *options, bool is_terminal);
 
 /* The scanning modes: --scan prints the keys, the others print a report about them. */
 MUST_USE int run_scan(const struct cli_options *options, bool is_terminal);
+MUST_USE int run_removal(const struct cli_options *options, bool is_terminal); /* See removal.h. */
 MUST_USE int run_big_keys(const struct cli_options *options, bool is_terminal);
 MUST_USE int run_memory_keys(const struct cli_options *options, bool is_terminal);
 MUST_USE int run_key_stats(const struct cli_options *options, bool is_terminal);

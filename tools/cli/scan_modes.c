@@ -10,6 +10,7 @@
 #include "server/base/clock.h"
 #include "tools/cli/live_view.h"
 #include "tools/cli/recent_keys.h"
+#include "tools/cli/removal.h"
 #include "tools/cli/run.h"
 #include "tools/cli/scan_nodes.h"
 #include "tools/cli/terminal.h"
@@ -55,6 +56,7 @@ static struct scan_settings read_settings(const struct cli_options *options, uns
     return (struct scan_settings){
         .questions = questions,
         .pattern = wanted->pattern.count > 0 ? &wanted->pattern.items[0] : NULL,
+        .except = &wanted->except,
         .type = wanted->type,
         .cursor = wanted->cursor,
         .count = wanted->count,
@@ -113,6 +115,15 @@ int run_scan(const struct cli_options *options, bool is_terminal) {
     interrupt_release(stop_fd);
     scan_destroy(scan);
     return is_printed && is_complete ? 0 : 1;
+}
+
+int run_removal(const struct cli_options *options, bool is_terminal UNUSED) {
+    int stop_fd = interrupt_open();
+    const struct scan_settings settings = read_settings(options, 0, stop_fd);
+    interrupt_catch(stop_fd);
+    int status = removal_run(options, &settings);
+    interrupt_release(stop_fd);
+    return status;
 }
 
 /* ---- reports ---- */
@@ -265,8 +276,7 @@ int run_key_stats(const struct cli_options *options, bool is_terminal UNUSED) {
 int run_hot_keys(const struct cli_options *options, bool is_terminal) {
     int status;
     // Under other names the tool says what those say.
-    bool is_free = strcmp(options->profile->tool, "dunlin-cli") == 0 &&
-                   !options->follows_redirects && options->scan.pattern.count == 0;
+    bool is_free = strcmp(options->profile->tool, "dunlin-cli") == 0;
     if (is_free && recent_keys_show(options, is_terminal, &status)) return status;
     return run_report(options, hot_keys_report_create((size_t)options->scan.hot_count));
 }

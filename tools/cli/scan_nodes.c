@@ -3,16 +3,19 @@
 #include <stdio.h>
 
 #include "tools/cli/session.h"
-#include "tools/cluster/plan/node_model.h"
 
 #define NODE_PATIENCE_SECONDS 5 /* For one of many to connect, unless -t says something else. */
 
 struct crew {
     struct scan *scan;
     struct session *session; /* Connects to one server after another. */
-    const char *entry_host;
+    const struct cli_options *options;
     bool all_databases;
 };
+
+const char *scan_nodes_host(const struct cli_options *options, const struct cluster_node *node) {
+    return node->host[0] == 0 ? options->host : node->host;
+}
 
 /* Adds the server that the session is connected to. */
 static bool add_connected(struct crew *crew, const char *host, int port) {
@@ -25,7 +28,7 @@ static bool add_connected(struct crew *crew, const char *host, int port) {
 }
 
 static bool connect_to(struct crew *crew, const struct cluster_node *node) {
-    const char *host = node->host[0] == 0 ? crew->entry_host : node->host;
+    const char *host = scan_nodes_host(crew->options, node);
     if (node->port == 0) return false;
     session_set_address(crew->session, host, node->port);
     return session_connect(crew->session);
@@ -58,7 +61,7 @@ static bool add_shard(struct crew *crew, const struct node_list *nodes,
         }
         fprintf(stderr, "Reading from the replica %s:%d instead.\n", node->host, node->port);
     }
-    return add_connected(crew, node->host[0] == 0 ? crew->entry_host : node->host, node->port);
+    return add_connected(crew, scan_nodes_host(crew->options, node), node->port);
 }
 
 static bool add_cluster(struct crew *crew, const struct node_list *nodes, bool *out_is_complete) {
@@ -76,8 +79,7 @@ static bool add_cluster(struct crew *crew, const struct node_list *nodes, bool *
     return count > 0;
 }
 
-/* Loads the cluster's nodes from the connected server. False when it is in no cluster. */
-static bool ask_for_cluster(struct session *session, struct node_list *out) {
+bool scan_nodes_ask_cluster(struct session *session, struct node_list *out) {
     struct bytes argv[] = {BYTES_LITERAL("CLUSTER"), BYTES_LITERAL("NODES")};
     struct reply *reply = session_ask(session, 2, argv);
     bool is_cluster = reply != NULL && reply->kind != REPLY_ERROR &&
@@ -96,12 +98,12 @@ bool scan_nodes_add(struct scan *scan, const struct cli_options *options, bool a
     struct crew crew = {
         .scan = scan,
         .session = session_create(&(struct session_settings){.options = &hurried}),
-        .entry_host = options->host,
+        .options = options,
     };
     bool is_added = false;
     *out_is_complete = true;
     if (session_connect(crew.session)) {
-        if (options->follows_redirects && ask_for_cluster(crew.session, &nodes)) {
+        if (options->follows_redirects && scan_nodes_ask_cluster(crew.session, &nodes)) {
             crew.all_databases = all_databases && !options->has_db;
             is_added = add_cluster(&crew, &nodes, out_is_complete);
         } else {

@@ -64,6 +64,10 @@ void session_write(struct bytes text) {
     fflush(stdout);
 }
 
+void session_set_quiet(struct session *session) {
+    session->is_reconnecting = true;
+}
+
 bool session_is_connected(const struct session *session) {
     return client_is_connected(session->client);
 }
@@ -223,6 +227,7 @@ bool session_connect(struct session *session) {
         .connect_timeout_ms = options->connect_timeout_seconds > 0
                                   ? (uint32_t)(options->connect_timeout_seconds * 1000)
                                   : 0,
+        .io_timeout_ms = session->settings.io_timeout_ms,
     };
     if (client_connect(session->client, &target) != STATUS_OK) {
         tell_connect_error(session);

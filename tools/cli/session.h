@@ -22,7 +22,8 @@ struct session_settings {
     bool is_terminal; /* Standard output is one: pushes are shown, texts end in a newline. */
     /* Interactive: follows redirections, and reconnects after a lost connection. */
     bool is_interactive;
-    bool waits_for_input; /* Subscriptions return to the caller, which also waits for keys. */
+    bool waits_for_input;   /* Subscriptions return to the caller, which also waits for keys. */
+    uint32_t io_timeout_ms; /* Maximum silence while a reply is due; 0: no limit. */
 };
 
 /* How a command ended. */
@@ -50,6 +51,9 @@ void session_set_style(struct session *session, enum format_style style);
 
 /* Replies longer than the terminal go to this shell command from now on; NULL: to none. Copied. */
 void session_set_pager(struct session *session, const char *pager);
+
+/* From now on a failure to connect is not reported. */
+void session_set_quiet(struct session *session);
 
 bool session_is_connected(const struct session *session);
 bool session_auth_failed(const struct session *session);

@@ -4,6 +4,7 @@
 #include <stdio.h>
 
 #include "server/base/clock.h"
+#include "server/base/glob.h"
 #include "server/base/mem.h"
 #include "tools/scan/scan_internal.h"
 
@@ -34,6 +35,19 @@ const char *scan_error(const struct scan *scan) {
     return scan->error;
 }
 
+struct bytes scan_refusal(const struct scan *scan) {
+    return bytes_of_text(scan->refusal_offset == 0 ? "" : scan->error + scan->refusal_offset);
+}
+
+bool scan_is_excepted(const struct word_list *except, struct bytes name) {
+    for (size_t i = 0; except != NULL && i < except->count; i++) {
+        // As in SCAN, `*` also matches the empty name.
+        if (bytes_equal_text(except->items[i], "*") || glob_matches(except->items[i], name, false))
+            return true;
+    }
+    return false;
+}
+
 uint64_t scan_moved_count(const struct scan *scan) {
     return scan->moved_count;
 }
@@ -47,6 +61,7 @@ const char *scan_cursor(const struct scan *scan) {
 
 void scan_set_error(struct scan *scan, const struct scan_node *node, const char *what,
                     const char *why) {
+    scan->refusal_offset = 0;
     bool has_others = scan->node_count > 1;
     snprintf(scan->error, sizeof(scan->error), "%s: %s%s%s%s", what, why, has_others ? " (" : "",
              has_others ? node->name : "", has_others ? ")" : "");
@@ -145,7 +160,8 @@ static int pause_until(uint64_t then_ms, uint64_t now_ms) {
     return then_ms > now_ms ? (int)(then_ms - now_ms) : 0;
 }
 
-static void wait_for_nodes(struct scan *scan) {
+/* False: the nodes have been silent for too long. */
+static bool wait_for_nodes(struct scan *scan) {
     uint64_t now = clock_monotonic_ms();
     int timeout = scan->is_stopping ? pause_until(scan->stop_at_ms, now) : -1;
     for (size_t i = 0; i < scan->node_count; i++) {
@@ -161,7 +177,10 @@ static void wait_for_nodes(struct scan *scan) {
     }
     int stop_fd = scan->is_stopping ? -1 : scan->settings.stop_fd;
     scan->polls[scan->node_count] = (struct pollfd){.fd = stop_fd, .events = POLLIN};
-    (void)poll(scan->polls, scan->node_count + 1, timeout); /* A signal is a reason to look, too. */
+    bool is_limited = timeout < 0 && scan->settings.silence_ms > 0;
+    if (is_limited) timeout = (int)scan->settings.silence_ms;
+    /* A signal is a reason to look, too. */
+    return poll(scan->polls, scan->node_count + 1, timeout) != 0 || !is_limited;
 }
 
 /* From now on only the answers about pages that are here are waited for. */
@@ -228,6 +247,8 @@ enum scan_result scan_next(struct scan *scan, struct scan_batch *out_batch) {
             if (run_node(scan, node, out_batch, &result)) return result;
         }
         if (is_over(scan)) return scan->is_stopping ? SCAN_STOPPED : SCAN_DONE;
-        wait_for_nodes(scan);
+        if (wait_for_nodes(scan)) continue;
+        scan_set_error(scan, scan->nodes[scan->turn], "Error", "Connection timed out");
+        return SCAN_FAILED;
     }
 }

@@ -20,6 +20,7 @@
 #include "server/base/bytes.h"
 #include "server/base/compiler.h"
 #include "tools/client/client.h"
+#include "tools/client/word_list.h"
 
 /* Bit flags: what to fetch for each key. */
 enum scan_question {
@@ -47,15 +48,17 @@ struct scan_batch {
 };
 
 struct scan_settings {
-    unsigned questions;          /* Of enum scan_question. */
-    const struct bytes *pattern; /* NULL: all keys. This and the next are borrowed. */
-    const char *type;            /* NULL: all types. */
+    unsigned questions;             /* Of enum scan_question. */
+    const struct bytes *pattern;    /* NULL: all keys. This and the next are borrowed. */
+    const char *type;               /* NULL: all types. */
+    const struct word_list *except; /* Globs of the keys to leave out; borrowed. May be NULL. */
     const char *cursor;     /* Where the first database of each node begins; NULL: at its start. */
     int64_t count;          /* Keys that a server looks at for a page. Negative: 10, and more
                                when it turns out that there are many, unless there are pauses. */
     int64_t memory_samples; /* Nested values that MEMORY USAGE looks at. Negative: its default. */
     uint32_t pause_ms;      /* After so many pages of a node; 0: none. */
     uint32_t pages_per_pause;
+    uint32_t silence_ms; /* The scan fails if no node answers for so long; 0: no limit. */
     int stop_fd; /* Once it is readable, the scan ends after the batches under way. -1: none. */
 };
 
@@ -92,6 +95,11 @@ MUST_USE enum scan_result scan_next(struct scan *scan, struct scan_batch *out_ba
 
 /* Why the last call failed. */
 const char *scan_error(const struct scan *scan);
+/* The part of that text which is a server's error reply; empty if a connection has failed. */
+struct bytes scan_refusal(const struct scan *scan);
+
+/* Whether one of the globs matches the name. NULL is an empty list. */
+bool scan_is_excepted(const struct word_list *except, struct bytes name);
 
 /* Where to go on after the last batch: what `cursor` takes. NULL where that is no single place, as
  * with several nodes or databases. */

@@ -77,6 +77,7 @@ struct scan {
     uint64_t stop_at_ms;   /* Then no reply is awaited any more. */
     struct buffer command; /* The request that is being built for a node. */
     char error[SCAN_ERROR_MAX];
+    size_t refusal_offset; /* Where a server's error reply begins in it; 0: it has none. */
 };
 
 /* What came of a step of a node. */

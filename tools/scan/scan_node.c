@@ -186,6 +186,7 @@ static enum scan_progress refuse(struct scan *scan, struct scan_node *node, cons
                                  const struct reply *reply) {
     bool has_text = reply->kind == REPLY_ERROR;
     scan_set_error(scan, node, what, has_text ? (char *)reply->text.data : "unexpected reply");
+    scan->refusal_offset = strlen(what) + strlen(": ");
     return SCAN_NODE_REFUSED;
 }
 
@@ -220,7 +221,9 @@ static enum scan_progress take_page(struct scan *scan, struct scan_node *node,
     take_cursor(node, reply->items[0].text);
     reserve_keys(node, names->count);
     for (size_t i = 0; i < names->count; i++) {
-        if (names->items[i].kind != REPLY_BULK) continue;
+        if (names->items[i].kind != REPLY_BULK ||
+            scan_is_excepted(scan->settings.except, names->items[i].text))
+            continue;
         node->types[node->key_count] = NULL;
         node->keys[node->key_count++] = (struct scanned_key){.name = names->items[i].text};
     }
