@@ -1,6 +1,7 @@
 """The keys that the sweep of scripts/bench works on, and the arguments of its requests."""
 import base64
 import hashlib
+import json
 import math
 import re
 import struct
@@ -72,6 +73,16 @@ class Arguments:
     def _piece(self, mean_bytes: int) -> bytes:
         start = self.data.number(2000)
         return self.texts[start:start + mean_bytes * 3 // 4 + self.data.number(mean_bytes // 2)]
+
+    def first(self) -> bytes:
+        return self.pool[self.current * self.elements // 2]
+
+    def name(self) -> bytes:
+        return self.names[self.current]
+
+    def tagged(self) -> bytes:
+        """A prefix for keys in one slot."""
+        return b'key:{%s}' % self.names[self.current]
 
     def value(self) -> bytes:
         return self._piece(24)
@@ -155,6 +166,31 @@ def many_keys(of: Arguments) -> Commands:
             for i in range(200 * of.elements // of.key_count)]
 
 
+def document(of: Arguments) -> Commands:
+    value = {'name': of.value().decode(), 'count': 1, 'on': True, 'list': list(range(of.elements)),
+             'map': dict.fromkeys((member.decode() for member in of.members()), 1)}
+    return [['JSON.SET', of.key(), '$', json.dumps(value)]]
+
+
+def filled(create: Callable[[Arguments], Sequence[Word]],
+           add: Callable[[Arguments], Commands]) -> Callable[[Arguments], Commands]:
+    return lambda of: [create(of), *add(of)]
+
+
+def series(of: Arguments) -> Commands:
+    samples: Commands = [[of.key(), i + 1, of.score()] for i in range(of.elements)]
+    return [['TS.CREATE', of.key(), 'DUPLICATE_POLICY', 'LAST', 'LABELS', 'name', of.name()],
+            ['TS.MADD', *(word for sample in samples for word in sample)]]
+
+
+def indexed(of: Arguments) -> Commands:
+    """The keys together make `size` documents. All but the first FT.CREATE fail."""
+    schema = 'text TEXT tag TAG score NUMERIC SORTABLE'.split()
+    documents: Commands = [['HSET', of.new(), 'text', of.data.words(20), 'tag', of.data.number(10), 'score', of.score()]
+                           for _ in range(of.current, of.elements, of.key_count)]
+    return [['FT.CREATE', 'index', 'PREFIX', 1, 'new:', 'SCHEMA', *schema], *documents]
+
+
 # The commands that make one key.
 FIXTURES: dict[str, Callable[[Arguments], Commands]] = {
     'string': lambda of: [['SET', of.key(), of.text()]],
@@ -177,9 +213,25 @@ FIXTURES: dict[str, Callable[[Arguments], Commands]] = {
     'counts': each_member('ARINSERT', lambda of, _: [of.score()]),
     'readings': each_member('ARINSERT', lambda of, _: [repr(of.score() / 100)]),
     'vectors': lambda of: [['VADD', of.key(), 'FP32', of.vector(), member] for member in of.members()],
+    'json': document,
+    'bloom': filled(lambda of: ['BF.RESERVE', of.key(), '0.01', 2 * of.elements],
+                    each_member('BF.MADD', lambda _, member: [member])),
+    'cuckoo': filled(lambda of: ['CF.RESERVE', of.key(), 4 * of.elements],
+                     lambda of: [['CF.INSERT', of.key(), 'ITEMS', *of.members()]]),
+    'cms': filled(lambda of: ['CMS.INITBYDIM', of.key(), of.elements, 5],
+                  each_member('CMS.INCRBY', lambda _, member: [member, 1])),
+    'topk': filled(lambda of: ['TOPK.RESERVE', of.key(), 1 + of.elements // 10],
+                   each_member('TOPK.ADD', lambda _, member: [member])),
+    'tdigest': filled(lambda of: ['TDIGEST.CREATE', of.key()], each_member('TDIGEST.ADD', lambda of, _: [of.score()])),
+    'series': series,
+    'suggestions': lambda of: [['FT.SUGADD', of.key(), member, of.score()] for member in of.members()],
+    'indexed': indexed,
     'few': lambda of: [['SET', of.new(), of.value()] for _ in range(of.current, of.elements, of.key_count)],
     'keys': many_keys,
     'cluster': many_keys,
+    'production': lambda of: [['SET', of.key(), of.text()], ['RPUSH', of.key() + b':list', *of.members()]],
 }
 STRING_FIXTURES = ('string', 'counter', 'bitmap', 'sparse', 'dense')
-KEYSPACE_FIXTURES = ('few', 'keys', 'cluster')
+KEYSPACE_FIXTURES = ('indexed', 'few', 'keys', 'cluster', 'production')  # Their keys are never written anew.
+# For compare_speed.py: larger data would take too long to build, or change its encoding.
+SIZE_MAX = {'keys': 500, 'cluster': 500, **dict.fromkeys(('sparse', 'vectors', 'topk', 'suggestions', 'production'), 1000)}

@@ -2,7 +2,7 @@
 
 bench_sweep.tsv has the requests. All servers get the same pipelines over many keys, in turns of some milliseconds. The
 cheapest round counts, since a disturbance of the machine only adds time. One lucky round could decide a close result, so such a
-request is measured anew, by the median of more rounds.
+request is measured anew, by the median of more rounds. scripts/compare_speed.py uses the same sweep to compare two releases.
 """
 import contextlib
 import dataclasses
@@ -12,11 +12,12 @@ import re
 import socket
 import statistics
 import sys
+from collections.abc import Callable
 
 from bench_data import Data
-from bench_fixtures import FIXTURES, KEYSPACE_FIXTURES, LIBRARY, READER, STRING_FIXTURES, Arguments
+from bench_fixtures import FIXTURES, KEYSPACE_FIXTURES, LIBRARY, READER, SIZE_MAX, STRING_FIXTURES, Arguments
 from bench_report import figure_text, print_table
-from bench_servers import Bench, Server, encode, exchange, wait_for
+from bench_servers import PASSWORD, PRODUCTION, USER, Bench, Deployment, Server, encode, exchange, wait_for
 from bench_workloads import LIMITER
 
 SIZES = (100, 1000)
@@ -28,6 +29,9 @@ REQUESTS_MAX = 1000
 REPLY_BYTES_MAX = 1 << 18  # Of a pipeline. More would measure how a server grows its output buffer.
 OTHER_KEYS = 30000  # So that no table of keys is empty.
 TRIAL_REQUESTS = 3
+ELEMENTS_MAX = 200000  # In all keys of a fixture.
+QUADRATIC_SIZE_MAX = 1000
+UNPIPELINED_MAX = 50
 KEEPING_DB = 1  # Has the keys as they were made.
 ERROR = re.compile(rb'(?:^|\r\n)-([A-Z]+ .{0,100})')
 UNEQUAL = re.compile(r'RAND|SPOP|SCAN|TTL|TIME|DUMP|INFO|MEMORY|OBJECT|XPENDING|XADD|VSIM|VLINKS|VEMB|FUNCTION|WITHCOORD|GEOPOS')
@@ -44,6 +48,19 @@ class Row:
     def commands(self) -> set[str]:
         """Each command also with its first argument, which may be a subcommand."""
         return {'|'.join(command.split()[:count]).lower() for command in self.request.split(' ; ') for count in (1, 2)}
+
+    def size_max(self) -> int:
+        return QUADRATIC_SIZE_MAX if self.growth == 'nn' else SIZE_MAX.get(self.data, ELEMENTS_MAX)
+
+    def is_repeatable(self) -> bool:
+        """Whether the request can be sent any number of times without writing the keys anew."""
+        return self.uses in ('r', 'alone')
+
+    def requests_max(self, size: int, key_count: int) -> int:
+        if self.is_repeatable():
+            return UNPIPELINED_MAX if self.uses == 'alone' else REQUESTS_MAX
+        uses = int(self.uses)
+        return min(REQUESTS_MAX, key_count * (uses if uses <= 2 else max(1, min(uses * size // SIZES[0], 10 * uses))))
 
     def ratio(self, size: int) -> float:
         costs = dict(self.costs_us.get(size, {}))
@@ -90,18 +107,38 @@ class Sweep:
         self.changed: set[Server] = set()
 
     def measure(self) -> list[dict[str, object]]:
-        for fixture in dict.fromkeys(row.data for row in self.rows):
-            print(f'sweep: {fixture}', file=sys.stderr)
-            with contextlib.ExitStack() as running:
-                self.start(running, fixture == 'cluster')
-                for size in SIZES:
-                    arguments = self.make_keys(fixture, size)
-                    for row in self.rows:
-                        if row.data == fixture:
-                            self.measure_row(row, arguments)
+        self.visit([(row, size) for row in self.rows for size in SIZES], self.measure_row)
         return [dataclasses.asdict(row) for row in self.rows]
 
-    def start(self, running: contextlib.ExitStack, is_cluster: bool) -> None:
+    def visit(self, cases: list[tuple[Row, int]], measure: Callable[[Row, Arguments], None]) -> None:
+        """Calls `measure` for each row and size, with the keys in place. Each fixture gets new server processes."""
+        for fixture in dict.fromkeys(row.data for row, _ in cases):
+            print(f'sweep: {fixture}', file=sys.stderr)
+            with contextlib.ExitStack() as running:
+                self.start(running, fixture)
+                for size in sorted({size for row, size in cases if row.data == fixture}):
+                    arguments = self.make_keys(fixture, size)
+                    for row, its_size in cases:
+                        if (row.data, its_size) == (fixture, size):
+                            measure(row, arguments)
+
+    def start_production(self, running: contextlib.ExitStack) -> None:
+        """Cluster nodes that each have a replica and an append-only file, and a client that is restricted by an ACL user."""
+        self.connections = {}
+        for product in self.bench.products:
+            deployment = running.enter_context(Deployment(self.bench, product, 1, PRODUCTION))
+            deployment.start()
+            server = deployment.primaries[0]
+            server.call('SCRIPT', 'LOAD', LIMITER)
+            server.call('ACL', 'SETUSER', USER, '~key:*', '~new:*', '+flushall')
+            self.connections[server] = running.enter_context(server.connect())
+            exchange(self.connections[server], encode(['AUTH', USER, PASSWORD]))
+
+    def start(self, running: contextlib.ExitStack, fixture: str) -> None:
+        if fixture == 'production':
+            self.start_production(running)
+            return
+        is_cluster = fixture == 'cluster'
         # With the same setting of DEL for all, no server frees in the background what the last round left.
         lines = ['io-threads 1', 'lazyfree-lazy-user-del no', *(['cluster-enabled yes'] if is_cluster else [])]
         servers = [running.enter_context(Server(product, self.bench.port + 3 * index, self.bench.server_cpus, lines))
@@ -116,7 +153,8 @@ class Sweep:
         self.unswept = unswept([name.decode() for name in servers[-1].call('COMMAND', 'LIST')], read_rows())
 
     def make_keys(self, fixture: str, size: int) -> Arguments:
-        arguments = Arguments(self.data, size, 3 if fixture == 'vectors' else 30 if self.bench.is_quick else 200)
+        key_count = 3 if fixture == 'vectors' else 30 if self.bench.is_quick else 200
+        arguments = Arguments(self.data, size, min(key_count, ELEMENTS_MAX // size))
         requests = [b'FLUSHALL\r\n']
         if fixture not in KEYSPACE_FIXTURES:
             requests += [b'MSET%s\r\n' % b''.join(b' %s 1' % self.data.id() for _ in range(100))
@@ -161,10 +199,11 @@ class Sweep:
     def run(self, server: Server, row: Row, arguments: Arguments, pipeline: bytes) -> tuple[float, bytes]:
         """CPU seconds, and the replies."""
         self.prepare(server, row, arguments)
-        if row.uses != 'r':
+        if not row.is_repeatable():
             self.changed.add(server)
         before = server.own_cpu_seconds()
-        replies = exchange(self.connections[server], pipeline)
+        parts = re.split(rb'(?<=\r\n)(?=\*\d+\r\n)', pipeline) if row.uses == 'alone' else [pipeline]
+        replies = b''.join([exchange(self.connections[server], part) for part in parts])
         return server.own_cpu_seconds() - before, replies
 
     def try_out(self, row: Row, arguments: Arguments) -> tuple[list[Server], float, int]:
@@ -182,26 +221,35 @@ class Sweep:
             self.different.add(row.request)
         return knowing, max(results[server][0] for server in knowing) / TRIAL_REQUESTS, reply_bytes
 
-    def measure_row(self, row: Row, arguments: Arguments) -> None:
+    def sampler(self, row: Row, arguments: Arguments, round_s: float) -> Callable[[int], dict[str, list[float]]]:
+        """A function that runs some rounds, and returns each product's CPU microseconds for a request in each round."""
         servers, request_s, reply_bytes = self.try_out(row, arguments)
-        most = REQUESTS_MAX if row.uses == 'r' else min(REQUESTS_MAX, int(row.uses) * arguments.key_count)
-        most = min(most, 1 + REPLY_BYTES_MAX // reply_bytes)
+        most = min(row.requests_max(arguments.elements, arguments.key_count), 1 + REPLY_BYTES_MAX // reply_bytes)
         # The trial's time is mostly that of waking the server, unless the request is slow.
         request_s = max(request_s - 15e-6, 5e-6)
 
         def rounds(round_count: int) -> dict[str, list[float]]:
             nonlocal request_s
             costs: dict[str, list[float]] = {}
+            count = 0
+            turns: list[tuple[Server, bytes]] = []
             for done in range(round_count if servers else 0):
-                count = min(most, math.ceil(ROUND_S / request_s))
-                turns = list(zip(servers, self.pipelines(row, arguments, count, servers)))
-                for server, pipeline in turns[::-1 if done % 2 else 1]:
-                    cost_us = self.run(server, row, arguments, pipeline)[0] * 1e6 / count
-                    if cost_us > 0:  # The clock of a process that is still running may not have advanced yet.
-                        costs.setdefault(server.product.name, []).append(cost_us)
+                wanted = min(most, math.ceil(round_s / request_s))
+                if not count <= wanted < 2 * count or '{new' in row.request:  # Making requests takes longer than serving them.
+                    count = wanted
+                    turns = list(zip(servers, self.pipelines(row, arguments, count, servers)))
+                spent = {server.product.name: self.run(server, row, arguments, pipeline)[0]
+                         for server, pipeline in turns[::-1 if done % 2 else 1]}
+                if min(spent.values()) > 0:  # The clock of a process that is still running may not have advanced yet.
+                    for name, seconds in spent.items():
+                        costs.setdefault(name, []).append(seconds * 1e6 / count)
                 request_s = max((min(each) / 1e6 for each in costs.values()), default=request_s)
             return costs
 
+        return rounds
+
+    def measure_row(self, row: Row, arguments: Arguments) -> None:
+        rounds = self.sampler(row, arguments, ROUND_S)
         row.costs_us[arguments.elements] = {name: min(each) for name, each in rounds(2 * self.bench.repeats).items()}
         if row.ratio(arguments.elements) > CLOSE_RATIO:
             row.costs_us[arguments.elements] = {name: statistics.median(each) for name, each in rounds(CLOSE_ROUNDS).items()}

@@ -27,7 +27,7 @@ TSAN = Build('build-tsan', ('-Dunit-tests=disabled', '-Db_sanitize=thread', '-Db
 COUNTERS = '-fprofile-instr-generate -fcoverage-mapping -mllvm -runtime-counter-relocation'
 COVERAGE = Build('build-coverage', ('-Dunit-tests=enabled', '-Doptimization=1', '-Ddebug=false', f'-Dc_args={COUNTERS}',
                                     '-Dc_link_args=-fprofile-instr-generate'), 'clang-14')
-RELEASE = Build('build-instructions', ('--buildtype=release', '-Dunit-tests=disabled'))
+RELEASE = Build('build-speed', ('--buildtype=release', '-Dunit-tests=disabled'))
 STRICT = ('-Dunit-tests=enabled', '-Dwerror=true', '-Ddebug=false')
 ARM = Build('build-arm', ('--cross-file', 'scripts/aarch64.ini', '-Doptimization=1', *STRICT))
 DEBIAN_13 = Build('build-debian13', STRICT)
@@ -165,19 +165,13 @@ def routine(stage: Stage, volatile_documents: int = ROUTINE_DOCUMENTS) -> None:
         print(*(line for line in stage.log.read_text().splitlines() if 'longest wait' in line or 'logs in' in line), sep='\n')
 
 
-def instructions(stage: Stage) -> None:
-    def last_line() -> str:
-        return stage.log.read_text().splitlines()[-1]
-
-    compare = (sys.executable, 'scripts/compare_instructions.py')
-    if not (stage.prepare('scripts/setup', 'callgrind') and stage.prepare(sys.executable, 'tests/routine/last_release.py')):
+def speed(stage: Stage) -> None:
+    if not stage.prepare(sys.executable, 'tests/routine/last_release.py'):
         return
-    previous = last_line()
-    if not stage.prepare(*compare, previous):
-        return
-    build = RELEASE if last_line() == 'release' else PLAIN
-    if stage.build(build, 'server/dunlin-server'):
-        stage.check(*compare, previous, f'{build.folder}/server/dunlin-server')
+    previous = stage.log.read_text().splitlines()[-1]
+    if stage.build(RELEASE, 'server/dunlin-server'):
+        stage.check(sys.executable, 'scripts/compare_speed.py', previous, f'{RELEASE.folder}/server/dunlin-server')
+        print(stage.log.read_text().splitlines()[-1])  # The mean is of interest also when the stage passes.
 
 
 def stress(stage: Stage) -> None:
@@ -452,4 +446,4 @@ STAGES: dict[str, Callable[[Stage], None]] = {
     'system': system, 'forwarding': forwarding, 'tls': tls, 'compression': compression, 'tsan': tsan,
     'packages': packages, 'systemd': systemd, 'monitoring': monitoring, 'kubernetes': kubernetes, 'peers': peers, 'arm': arm,
     'portable': portable, 'debian13': debian13, 'clang': clang, 'metadata-log': metadata_log, 'routine': routine,
-    'instructions': instructions, 'coverage': coverage, 'soak': soak}
+    'speed': speed, 'coverage': coverage, 'soak': soak}

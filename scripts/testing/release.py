@@ -57,14 +57,15 @@ SERVERS: dict[str, Callable[[Stage], None]] = {
     'tsan': functools.partial(deep.tsan, servers=deep.tsan_servers(SANITIZER_SECONDS, deep.TSAN_TESTS[:deep.TSAN_SHORT_COUNT])),
     'faults': faults, 'standby': functools.partial(deep.standby, rounds=STANDBY_ROUNDS),
     'routine': functools.partial(deep.routine, volatile_documents=ROUTINE_VOLATILE_DOCUMENTS),
-    'instructions': deep.instructions,  # It shares the build of the last release with `routine`.
     'archive': functools.partial(deep.archive, rounds=ARCHIVE_ROUNDS, moments=ARCHIVE_MOMENTS), 'peers': peers}
 # These only compute, and no verdict of theirs depends on time. They use what the others leave idle.
 BACKGROUND: dict[str, Callable[[Stage], None]] = {
     'clang': functools.partial(deep.clang, is_short=True),
     'fuzz': functools.partial(deep.fuzz, seconds=FUZZ_SECONDS, is_quick=True),
     'sim': functools.partial(deep.sim, seeds=SIM_SEEDS, large_count=0)}
-STAGES = {**PACKAGES, **SERVERS, **BACKGROUND}
+# These measure time, so they run last, on an idle machine.
+ALONE: dict[str, Callable[[Stage], None]] = {'speed': deep.speed}
+STAGES = {**PACKAGES, **SERVERS, **BACKGROUND, **ALONE}
 NEED_ROOT = ('faults', 'peers', 'packages', 'portable', 'systemd')
 
 
@@ -113,4 +114,5 @@ def run() -> list[Result]:
 
     with concurrent.futures.ThreadPoolExecutor(3) as pool:
         results += [result for group in pool.map(run_group, (PACKAGES, SERVERS, BACKGROUND)) for result in group]
+    results += run_group(ALONE)
     return results + [Result(f'deep-{name}', left_out=['not in the short form']) for name in deep.STAGES if name not in STAGES]

@@ -1,14 +1,15 @@
 """The programs of the last release: from the folder DUNLIN_PREVIOUS, or else built from the clone's history.
 
-As a program it prints the path of the server.
+As a program it prints the path of a release build of the server, for scripts/compare_speed.py.
 """
 import os
 import pathlib
 import shutil
 import sys
 
-sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / 'system'))
+sys.path[:0] = [str(pathlib.Path(__file__).resolve().parents[2] / folder) for folder in ('tests/system', 'scripts')]
 
+from compare_speed import is_release_build  # noqa: E402
 from harness import ROOT, run  # noqa: E402
 
 PROGRAMS = ('server/dunlin-server', 'tools/cli/dunlin-cli')
@@ -22,17 +23,18 @@ def find_commit():
     return parents[0]
 
 
-def build():
+def build(name='build', options=('-Doptimization=1', '-Ddebug=false'), targets=PROGRAMS):
     commit = find_commit()
     tree = pathlib.Path(ROOT, 'build-previous', commit[:8])
-    if not (tree / 'build' / 'build.ninja').exists():
-        print(f'building the last release in {tree}', flush=True)
+    if not any(tree.glob('*/build.ninja')):
         shutil.rmtree(tree, ignore_errors=True)
         run('git', 'clone', '--shared', '--no-checkout', ROOT, tree)
         run('git', '-C', tree, 'checkout', '--detach', commit)
-        run('meson', 'setup', 'build', '-Doptimization=1', '-Ddebug=false', '-Dunit-tests=disabled', cwd=tree)
-    run('ninja', '-C', tree / 'build', *PROGRAMS, timeout=BUILD_S)
-    return tree / 'build'
+    if not (tree / name / 'build.ninja').exists():
+        print(f'building the last release in {tree / name}', flush=True)
+        run('meson', 'setup', name, *options, '-Dunit-tests=disabled', cwd=tree)
+    run('ninja', '-C', tree / name, *targets, timeout=BUILD_S)
+    return tree / name
 
 
 def programs():
@@ -43,5 +45,12 @@ def programs():
     return found
 
 
+def release_server():
+    """The server in DUNLIN_PREVIOUS serves only if it is a release build."""
+    if os.environ.get('DUNLIN_PREVIOUS') and is_release_build(given := programs()[0]):
+        return given
+    return build('build-release', ('--buildtype=release',), PROGRAMS[:1]) / PROGRAMS[0]
+
+
 if __name__ == '__main__':
-    print(programs()[0])
+    print(release_server())
