@@ -5,8 +5,9 @@ import subprocess
 import time
 from collections.abc import Iterator
 
+from bench_data import Data
 from bench_report import Tables
-from bench_servers import Bench, Failure, Product, Server, wait_for
+from bench_servers import Bench, Failure, Product, Server, encode, wait_for
 from bench_turns import steal_ms
 
 STEP_MAX_S = 3600
@@ -57,8 +58,30 @@ def measure_product(bench: Bench, tables: Tables, product: Product, count: int) 
             require_keys(replica, count)
 
 
+def measure_synchronisation(bench: Bench, tables: Tables, total_bytes: int) -> None:
+    """A new replica of English text, which LZF can compress, with default options."""
+    text = Data(bench.seed).words(200_000)
+    cpus = sorted(os.sched_getaffinity(0))
+    for value_bytes in 64, 1024:
+        count = total_bytes // max(value_bytes, 256)
+        for product in bench.products:
+            with Server(product, bench.port, cpus) as primary:
+                primary.fill(encode(['SET', b'key:%d' % i, text[(at := i * 7919 % 10 ** 6):at + value_bytes]])
+                             for i in range(count))
+                for _ in range(bench.repeats):
+                    with Server(product, bench.port + 1, cpus) as replica:
+                        began = time.monotonic()
+                        replica.call('REPLICAOF', '127.0.0.1', primary.port)
+                        wait_for(replica.is_replicating, 'a full synchronisation', STEP_MAX_S)
+                        tables.add('seconds for a full synchronisation', f'{count:,} values of {value_bytes} bytes', product.name,
+                                   time.monotonic() - began)
+                        require_keys(replica, count)
+
+
 def measure(bench: Bench, tables: Tables, keys: int | None) -> None:
     """One product at a time, on all processors."""
+    count = keys or (200_000 if bench.is_quick else 10_000_000)
+    measure_synchronisation(bench, tables, 100 * count)
     for repeat in range(bench.repeats):
         for product in bench.in_turn(repeat):
-            measure_product(bench, tables, product, keys or (200_000 if bench.is_quick else 10_000_000))
+            measure_product(bench, tables, product, count)

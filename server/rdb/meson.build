@@ -1,4 +1,5 @@
 rdb_sources = files(
+  'compression_pace.c',
   'rdb_array.c', 'rdb_blob.c', 'rdb_check.c', 'rdb_commands.c', 'rdb_commands_stream.c', 'rdb_dialect.c', 'rdb_dump.c',
   'rdb_file.c', 'rdb_lzf.c', 'rdb_module.c', 'rdb_reader.c', 'rdb_stream_node.c', 'rdb_unreadable.c', 'rdb_writer.c')
 rdb_lib = static_library(
@@ -9,7 +10,7 @@ rdb_dep = declare_dependency(
 
 if criterion_dep.found()
   unit = executable(
-    'rdb_test', 'rdb_check_test.c', 'rdb_commands_test.c', 'rdb_lzf_test.c', 'rdb_test.c', 'rdb_fuzz.c',
+    'rdb_test', 'compression_pace_test.c', 'rdb_check_test.c', 'rdb_commands_test.c', 'rdb_lzf_test.c', 'rdb_test.c', 'rdb_fuzz.c',
     dependencies: [rdb_dep, criterion_dep, cc.find_library('lzf')])
   test('rdb', unit, suite: ['unit', 'rdb'])
   unit = executable(

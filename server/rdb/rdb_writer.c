@@ -147,6 +147,7 @@ static unsigned compress(struct rdb_writer *writer, struct bytes text, uint8_t *
 }
 
 void rdb_write_compressed_head(struct rdb_writer *writer, uint64_t packed_len, uint64_t len) {
+    writer->saved_bytes += sub_or_zero(len, packed_len);
     rdb_write_u8(writer, 0xc3);
     rdb_write_length(writer, packed_len);
     rdb_write_length(writer, len);

@@ -41,7 +41,8 @@ struct rdb_writer {
     struct rdb_writer_options options;
     uint64_t checksum;
     uint64_t handed_on_bytes;
-    size_t summed; /* How many bytes of the buffer are in `checksum`. */
+    uint64_t saved_bytes; /* By compression. The owner may reset it. */
+    size_t summed;        /* How many bytes of the buffer are in `checksum`. */
     /* By the number of bits of a string's length: how many compressions in a row have failed. */
     uint8_t tries_in_vain[RDB_WRITER_LENGTH_BITS];
     enum status status;

@@ -15,12 +15,15 @@
 #include "server/base/log.h"
 #include "server/base/pressure/pressure.h"
 #include "server/base/thread.h"
+#include "server/config/config.h"
+#include "server/dispatch/modules.h"
 #include "server/snapshot/snapshot_internal.h"
 
 enum {
-    AHEAD_BYTES = 1 << 20, /* How many bytes the walk may be ahead of the sink. */
-    PIECE_BYTES = 1 << 17, /* More than the main lane passes on at once, as a rule. */
-    POLL_US = 100000,      /* Neither the stash nor a new limit wakes a pass that waits. */
+    AHEAD_BYTES = 1 << 20,  /* How many bytes the walk may be ahead of the sink. */
+    PIECE_BYTES = 1 << 17,  /* More than the main lane passes on at once, as a rule. */
+    PROOF_BYTES = 16 << 20, /* More than the buffers of both ends of a TCP connection. */
+    POLL_US = 100000,       /* Neither the stash nor a new limit wakes a pass that waits. */
     HURRIED_POLL_US = 1000,
     WINK_NS = 1000,
     WORK_US = 250, /* The walk works this long without sleeping, */
@@ -41,9 +44,25 @@ static enum status gather(void *context, struct bytes bytes) {
 
 /* -- life -- */
 
+enum compression_policy snapshot_link_compression(const struct snapshotter *snapshotter) {
+    ASSERT_PARKED();
+    if (!snapshotter->options.options->is_compressing) return COMPRESS_NEVER;
+    return config_is_given(snapshotter->options.modules->config, "rdbcompression")
+               ? COMPRESS_ALWAYS
+               : COMPRESS_WHILE_LINK_IS_SLOW;
+}
+
 /* Compression would take most of the time of a pass that hurries. */
 static bool is_compressing(const struct snapshot_pass *pass) {
-    return pass->store.options.is_compressing && !atomic_load(&pass->is_hurried);
+    return pass->store.options.is_compressing && !atomic_load(&pass->is_hurried) &&
+           !atomic_load(&pass->is_link_fast);
+}
+
+/* Between two steps of a writer. */
+static void update_compression(struct snapshot_pass *pass, struct rdb_writer *writer) {
+    if (writer->saved_bytes > 0) atomic_fetch_add(&pass->saved_bytes, writer->saved_bytes);
+    writer->saved_bytes = 0;
+    writer->options.is_compressing = is_compressing(pass);
 }
 
 void pass_output_init_writer(const struct snapshot_pass *pass, struct rdb_writer *writer) {
@@ -67,6 +86,9 @@ void pass_output_init(struct snapshot_pass *pass) {
         .arg = pass,
     };
     image_store_init(&pass->store, &store);
+    if (pass->sink.is_backlogged != NULL)
+        pass->compression = compression_pace_begin(snapshot_link_compression(pass->snapshotter),
+                                                   PROOF_BYTES, clock_monotonic_us());
     mutex_init(&pass->lock, LOCK_SNAPSHOT);
     pthread_cond_init(&pass->has_output, NULL);
     pthread_cond_init(&pass->has_room, NULL);
@@ -107,7 +129,7 @@ void pass_output_hand_over(struct pass_scanner *helper) {
     atomic_store(&pass->helped_keys, helper->keys_written);
     buffer_clear(&helper->writer.buffer);
     helper->database = -1;
-    helper->writer.options.is_compressing = is_compressing(pass);
+    update_compression(pass, &helper->writer);
 }
 
 void pass_output_side(struct snapshot_pass *pass, unsigned number, const struct record *record,
@@ -222,12 +244,23 @@ void pass_output_wait(struct snapshot_pass *pass) {
     do {
         pass_enforce_limit(pass);
     } while (await_room(pass));
-    pass->main.writer.options.is_compressing = is_compressing(pass);
-    pass->store.step.rdb.options.is_compressing = is_compressing(pass);
+    update_compression(pass, &pass->main.writer);
+    update_compression(pass, &pass->store.step.rdb);
     pass_rest(&pass->main);
 }
 
 /* -- the sink's thread -- */
+
+static void pace_compression(struct snapshot_pass *pass, size_t piece_bytes) {
+    pass->sent_bytes += piece_bytes;
+    const struct compression_progress progress = {
+        .now_us = clock_monotonic_us(),
+        .wire_bytes = pass->sent_bytes,
+        .saved_bytes = atomic_load(&pass->saved_bytes),
+        .is_backlogged = pass->sink.is_backlogged(pass->sink.state),
+    };
+    atomic_store(&pass->is_link_fast, !compression_pace_update(&pass->compression, progress));
+}
 
 static void send_range(struct snapshot_pass *pass, struct stash_range range, struct buffer *piece) {
     while (range.len > 0 && !snapshot_is_aborted(pass)) {
@@ -235,6 +268,7 @@ static void send_range(struct snapshot_pass *pass, struct stash_range range, str
         if (!snapshot_is_aborted(pass) &&
             pass->sink.write(pass->sink.state, buffer_view(piece)) != STATUS_OK)
             snapshot_abort(pass);
+        if (pass->sink.is_backlogged != NULL) pace_compression(pass, piece->len);
         pthread_mutex_lock(&pass->lock);
         pass->unsent_bytes -= piece->len;
         pthread_cond_signal(&pass->has_room);

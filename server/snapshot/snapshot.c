@@ -439,10 +439,13 @@ const struct option snapshot_option_rows[] = {
         .field = OPTION_BOOL(struct snapshot_options, is_compressing),
         .choices = codecs,
         .range = {.initial = 1},
+        .acts_once_set = true,
         .live = true,
-        .doc = "Compress strings in RDB files, which makes most files smaller but costs some CPU "
-               "time. Valkey's values lzf, lz4 and zstd are treated as yes: Dunlin always writes "
-               "LZF, which every server can read.",
+        .doc = "Compress strings in RDB files, diskless synchronisations and slot moves, which "
+               "makes most data smaller but costs CPU time. While it is unset, files are always "
+               "compressed, and data that is sent over a connection only while the connection is "
+               "slower than the compression. Valkey's values lzf, lz4 and zstd are treated as yes: "
+               "Dunlin always writes LZF, which every server can read.",
     },
     {
         .name = "bgsave-cpulist",

@@ -26,6 +26,7 @@
 #include "server/dispatch/dispatch.h"
 #include "server/keyspace/keyspace.h"
 #include "server/metrics/metric.h"
+#include "server/rdb/compression_pace.h"
 #include "server/rdb/rdb_format.h"
 #include "server/script/libraries.h"
 
@@ -113,6 +114,9 @@ struct snapshot_sink {
     /* The pass has ended: complete, or with the status that ended it. Runs on the pass's thread
      * inside an exclusive section. */
     void (*done)(void *state, enum status status);
+    /* For a sink that sends over connections: whether much output is waiting for a receiver. Strings are
+     * then compressed only while that saves time. May be NULL. Runs on the sink's thread. */
+    bool (*is_backlogged)(void *state);
     void *state;
     bool is_read_at_once; /* Don't compress strings. */
     unsigned unreadable;  /* The dialects that the reader does not know: see rdb_dialect_choose. */
@@ -126,6 +130,9 @@ struct snapshot_sink {
 enum rdb_dialect snapshot_dialect(const struct snapshotter *snapshotter, unsigned unreadable);
 /* The enum rdb_feature bits of the data, under the same condition. */
 unsigned snapshot_features(const struct snapshotter *snapshotter);
+
+/* What rdbcompression means for data that is sent over a connection. Everything is parked. */
+enum compression_policy snapshot_link_compression(const struct snapshotter *snapshotter);
 
 /* Whether another pass may begin. */
 bool snapshot_has_room(const struct snapshotter *snapshotter);

@@ -55,6 +55,8 @@ struct snapshot_pass {
     /* Its stash also has the side lane and the output for the sink. */
     struct image_store store;
     _Atomic bool is_hurried;         /* Deleted values take much memory until they are written. */
+    _Atomic bool is_link_fast;       /* Compression would make the transfer slower. */
+    _Atomic uint64_t saved_bytes;    /* By compression. */
     _Atomic size_t flushed_bytes;    /* Flushed keys, which stay until the pass ends. */
     _Atomic bool has_yielded;        /* Aborted to free those. */
     _Atomic uint64_t headroom_at_ms; /* When the process's memory was last looked at. */
@@ -64,6 +66,10 @@ struct snapshot_pass {
     struct stash_tail main_tail;
     struct stash_tail string_tail;
     pthread_t pump;
+
+    /* For the sink's thread. */
+    struct compression_pace compression;
+    uint64_t sent_bytes;
 
     /* For the fields of this group. Nothing is encoded while it is held. */
     pthread_mutex_t lock;

@@ -632,6 +632,8 @@ static bool copy(struct slot_export *export) {
     }
     flush(export, false);
     if (is_over(export)) return false;
+    slot_stream_pace_compression(export->stream, export->flushed_bytes,
+                                 export->flushed_bytes - export->answered_bytes);
     pace_writers(export);
     if (is_over(export)) return false;
     if (export->move->state != MOVE_STREAM || !is_caught_up(export)) return has_more;

@@ -14,10 +14,13 @@
 #include "server/dispatch/execution/suspension.h"
 #include "server/image/image.h"
 #include "server/keyspace/passes.h"
+#include "server/snapshot/snapshot.h"
 #include "server/types/generic/generic.h"
 
 enum { BUCKETS_A_STEP = 16 };       /* About a hundred keys under one lock. */
 enum { MEMORY_PATIENCE_MS = 3000 }; /* For the stash to spill, and the link to be read. */
+/* The target has not kept up if so many bytes wait for its answer. No socket buffer can hide those. */
+enum { BACKLOG_BYTES = 2 << 20, PROOF_BYTES = 3 * BACKLOG_BYTES };
 
 enum slot_phase { SLOT_AHEAD, SLOT_IN_WALK, SLOT_BEHIND };
 
@@ -47,6 +50,11 @@ struct slot_stream {
     uint64_t lacks_memory_ms; /* Since when the next batch of that step has not fitted; or 0. */
     bool has_lost_parts;      /* The stash's file could not be read. */
     _Atomic bool has_own_commands;
+    struct compression_pace compression;
+
+    /* Writers encode values too. */
+    _Atomic bool is_compressing;
+    _Atomic uint64_t saved_bytes;
 
     pthread_mutex_t lock; /* A leaf, for all that follows. */
     struct slot_queue ready;
@@ -107,7 +115,10 @@ static void write_whole(struct slot_stream *stream, const struct record *record,
         return;
     struct buffer payload = {0};
     enum ledger_account previous = ledger_enter(LEDGER_SLOT_MOVES);
-    generic_write_payload(type, record, stream->pass->modules->settings.types, &payload);
+    uint64_t saved_bytes =
+        generic_encode_payload(type, record, stream->pass->modules->settings.types,
+                               atomic_load(&stream->is_compressing), &payload);
+    if (saved_bytes > 0) atomic_fetch_add(&stream->saved_bytes, saved_bytes);
     writer->key = record_key(record);
     command_writer_begin(writer, "RESTORE");
     command_writer_add_number(writer, record_has_deadline(record) ? record_deadline_ms(record) : 0);
@@ -410,6 +421,9 @@ struct slot_stream *slot_stream_create(struct slot_pass *pass, const struct slot
     struct slot_stream *stream = ledger_alloc_zero(LEDGER_SLOT_MOVES, sizeof(*stream));
     stream->pass = pass;
     stream->knows_own_commands = knows_own_commands;
+    stream->compression = compression_pace_begin(
+        snapshot_link_compression(pass->modules->snapshotter), PROOF_BYTES, clock_monotonic_us());
+    stream->is_compressing = stream->compression.is_compressing;
     stream->slots = *slots;
     stream->step_db = DATABASE_MAX;
     image_store_init(&stream->store, &(struct image_store_options){
@@ -449,4 +463,16 @@ void slot_stream_destroy(struct slot_stream *stream) {
         drop_first_value(stream);
     stream->pass->stream_count--;
     databases_defer(databases_of(stream), free_job, stream);
+}
+
+void slot_stream_pace_compression(struct slot_stream *stream, uint64_t taken_bytes,
+                                  uint64_t unanswered_bytes) {
+    size_t ready_bytes = slot_stream_state(stream).ready_bytes;
+    const struct compression_progress progress = {
+        .now_us = clock_monotonic_us(),
+        .wire_bytes = taken_bytes + ready_bytes,
+        .saved_bytes = atomic_load(&stream->saved_bytes),
+        .is_backlogged = unanswered_bytes + ready_bytes >= BACKLOG_BYTES,
+    };
+    atomic_store(&stream->is_compressing, compression_pace_update(&stream->compression, progress));
 }

@@ -65,6 +65,11 @@ struct slot_chunk *slot_stream_take(struct slot_stream *stream);
 /* Old parts of huge values go to a temporary file before they take so much memory (image/stash.h). */
 void slot_stream_set_spill_limit(struct slot_stream *stream, size_t bytes);
 
+/* Reports the connection's progress, so that the stream compresses values only while that saves time.
+ * `taken_bytes` are those of all chunks so far. On the walk's thread. */
+void slot_stream_pace_compression(struct slot_stream *stream, uint64_t taken_bytes,
+                                  uint64_t unanswered_bytes);
+
 struct slot_stream_state {
     size_t ready_bytes;    /* Requests that can be sent, */
     size_t held_bytes;     /* and effects that are held back, with old values that are not sent. */

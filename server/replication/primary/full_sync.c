@@ -101,6 +101,14 @@ static enum status write_transfer(void *state, struct bytes bytes) {
     return STATUS_OK;
 }
 
+static bool is_transfer_backlogged(void *state) {
+    struct transfer *transfer = state;
+    pthread_mutex_lock(&transfer->lock);
+    size_t bytes = unread_bytes(transfer);
+    pthread_mutex_unlock(&transfer->lock);
+    return bytes >= pressure_cap_queue(SHARE_SYNC_BUFFER, QUEUE_BYTES_MAX) / 2;
+}
+
 static void done_transfer(void *state, enum status status) {
     struct transfer *transfer = state;
     struct replication *replication = transfer->replication;
@@ -320,6 +328,13 @@ static bool needs_lzf(const struct replication *replication, enum sync_way way) 
     return false;
 }
 
+/* An archive keeps its snapshots for long, so their size matters more than the time of the transfer. */
+static bool is_for_archive(const struct replication *replication, enum sync_way way) {
+    for (REPLICAS_EACH(replica, replication))
+        if (waits_for(replica, way) && replica->peer.is_archiver) return true;
+    return false;
+}
+
 static void begin_for_links(struct replication *replication, enum sync_way way) {
     struct transfer *transfer = ledger_alloc_zero(LEDGER_SNAPSHOT, sizeof(*transfer));
     transfer->replication = replication;
@@ -332,6 +347,7 @@ static void begin_for_links(struct replication *replication, enum sync_way way) 
     const struct snapshot_sink sink = {
         .write = write_transfer,
         .done = done_transfer,
+        .is_backlogged = is_for_archive(replication, way) ? NULL : is_transfer_backlogged,
         .state = transfer,
         .is_read_at_once = !needs_lzf(replication, way),
         .unreadable = way == SYNC_OF_SLOTS ? 0 : ~(1u << way % RDB_DIALECT_COUNT),

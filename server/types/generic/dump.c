@@ -30,12 +30,12 @@ static void write_value(const struct data_type *type, const struct record *recor
     rdb_write_dump_footer(writer);
 }
 
-static void write_payload(const struct data_type *type, const struct record *record,
-                          enum rdb_dialect dialect, struct buffer *out) {
+static uint64_t write_payload(const struct data_type *type, const struct record *record,
+                              enum rdb_dialect dialect, bool is_compressing, struct buffer *out) {
     struct rdb_writer writer;
     rdb_writer_init(&writer, &(struct rdb_writer_options){
                                  .has_checksum = true,
-                                 .is_compressing = true,
+                                 .is_compressing = is_compressing,
                                  .dialect = dialect,
                              });
     write_value(type, record, &writer);
@@ -45,7 +45,9 @@ static void write_payload(const struct data_type *type, const struct record *rec
     } else {
         buffer_append_bytes(out, buffer_view(&writer.buffer));
     }
+    uint64_t saved_bytes = writer.saved_bytes;
     rdb_writer_deinit(&writer);
+    return saved_bytes;
 }
 
 enum rdb_dialect generic_payload_dialect(const struct data_type *type, const struct record *record,
@@ -55,9 +57,16 @@ enum rdb_dialect generic_payload_dialect(const struct data_type *type, const str
     return rdb_dialect_choose(features, (enum rdb_dialect)options->rdb_dialect, 0);
 }
 
+uint64_t generic_encode_payload(const struct data_type *type, const struct record *record,
+                                const struct data_type_options *options, bool is_compressing,
+                                struct buffer *out) {
+    return write_payload(type, record, generic_payload_dialect(type, record, options),
+                         is_compressing, out);
+}
+
 void generic_write_payload(const struct data_type *type, const struct record *record,
                            const struct data_type_options *options, struct buffer *out) {
-    write_payload(type, record, generic_payload_dialect(type, record, options), out);
+    generic_encode_payload(type, record, options, true, out);
 }
 
 static enum status append_if_it_fits(void *arg, struct bytes bytes) {
@@ -269,7 +278,7 @@ static void propagate_in_oldest_dialect(struct command_context *context,
     const struct data_type *type = databases_type(context->databases, record);
     unsigned features = type->rdb_features != NULL ? type->rdb_features(record) : 0;
     struct buffer payload = {0};
-    write_payload(type, record, rdb_dialect_choose(features, RDB_DIALECT_REDIS, 0), &payload);
+    write_payload(type, record, rdb_dialect_choose(features, RDB_DIALECT_REDIS, 0), true, &payload);
     words[3] = buffer_view(&payload);
     if ((features & (RDB_FEATURE_STREAM_PRODUCERS | RDB_FEATURE_STREAM_NACKS)) == 0) {
         context_propagate(context, words, count);
@@ -278,7 +287,7 @@ static void propagate_in_oldest_dialect(struct command_context *context,
         guarded_effect_begin(&effect, context, words[1], words, count);
         if (guarded_effect_wants_fallback(&effect)) {
             buffer_clear(&payload);
-            write_payload(type, record, RDB_DIALECT_COMMON, &payload);
+            write_payload(type, record, RDB_DIALECT_COMMON, true, &payload);
             words[3] = buffer_view(&payload);
             guarded_effect_add_fallback(&effect, words, count);
         }

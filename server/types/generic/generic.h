@@ -24,3 +24,7 @@ enum rdb_dialect generic_payload_dialect(const struct data_type *type, const str
 /* Writes the payload of DUMP: the value and its frame. */
 void generic_write_payload(const struct data_type *type, const struct record *record,
                            const struct data_type_options *options, struct buffer *out);
+/* The same with or without compression of strings. Returns the bytes that compression has saved. */
+uint64_t generic_encode_payload(const struct data_type *type, const struct record *record,
+                                const struct data_type_options *options, bool is_compressing,
+                                struct buffer *out);
