@@ -4,6 +4,7 @@ import dataclasses
 import itertools
 import sys
 import time
+import uuid
 from collections.abc import Callable, Sequence
 
 from bench_data import Data
@@ -91,8 +92,17 @@ OTHER_SMALL_SETS: list[DataSet] = [
     ('sorted sets of 10 timestamps, shrunk to 5', b'limit:', 100000,
      lambda data, key: shrunk(limiter(data, key, 10), ['ZPOPMIN', key], 5)),
 ]
+# All keys get their first element, then their second, and so on. Each step leaves gaps where the keys were before.
+GROWN_SETS: list[DataSet] = [
+    ('sets of 1 to 6 UUIDs', b'tokens:', 200000,
+     lambda data, key: [['SADD', key, str(uuid.UUID(bytes=data.random.randbytes(16)))] for _ in range(1 + data.number(6))]),
+    ('lists of 8 short texts', b'notes:', 200000, lambda data, key: [['RPUSH', key, data.words(3)] for _ in range(8)]),
+    ('sets of some 50 numbers', b'likes:', 50000,
+     lambda data, key: [['SADD', key, data.number(10 ** 8)] for _ in range(data.spread(40))]),
+]
 TABLES = {'resident bytes a key': DATA_SETS, 'resident bytes a small collection': SMALL_SETS,
-          'resident bytes a key, other small collections': OTHER_SMALL_SETS}
+          'resident bytes a key, other small collections': OTHER_SMALL_SETS,
+          'resident bytes a key, grown an element at a time': GROWN_SETS}
 
 
 def measure(bench: Bench, tables: Tables, keys: int | None, quiet_s: float) -> None:
@@ -104,19 +114,21 @@ def measure(bench: Bench, tables: Tables, keys: int | None, quiet_s: float) -> N
     for title, data_sets in TABLES.items():
         scaled = [(name, prefix, max(1, count * scale // 10 ** 6), make) for name, prefix, count, make in data_sets]
         products = [*bench.products, compressed] if data_sets is DATA_SETS else bench.products
-        for name, product, figure in growth(bench, products, data, scaled, quiet_s):
+        for name, product, figure in growth(bench, products, data, scaled, quiet_s, in_turns=data_sets is GROWN_SETS):
             tables.add(title, name, product, figure)
 
 
 def growth(bench: Bench, products: Sequence[Product], data: Data, data_sets: list[DataSet],
-           quiet_s: float) -> list[tuple[str, str, float]]:
+           quiet_s: float, in_turns: bool = False) -> list[tuple[str, str, float]]:
     """Growth of the resident memory for a key, by data set and product. Each data set is in fresh servers."""
     ports = itertools.count(bench.port)
     filled = []
     with contextlib.ExitStack() as running:  # All servers stay up, so that they share one pause.
         for name, prefix, count, make in data_sets:
             print(f'memory: {name}', file=sys.stderr)
-            requests = [encode(command) for _ in range(count) for command in make(data, prefix + data.id())]
+            by_key = [list(map(encode, make(data, prefix + data.id()))) for _ in range(count)]
+            groups = itertools.zip_longest(*by_key) if in_turns else by_key
+            requests = [request for each in groups for request in each if request]
             servers = [running.enter_context(Server(product, next(ports), bench.server_cpus, ['io-threads 1']))
                        for product in products]
             if make is devices:

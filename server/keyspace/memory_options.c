@@ -172,24 +172,35 @@ const struct option memory_option_rows[] = {
     {
         .name = "activedefrag",
         .field = OPTION_BOOL(struct memory_options, defrag.is_on),
+        .acts_once_set = true,
         .live = true,
         .doc = "Enable active defragmentation, which moves values so that mostly empty memory "
                "pages can be freed. With no, it runs only when fragmentation would push the "
-               "process over its memory limit.",
+               "process over its memory limit. While it is unset, defragmentation is on, although "
+               "CONFIG GET shows no.",
     },
     {
         .name = "active-defrag-ignore-bytes",
         .field = OPTION_MEMORY(struct memory_options, defrag.ignore_bytes),
         .range = {.initial = 100 << 20, .min = 1, .max = INT64_MAX},
+        .acts_once_set = true,
         .live = true,
-        .doc = "Do not start defragmentation if less than this many bytes are wasted.",
+        .doc = "Do not start defragmentation if less than this many bytes are wasted. While both "
+               "this option and activedefrag are unset, the limit is 4 MB.",
     },
     DEFRAG_NUMBER("active-defrag-threshold-lower", threshold_lower, 10, 0, 1000,
                   "Fragmentation, in percent, at which defragmentation starts."),
     DEFRAG_NUMBER("active-defrag-threshold-upper", threshold_upper, 100, 0, 1000,
                   "Fragmentation, in percent, at which defragmentation uses the most CPU time."),
-    DEFRAG_NUMBER("active-defrag-cycle-min", cycle_min, 1, 1, 99,
-                  "Minimum CPU time for defragmentation, in percent of one CPU."),
+    {
+        .name = "active-defrag-cycle-min",
+        .field = OPTION_UINT(struct memory_options, defrag.cycle_min),
+        .range = {.initial = 1, .min = 1, .max = 99},
+        .acts_once_set = true,
+        .live = true,
+        .doc = "Minimum CPU time for defragmentation, in percent of one CPU. While both this "
+               "option and activedefrag are unset, it is 10.",
+    },
     DEFRAG_NUMBER("active-defrag-cycle-max", cycle_max, 25, 1, 99,
                   "Maximum CPU time for defragmentation, in percent of one CPU."),
     DEFRAG_NUMBER("active-defrag-cycle-us", cycle_us, 500, 0, 100000,

@@ -5,7 +5,9 @@
 #include "server/base/clock.h"
 #include "server/base/ledger.h"
 #include "server/base/mem.h"
+#include "server/base/minmax.h"
 #include "server/base/pressure/pressure.h"
+#include "server/config/config.h"
 #include "server/dispatch/execution/between_commands.h"
 #include "server/keyspace/compaction.h"
 #include "server/waiting/session_host.h"
@@ -15,6 +17,8 @@ enum {
     CACHES_US = 100 * 1000,  /* after which threads have given back their caches; */
     VAIN_REST_US = 30000000, /* after a walk that moved almost nothing. */
     VAIN_SHARE = 1000,       /* "Almost nothing" is one block in so many. */
+    AUTOMATIC_IGNORE_BYTES = 4 << 20,
+    AUTOMATIC_CYCLE_MIN = 10,
     TIMER_STEP_US = 1000,
     STRETCH_US = 50,
     ROUND_SLACK_US = 10000, /* The node has other work. */
@@ -23,6 +27,9 @@ enum {
 
 struct defrag {
     struct defrag_setup setup;
+    struct defrag_options options; /* Those in force. */
+    bool is_automatic;
+    uint64_t immovable_bytes; /* The waste after a walk that moved almost nothing. */
     struct databases *databases;
     struct compaction compaction;
     bool can_tell; /* Which blocks are worth moving. */
@@ -58,7 +65,20 @@ void defrag_destroy(struct defrag *defrag) {
 }
 
 static const struct defrag_options *options_of(const struct defrag *defrag) {
-    return defrag->setup.options;
+    return &defrag->options;
+}
+
+static void read_options(struct defrag *defrag) {
+    const struct config *config = defrag->setup.config;
+    struct defrag_options *options = &defrag->options;
+    *options = *defrag->setup.options;
+    defrag->is_automatic = config != NULL && !config_is_given(config, "activedefrag");
+    if (!defrag->is_automatic) return;
+    options->is_on = defrag->can_tell;
+    if (!config_is_given(config, "active-defrag-ignore-bytes"))
+        options->ignore_bytes = AUTOMATIC_IGNORE_BYTES;
+    if (!config_is_given(config, "active-defrag-cycle-min"))
+        options->cycle_min = min_u64(AUTOMATIC_CYCLE_MIN, options->cycle_max);
 }
 
 bool defrag_is_possible(const struct defrag *defrag) {
@@ -68,11 +88,15 @@ bool defrag_is_possible(const struct defrag *defrag) {
 /* -- how much is wasted -- */
 
 /* Which share of a processor it is worth, in percent; 0: none. */
-static uint32_t worthy_percent(const struct defrag_options *options) {
+static uint32_t worthy_percent(struct defrag *defrag) {
+    const struct defrag_options *options = options_of(defrag);
     struct mem_stats memory;
     mem_stats_read(&memory);
     if (memory.allocated_bytes == 0 || memory.active_bytes <= memory.allocated_bytes) return 0;
     uint64_t wasted = memory.active_bytes - memory.allocated_bytes;
+    // An idle server must not walk its keys again and again for pages that it can't free.
+    defrag->immovable_bytes = min_u64(defrag->immovable_bytes, wasted);
+    if (defrag->is_automatic) wasted -= defrag->immovable_bytes;
     double percent = (double)wasted * 100 / (double)memory.allocated_bytes;
     double lower = (double)options->threshold_lower;
     double upper = (double)options->threshold_upper;
@@ -96,7 +120,7 @@ static void set_active(struct defrag *defrag, uint32_t percent, uint64_t now_us)
 static void look(struct defrag *defrag, uint64_t now_us) {
     const struct defrag_options *options = options_of(defrag);
     if (now_us < defrag->look_us) return;
-    uint32_t percent = worthy_percent(options);
+    uint32_t percent = worthy_percent(defrag);
     if (percent == 0 && defrag->is_walking) percent = (uint32_t)options->cycle_min;
     set_active(defrag, percent, now_us);
     defrag->look_us = now_us + LOOK_US;
@@ -139,6 +163,9 @@ static void end_walk(struct defrag *defrag, uint64_t now_us) {
     if (moved > seen / VAIN_SHARE) return;
     set_active(defrag, 0, now_us);
     defrag->look_us = now_us + VAIN_REST_US;
+    struct mem_stats memory;
+    mem_stats_read(&memory);
+    defrag->immovable_bytes = sub_or_zero(memory.active_bytes, memory.allocated_bytes);
     pressure_expect_gaps(false);
 }
 
@@ -242,8 +269,9 @@ static uint64_t work(struct defrag *defrag, struct dispatch_worker *worker) {
 
 static uint64_t run_round(struct defrag *defrag, struct dispatch_worker *worker) {
     bool moves_all = defrag->compaction.mover.moves_all;
-    if (LIKELY(!options_of(defrag)->is_on && !moves_all &&
-               atomic_load_explicit(&defrag->percent, memory_order_relaxed) == 0))
+    read_options(defrag);
+    if (!options_of(defrag)->is_on && !moves_all &&
+        atomic_load_explicit(&defrag->percent, memory_order_relaxed) == 0)
         return 0;
     uint64_t now_us = clock_monotonic_us();
     bool may_work = (options_of(defrag)->is_on || moves_all) &&

@@ -65,6 +65,7 @@ static bool create(struct command_modules *modules, struct start_error *error) {
     modules->defrag = defrag_create(&(struct defrag_setup){
         .dispatcher = modules->dispatcher,
         .options = &settings->memory.defrag,
+        .config = modules->config,
         .host = modules->host,
     });
     modules->eviction = eviction_create(&(struct eviction_options){

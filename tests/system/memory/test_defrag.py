@@ -16,7 +16,8 @@ KEYS, ELEMENTS = 60000, 30000
 # Of the pages to what is in use. What OpenSSL has allocated can't be moved.
 RATIO_MAX = 1.15 if tls_mode.IS_ON else 1.1
 LARGE = ['large:' + kind for kind in ('hash', 'set', 'zset', 'list', 'stream')]
-EAGER = {'enable-debug-command': 'yes', 'active-defrag-ignore-bytes': '1mb', 'active-defrag-threshold-lower': 5, 'active-defrag-cycle-min': 20, 'active-defrag-cycle-max': 50}
+EAGER = {'enable-debug-command': 'yes', 'activedefrag': 'no',
+         'active-defrag-ignore-bytes': '1mb', 'active-defrag-threshold-lower': 5, 'active-defrag-cycle-min': 20, 'active-defrag-cycle-max': 50}
 
 
 def figures(node):
@@ -60,6 +61,21 @@ def test_frees_pages_and_changes_nothing(fragmented):
     assert int(seen['total_active_defrag_time']) > 0 and seen['current_active_defrag_time'] == '0'
     node.call('CONFIG', 'RESETSTAT')
     assert figures(node)['active_defrag_hits'] == '0'
+
+
+def test_collections_that_grew_are_compacted_by_default(lab):
+    """Each step of growth moves the keys that go on growing to the next size class, and leaves gaps between the others."""
+    node = lab.node()
+    grow = "for i = 1, 60000 do if i % 6 >= tonumber(ARGV[1]) then redis.call('SADD', 'set:' .. i, ARGV[1] .. ARGV[2]) end end"
+    node.call('CONFIG', 'SET', 'activedefrag', 'no')  # The value that CONFIG GET shows, but now it is explicit.
+    automatic = lab.node()
+    for step in range(6):
+        for each in node, automatic:
+            each.call('EVAL', grow, 0, step, 'x' * 60)
+    wait_for(lambda: int(figures(automatic)['active_defrag_key_hits']) > 10000 and ratio(automatic) < 1.5, 'the gaps are closed',
+             timeout=60.0)
+    assert automatic.call('CONFIG', 'GET', 'activedefrag') == [b'activedefrag', b'no']
+    assert figures(node)['active_defrag_hits'] == '0' and ratio(node) > 1.5
 
 
 def write(node, seed, rounds):
