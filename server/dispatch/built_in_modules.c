@@ -10,10 +10,12 @@ static const char *module_of(const struct data_type *type) {
 }
 
 static bool is_first_of_module(const struct data_type *const *types, unsigned code) {
+    const char *module = module_of(types[code]);
+    if (module[0] == '\0') return false;
     unsigned first = 0;
-    while (strcmp(module_of(types[first]), module_of(types[code])) != 0)
+    while (module_of(types[first])[0] != module[0] || strcmp(module_of(types[first]), module) != 0)
         first++;
-    return first == code && module_of(types[code])[0] != '\0';
+    return first == code;
 }
 
 const struct data_type *built_in_module_at(const struct command_modules *modules, unsigned index) {

@@ -57,3 +57,7 @@ bool census_changes_have(struct census_changes changes, struct bytes name); /* O
 
 /* Also stops a census that has not ended. */
 void census_destroy(struct census *census);
+
+/* Prefetches the keys of the slots that the scan will reach soon after `slot`. It waits for no lock. The
+ * calling thread holds its turn and no slot. */
+void census_prefetch_after(struct databases *databases, unsigned db, uint16_t slot);

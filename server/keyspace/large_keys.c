@@ -37,10 +37,14 @@ static uint64_t size_of(uint64_t entry) {
     return entry & ((1u << SIZE_BITS) - 1);
 }
 
-void large_keys_offer(struct databases *databases, uint64_t locator, uint64_t bytes) {
-    uint64_t fresh = bytes < LARGE_KEY_MIN_BYTES ? 0 : locator << SIZE_BITS | encode_size(bytes);
+static _Atomic uint64_t *set_of(struct databases *databases, uint64_t locator) {
     uint64_t set_index = (locator * UINT64_C(0x9e3779b97f4a7c15) >> 40) % SET_COUNT;
-    _Atomic uint64_t *set = &databases->large_keys[set_index * SET_ENTRIES];
+    return &databases->large_keys[set_index * SET_ENTRIES];
+}
+
+/* `fresh` is the new entry of the locator, or 0 to remove it. */
+static void offer(struct databases *databases, uint64_t locator, uint64_t fresh) {
+    _Atomic uint64_t *set = set_of(databases, locator);
     // A lost race means that another thread has changed the set, so a few attempts are enough.
     for (int attempt = 0; attempt < SET_ENTRIES; attempt++) {
         unsigned target = 0;
@@ -55,6 +59,23 @@ void large_keys_offer(struct databases *databases, uint64_t locator, uint64_t by
         }
         if (is_listed ? old == fresh : size_of(old) >= size_of(fresh)) return;
         if (atomic_compare_exchange_strong(&set[target], &old, fresh)) return;
+    }
+}
+
+void large_keys_offer(struct databases *databases, uint64_t locator, uint64_t bytes) {
+    offer(databases, locator,
+          bytes < LARGE_KEY_MIN_BYTES ? 0 : locator << SIZE_BITS | encode_size(bytes));
+}
+
+void large_keys_rename(struct databases *databases, const struct key *from, const struct key *to) {
+    uint64_t old_locator = large_keys_locator(from->slot, from->order);
+    _Atomic uint64_t *set = set_of(databases, old_locator);
+    for (unsigned i = 0; i < SET_ENTRIES; i++) {
+        uint64_t entry = atomic_load_explicit(&set[i], memory_order_relaxed);
+        if (entry == 0 || entry >> SIZE_BITS != old_locator) continue;
+        uint64_t locator = large_keys_locator(to->slot, to->order);
+        (void)atomic_compare_exchange_strong(&set[i], &(uint64_t){entry}, 0);
+        return offer(databases, locator, locator << SIZE_BITS | size_of(entry));
     }
 }
 

@@ -27,6 +27,9 @@ void large_keys_offer(struct databases *databases, uint64_t locator, uint64_t by
 void large_keys_note(struct databases *databases, const struct key *key,
                      const struct record *record);
 
+/* Gives the entry of a renamed key, if it has one, to its new name. */
+void large_keys_rename(struct databases *databases, const struct key *from, const struct key *to);
+
 /* For a flush or a load, since the entries of the former keys would keep smaller keys out. */
 void large_keys_clear(struct databases *databases);
 void large_keys_copy(struct databases *to, const struct databases *from);

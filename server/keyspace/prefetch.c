@@ -1,5 +1,6 @@
 /* Prefetching for several keys. Each step needs the memory that the step before it has prefetched.
  * Doing a step for all keys at once lets the memory accesses overlap. */
+#include "server/keyspace/census.h"
 #include "server/keyspace/keyspace_internal.h"
 
 static NOINLINE void prefetch_leaf(const struct databases *databases, unsigned db, uint16_t slot) {
@@ -133,4 +134,17 @@ void databases_prefetch(struct databases *databases, unsigned db, const struct k
     if (has_elements) return prefetch_elements(keyspace, keys, count);
     for (uint32_t i = 0; i < count; i++)
         prefetch_record(databases->slots, &keyspace->tables, keys[i].key);
+}
+
+void census_prefetch_after(struct databases *databases, unsigned db, uint16_t slot) {
+    enum { RECORDS_AHEAD = 2, BUCKETS_AHEAD = 5, TABLE_AHEAD = 10 };
+    const struct keyspace *keyspace = keyspace_at(databases, db);
+    if (keyspace == NULL || slot + (unsigned)TABLE_AHEAD >= SLOT_COUNT) return;
+    databases_prefetch_slot(databases, db, slot + TABLE_AHEAD, false);
+    table_prefetch(slot_tables_view(&keyspace->tables, slot + BUCKETS_AHEAD), 0);
+    struct slot_lock *lock = &databases->slots[slot + RECORDS_AHEAD].lock;
+    if (databases_slot_count(databases, db, slot + RECORDS_AHEAD) == 0 || !slot_lock_try(lock))
+        return;
+    table_prefetch_start(slot_tables_view(&keyspace->tables, slot + RECORDS_AHEAD), 1);
+    slot_lock_release(lock);
 }

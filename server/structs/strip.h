@@ -36,6 +36,8 @@ enum {
 extern const uint8_t strip_entry_lengths[256];
 
 static ALWAYS_INLINE const uint8_t *strip_next(const uint8_t *entry) {
+    // A search waits for each length in turn, and a predicted branch is faster than a second load.
+    if (LIKELY(entry[0] < STRIP_TAG_SMALL)) return entry + 1 + entry[0];
     size_t len = strip_entry_lengths[entry[0]];
     if (LIKELY(len != 0)) return entry + len;
     uint32_t text_len;

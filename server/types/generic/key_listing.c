@@ -33,7 +33,7 @@ struct listing {
     struct slot_set expiring_slots;
     /* Hidden at the start or at the end. So the slots of an atomic move appear together or not at all. */
     struct slot_set omitted_slots;
-    struct census_changes changes[SLOT_COUNT];
+    struct buffer changes; /* struct census_changes, for each slot that has any. */
 };
 
 static bool matches(void *arg, struct bytes name) {
@@ -115,6 +115,7 @@ static bool scan_slots(struct listing *listing) {
                        databases_hasher(context->databases), collect, listing);
         census_add_slot(listing->census, context->keyspace, (uint16_t)slot);
         offload_unlock_slot(context);
+        census_prefetch_after(context->databases, context->session->db, (uint16_t)slot);
         listing->slot_ends[slot] = listing->reply->out->len;
         if (listing->expiring.len > expiring_len) slot_set_add(&listing->expiring_slots, slot);
         expect_names(listing, slot);
@@ -167,7 +168,8 @@ static void remove_outdated(struct listing *listing, int64_t hidden_until_ms) {
     size_t end = listing->mark;
     size_t offset = listing->mark;
     for (unsigned slot = listing->first_slot; slot <= listing->walk->last_slot; slot++) {
-        struct census_changes changes = listing->changes[slot];
+        struct census_changes changes = census_changes_in(listing->census, (uint16_t)slot);
+        if (changes.count > 0) buffer_append(&listing->changes, &changes, sizeof(changes));
         bool is_omitted = slot_set_has(&listing->omitted_slots, slot);
         if (changes.count == 0 && !is_omitted && !slot_set_has(&listing->expiring_slots, slot)) {
             end = keep_names(out, end, offset, listing->slot_ends[slot]);
@@ -191,9 +193,10 @@ static void remove_outdated(struct listing *listing, int64_t hidden_until_ms) {
 
 static void add_changed(struct listing *listing, int64_t hidden_until_ms) {
     struct key_walk *walk = listing->walk;
-    for (unsigned slot = listing->first_slot; slot <= walk->last_slot; slot++) {
-        for (size_t i = 0; i < listing->changes[slot].count; i++) {
-            const struct census_note *note = listing->changes[slot].notes[i];
+    const struct census_changes *slots = (const struct census_changes *)listing->changes.data;
+    for (size_t at = 0; at < listing->changes.len / sizeof(*slots); at++) {
+        for (size_t i = 0; i < slots[at].count; i++) {
+            const struct census_note *note = slots[at].notes[i];
             if (!note->exists || (note->deadline_ms != 0 && note->deadline_ms <= hidden_until_ms) ||
                 slot_set_has(&listing->omitted_slots, note->slot))
                 continue;
@@ -214,8 +217,6 @@ static void finish_reply(struct listing *listing) {
         return;
     }
     if (walk->context->sees_expired) hidden_until_ms = INT64_MIN;
-    for (unsigned slot = listing->first_slot; slot <= walk->last_slot; slot++)
-        listing->changes[slot] = census_changes_in(listing->census, (uint16_t)slot);
     omit_hidden_slots(listing);
     remove_outdated(listing, hidden_until_ms);
     add_changed(listing, hidden_until_ms);
@@ -233,5 +234,6 @@ void key_walk_list(struct key_walk *walk, unsigned first_slot) {
     if (scan_slots(listing) && await_commands_on_expiring(listing)) finish_reply(listing);
     census_destroy(listing->census);
     buffer_deinit(&listing->expiring);
+    buffer_deinit(&listing->changes);
     mem_free(listing);
 }

@@ -8,7 +8,7 @@
 #include "server/base/pressure/pressure.h"
 #include "server/dispatch/execution/command_room.h"
 #include "server/dispatch/modules.h"
-#include "server/dispatch/stats/key_growth.h"
+#include "server/keyspace/large_keys.h"
 #include "server/structs/body.h"
 #include "server/types/generic/generic.h"
 #include "server/types/generic/generic_internal.h"
@@ -46,7 +46,7 @@ static void rename_record(struct command_context *context, const struct key *sou
     bool may_be_large = !has_embedded_body(record);
     context_insert_take(context, target, record_with_key(record, target->name));
     context_changed(context, source, EVENT_GENERIC, "rename_from");
-    if (may_be_large) key_growth_expect(context);
+    if (may_be_large) large_keys_rename(context->databases, source, target);
     context_changed(context, target, EVENT_GENERIC, "rename_to");
     if (was_there) context_overwritten(context, target, old_type, new_type);
     context->changes--; // One change, of two keys.

@@ -19,9 +19,14 @@ static inline bool find_index(struct set_integers integers, int64_t member, size
     size_t low = 0;
     *out = 0;
     if (integers.count == 0) return false;
-    for (size_t left = integers.count; left > 1; left -= left / 2)
-        low += set_integers_get(integers, low + left / 2) <= member ? left / 2 : 0;
-    int64_t here = set_integers_get(integers, low);
+    // `rest` begins at `low`, so no probe waits for a multiplication.
+    struct set_integers rest = integers;
+    for (size_t left = integers.count; left > 1; left -= left / 2) {
+        size_t mask = 0 - (size_t)(set_integers_get(rest, left / 2) <= member);
+        rest.members += left / 2 * integers.width & mask;
+        low += left / 2 & mask;
+    }
+    int64_t here = set_integers_get(rest, 0);
     *out = low + (here < member);
     return here == member;
 }

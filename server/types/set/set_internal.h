@@ -64,10 +64,6 @@ void set_pick_different(const struct record *record, struct rng *rng, size_t cou
 void set_pop_from_strip(struct record *record, struct rng *rng, size_t count,
                         void (*visit)(void *arg, const struct listpack_value *member), void *arg);
 
-/* Appends a member that the strip lacks. False, with nothing changed, if that exceeds a limit. */
-bool set_append_to_strip(struct record *record, struct bytes member,
-                         const struct data_type_options *options);
-
 /* Ends the removal of members: deletes an empty set, and fits any other. */
 void set_finish_removal(struct command_context *context, const struct key *key,
                         struct table_entry *entry);

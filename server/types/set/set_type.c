@@ -174,12 +174,41 @@ static NOINLINE enum status add_checked(struct record *record, struct table_load
     return rdb_reader_fail(loading->reader, STATUS_BAD_FORMAT, "Duplicate set members detected");
 }
 
+/* New members of a strip. They are appended together, since each change of a body may resize it. */
+struct member_batch {
+    size_t len;
+    uint32_t count;
+    uint8_t strip[4096];
+};
+
+/* False if the member is too long for a strip, or for the rest of the batch. */
+static bool batch_add(struct member_batch *batch, struct bytes member,
+                      const struct data_type_options *options) {
+    if (member.len > options->set_max_listpack_value ||
+        batch->len + member.len + STRIP_FRAME_MAX > sizeof(batch->strip))
+        return false;
+    struct strip_entry entry;
+    strip_encode(member, &entry);
+    batch->len = (size_t)(strip_write(batch->strip + batch->len, &entry) - batch->strip);
+    batch->count++;
+    return true;
+}
+
+static void batch_flush(struct member_batch *batch, struct record *record) {
+    if (batch->count == 0) return;
+    memcpy(body_splice(record, body_of(record).len, 0, batch->len, batch->count), batch->strip,
+           batch->len);
+    batch->len = batch->count = 0;
+}
+
 static FLATTEN enum status add_members(struct record *record, struct rdb_reader *reader,
                                        const struct set_policy *policy) {
     uint64_t count = 0;
     enum status status = rdb_read_count(reader, &count);
     bool is_short = count <= policy->options->set_max_listpack_entries;
     struct member_filter filter = {0};
+    struct member_batch batch;
+    batch.len = batch.count = 0;
     struct table_loading loading = {.reader = reader, .claimed_count = count};
     for (uint64_t i = 0; status == STATUS_OK && i < count; i++) {
         struct bytes member;
@@ -190,10 +219,13 @@ static FLATTEN enum status add_members(struct record *record, struct rdb_reader 
         if (i == 0) set_expect(record, member, count, policy);
         if (is_short && !filter_add(&filter, packed_set_order(&policy->seed, member)) &&
             set_encoding_of(record) == SET_STRIP &&
-            set_append_to_strip(record, member, policy->options))
+            body_of(record).len <= SET_BODY_BYTES_MAX - sizeof(batch.strip) &&
+            batch_add(&batch, member, policy->options))
             continue;
+        batch_flush(&batch, record);
         status = add_checked(record, &loading, member, policy);
     }
+    batch_flush(&batch, record);
     return status;
 }
 

@@ -332,13 +332,6 @@ static bool append_entry(struct record *record, struct bytes member,
     return true;
 }
 
-bool set_append_to_strip(struct record *record, struct bytes member,
-                         const struct data_type_options *options) {
-    struct strip_entry entry;
-    strip_encode(member, &entry);
-    return append_entry(record, member, &entry, options);
-}
-
 static bool add_in_strip(struct record *record, struct bytes member,
                          const struct set_policy *policy) {
     const struct body body = body_of(record);
