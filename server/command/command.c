@@ -142,6 +142,14 @@ static uint32_t single_key_of(const struct command *row) {
     return (uint32_t)spec->index;
 }
 
+static bool has_key_list(const struct command *row) {
+    const struct key_spec *spec = &row->keys[0];
+    return row->class == COMMAND_CLASS_KEYS && row->classify == NULL && row->find_keys == NULL &&
+           (row->flags & COMMAND_TRANSACTION) == 0 && row->keys[1].begin == KEY_BEGIN_NONE &&
+           spec->begin == KEY_BEGIN_INDEX && spec->index == 1 && spec->find == KEY_FIND_RANGE &&
+           spec->last == -1 && spec->step == 1 && (spec->flags & KEY_NOT_KEY) == 0;
+}
+
 static void set_row(struct command_entry *entry, const struct command *row) {
     entry->row = row;
     entry->single_key = single_key_of(row);
@@ -150,6 +158,7 @@ static void set_row(struct command_entry *entry, const struct command *row) {
     bool has_one_slot =
         row->class == COMMAND_CLASS_KEYS && row->classify == NULL && entry->single_key != 0;
     entry->locked_key = has_one_slot ? entry->single_key : UINT32_MAX;
+    entry->has_key_list = has_key_list(row);
     ASSERT((row->flags & COMMAND_SHARES) == 0 ||
            (has_one_slot && (row->flags & COMMAND_READONLY) != 0));
     // A command that reads keys without a lock would see parts of other commands.

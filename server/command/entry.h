@@ -20,6 +20,8 @@ struct command_entry {
     bool has_keys;
     /* single_key, if the command needs that key's slot and nothing else; or UINT32_MAX. */
     uint32_t locked_key;
+    /* The command takes a list of keys, as DEL does. With one key it needs only that key's slot. */
+    bool has_key_list;
     struct bytes name; /* By which clients call it. Empty: they can't (rename-command). */
     char *given_name;  /* Owned; NULL: `name` is the row's. */
     struct command_entry *subcommands;

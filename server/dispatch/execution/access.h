@@ -58,7 +58,7 @@ static inline bool access_grants_allow_key(const struct access_grants *grants, s
     return false;
 }
 
-/* For a command with a locked_key. False does not mean that it is denied. */
+/* For a request with one key and one key spec. False does not mean that it is denied. */
 static inline bool access_grants_allow(const struct access_grants *grants,
                                        const struct command_entry *entry, struct bytes key) {
     return access_grants_allow_key(grants, key, entry->row->keys[0].flags) &&

@@ -22,10 +22,12 @@ static inline void request_find_key(const struct dispatch_worker *worker,
                                     const struct session *session,
                                     struct command_request *request) {
     const struct command_entry *entry = request->entry;
-    request->has_key = entry != NULL && entry->locked_key < request->argc;
+    uint32_t at = entry == NULL ? UINT32_MAX : entry->locked_key;
+    if (UNLIKELY(at >= request->argc) && request->argc == 2 && entry != NULL && entry->has_key_list)
+        at = 1;
+    request->has_key = at < request->argc;
     if (LIKELY(request->has_key))
-        key_init(&request->key, worker->dispatcher->databases, session->db,
-                 request->argv[entry->locked_key]);
+        key_init(&request->key, worker->dispatcher->databases, session->db, request->argv[at]);
 }
 
 /* The member or field that the request names, for struct key_ahead. */
