@@ -12,7 +12,7 @@ dispatch_lib = static_library(
   'execution/fence.c',
 
   # How long a command will take.
-  'execution/cost.c', 'execution/cost_models.c',
+  'execution/cost.c', 'execution/cost_models.c', 'execution/work_budget.c',
 
   # Long requests on the pool.
   'execution/offload.c', 'execution/offload_choice.c', 'execution/offload_proxy.c', 'execution/offload_queue.c',

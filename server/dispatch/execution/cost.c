@@ -24,10 +24,23 @@ static uint64_t cost_of_arguments(uint32_t argc, size_t bytes) {
 static uint64_t add_cost_of_data(uint64_t ns, const struct cost_query *query) {
     const struct cost_model *model = &query->command->cost;
     ns += min_u64(model->estimate(query), COST_MAX_NS);
-    if (UNLIKELY(cost_frees_in_place(query->context->types)) &&
+    if (UNLIKELY(cost_frees_in_place(query->context->types, COST_OVERWRITES)) &&
         model->condition != COST_IF_FREEING && overwrites_key(query->command))
         ns += cost_of_freeing(query);
     return min_u64(ns, COST_MAX_NS);
+}
+
+static uint64_t add_cost_of_request(uint64_t ns, const struct command_context *context) {
+    const struct cost_query query = {
+        .context = context,
+        .command = context->command,
+        .argv = context->argv,
+        .argc = context->argc,
+        .db = context->session->db,
+        .keys = context->keys,
+        .key_count = context->key_count,
+    };
+    return add_cost_of_data(ns, &query);
 }
 
 uint64_t cost_estimate_ns(const struct command_context *context) {
@@ -39,16 +52,12 @@ uint64_t cost_estimate_ns(const struct command_context *context) {
         bytes = 0;
     uint64_t ns = cost_of_arguments(context->argc, bytes);
     if (!cost_model_applies(&context->command->cost, context, context->argc, false)) return ns;
-    const struct cost_query query = {
-        .context = context,
-        .command = context->command,
-        .argv = context->argv,
-        .argc = context->argc,
-        .db = context->session->db,
-        .keys = context->keys,
-        .key_count = context->key_count,
-    };
-    return add_cost_of_data(ns, &query);
+    return add_cost_of_request(ns, context);
+}
+
+uint64_t cost_estimate_worst_ns(const struct command_context *context) {
+    return add_cost_of_request(cost_of_arguments(context->argc, context->request->wire.len),
+                               context);
 }
 
 /* The plan of EXEC does not say which of its keys belong to which command, so this finds them again. */

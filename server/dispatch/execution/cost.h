@@ -5,7 +5,8 @@
  * (command/cost_model.h). An estimate changes nothing, not even an expired key or a statistic.
  *
  * Estimates are meant to be right within a factor of about three. Where the work depends on the
- * contents of a value, as in a search, they assume the worst case.
+ * contents of a value, as in a search, they assume the worst case, and the handler has a budget
+ * (work_budget.h).
  */
 #pragma once
 
@@ -18,8 +19,11 @@
 /* The arguments of a shorter request cost at most a few hundred microseconds. */
 enum { COST_SHORT_REQUEST_BYTES = 4096 };
 
-static inline bool cost_frees_in_place(const struct data_type_options *options) {
-    return !(options->lazy_server_del & options->lazy_user_del & options->lazy_expire);
+static inline bool cost_frees_in_place(const struct data_type_options *options,
+                                       enum cost_freeing reason) {
+    return !(reason == COST_OVERWRITES ? options->lazy_server_del
+             : reason == COST_DELETES  ? options->lazy_user_del
+                                       : options->lazy_expire);
 }
 
 /* Whether the descriptor's estimate concerns a request with `argc` arguments. */
@@ -27,9 +31,14 @@ static inline bool cost_model_applies(const struct cost_model *model,
                                       const struct command_context *context, uint32_t argc,
                                       bool is_queued) {
     if (LIKELY(model->estimate == NULL)) return false;
-    if (model->condition == COST_IF_FREEING) return cost_frees_in_place(context->types);
+    if (model->condition == COST_IF_FREEING)
+        return cost_frees_in_place(context->types, model->argument);
     if (model->condition == COST_IF_ARGUMENT) return argc > model->argument;
     if (model->condition == COST_IF_QUEUED) return is_queued;
+    // A large request can't be abandoned, because it may have reserved memory or consumed its input.
+    if (model->condition == COST_IF_UNBUDGETED)
+        return is_queued || context->in_transaction ||
+               context->request->wire.len >= COST_SHORT_REQUEST_BYTES;
     // Only compression sets this hook.
     return model->condition == COST_ALWAYS ||
            context->worker->dispatcher->modules->after_handler != NULL;
@@ -45,6 +54,9 @@ static inline bool cost_is_negligible(const struct command_context *context) {
 /* The estimate for the context's command, whose guard is held; a shared slot is enough. For EXEC and
  * scripts it covers only their own arguments. O(1) for each key and argument. */
 uint64_t cost_estimate_ns(const struct command_context *context);
+
+/* The same for a command whose handler has used up its work budget. */
+uint64_t cost_estimate_worst_ns(const struct command_context *context);
 
 /* The same for a command that the context's EXEC will run in database `db`. Of `queued`, only the entry
  * and the arguments are used. The worker's keys stay valid. */

@@ -14,7 +14,9 @@ const struct record *cost_record(const struct cost_query *query, uint32_t index)
     if (context->is_shared) return context->worker->guard.shared_record;
     const struct key *key = &query->keys[index];
     const struct keyspace *keyspace =
-        databases_keyspace_if_any(context->databases, query->db, key->slot);
+        LIKELY(!query->is_queued && context->keyspace != NULL)
+            ? context->keyspace
+            : databases_keyspace_if_any(context->databases, query->db, key->slot);
     return keyspace == NULL ? NULL : keyspace_find(keyspace, key);
 }
 
@@ -122,6 +124,13 @@ uint64_t cost_of_first_key(const struct cost_query *query) {
     return cost_of_elements(query, cost_record(query, 0), UINT64_MAX);
 }
 
+uint64_t cost_of_cloning(const struct cost_query *query) {
+    const struct record *record = cost_record(query, 0);
+    if (record == NULL) return 0;
+    return cost_product(type_of(query, record)->free_effort(record), query->command->cost.unit_ns) +
+           cost_of_copying(value_bytes(query, record));
+}
+
 uint64_t cost_of_union(const struct cost_query *query) {
     uint64_t ns = 0;
     for (uint32_t i = first_source(query); i < query->key_count && ns < COST_MAX_NS; i++)
@@ -172,8 +181,17 @@ uint64_t cost_of_decompression(const struct cost_query *query) {
 
 uint64_t cost_of_freeing(const struct cost_query *query) {
     enum { ALLOCATION_NS = 60 };
+    const struct command *command = query->command;
+    uint32_t first = 0;
+    uint32_t end = query->key_count;
+    // With several key specs, either the first key is replaced, or those after it are.
+    if (cost_has_destination(command)) {
+        end = 1;
+    } else if (command->keys[1].begin != KEY_BEGIN_NONE) {
+        first = 1;
+    }
     uint64_t allocations = 0;
-    for (uint32_t i = 0; i < query->key_count; i++) {
+    for (uint32_t i = first; i < end; i++) {
         const struct record *record = cost_record(query, i);
         if (record != NULL) allocations += type_of(query, record)->free_effort(record);
     }

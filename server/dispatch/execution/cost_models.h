@@ -16,10 +16,15 @@ enum cost_condition {
     COST_ALWAYS,
     COST_IF_ARGUMENT,   /* The request has the optional argument with the index `argument`. */
     COST_IF_COMPRESSED, /* compress-values is on. */
-    COST_IF_FREEING,    /* A lazyfree option is off, so the command frees values by itself. */
+    COST_IF_FREEING,    /* The lazyfree option that `argument` names is off: enum cost_freeing. */
     /* The command is part of a transaction. Otherwise it works in steps, or streams its reply. */
     COST_IF_QUEUED,
+    /* The same, but otherwise its handler has a budget (work_budget.h): the estimate is a worst case. */
+    COST_IF_UNBUDGETED,
 };
+
+/* Why a command frees a value. Each reason has its own lazyfree option. */
+enum cost_freeing { COST_OVERWRITES, COST_DELETES, COST_EXPIRES };
 
 /* A command whose cost is asked for. The slots of its keys are locked or shared. */
 struct cost_query {
@@ -41,11 +46,15 @@ enum { COST_FEW_ELEMENTS = 16 };
 #define COST_MODEL(function, ns, index, when)                                                      \
     { .estimate = (function), .unit_ns = (ns), .argument = (index), .condition = (when) }
 #define COST_BY(function, ns) COST_MODEL(function, ns, 0, COST_ALWAYS)
+#define COST_BUDGETED(function, ns) COST_MODEL(function, ns, 0, COST_IF_UNBUDGETED)
 
 /* Every element of the first key. */
 uint64_t cost_of_first_key(const struct cost_query *query);
 #define COST_FIRST_KEY(ns) COST_BY(cost_of_first_key, ns)
 #define COST_STREAMED_KEY(ns) COST_MODEL(cost_of_first_key, ns, 0, COST_IF_QUEUED)
+
+/* Every allocation of the first key, and its bytes. One allocation may hold many elements. */
+uint64_t cost_of_cloning(const struct cost_query *query);
 
 /* Every element of every source. */
 uint64_t cost_of_union(const struct cost_query *query);
@@ -103,10 +112,10 @@ uint64_t cost_of_reservation(const struct cost_query *query);
 uint64_t cost_of_decompression(const struct cost_query *query);
 #define COST_DECOMPRESSES COST_MODEL(cost_of_decompression, 0, 0, COST_IF_COMPRESSED)
 
-/* Deletes or replaces the values of its keys. A command with another estimate need not say so: it is
+/* Deletes or replaces the values of its keys, except those of sources. A command with another estimate need not say so: it is
  * charged for that if it has a destination. */
 uint64_t cost_of_freeing(const struct cost_query *query);
-#define COST_FREES COST_MODEL(cost_of_freeing, 0, 0, COST_IF_FREEING)
+#define COST_FREES(reason) COST_MODEL(cost_of_freeing, 0, reason, COST_IF_FREEING)
 
 /* -- for a type's own estimates -- */
 

@@ -51,7 +51,8 @@ static NOINLINE enum outcome admit_linked_keys(const struct command_context *con
 }
 
 /* The handler has returned without any effect or reply. */
-static COLD enum outcome take_retry(const struct command_context *context) {
+static COLD enum outcome take_retry(const struct command_context *context,
+                                    const struct plan *plan) {
     struct dispatch_worker *worker = context->worker;
     enum retry retry = worker->guard.retry;
     worker->guard.retry = RETRY_NONE;
@@ -60,6 +61,7 @@ static COLD enum outcome take_retry(const struct command_context *context) {
         return OUTCOME_REFUSED;
     }
     session_deferral(context->session)->has_run = true;
+    if (retry == RETRY_ON_POOL) return offload_admit(context, plan);
     return retry == RETRY_WITH_WORLD ? OUTCOME_NEEDS_WORLD : OUTCOME_DEFERRED;
 }
 
@@ -97,7 +99,7 @@ static inline enum outcome run_acquired(struct dispatch_worker *worker, struct s
             session->errors_when_blocked = session->reply.error_count;
             outcome = OUTCOME_BLOCKED;
         }
-        if (UNLIKELY(worker->guard.retry != RETRY_NONE)) outcome = take_retry(&context);
+        if (UNLIKELY(worker->guard.retry != RETRY_NONE)) outcome = take_retry(&context, plan);
         if (UNLIKELY(worker->consumed.request != NULL) && outcome == OUTCOME_RUN &&
             worker->unit.count > 0)
             consume_rest(&context);

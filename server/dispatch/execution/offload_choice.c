@@ -145,6 +145,27 @@ static enum outcome admit_long(const struct command_context *context, const stru
     return OUTCOME_RUN;
 }
 
+enum outcome offload_admit(const struct command_context *context, const struct plan *plan) {
+    if (admit_long(context, plan) != OUTCOME_RUN) return OUTCOME_DEFERRED;
+    note_grant(context->worker, context->session, plan->slot);
+    return OUTCOME_OFFLOADED;
+}
+
+bool offload_takes_attempt(const struct command_context *context) {
+    struct dispatch_worker *worker = context->worker;
+    const struct reply_writer *reply = context->reply;
+    // A request whose estimate applies has been estimated before its handler was called.
+    if (cost_model_applies(&context->command->cost, context, context->argc, false) ||
+        worker->offload != NULL || worker->guard.kind == GUARD_WORLD ||
+        !is_of_client(worker, context->session, context->request) ||
+        session_deferral(context->session)->placement == PLACEMENT_WORKER || reply->is_cut ||
+        reply->lacking_bytes > 0)
+        return false;
+    uint64_t ns = cost_estimate_worst_ns(context);
+    worker->estimated_ns += ns;
+    return ns >= worker->dispatcher->offloading.threshold_ns;
+}
+
 /* For a request that holds the serial lock. True: it could meet a long command and can't be restarted, so
  * it should wait on the pool. */
 static bool guard_script(struct dispatch_worker *worker, const struct plan *plan) {
@@ -176,11 +197,8 @@ NOINLINE enum outcome offload_choose(const struct command_context *context,
     if (plan->is_offloaded ||
         (UNLIKELY(is_long(context, plan) || may_wait) &&
          session_deferral(session)->placement != PLACEMENT_WORKER &&
-         request_suits_proxy(worker->dispatcher, session, context->request, plan->class))) {
-        if (admit_long(context, plan) != OUTCOME_RUN) return OUTCOME_DEFERRED;
-        note_grant(worker, session, plan->slot);
-        return OUTCOME_OFFLOADED;
-    }
+         request_suits_proxy(worker->dispatcher, session, context->request, plan->class)))
+        return offload_admit(context, plan);
     bool may_wake = (plan->flags & (COMMAND_WRITE | COMMAND_MAY_REPLICATE)) != 0;
     if (UNLIKELY(suspension_is_likely(worker->dispatcher)) && may_wake &&
         blocking_delays_write(worker, session, plan->keys, plan->key_count))

@@ -29,7 +29,7 @@ static inline bool offload_may_apply(const struct command_context *context,
                                      const struct plan *plan) {
     const struct command_request *request = context->request;
     return cost_model_applies(&context->command->cost, context, context->argc, false) ||
-           (!request->has_key && (plan->class != COMMAND_CLASS_KEYS || plan->is_offloaded ||
+           (!request->has_key && (plan->class == COMMAND_CLASS_SCRIPT || plan->is_offloaded ||
                                   context->session->transaction != NULL)) ||
            request->wire.len >=
                atomic_load_explicit(&context->worker->dispatcher->short_request_bytes,
@@ -39,6 +39,13 @@ static inline bool offload_may_apply(const struct command_context *context,
 /* After admission, with the guard held. Returns OUTCOME_RUN, OUTCOME_OFFLOADED, or OUTCOME_DEFERRED if a
  * long command must not begin now, or if the command would wake a blocked client that has to wait for one. */
 enum outcome offload_choose(const struct command_context *context, const struct plan *plan);
+
+/* For a handler whose work budget has run out. True: the request should run again on the pool. */
+bool offload_takes_attempt(const struct command_context *context);
+
+/* With the guard held, for a request that is to run on the pool. Returns OUTCOME_OFFLOADED, or
+ * OUTCOME_DEFERRED if a long command must not begin now. */
+enum outcome offload_admit(const struct command_context *context, const struct plan *plan);
 
 /* -- offload_queue.c: the requests that have not begun, in their order --
  *

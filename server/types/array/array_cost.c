@@ -30,6 +30,9 @@ static uint64_t count_values(const struct cost_query *query, const struct record
 }
 
 uint64_t array_values_cost(const struct cost_query *query) {
+    // USED reads only the counts of whole leaves.
+    if (query->command->handler == array_arop && bytes_equal_text_nocase(query->argv[4], "USED"))
+        return 0;
     const struct record *record = cost_record_of_type(query, 0, RECORD_ARRAY);
     uint64_t count = count_values(query, record, 2);
     if (query->command->handler == array_arscan)
@@ -47,9 +50,8 @@ uint64_t array_indexes_cost(const struct cost_query *query) {
 
 /* Each predicate reads every byte, and a regular expression does so slowly. */
 uint64_t array_grep_cost(const struct cost_query *query) {
-    enum { REGEX_FACTOR = 16 };
     uint64_t predicates = (query->argc - 4) / 2;
-    if (cost_find_option(query, 5, "RE") < query->argc) predicates *= REGEX_FACTOR;
+    if (cost_find_option(query, 5, "RE") < query->argc) predicates *= ARRAY_REGEX_COST_FACTOR;
     return cost_product(array_values_cost(query), predicates);
 }
 

@@ -72,6 +72,7 @@ void array_arset(struct command_context *context);
 /* Estimates for the descriptors (dispatch/execution/cost_models.h). */
 uint64_t array_values_cost(const struct cost_query *query);
 uint64_t array_indexes_cost(const struct cost_query *query);
+enum { ARRAY_REGEX_COST_FACTOR = 16 }; /* A regular expression, against a plain predicate. */
 uint64_t array_grep_cost(const struct cost_query *query);
 uint64_t array_deletion_cost(const struct cost_query *query);
 uint64_t array_info_cost(const struct cost_query *query);

@@ -4,8 +4,10 @@
 
 #include "server/base/glob.h"
 #include "server/base/mem.h"
+#include "server/base/minmax.h"
 #include "server/base/number.h"
 #include "server/dispatch/execution/command_room.h"
+#include "server/dispatch/execution/work_budget.h"
 #include "server/rdb/rdb_array.h"
 #include "server/types/array/array_internal.h"
 #include "server/types/array/regex.h"
@@ -278,6 +280,15 @@ static bool grep_matches(struct grep *grep, struct bytes value) {
     return grep->needs_all;
 }
 
+/* The work of testing a value, in the units of array_grep_cost. */
+static uint64_t grep_units(const struct grep *grep, struct bytes value) {
+    enum { UNIT_BYTES = 64 };
+    uint64_t units = 0;
+    for (uint32_t i = 0; i < grep->count; i++)
+        units += grep->predicates[i].regex != NULL ? ARRAY_REGEX_COST_FACTOR : 1;
+    return min_u64(units * (1 + value.len / UNIT_BYTES), UINT32_MAX);
+}
+
 /* The reply starts only when all matches are known, since a regular expression may give up. */
 static void reply_matches(struct command_context *context, struct grep *grep,
                           const struct array *array, struct array_range range) {
@@ -285,14 +296,16 @@ static void reply_matches(struct command_context *context, struct grep *grep,
     struct range_cursor cursor;
     struct array_item item;
     uint64_t count = 0;
+    struct work_budget work = work_budget_begin(context);
     range_begin(&cursor, array, range);
     while (count < grep->limit && !regex_budget_is_spent(&grep->budget) &&
            command_room_grow_buffer(&found, sizeof(item)) && range_next(&cursor, &item)) {
+        if (!work_budget_charge(&work, grep_units(grep, item.value))) break;
         if (!grep_matches(grep, item.value)) continue;
         buffer_append(&found, &item, sizeof(item));
         count++;
     }
-    if (!command_room_check(context)) {
+    if (work.is_abandoned || !command_room_check(context)) {
         count = 0;
     } else if (regex_budget_is_spent(&grep->budget)) {
         reply_error(context->reply, "ERR regular expression needs too many steps for these values");

@@ -1,6 +1,7 @@
 /* Deadlines of keys. A deadline is Unix time in milliseconds; a relative time counts from the
  * moment at which the execution unit began. */
 #include "server/base/number.h"
+#include "server/dispatch/execution/cost_models.h"
 #include "server/keyspace/observer.h"
 #include "server/types/deadline.h"
 #include "server/types/generic/generic_internal.h"
@@ -71,6 +72,15 @@ void generic_expireat(struct command_context *context) {
 
 void generic_pexpireat(struct command_context *context) {
     expire(context, (struct time_unit){.ms = 1, .is_relative = false});
+}
+
+/* Only a time that has passed deletes the value. */
+uint64_t generic_expire_cost(const struct cost_query *query) {
+    void (*handler)(struct command_context *) = query->command->handler;
+    uint64_t now = handler == generic_expireat    ? (uint64_t)query->context->now_ms / 1000
+                   : handler == generic_pexpireat ? (uint64_t)query->context->now_ms
+                                                  : 0;
+    return cost_number(query, 2, 0) > now ? 0 : cost_of_freeing(query);
 }
 
 void generic_persist(struct command_context *context) {

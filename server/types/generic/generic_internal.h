@@ -78,4 +78,5 @@ static inline void generic_delete(struct command_context *context, const struct 
 
 /* Estimates for the descriptors (dispatch/execution/cost_models.h). */
 uint64_t generic_dump_cost(const struct cost_query *query);
+uint64_t generic_expire_cost(const struct cost_query *query);
 uint64_t generic_keys_cost(const struct cost_query *query);

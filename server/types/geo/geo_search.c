@@ -529,6 +529,11 @@ static uint64_t count_candidates(const struct record *record, const struct searc
 uint64_t geo_search_cost(const struct cost_query *query) {
     // A search skips most of the cells around its area, and ANY stops when enough are inside it.
     enum { ESTIMATED_COUNT_MIN = 4096, VISITED_SHARE = 2, ANY_CANDIDATES = 4 };
+    uint32_t count_at = cost_find_option(query, 3, "COUNT");
+    if (count_at + 1 < query->argc &&
+        cost_number(query, count_at, UINT64_MAX) <= COST_FEW_ELEMENTS &&
+        bytes_equal_text_nocase(query->argv[count_at + 1], "ANY"))
+        return 0;
     uint32_t source = query->command->handler == geo_geosearchstore ? 1 : 0;
     const struct record *record = cost_record_of_type(query, source, RECORD_ZSET);
     if (record == NULL || zset_count(record) < ESTIMATED_COUNT_MIN) return 0;

@@ -80,7 +80,24 @@ static uint64_t cost_of_parsing(const struct cost_query *query) {
     return bytes * PARSE_BYTE_NS;
 }
 
+/* True for most paths that consist of single names and indexes, without parsing them. */
+static bool is_plain_path(struct bytes path) {
+    for (size_t i = 0; i < path.len; i++) {
+        uint8_t c = path.data[i];
+        bool is_plain = (uint8_t)((c | 0x20) - 'a') < 26 || (uint8_t)(c - '0') < 10 || c == '_' ||
+                        c == '[' || c == ']' || (c == '$' && i == 0) ||
+                        (c == '.' && (i == 0 || path.data[i - 1] != '.'));
+        if (!is_plain) return false;
+    }
+    return true;
+}
+
 uint64_t json_path_cost(const struct cost_query *query) {
+    const struct cost_model *model = &query->command->cost;
+    // Then only a search could take long, so the document need not be looked up.
+    if (model->unit_ns == 0 &&
+        (model->argument >= query->argc || is_plain_path(query->argv[model->argument])))
+        return cost_of_parsing(query);
     return cost_of_reach(query, find_reach(query, 0, query->command->cost.argument)) +
            cost_of_parsing(query);
 }

@@ -1,4 +1,5 @@
 /* Commands that read documents. */
+#include "server/dispatch/execution/work_budget.h"
 #include "server/types/json/json_call.h"
 #include "server/types/json/json_compare.h"
 #include "server/types/json/json_internal.h"
@@ -311,11 +312,14 @@ static bool has_result(const struct query *query, const struct json *value) {
 
 /* Finds the matches of the command's path, or only the first for a legacy path. */
 static const char *find_matches(struct json_call *call, uint32_t path_argument, uint32_t argc_max,
-                                bool *out_has_key) {
+                                struct work_budget *work, bool *out_has_key) {
     const struct json *root = NULL;
     const char *error = json_call_limit_arguments(call, argc_max);
     if (error == NULL) error = json_call_parse_path(call, path_argument);
     if (error == NULL) error = find_root(call, 0, &root);
+    // The search of a path with wildcards or filters can't end early.
+    if (root != NULL && work != NULL && !call->path.is_static && !work_budget_exhaust(work))
+        return JSON_ANSWERED;
     if (root != NULL) error = json_call_select(call, root);
     if (root != NULL && call->path.is_legacy) keep_first_match(call);
     *out_has_key = root != NULL;
@@ -324,7 +328,7 @@ static const char *find_matches(struct json_call *call, uint32_t path_argument, 
 
 static const char *answer_query(struct json_call *call, const struct query *query) {
     bool has_key;
-    const char *error = find_matches(call, 2, 3, &has_key);
+    const char *error = find_matches(call, 2, 3, NULL, &has_key);
     if (error != NULL) return error;
     size_t count = json_match_count(&call->matches);
     bool is_legacy = call->path.is_legacy;
@@ -438,15 +442,18 @@ void json_objkeys(struct command_context *context) {
 /* -- ARRINDEX -- */
 
 static int64_t index_in(struct json_call *call, const struct json *array, int64_t start,
-                        int64_t stop) {
+                        int64_t stop, struct work_budget *work) {
+    enum { COMPARISON_UNITS = 8 }; // The estimate counts bytes of text.
     uint32_t count = json_count(array);
     if (count == 0) return -1;
     if (stop <= 0) stop += count;
     struct json_cursor cursor = json_cursor_at(array, json_clamp(start, count));
     for (struct json_entry entry;
-         cursor.position < stop && call->budget.error == NULL && json_next(&cursor, &entry);)
+         cursor.position < stop && call->budget.error == NULL && json_next(&cursor, &entry);) {
+        if (!work_budget_charge(work, COMPARISON_UNITS + call->context->argv[3].len)) break;
         if (json_equal(entry.value, json_builder_first(&call->input), false, &call->budget))
             return entry.position;
+    }
     return -1;
 }
 
@@ -456,8 +463,9 @@ static const char *search_arrays(struct json_call *call) {
         if (!context_integer(call->context, 4 + i, &bounds[i], JSON_NO_INTEGER))
             return JSON_ANSWERED;
     bool has_key;
+    struct work_budget work = work_budget_begin(call->context);
     const char *error = json_call_parse_value(call, 3);
-    if (error == NULL) error = find_matches(call, 2, 6, &has_key);
+    if (error == NULL) error = find_matches(call, 2, 6, &work, &has_key);
     if (error != NULL) return error;
     size_t count = json_match_count(&call->matches);
     if (!has_key || (call->path.is_legacy && count == 0)) return JSON_NO_PATH;
@@ -466,8 +474,10 @@ static const char *search_arrays(struct json_call *call) {
     int64_t *indexes = json_buffer_extend(&call->text, count * sizeof(*indexes));
     for (size_t i = 0; i < count; i++) {
         const struct json *value = match_value(call, i);
-        indexes[i] = json_kind(value) == JSON_ARRAY ? index_in(call, value, bounds[0], bounds[1])
-                                                    : INT64_MIN;
+        indexes[i] = json_kind(value) == JSON_ARRAY
+                         ? index_in(call, value, bounds[0], bounds[1], &work)
+                         : INT64_MIN;
+        if (work.is_abandoned) return JSON_ANSWERED;
         if (call->budget.error != NULL) return call->budget.error;
     }
     if (!call->path.is_legacy) reply_array(call->reply, count);
@@ -489,7 +499,7 @@ void json_arrindex(struct command_context *context) {
 
 static const char *measure_memory(struct json_call *call) {
     bool has_key;
-    const char *error = find_matches(call, 3, 4, &has_key);
+    const char *error = find_matches(call, 3, 4, NULL, &has_key);
     if (error != NULL) return error;
     size_t count = json_match_count(&call->matches);
     if (!call->path.is_legacy) {

@@ -3,6 +3,7 @@
 
 #include "server/base/mem.h"
 #include "server/dispatch/execution/consume.h"
+#include "server/dispatch/execution/work_budget.h"
 #include "server/dispatch/session/long_reply.h"
 #include "server/types/list/list_internal.h"
 
@@ -192,14 +193,22 @@ void list_lset(struct command_context *context) {
     reply_ok(context->reply);
 }
 
+/* Charges many comparisons at once, since each is short. False: the attempt is abandoned. */
+static inline bool charge_search(struct work_budget *budget, uint64_t index) {
+    enum { STEP = 256 };
+    return LIKELY(index % STEP != STEP - 1) || work_budget_charge(budget, STEP);
+}
+
 /* The index of the first element from the head that equals `element`, or -1. */
-static int64_t find_element(const struct record *record, struct bytes element) {
+static int64_t find_element(const struct record *record, struct bytes element,
+                            struct work_budget *budget) {
     struct list_cursor cursor;
     char scratch[NUMBER_TEXT_MAX];
     int64_t index = 0;
     int64_t found = -1;
     list_cursor_begin(&cursor, record, 0);
-    for (; found < 0 && list_cursor_has(&cursor); index++) {
+    for (; found < 0 && list_cursor_has(&cursor) && charge_search(budget, (uint64_t)index);
+         index++) {
         if (bytes_equal(list_cursor_text(&cursor, scratch), element)) found = index;
         list_cursor_next(&cursor);
     }
@@ -221,7 +230,9 @@ void list_linsert(struct command_context *context) {
         return;
     }
     if (!check_element(context, context->argv[4])) return;
-    int64_t index = find_element(entry.record, context->argv[3]);
+    struct work_budget budget = work_budget_begin(context);
+    int64_t index = find_element(entry.record, context->argv[3], &budget);
+    if (budget.is_abandoned) return;
     if (index < 0) {
         reply_integer(context->reply, -1);
         return;
@@ -235,7 +246,7 @@ void list_linsert(struct command_context *context) {
 /* Removes up to `limit` elements that equal `element`. The indexes are collected first and then
  * removed from the end, so that only the affected leaves change. */
 static uint64_t remove_equal(struct record *record, struct bytes element, uint64_t limit,
-                             bool from_tail, const struct data_type_options *options) {
+                             bool from_tail, struct work_budget *budget) {
     struct list_cursor cursor;
     char scratch[NUMBER_TEXT_MAX];
     struct buffer indexes = {0};
@@ -243,7 +254,7 @@ static uint64_t remove_equal(struct record *record, struct bytes element, uint64
     uint64_t index = from_tail ? count - 1 : 0;
     uint64_t removed = 0;
     list_cursor_begin(&cursor, record, index);
-    while (list_cursor_has(&cursor) && removed < limit) {
+    while (list_cursor_has(&cursor) && removed < limit && charge_search(budget, index)) {
         if (bytes_equal(list_cursor_text(&cursor, scratch), element)) {
             buffer_append(&indexes, &index, sizeof(index));
             removed++;
@@ -257,10 +268,11 @@ static uint64_t remove_equal(struct record *record, struct bytes element, uint64
         }
     }
     list_cursor_end(&cursor);
+    if (budget->is_abandoned) removed = 0;
     for (uint64_t i = 0; i < removed; i++) {
         size_t which = from_tail ? i : removed - 1 - i; // The highest index first.
         memcpy(&index, indexes.data + which * sizeof(index), sizeof(index));
-        list_delete_range(record, index, 1, options);
+        list_delete_range(record, index, 1, budget->context->types);
     }
     buffer_deinit(&indexes);
     return removed;
@@ -277,7 +289,9 @@ void list_lrem(struct command_context *context) {
         uint64_t limit = count == 0  ? UINT64_MAX
                          : count < 0 ? 0 - (uint64_t)count
                                      : (uint64_t)count;
-        removed = remove_equal(entry.record, context->argv[3], limit, count < 0, context->types);
+        struct work_budget budget = work_budget_begin(context);
+        removed = remove_equal(entry.record, context->argv[3], limit, count < 0, &budget);
+        if (budget.is_abandoned) return;
     }
     if (removed > 0) {
         context_changed(context, &key, EVENT_LIST, "lrem");
@@ -357,7 +371,8 @@ static bool parse_position_options(struct command_context *context,
 
 /* Replies with the positions of matches while searching. Returns how many. */
 static uint64_t reply_positions(struct command_context *context, const struct record *record,
-                                const struct position_options *options) {
+                                const struct position_options *options,
+                                struct work_budget *budget) {
     bool from_tail = options->rank < 0;
     uint64_t to_skip = (uint64_t)llabs(options->rank) - 1;
     uint64_t wanted = options->count < 0    ? 1
@@ -370,6 +385,7 @@ static uint64_t reply_positions(struct command_context *context, const struct re
     uint64_t found = 0;
     list_cursor_begin(&cursor, record, index);
     for (; list_cursor_has(&cursor) && found < wanted && to_compare > 0; to_compare--) {
+        if (!charge_search(budget, index)) break;
         if (bytes_equal(list_cursor_text(&cursor, scratch), context->argv[2])) {
             if (to_skip > 0) {
                 to_skip--;
@@ -394,12 +410,13 @@ void list_lpos(struct command_context *context) {
     struct position_options options;
     const struct record *record;
     if (!parse_position_options(context, &options) || !find_list(context, &record)) return;
-    if (options.count < 0) {
-        if (record == NULL || reply_positions(context, record, &options) == 0)
-            reply_null(context->reply);
-        return;
-    }
+    struct work_budget budget = work_budget_begin(context);
     size_t mark = reply_begin(context->reply);
-    uint64_t found = record == NULL ? 0 : reply_positions(context, record, &options);
-    reply_end_array(context->reply, mark, found);
+    uint64_t found = record == NULL ? 0 : reply_positions(context, record, &options, &budget);
+    if (budget.is_abandoned) return;
+    if (options.count >= 0) {
+        reply_end_array(context->reply, mark, found);
+    } else if (found == 0) {
+        reply_null(context->reply);
+    }
 }

@@ -4,6 +4,7 @@
 #include "server/base/mem.h"
 #include "server/base/pressure/pressure.h"
 #include "server/dispatch/execution/command_room.h"
+#include "server/dispatch/execution/work_budget.h"
 #include "server/types/element_seed.h"
 #include "server/types/set/set_internal.h"
 
@@ -44,10 +45,18 @@ struct output {
     struct set_policy policy;
     size_t count;
     size_t member_bytes;
-    size_t expected_count; /* Of `set`; a guess. */
-    size_t limit;          /* 0: none. */
-    bool is_done;          /* The limit is reached. */
+    size_t expected_count;      /* Of `set`; a guess. */
+    size_t limit;               /* 0: none. */
+    bool is_done;               /* The limit is reached, or the attempt is abandoned. */
+    struct work_budget *budget; /* Only with a limit. */
 };
+
+/* False: the walk ends before the member that would need these look-ups. */
+static inline bool charge(struct output *output, uint32_t look_ups) {
+    if (output->budget != NULL && !output->is_done)
+        output->is_done = !work_budget_charge(output->budget, look_ups);
+    return !output->is_done;
+}
 
 /* A table grows by quarters, and would move each member several times. It gets room in two steps,
  * since a result may be far smaller than expected. */
@@ -96,7 +105,7 @@ static void keep_if_everywhere(void *arg, const struct listpack_value *member) {
     const struct intersection *intersection = arg;
     struct output *output = intersection->output;
     const struct sources *sources = intersection->sources;
-    if (output->is_done) return;
+    if (!charge(output, sources->count)) return;
     for (uint32_t i = 1; i < sources->count; i++) {
         if (sources->items[i] != sources->items[0] &&
             !set_contains_element(sources->items[i], member))
@@ -132,7 +141,7 @@ static void unite(struct sources *sources, struct output *output) {
 static void keep_if_nowhere_else(void *arg, const struct listpack_value *member) {
     const struct intersection *difference = arg;
     const struct sources *sources = difference->sources;
-    if (difference->output->is_done) return;
+    if (!charge(difference->output, sources->count)) return;
     for (uint32_t i = 1; i < sources->count; i++) {
         if (sources->items[i] != NULL && set_contains_element(sources->items[i], member)) return;
     }
@@ -268,7 +277,7 @@ void set_sdiffstore(struct command_context *context) {
 
 static void add_until_limit(void *arg, const struct listpack_value *member) {
     struct output *output = arg;
-    if (output->is_done) return;
+    if (!charge(output, 1)) return;
     add_member(output, member);
     output->is_done = output->count == output->limit;
 }
@@ -321,11 +330,14 @@ static void answer_count(struct command_context *context,
     }
     struct sources sources;
     if (!find_sources(context, 0, &sources)) return;
+    struct work_budget budget = work_budget_begin(context);
     struct output output = {.limit = (size_t)limit,
+                            .budget = limit > 0 ? &budget : NULL,
                             .policy = {context->types, element_seed(context), false}};
-    operation(&sources, &output);
+    if (limit > 0 || work_budget_exhaust(&budget)) operation(&sources, &output);
     sources_deinit(&sources);
-    if (command_room_check(context)) reply_integer(context->reply, (int64_t)output.count);
+    if (!budget.is_abandoned && command_room_check(context))
+        reply_integer(context->reply, (int64_t)output.count);
 }
 
 void set_sintercard(struct command_context *context) {

@@ -8,6 +8,7 @@
 #include "server/base/number.h"
 #include "server/dispatch/execution/access.h"
 #include "server/dispatch/execution/command_room.h"
+#include "server/dispatch/execution/cost_models.h"
 #include "server/dispatch/execution/linked_keys.h"
 #include "server/types/conversion.h"
 #include "server/types/element_seed.h"
@@ -608,4 +609,26 @@ void sort_sort(struct command_context *context) {
 
 void sort_sort_ro(struct command_context *context) {
     sort(context, false);
+}
+
+/* -- estimates -- */
+
+/* Without sorting, only the elements that LIMIT selects are read from a list or a sorted set. */
+uint64_t sort_cost(const struct cost_query *query) {
+    const struct bytes *argv = query->argv;
+    bool keeps_order = false;
+    uint64_t count = UINT64_MAX;
+    for (uint32_t i = 2; i + 1 < query->argc; i++) {
+        if (is_word(argv[i], "LIMIT")) {
+            i += 2;
+            count = cost_number(query, i, UINT64_MAX);
+        } else if (is_word(argv[i], "BY")) {
+            keeps_order |= !has_star(argv[++i]);
+        } else if (is_word(argv[i], "GET") || is_word(argv[i], "STORE")) {
+            i++;
+        }
+    }
+    const struct record *record = cost_record(query, 0);
+    bool reads_all = !keeps_order || record == NULL || record_type(record) == RECORD_SET;
+    return cost_of_elements(query, record, reads_all ? UINT64_MAX : count);
 }

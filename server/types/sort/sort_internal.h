@@ -8,6 +8,9 @@
 void sort_sort(struct command_context *context);
 void sort_sort_ro(struct command_context *context);
 
+struct cost_query;
+uint64_t sort_cost(const struct cost_query *query);
+
 /* With patterns it reads keys that its arguments do not name, so everything must be parked. */
 enum command_class sort_classify(const struct bytes *argv, uint32_t argc);
 /* The source key, and the key of STORE. */

@@ -68,7 +68,7 @@ const struct command sort_commands[] = {
                   .notes = "For the optional STORE keyword. It is marked 'unknown' because the "
                            "keyword can appear anywhere in the argument array"}},
         .handler = sort_sort,
-        .cost = COST_FIRST_KEY(300),
+        .cost = COST_BY(sort_cost, 300),
         .classify = sort_classify,
         .find_keys = sort_find_keys,
         .key_flags = sort_key_flags,
@@ -91,7 +91,7 @@ const struct command sort_commands[] = {
                   .notes = "For the optional BY/GET keyword. It is marked 'unknown' because the "
                            "key names derive from the content of the key we sort"}},
         .handler = sort_sort_ro,
-        .cost = COST_FIRST_KEY(300),
+        .cost = COST_BY(sort_cost, 300),
         .classify = sort_classify,
         .find_keys = sort_find_keys,
         .since = "7.0.0",

@@ -473,6 +473,15 @@ void stream_xsetid(struct command_context *context) {
 
 /* -- estimates -- */
 
+/* A trim with ACKED ends at the first entry that some group has not read. */
+static uint64_t estimate_read_by_all(const struct stream *stream) {
+    struct stream_id last = STREAM_ID_MAX;
+    for (uint32_t i = 0; i < stream->group_count; i++) {
+        if (stream_id_compare(stream->groups[i]->last, last) < 0) last = stream->groups[i]->last;
+    }
+    return stream_estimate_between(stream, STREAM_ID_MIN, last);
+}
+
 static NOINLINE uint64_t estimate_trim(const struct cost_query *query) {
     enum { SHORT_LEN = 1024, JUDGED_ENTRY_NS = 300 };
     const struct record *record = cost_record_of_type(query, 0, RECORD_STREAM);
@@ -488,6 +497,8 @@ static NOINLINE uint64_t estimate_trim(const struct cost_query *query) {
                          ? sub_or_zero(stream_len(stream), options.trim.max_len)
                          : stream_estimate_between(stream, STREAM_ID_MIN, options.trim.min_id);
     if (options.trim.limit > 0) count = min_u64(count, options.trim.limit);
+    if (options.policy == POLICY_ACKED && count > COST_FEW_ELEMENTS)
+        count = min_u64(count, estimate_read_by_all(stream));
     // Without a policy that looks at each entry, whole nodes are freed.
     return count * (options.policy > POLICY_KEEP_REFERENCES ? JUDGED_ENTRY_NS
                                                             : query->command->cost.unit_ns);

@@ -54,15 +54,15 @@ uint64_t stream_range_cost(const struct cost_query *query) {
 
 /* With IDLE it may examine all pending entries without finding one. */
 uint64_t stream_pending_cost(const struct cost_query *query) {
-    enum { EXAMINE_NS = 20 };
     const struct stream_group *group = find_group(query, 2);
     if (group == NULL) return 0;
     uint64_t unit_ns = query->command->cost.unit_ns;
-    if (query->argc == 3) return group->consumer_count * unit_ns;
+    uint64_t reply_ns = STREAM_PENDING_REPLY_UNITS * unit_ns;
+    if (query->argc == 3) return group->consumer_count * reply_ns;
     bool has_idle = bytes_equal_text_nocase(query->argv[3], "IDLE");
     uint64_t pending = stream_pel_count(&group->pel);
-    return min_u64(cost_number(query, has_idle ? 7 : 5, 0), pending) * unit_ns +
-           (has_idle ? pending * EXAMINE_NS : 0);
+    return min_u64(cost_number(query, has_idle ? 7 : 5, 0), pending) * reply_ns +
+           (has_idle ? pending * unit_ns : 0);
 }
 
 uint64_t stream_autoclaim_cost(const struct cost_query *query) {

@@ -480,6 +480,7 @@ void stream_xinfo_help(struct command_context *context);
 uint64_t stream_range_cost(const struct cost_query *query);
 uint64_t stream_read_cost(const struct cost_query *query);
 uint64_t stream_trim_cost(const struct cost_query *query);
+enum { STREAM_PENDING_REPLY_UNITS = 7 }; /* To list an entry; examining it is one unit. */
 uint64_t stream_pending_cost(const struct cost_query *query);
 uint64_t stream_autoclaim_cost(const struct cost_query *query);
 uint64_t stream_group_removal_cost(const struct cost_query *query);

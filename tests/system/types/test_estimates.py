@@ -26,6 +26,7 @@ def contents():
     yield from batches(['TS.MADD'], COUNT, lambda i: ['series', i + 1, i])
     yield ['EVAL', "for i = 1, 50000 do redis.call('XADD', KEYS[1], i .. '-1', 'f', i) end", 1, 'stream']
     yield ['XGROUP', 'CREATE', 'stream', 'group', 0]
+    yield ['COPY', 'stream', 'unread']
     yield ['XREADGROUP', 'GROUP', 'group', 'alice', 'COUNT', 10000, 'STREAMS', 'stream', '>']
     yield from (['VADD', 'vectors', 'VALUES', 2, i % 61 + 1, i % 67, f'v{i:04}', 'EF', 4] for i in range(3000))
     yield from (['FT.SUGADD', 'words', f'word{i}', 1] for i in range(5000))
@@ -75,7 +76,22 @@ SHORT = ['SCAN 0', 'SCAN 0 MATCH key:* COUNT 100', 'DUMP few', 'MEMORY USAGE set
          'VRANGE vectors [v0010 [v0020', 'VSIM vectors ELE v0001 EF 10', 'FT.SUGGET words word12',
          'JSON.GET json $.big.k5 $.list[-1]', 'JSON.OBJKEYS json', 'JSON.ARRLEN json $.list', 'json: JSON.SET spare $.n 2',
          'json: JSON.ARRAPPEND spare $.list 1', 'json: JSON.ARRPOP spare $.list', 'BF.MEXISTS bloom a b c', 'CMS.QUERY cms a',
-         'TS.RANGE series 10 20', 'TS.DEL series 0 0']
+         'TS.RANGE series 10 20', 'TS.DEL series 0 0', 'SORT_RO list BY nosort LIMIT 500 10',
+         'SORT zset LIMIT 0 10 BY nosort DESC', 'unread: XADD spare ACKED MAXLEN ~ 10 * f v',
+         'unread: XTRIM spare ACKED MINID 49000']
+
+# Their worst case is long, but they end early. In a transaction they have no work budget, so the worst case counts.
+EARLY = ['SINTERCARD 2 set set LIMIT 5', 'SDIFFCARD 2 set few LIMIT 5', 'SUNIONCARD 2 set few LIMIT 5',
+         'ZINTERCARD 2 zset set LIMIT 5', 'LPOS list 5', 'LPOS list 199990 RANK -1 COUNT 1', 'list: LREM spare 1 5',
+         'list: LREM spare -1 199990', 'list: LINSERT spare AFTER 5 x', 'BITPOS bits 0', 'ARGREP array - + MATCH 1 LIMIT 5',
+         'XPENDING stream group IDLE 0 - + 10', 'JSON.ARRINDEX json $.list 5']
+
+# These use up their budget, some after they have begun their reply, and run again on the pool.
+ABANDONED = ['SINTERCARD 2 set set LIMIT 15000', 'SDIFFCARD 2 set few LIMIT 15000', 'SUNIONCARD 9' + ' set' * 9 + ' LIMIT 15000',
+             'SDIFFCARD 2 set few', 'ZINTERCARD 2 zset set LIMIT 15000', 'ZINTERCARD 2 zset set', 'LPOS list 150000',
+             'LPOS list 5 COUNT 0', 'list: LREM spare 2 5', 'list: LINSERT spare AFTER 150000 x', 'BITPOS bits 1',
+             'ARGREP array - + GLOB *7 LIMIT 5000', 'XPENDING stream group IDLE 86400000 - + 10',
+             'JSON.ARRINDEX json $.list 15000', 'JSON.ARRINDEX json $..list 5']
 
 # Alone they stream their reply or work in steps, which they can't do in a transaction.
 LONG_IF_QUEUED = ['LRANGE list 0 -1', 'HGETALL hash', 'SMEMBERS set', 'ZRANGE zset 0 -1', 'ZREVRANGEBYSCORE zset +inf 100',
@@ -116,6 +132,48 @@ def test_small_parts_of_huge_keys_are_not_offloaded(node, is_queued):
     assert [line for line in SHORT if is_offloaded(node, line, is_queued)] == []
 
 
+def test_a_search_that_ends_early_is_long_only_in_a_transaction(node):
+    assert [line for line in EARLY if is_offloaded(node, line) or not is_offloaded(node, line, is_queued=True)] == []
+
+
+def observe(node, line):
+    """What a client and the statistics see of one request, and whether it was offloaded."""
+    source, _, request = line.partition(': ') if line[0].islower() else ('', '', line)
+    words = shlex.split(request)
+    if source:
+        node.call('COPY', source, 'spare', 'REPLACE')
+    node.call('CONFIG', 'RESETSTAT')
+    before = offloaded_count(node)
+    with node.connect() as connection:
+        replies = connection.call_all([['ECHO', 'before'], words, ['ECHO', 'after']])
+    info = node.info()
+    calls = info['cmdstat_' + words[0].lower()].split(',')[0]
+    seen = replies, calls, info['keyspace_hits'], source and node.call('LLEN', 'spare')
+    return seen, int(info['offloaded_requests']) > before
+
+
+@pytest.mark.parametrize('line', ABANDONED)
+def test_an_abandoned_attempt_leaves_no_trace(node, line):
+    node.call('CONFIG', 'SET', 'offload-threshold', -1)
+    try:
+        expected, _ = observe(node, line)
+    finally:
+        node.call('CONFIG', 'SET', 'offload-threshold', THRESHOLD_US)
+    assert observe(node, line) == (expected, True)
+
+
+def test_an_attempt_can_be_abandoned_while_replies_are_off(node):
+    with node.connect() as connection:
+        connection.send('CLIENT', 'REPLY', 'SKIP')
+        connection.send('LPOS', 'list', 5, 'COUNT', 0)
+        assert connection.call('ECHO', 'next') == b'next'
+
+
+def test_a_copy_is_estimated_by_its_allocations(node):
+    node.call('RPUSH', 'packed', *range(5000))
+    assert not is_offloaded(node, 'COPY packed spare REPLACE')
+
+
 def test_a_streamed_reply_is_long_only_in_a_transaction(node):
     assert [line for line in LONG_IF_QUEUED if is_offloaded(node, line) or not is_offloaded(node, line, is_queued=True)] == []
 
@@ -136,11 +194,25 @@ def test_freeing_is_long_without_lazyfree(node):
         node.call('CONFIG', 'SET', 'lazyfree-lazy-user-del', 'yes', 'lazyfree-lazy-server-del', 'yes')
 
 
+@pytest.mark.parametrize('option, long, short', [
+    ('user-del', ['set: DEL spare'], ['set: SET spare x', 'set: EXPIRE spare 0']),
+    ('expire', ['set: EXPIRE spare 0', 'set: PEXPIREAT spare 5000', 'set: EXPIREAT spare 5'],
+     ['set: EXPIRE spare 100', 'set: EXPIREAT spare 9000000000', 'set: DEL spare']),
+    ('server-del', ['set: RENAME key:2 spare'],
+     ['set: RENAME spare renamed', 'ZRANGESTORE new6 zset 0 1', 'SINTERSTORE new7 set few', 'set: DEL spare'])])
+def test_only_a_value_that_is_freed_in_place_counts(node, option, long, short):
+    node.call('CONFIG', 'SET', 'lazyfree-lazy-' + option, 'no')
+    try:
+        assert [line for line in long + short if is_offloaded(node, line)] == long
+    finally:
+        node.call('CONFIG', 'SET', 'lazyfree-lazy-' + option, 'yes')
+
+
 @pytest.mark.parametrize('wrong', ['-9223372036854775808', '9223372036854775807', '', 'x', 'set'])
 def test_an_estimate_survives_wrong_arguments(node, wrong):
     """Estimates run before a handler has checked anything. The transaction is aborted, so only they run."""
     with node.connect() as connection:
-        requests = [shlex.split(line.rpartition(': ')[2]) for line in LONG + SHORT + LONG_IF_QUEUED]
+        requests = [shlex.split(line.rpartition(': ')[2]) for line in LONG + SHORT + EARLY + LONG_IF_QUEUED]
         changed = [[*words[:at], wrong, *words[at + 1:]] for words in requests for at in range(1, min(len(words), 12))]
         changed += [words[:end] for words in requests for end in range(2, min(len(words), 12))]
         for words in changed:

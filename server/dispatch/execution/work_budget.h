@@ -1,0 +1,35 @@
+/* A budget for a handler whose running time depends on the contents of a value, such as a search that
+ * usually ends early (adr/0285).
+ *
+ * The estimate of such a command is only an upper bound, so its descriptor has COST_BUDGETED and the
+ * request starts on its worker. The handler charges its work to a budget, in the units of its estimate.
+ * If the budget runs out and the estimate reaches offload-threshold, the attempt is abandoned, and the
+ * request runs again on the thread pool. Otherwise the handler continues without a limit. That is always
+ * so on the pool, in a transaction and in a script.
+ *
+ * The handler must not change any data before its last charge.
+ */
+#pragma once
+
+#include "server/dispatch/context.h"
+
+struct work_budget {
+    struct command_context *context;
+    uint64_t left_ns;
+    uint32_t unit_ns;
+    bool is_abandoned; /* The handler must return without a reply or an effect. */
+    size_t reply_mark; /* What the handler has written after this offset is then removed. */
+};
+
+/* Call it before the handler writes any part of its reply. */
+struct work_budget work_budget_begin(struct command_context *context);
+
+/* Gives up the rest of the budget, because the request can't end early. False: the attempt is abandoned. */
+MUST_USE bool work_budget_exhaust(struct work_budget *budget);
+
+/* Charges `units`, fewer than 2^32, before they are done. False: the attempt is abandoned. */
+MUST_USE static inline bool work_budget_charge(struct work_budget *budget, uint64_t units) {
+    if (LIKELY(!__builtin_sub_overflow(budget->left_ns, units * budget->unit_ns, &budget->left_ns)))
+        return true;
+    return work_budget_exhaust(budget);
+}
