@@ -124,6 +124,8 @@ def usage_panels() -> list[Panel]:
                 f'{rate("user_input_bytes_total")} + {rate("user_output_bytes_total")}'),
         by_user('Connections by user', 'Open connections.', 'none', gauge('user_connections')),
         by_user('Errors by user', 'Error replies, refusals included.', 'ops', rate('user_errors_total')),
+        by_user('Waiting by user', 'Requests that wait for those of other users, on average.', 'none',
+                rate('user_wait_seconds_total')),
         Panel('Memory growth', 'Change of the data in the last ten minutes.', 'Bps',
               {'{{instance}}': f'deriv({gauge("mem_account_data_bytes")}[10m])'}),
     ]

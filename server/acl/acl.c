@@ -4,6 +4,7 @@
 #include "server/base/check.h"
 #include "server/base/clock.h"
 #include "server/base/compiler.h"
+#include "server/base/fair_shares.h"
 #include "server/base/mem.h"
 #include "server/dispatch/dispatch.h"
 #include "server/dispatch/session/file_save.h"
@@ -67,7 +68,12 @@ bool acl_has_room(const struct acl *acl, const struct acl_user *user, const stru
     return *out_problem == NULL;
 }
 
+static void assign_share(struct acl *acl, struct acl_user *user) {
+    user->share = (uint16_t)(acl->added_count++ % FAIR_SHARE_COUNT);
+}
+
 void acl_add_take(struct acl *acl, struct acl_user *user) {
+    assign_share(acl, user);
     if (user != acl->default_user) acl->rules_len += user->rules_len;
     bool is_there = false;
     uint32_t place = place_of(acl, bytes_of(user->name, user->name_len), &is_there);
@@ -133,10 +139,6 @@ bool acl_event_may_name_password(const struct acl *acl, const struct acl_event *
     return event->is_user_unknown && looks_swapped;
 }
 
-static void report(const struct acl *acl, struct acl_event event) {
-    if (acl->observer != NULL) acl->observer(acl->observer_state, &event);
-}
-
 /* -- sessions -- */
 
 static bool must_authenticate(const struct acl *acl) {
@@ -153,6 +155,8 @@ static void update_access(const struct acl *acl, struct session *session) {
     session->access = access_of(acl, session);
     session->grants =
         session->access == SESSION_ACCESS_LIMITED ? &session->user->root.grants : NULL;
+    if (session->access == SESSION_ACCESS_NONE && session->usage.standing == CONNECTION_COUNTED)
+        user_connections_release(session, CONNECTION_UNCOUNTED);
     if (session->access != SESSION_ACCESS_NONE) {
         session->awaits_login_since_ms = 0;
         session->is_login_overdue = false;
@@ -191,10 +195,10 @@ bool acl_user_is_on(struct acl *acl, struct bytes user) {
 
 void acl_login_by_certificate(struct acl *acl, struct session *session, struct bytes user) {
     bool is_on = acl_user_is_on(acl, user);
-    report(acl, (struct acl_event){.type = is_on ? ACL_EVENT_LOGIN : ACL_EVENT_FAILED_LOGIN,
-                                   .session = session,
-                                   .user = user,
-                                   .reason = "certificate"});
+    acl_report(acl, (struct acl_event){.type = is_on ? ACL_EVENT_LOGIN : ACL_EVENT_FAILED_LOGIN,
+                                       .session = session,
+                                       .user = user,
+                                       .reason = "certificate"});
     if (is_on) {
         login(acl, session, acl_find(acl, user));
     } else {
@@ -220,8 +224,15 @@ bool acl_accepts_password_tag(const struct session *session, uint64_t tag) {
     return acl_session_is_nopass(session) || user_has_password_tag(session->user, tag);
 }
 
-bool acl_authenticate(struct acl *acl, struct command_context *context, struct bytes user,
-                      struct bytes password) {
+/* Whether a login as `user` adds a connection to that user's count. */
+static bool adds_connection(const struct session *session, const struct acl_user *user) {
+    enum connection_standing standing = session->usage.standing;
+    if (standing == CONNECTION_EXEMPT || standing == CONNECTION_ANNOUNCED) return false;
+    return standing == CONNECTION_UNCOUNTED || session->user != user;
+}
+
+enum login_result acl_authenticate(struct acl *acl, struct command_context *context,
+                                   struct bytes user, struct bytes password) {
     const struct acl_user *found = acl_find(acl, user);
     // An unknown name also costs a comparison, so the time does not reveal which names exist.
     uint64_t tag = user_find_password(found != NULL ? found : acl->default_user, password);
@@ -231,22 +242,25 @@ bool acl_authenticate(struct acl *acl, struct command_context *context, struct b
                           : !found->is_on                         ? "disabled-user"
                                                                   : NULL;
     enum access_place place = context->in_transaction ? ACCESS_IN_MULTI : ACCESS_AT_TOP;
-    report(acl,
-           (struct acl_event){.type = problem == NULL ? ACL_EVENT_LOGIN : ACL_EVENT_FAILED_LOGIN,
-                              .session = session,
-                              .user = user,
-                              .password = password,
-                              .is_user_unknown = found == NULL,
-                              .row = context->command,
-                              .reason = problem,
-                              .place = place});
+    bool is_counted = problem == NULL && adds_connection(session, found);
+    if (is_counted && !user_connections_reserve(acl, found)) return LOGIN_AT_LIMIT;
+    acl_report(
+        acl, (struct acl_event){.type = problem == NULL ? ACL_EVENT_LOGIN : ACL_EVENT_FAILED_LOGIN,
+                                .session = session,
+                                .user = user,
+                                .password = password,
+                                .is_user_unknown = found == NULL,
+                                .row = context->command,
+                                .reason = problem,
+                                .place = place});
     if (problem != NULL) {
         denial_log_add(acl, session, DENIAL_AUTH, place, context->argv[0], user);
-        return false;
+        return LOGIN_DENIED;
     }
     login(acl, session, found);
+    if (is_counted) session->usage.standing = CONNECTION_COUNTED;
     session->password_tag = tag;
-    return true;
+    return LOGIN_DONE;
 }
 
 /* -- what dispatch asks -- */
@@ -314,13 +328,13 @@ void acl_note_denial(struct acl *acl, struct session *session, const struct comm
         [ACCESS_DENIED_CHANNEL] = {DENIAL_CHANNEL, "channel"},
     };
     struct bytes user = acl_session_user_name(session);
-    report(acl, (struct acl_event){.type = ACL_EVENT_REFUSAL,
-                                   .session = session,
-                                   .user = user,
-                                   .row = row,
-                                   .reason = reasons[verdict].name,
-                                   .object = object,
-                                   .place = place});
+    acl_report(acl, (struct acl_event){.type = ACL_EVENT_REFUSAL,
+                                       .session = session,
+                                       .user = user,
+                                       .row = row,
+                                       .reason = reasons[verdict].name,
+                                       .object = object,
+                                       .place = place});
     char name[96];
     if (object.data == NULL) object = bytes_of(name, command_full_name(row, name, sizeof(name)));
     denial_log_add(acl, session, reasons[verdict].code, place, object, user);
@@ -458,6 +472,8 @@ void acl_replace_take(struct acl *acl, struct acl_user **users, uint32_t count,
         if (user != NULL) {
             user_take(user, users[i]);
             users[i] = user;
+        } else {
+            assign_share(acl, users[i]);
         }
         if (user != acl->default_user) acl->rules_len += users[i]->rules_len;
     }

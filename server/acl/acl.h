@@ -16,6 +16,7 @@
  */
 #pragma once
 
+#include "server/acl/user_connections.h"
 #include "server/config/config.h"
 #include "server/dispatch/execution/access.h"
 #include "server/dispatch/modules.h"
@@ -28,11 +29,12 @@ struct acl_user;
 /* Options of this module. `acl` is set by acl_create: the `user` lines of configuration files go
  * there. */
 struct acl_options {
-    char *file;               /* aclfile */
-    uint8_t fresh_channels;   /* acl-pubsub-default: enum acl_fresh_channels */
-    uint64_t log_max;         /* acllog-max-len */
-    uint64_t login_timeout_s; /* login-timeout; 0: none. */
-    struct buffer password;   /* requirepass */
+    char *file;                     /* aclfile */
+    uint8_t fresh_channels;         /* acl-pubsub-default: enum acl_fresh_channels */
+    uint64_t log_max;               /* acllog-max-len */
+    uint64_t login_timeout_s;       /* login-timeout; 0: none. */
+    struct buffer password;         /* requirepass */
+    struct user_limits max_clients; /* user-maxclients */
     struct acl *acl;
 };
 enum acl_fresh_channels { ACL_FRESH_NO_CHANNELS, ACL_FRESH_ALL_CHANNELS };
@@ -61,14 +63,19 @@ bool acl_start(struct acl *acl, struct buffer *error);
 /* Makes it the default user's, authenticated if that one asks for no password. On its worker. */
 void acl_session_begin(const struct acl *acl, struct session *session);
 
-/* Makes it this user's, or returns false: no such user, a wrong password, or the user is off; that
- * is logged, and `context` is the command that asked. Takes the same time whichever passwords there
- * are. */
-bool acl_authenticate(struct acl *acl, struct command_context *context, struct bytes user,
-                      struct bytes password);
+enum login_result {
+    LOGIN_DONE,
+    LOGIN_DENIED,   /* There is no such user, the password is wrong, or the user is off. */
+    LOGIN_AT_LIMIT, /* user-maxclients. The caller reports that with user_connections_refuse. */
+};
+
+/* Makes it this user's. LOGIN_DENIED is logged, and `context` is the command that asked. Takes the same
+ * time whichever passwords there are. */
+enum login_result acl_authenticate(struct acl *acl, struct command_context *context,
+                                   struct bytes user, struct bytes password);
 
 /* A client whose certificate names this user has come: it is logged in, if there is such a user and
- * it is on. */
+ * it is on. user-maxclients applies to its first command. */
 void acl_login_by_certificate(struct acl *acl, struct session *session, struct bytes user);
 /* Another node has let a client in as this user; `is_nopass`: it asks for no password there. False:
  * there is no such user here, it is off, or it needs a password only here. */

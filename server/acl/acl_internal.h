@@ -47,7 +47,8 @@ struct acl {
     struct acl_user **users; /* In the order of their names. */
     uint32_t user_count;
     struct acl_user *default_user;
-    size_t rules_len; /* Sum over the other users. */
+    uint32_t added_count; /* Users that were ever added; it numbers their shares. */
+    size_t rules_len;     /* Sum over the other users. */
     /* Of the users that were last read from or written to a file. The file writer sets it, too. */
     _Atomic uint64_t saved_digest;
     struct text_list declared; /* The `user` lines of the configuration, until acl_start. */
@@ -85,6 +86,17 @@ void acl_change_take(struct acl *acl, struct acl_user *user, struct acl_user *fr
                      const struct session *me);
 /* Brings the sessions' words up to date. After all changes of a command. */
 void acl_refresh_sessions(struct acl *acl);
+
+/* Passes the event to the observer, if there is one. */
+static inline void acl_report(const struct acl *acl, struct acl_event event) {
+    if (acl->observer != NULL) acl->observer(acl->observer_state, &event);
+}
+
+/* -- user_connections.c -- */
+
+/* Counts one more connection, which the caller then marks as CONNECTION_COUNTED. False: the user is at
+ * its limit. */
+MUST_USE bool user_connections_reserve(const struct acl *acl, const struct acl_user *user);
 
 /* -- user_stats.c -- */
 

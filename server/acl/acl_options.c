@@ -147,6 +147,17 @@ const struct option acl_option_rows[] = {
                "connections from filling maxclients. 0 disables it.",
     },
     {
+        .name = "user-maxclients",
+        .field = OPTION_SPECIAL(struct acl_options, max_clients),
+        .ops = &user_limits_ops,
+        .multi_word = true,
+        .live = true,
+        .doc = "Maximum number of connections of each user on this node, as pairs of a name and a "
+               "limit, such as `web 500 * 100`. The name `*` stands for each user that is not "
+               "named, and 0 means no limit. A login beyond the limit gets a NOPERM error. The "
+               "connections of other nodes do not count, and lowering a limit closes none.",
+    },
+    {
         .name = "acllog-max-len",
         .field = OPTION_UINT(struct acl_options, log_max),
         .range = {.initial = 128, .min = 0, .max = INT64_MAX},

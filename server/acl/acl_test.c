@@ -459,18 +459,23 @@ Test(acl, a_session_asks_as_much_as_its_user_makes_it) {
     cr_assert_eq(session.access, SESSION_ACCESS_NONE);
     struct command_context context = {
         .session = &session, .argv = (const struct bytes[]){BYTES_LITERAL("AUTH")}, .argc = 1};
-    cr_assert_not(acl_authenticate(acl, &context, BYTES_LITERAL("default"), BYTES_LITERAL("px")));
-    cr_assert_not(acl_authenticate(acl, &context, BYTES_LITERAL("bob"), BYTES_LITERAL("pw")));
-    cr_assert(acl_authenticate(acl, &context, BYTES_LITERAL("default"), BYTES_LITERAL("pw")));
+    cr_assert_eq(acl_authenticate(acl, &context, BYTES_LITERAL("default"), BYTES_LITERAL("px")),
+                 LOGIN_DENIED);
+    cr_assert_eq(acl_authenticate(acl, &context, BYTES_LITERAL("bob"), BYTES_LITERAL("pw")),
+                 LOGIN_DENIED);
+    cr_assert_eq(acl_authenticate(acl, &context, BYTES_LITERAL("default"), BYTES_LITERAL("pw")),
+                 LOGIN_DONE);
     cr_assert_eq(session.access, SESSION_ACCESS_ALL);
     struct acl_user *bob = user_create(BYTES_LITERAL("bob"), acl_rules(acl));
     const struct bytes rules[] = {BYTES_LITERAL("nopass"), BYTES_LITERAL("+get")};
     struct buffer error = {0};
     user_apply(bob, acl_rules(acl), rules, 2, true, &error);
     acl_add_take(acl, bob);
-    cr_assert_not(acl_authenticate(acl, &context, BYTES_LITERAL("bob"), BYTES_LITERAL("pw")));
+    cr_assert_eq(acl_authenticate(acl, &context, BYTES_LITERAL("bob"), BYTES_LITERAL("pw")),
+                 LOGIN_DENIED);
     bob->is_on = true;
-    cr_assert(acl_authenticate(acl, &context, BYTES_LITERAL("bob"), BYTES_LITERAL("pw")));
+    cr_assert_eq(acl_authenticate(acl, &context, BYTES_LITERAL("bob"), BYTES_LITERAL("pw")),
+                 LOGIN_DONE);
     cr_assert_eq(session.access, SESSION_ACCESS_LIMITED);
     cr_assert(bytes_equal_text(acl_session_user_name(&session), "bob"));
     acl_destroy(acl);

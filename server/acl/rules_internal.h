@@ -104,6 +104,12 @@ struct acl_user {
     size_t rules_count;             /* its number of words, */
     uint64_t rules_digest;          /* and its checksum. */
     struct user_counters *counters; /* By worker (user_stats.c). NULL until the first login. */
+    uint16_t share;                 /* base/fair_shares.h */
+    /* Workers change these atomically (user_connections.c). */
+    struct user_connections {
+        uint64_t count;
+        uint64_t rejected;
+    } connections;
 };
 
 /* A user that is off, has no password and may do nothing. */

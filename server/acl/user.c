@@ -71,6 +71,8 @@ void user_take(struct acl_user *user, struct acl_user *other) {
     user->name = old.name;
     user->name_len = old.name_len;
     user->counters = old.counters;
+    user->share = old.share;
+    user->connections = old.connections;
     forget_contents(&old);
     mem_free(other->name);
     mem_free(other);

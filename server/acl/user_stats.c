@@ -20,6 +20,7 @@ struct user_counters {
     uint64_t bytes_out;
     uint64_t errors;
     uint64_t refusals;
+    uint64_t wait_ticks;
 } CACHE_ALIGNED;
 
 /* Only one thread writes the counter, while others may read it. */
@@ -84,6 +85,10 @@ void user_stats_add_output(struct session *session, size_t bytes) {
         add(&session->usage.counters->bytes_out, bytes);
 }
 
+void user_stats_add_wait(struct session *session, uint64_t ticks) {
+    if (session->usage.counters != NULL) add(&session->usage.counters->wait_ticks, ticks);
+}
+
 void user_stats_end(struct session *session) {
     struct session_usage *usage = &session->usage;
     if (usage->counters == NULL) return;
@@ -96,7 +101,11 @@ void acl_session_set_user(const struct acl *acl, struct session *session,
                           const struct acl_user *user) {
     struct session_usage *usage = &session->usage;
     bool changes_counters = usage->counters != NULL && session->user != user;
+    if (session->user != user &&
+        (usage->standing == CONNECTION_COUNTED || usage->standing == CONNECTION_OF_NODE))
+        user_connections_release(session, CONNECTION_UNCOUNTED);
     session->user = user;
+    usage->share = user->share;
     if (!changes_counters) return;
     // Clients send their first commands together with the login, so this input is the new user's.
     uint64_t bytes_in = usage->bytes_in;
@@ -109,6 +118,7 @@ void acl_session_set_user(const struct acl *acl, struct session *session,
 void acl_reset_user_stats(struct acl *acl) {
     for (uint32_t i = 0; i < acl->user_count; i++) {
         struct user_counters *counters = acl->users[i]->counters;
+        acl->users[i]->connections.rejected = 0;
         for (uint32_t k = 0; counters != NULL && k < worker_count(acl); k++)
             counters[k] = (struct user_counters){.connections = counters[k].connections};
     }
@@ -125,13 +135,17 @@ struct user_sample {
     uint64_t bytes_out;
     uint64_t errors;
     uint64_t refusals;
+    uint64_t wait_usec;
+    uint64_t rejected_connections;
 };
 
 #define LOAD(counter) __atomic_load_n(&(counter), __ATOMIC_RELAXED)
 
 static struct user_sample sum_counters(const struct acl *acl, const struct acl_user *user) {
     const struct user_counters *counters = __atomic_load_n(&user->counters, __ATOMIC_ACQUIRE);
-    struct user_sample sum = {.user = user};
+    struct user_sample sum = {.user = user,
+                              .rejected_connections = LOAD(user->connections.rejected)};
+    uint64_t wait_ticks = 0;
     uint64_t requests = 0;
     uint64_t ticks = 0;
     for (uint32_t i = 0; counters != NULL && i < worker_count(acl); i++) {
@@ -142,9 +156,11 @@ static struct user_sample sum_counters(const struct acl *acl, const struct acl_u
         sum.refusals += LOAD(counters[i].refusals);
         requests += LOAD(counters[i].requests);
         ticks += LOAD(counters[i].ticks);
+        wait_ticks += LOAD(counters[i].wait_ticks);
     }
     sum.calls = sub_or_zero(requests, sum.refusals);
     if (ticks > 0) sum.usec = (uint64_t)((double)ticks / clock_ticks_per_us());
+    if (wait_ticks > 0) sum.wait_usec = (uint64_t)((double)wait_ticks / clock_ticks_per_us());
     return sum;
 }
 
@@ -206,6 +222,17 @@ static const struct metric user_rows[] = {
      .type = METRIC_COUNTER,
      .help = "Commands of the user that were refused before they ran, for example with NOPERM, OOM "
              "or MOVED."},
+    {.name = "rejected_connections",
+     .value = OF(rejected_connections),
+     .type = METRIC_COUNTER,
+     .help = "Logins and connections of the user that `user-maxclients` has refused."},
+    {.name = "wait_usec",
+     .value = OF(wait_usec),
+     .type = METRIC_COUNTER,
+     .unit = UNIT_MICROSECONDS,
+     .open_name = "wait",
+     .help = "Total time that the user's requests have waited for those of other users: for a "
+             "worker, for the thread pool, or for a slow command."},
     METRIC_END,
 };
 

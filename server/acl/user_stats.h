@@ -24,5 +24,8 @@ void user_stats_flush(struct session *session);
 /* Counts bytes that were written to the session's socket. */
 void user_stats_add_output(struct session *session, size_t bytes);
 
+/* Counts time, in clock ticks, that a request of the session has waited for other users. */
+void user_stats_add_wait(struct session *session, uint64_t ticks);
+
 /* Stops counting. The session must call it before it leaves its host's list. */
 void user_stats_end(struct session *session);

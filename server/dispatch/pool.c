@@ -6,6 +6,7 @@
 #include "server/base/lock_order.h"
 #include "server/base/mem.h"
 #include "server/base/minmax.h"
+#include "server/base/syscall_filter.h"
 #include "server/base/thread.h"
 #include "server/structs/compressed.h"
 
@@ -19,6 +20,7 @@ enum {
     TRIAL_US_MAX = 4000,
     /* In a longer gap between two checks, a job has waited for a processor or for its index. */
     CHECK_GAP_US_MAX = 200,
+    CREDIT_US = 100000, /* See fair_shares.h. */
 };
 
 struct pool_thread {
@@ -33,6 +35,8 @@ struct pool_thread {
     uint64_t work_us;    /* Of the job in this run. */
     uint64_t trial_us;   /* Its time slice. 0: this run is no trial. */
     bool has_long_job;
+    bool has_job;
+    uint16_t share; /* Of the job. */
     struct cpu_meter meter;
 };
 
@@ -49,11 +53,13 @@ struct pool {
     uint32_t busy_count; /* Without the thread of a trial. */
     uint32_t long_count; /* Of the busy threads. */
     uint64_t slow_us;    /* The work of a recent slow job, less that of the jobs since. */
+    bool is_mixed;       /* The queue may have jobs of several users. */
     bool has_trial;
     bool has_work;
     bool is_joined;
     _Atomic bool is_stopping;
     _Atomic uint32_t started_count;
+    struct fair_shares shares;
     struct pool_thread threads[];
 };
 
@@ -66,6 +72,7 @@ struct pool *pool_create(struct exclusive *exclusive, uint32_t worker_count) {
     struct pool *pool = mem_alloc_zero(sizeof(*pool) + most_threads * sizeof(struct pool_thread));
     pool->worker_count = worker_count;
     pool->last_link = &pool->first;
+    pool->shares.credit = CREDIT_US;
     cpu_budget_init(&pool->budget, "");
     mutex_init(&pool->mutex, LOCK_LEAF);
     pthread_cond_init(&pool->woken, NULL);
@@ -83,6 +90,7 @@ void pool_set_work(struct pool *pool, bool (*work)(void *arg, struct turn *turn)
 }
 
 static void enqueue(struct pool *pool, struct pool_job *job) {
+    pool->is_mixed = pool->first != NULL && (pool->is_mixed || pool->first->share != job->share);
     job->next = NULL;
     *pool->last_link = job;
     pool->last_link = &job->next;
@@ -93,12 +101,37 @@ static bool has_room_for_long_job(const struct pool *pool) {
     return pool->long_count < pool->worker_count + SPARE_THREADS - 1 || pool->is_stopping;
 }
 
+static bool may_run(const struct pool *pool, const struct pool_job *job) {
+    return !job->is_postponed || has_room_for_long_job(pool);
+}
+
 /* The link to the first job that may run, or to NULL. */
 static struct pool_job **find_job(struct pool *pool) {
     struct pool_job **link = &pool->first;
-    while (*link != NULL && (*link)->is_postponed && !has_room_for_long_job(pool))
+    while (*link != NULL && !may_run(pool, *link))
         link = &(*link)->next;
     return link;
+}
+
+static bool has_had_less(const struct pool *pool, const struct pool_job *job,
+                         const struct pool_job *other) {
+    return job->share != other->share && fair_shares_used(&pool->shares, job->share) <
+                                             fair_shares_used(&pool->shares, other->share);
+}
+
+/* The same among the jobs of the user who has had the least time. There must be one that may run. */
+static struct pool_job **choose_job(struct pool *pool) {
+    struct pool_job **best = find_job(pool);
+    ASSERT(*best != NULL);
+    if (pool->is_mixed) {
+        pool->is_mixed = false;
+        for (struct pool_job **link = &pool->first; *link != NULL; link = &(*link)->next) {
+            pool->is_mixed |= (*link)->share != pool->first->share;
+            if (may_run(pool, *link) && has_had_less(pool, *link, *best)) best = link;
+        }
+    }
+    fair_shares_begin(&pool->shares, (*best)->share);
+    return best;
 }
 
 /* The link to the job that gets a trial now, or NULL. The newest is first, so it passes a burst of slow
@@ -106,9 +139,12 @@ static struct pool_job **find_job(struct pool *pool) {
 static struct pool_job **find_trial(struct pool *pool) {
     struct pool_job **best = NULL;
     if (pool->has_trial || pool->slow_us / TRIAL_SHARE < TRIAL_US_MIN) return NULL;
-    for (struct pool_job **link = &pool->first; *link != NULL; link = &(*link)->next)
-        if (!(*link)->is_slow && (best == NULL || (*link)->run_count <= (*best)->run_count))
+    for (struct pool_job **link = &pool->first; *link != NULL; link = &(*link)->next) {
+        if ((*link)->is_slow || (best != NULL && has_had_less(pool, *best, *link))) continue;
+        if (best == NULL || (*link)->run_count <= (*best)->run_count ||
+            has_had_less(pool, *link, *best))
             best = link;
+    }
     return best;
 }
 
@@ -124,6 +160,8 @@ static void run_job(struct pool *pool, struct pool_thread *thread, struct pool_j
     ASSERT(job != NULL);
     *link = job->next;
     if (*link == NULL) pool->last_link = link;
+    thread->has_job = true;
+    thread->share = job->share;
     thread->has_long_job = job->is_postponed;
     pool->long_count += job->is_postponed;
     job->is_postponed = job->is_stopped = false;
@@ -135,9 +173,12 @@ static void run_job(struct pool *pool, struct pool_thread *thread, struct pool_j
     thread->job_began_us = thread->checked_us = clock_monotonic_us();
     thread->work_us = 0;
     bool has_finished = job->run(job->arg, &thread->turn);
-    thread->owed_us = min_u64(clock_monotonic_us() - thread->job_began_us, OWED_US_MAX);
+    uint64_t elapsed_us = clock_monotonic_us() - thread->job_began_us;
+    thread->owed_us = min_u64(elapsed_us, OWED_US_MAX);
     cpu_budget_end(&thread->meter);
     pthread_mutex_lock(&pool->mutex);
+    fair_shares_charge(&pool->shares, thread->share, elapsed_us);
+    thread->has_job = false;
     pool->long_count -= thread->has_long_job;
     thread->has_long_job = false;
     if (thread->trial_us == 0) note_work(pool, thread->work_us);
@@ -197,6 +238,8 @@ static void rest(struct pool *pool) {
 static void *serve(void *arg) {
     struct pool_thread *thread = arg;
     struct pool *pool = thread->pool;
+    // Otherwise a worker would wait for the end of this thread's slice when all processors are busy.
+    syscall_lengthen_slice();
     pthread_mutex_lock(&pool->mutex);
     while (pool->first != NULL || !pool->is_stopping) {
         struct pool_job **trial = is_full(pool) ? find_trial(pool) : NULL;
@@ -212,7 +255,7 @@ static void *serve(void *arg) {
         if (pool->has_work && (*find_job(pool) == NULL || thread->owed_us > 0)) {
             run_work(pool, thread);
         } else {
-            run_job(pool, thread, find_job(pool));
+            run_job(pool, thread, choose_job(pool));
         }
         pool->busy_count--;
     }
@@ -252,6 +295,22 @@ bool pool_submit(struct pool *pool, struct pool_job *job) {
 bool pool_submit_long(struct pool *pool, struct pool_job *job) {
     job->is_postponed = job->is_slow = true;
     return pool_submit(pool, job);
+}
+
+const struct fair_shares *pool_shares(const struct pool *pool) {
+    return &pool->shares;
+}
+
+bool pool_runs_only(struct pool *pool, uint16_t share) {
+    uint32_t own_count = 0;
+    uint32_t count = 0;
+    pthread_mutex_lock(&pool->mutex);
+    for (uint32_t i = 0; i < pool->started_count; i++) {
+        count += pool->threads[i].has_job;
+        own_count += pool->threads[i].has_job && pool->threads[i].share == share;
+    }
+    pthread_mutex_unlock(&pool->mutex);
+    return count > 0 && own_count == count;
 }
 
 void pool_announce_work(struct pool *pool) {

@@ -5,6 +5,8 @@
  * let short jobs pass it. The last of these is for short jobs only: a job that turns out long there is
  * *postponed* until another long one ends. An offloaded request is a long job from its start.
  *
+ * Among the waiting jobs, those of the user who has had the least of the pool's time come first.
+ *
  * Slow jobs may still fill the queue. So one more thread gives each waiting job a *trial*: a time slice that
  * is a small part of what the slow ones take. A job that needs more stops, and waits for a regular thread.
  *
@@ -15,6 +17,7 @@
  */
 #pragma once
 
+#include "server/base/fair_shares.h"
 #include "server/base/turn.h"
 #include "server/dispatch/catalog_hooks.h"
 
@@ -28,6 +31,7 @@ struct pool_job {
     bool (*run)(void *arg, struct turn *turn);
     void *arg;
     bool can_begin_again; /* So it may be stopped. */
+    uint16_t share;       /* Of the user for whom it runs. */
 
     /* The pool sets the rest. */
     bool is_stopped; /* Its `run` must return false. */
@@ -52,6 +56,11 @@ void pool_destroy(struct pool *pool); /* It has been stopped. */
 MUST_USE bool pool_submit(struct pool *pool, struct pool_job *job);
 /* The same for a job that is known to be long, and runs only once. */
 MUST_USE bool pool_submit_long(struct pool *pool, struct pool_job *job);
+
+/* The time that each user's jobs have had, in microseconds. */
+const struct fair_shares *pool_shares(const struct pool *pool);
+/* Whether jobs are running, and all of them are of this share. */
+bool pool_runs_only(struct pool *pool, uint16_t share);
 
 void pool_announce_work(struct pool *pool);
 uint32_t pool_thread_count(const struct pool *pool); /* Started so far. */

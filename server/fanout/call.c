@@ -287,6 +287,7 @@ void fanout_begin(struct command_context *context, const struct fanout_caller *c
         return destroy(&call->job);
     }
     call->owner.session_id = session->id;
+    call->owner.share = session->usage.share;
     session->block = SESSION_BLOCKED_FANOUT;
     job_start(&call->job);
 }

@@ -174,6 +174,7 @@ struct round_owner {
     struct job *job;               /* It is due whenever an attempt ends. */
     struct command_context *outer; /* As in struct continuation. */
     uint64_t session_id;           /* 0: there is no client. */
+    uint16_t share;                /* Of the client's user (base/fair_shares.h). */
     uint64_t deadline_ms;
     uint64_t ticks;              /* Spent on this node so far. */
     struct task_request request; /* The fields about the client. */

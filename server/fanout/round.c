@@ -218,6 +218,7 @@ static void ask_here(struct attempt *attempt, struct buffer *message) {
         return attempt_fail(attempt, TASK_FAILED, "ERR The command has too many arguments");
     task->attempt = attempt;
     task->deliver = deliver_here;
+    task->session.usage.share = attempt->round->owner->share;
     string_list_append(&task->readable,
                        BYTES_LITERAL("*")); // The request has this node's patterns.
     if (outer != NULL) {

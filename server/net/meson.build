@@ -4,7 +4,7 @@ net_lib = static_library(
   'clients/buffers.c', 'clients/busy.c', 'clients/client.c', 'clients/client_memory.c', 'clients/close.c', 'clients/describe.c', 'clients/disconnect.c',
   'clients/forwarding.c', 'clients/guests.c', 'clients/held_replies.c', 'clients/host.c', 'clients/idle_timeout.c', 'clients/input.c', 'clients/limits.c',
   'clients/listeners.c', 'clients/lists.c', 'clients/output.c', 'clients/overdrawn.c', 'clients/placement.c', 'clients/requests.c', 'clients/room.c', 'clients/room_needs.c',
-  'clients/offload.c', 'clients/request_memory.c', 'clients/scheduling.c',
+  'clients/greeting.c', 'clients/offload.c', 'clients/request_memory.c', 'clients/run_queue.c', 'clients/scheduling.c',
   'clients/compression.c', 'clients/promotion.c', 'clients/room_timer.c', 'clients/socket_memory.c',
   'commands/client_commands.c', 'commands/client_filter.c', 'commands/client_tracking.c', 'commands/connection_commands.c',
   'commands/connection_rows.c',
@@ -27,6 +27,10 @@ if criterion_dep.found()
     test(name, unit, suite: ['unit', 'net'], depends: tls_test_files,
          env: {'DUNLIN_TLS_FILES': meson.project_build_root() / 'server' / 'tls' / 'certificates'})
   endforeach
+  run_queue_test = executable(
+    'run_queue_test', 'clients/run_queue_test.c', objects: net_lib.extract_objects('clients/run_queue.c'),
+    dependencies: [base_dep, criterion_dep])
+  test('run_queue', run_queue_test, suite: ['unit', 'net'])
   socket_test = executable(
     'socket_test', 'io/socket_test.c', objects: net_lib.extract_objects('io/socket.c'),
     dependencies: [base_dep, criterion_dep])

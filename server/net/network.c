@@ -42,6 +42,7 @@ static void before_sleep(void *arg) {
     struct network *network = worker->network;
     bool has_retried = worker->has_retried;
     worker->has_retried = false;
+    run_queue_end_iteration(&worker->run_queue);
     if (UNLIKELY(has_retried) && worker->index == 0 && network->on_retry != NULL)
         network->on_retry(network->on_retry_state);
     // Early, since it may leave output for clients and for the append-only file.
@@ -65,6 +66,7 @@ static void check_clients(struct worker *worker) {
     for (struct client *client = worker->clients; client != NULL; client = next) {
         next = client->next;
         struct session *session = &client->session;
+        greeting_count_silent(client, now_ms);
         if (worker->network->options->tls.is_in_transition)
             plain_clients_note(worker->network->plain_clients, session, false);
         if ((client->out.len > 0 || session->long_reply != NULL) &&
@@ -94,6 +96,7 @@ static void worker_cron(void *arg) {
     const struct tls_options *tls = &worker->network->options->tls;
     check_clients(worker);
     worker_sample_utilization(worker);
+    scheduling_review_sharing(worker);
     room_on_timer(worker);
     worker_free_spares(worker); // A burst may have left megabytes; refilling is cheap.
     if (worker->index != 0) return;
@@ -124,7 +127,7 @@ static void worker_init(struct network *network, struct worker *worker, uint32_t
     worker->now_ticks = dispatch_worker_ticks(worker->dispatch);
     worker->event_ticks = loop_event_ticks(worker->loop);
     worker->estimated_ns = dispatch_worker_estimates(worker->dispatch);
-    scheduling_measure_ticks(worker);
+    scheduling_init(worker, client_serve_round);
     worker->read_buffer = mem_alloc(READ_BUFFER);
     loop_before_sleep(worker->loop, before_sleep, worker);
     worker->waiting.timer = loop_timer_create(worker->loop, room_on_timer, worker);
@@ -181,6 +184,7 @@ void network_destroy(struct network *network) {
     for (uint32_t i = 0; i < network->host.worker_count; i++) {
         struct worker *worker = &network->workers[i];
         loop_timer_destroy(worker->cron);
+        loop_timer_destroy(worker->turns.timer);
         loop_timer_destroy(worker->promotion_timer);
         loop_timer_destroy(worker->waiting.timer);
         if (i == 0) loop_timer_destroy(network->hold);
@@ -303,6 +307,7 @@ void network_make_replica(struct network *network, struct session *session) {
     if (session->kind != SESSION_REPLICA && !client_of(session)->is_dying)
         atomic_fetch_add(&network->replica_count, 1);
     session->kind = SESSION_REPLICA;
+    user_connections_release(session, CONNECTION_OF_NODE);
 }
 
 void network_set_feed(struct network *network, struct session *session,

@@ -11,6 +11,7 @@
 #include "server/link_codec/link_codec.h"
 #include "server/metrics/metric.h"
 #include "server/net/client_compression.h"
+#include "server/net/clients/run_queue.h"
 #include "server/net/forwarding.h"
 #include "server/net/io/acceptor.h"
 #include "server/net/io/descriptors.h"
@@ -166,6 +167,13 @@ struct network_room {
     _Atomic uint32_t refusing_count; /* TLS handshakes that are made only to send an error. */
 };
 
+/* A client with WAIT_SLICE (clients/scheduling.c). */
+struct client_queued {
+    struct run_node node;
+    uint64_t since_ticks;
+    uint64_t others_ticks; /* fair_shares_of_others at that time. */
+};
+
 struct client {
     struct session session; /* The first member, so that a session can be cast to its client. */
     struct worker *worker;
@@ -209,6 +217,9 @@ struct client {
     bool has_left_in_delay; /* It left while the server delayed one of its commands. */
     bool is_own_stream;     /* FORWARDING_STREAM, for a client of this node. */
     bool must_reconnect;    /* See promotion.c. */
+    bool has_had_turn;      /* Its user has been charged for the connection. */
+    bool waits_for_others;  /* It was deferred for a long command of another user. */
+    struct client_queued queued;
     struct client_compression compression;
     /* Bytes in the socket's send queue at the last look (idle_timeout.c). */
     uint32_t send_queue_bytes;
@@ -280,6 +291,24 @@ struct deferred_list {
     struct client **last_link; /* Valid while there are any. */
 };
 
+enum { NO_SHARE = FAIR_SHARE_COUNT };
+
+/* A worker is *shared* while several users have sent it requests lately. Only then are the turns of its
+ * clients timed (clients/scheduling.c). */
+struct worker_turns {
+    uint16_t free_share; /* Its clients may run without asking for a turn; or NO_SHARE. */
+    uint16_t last_share; /* Of the last turn; or NO_SHARE. */
+    bool is_shared;
+    bool is_round_due;        /* The timer has been started. */
+    uint64_t shared_until_ms; /* Monotonic. */
+    struct client *chosen;    /* The run queue has given it the next turn; or NULL. */
+    struct client *timed;     /* Its turn is running and will be charged; or NULL. */
+    uint64_t began_ticks;     /* Of that turn, */
+    size_t unsent_bytes;      /* and the client's output then. */
+    uint64_t queued_ticks;    /* When `chosen` was queued. */
+    struct loop_timer *timer; /* Serves a round. */
+};
+
 struct worker {
     struct network *network;
     uint32_t index;
@@ -287,11 +316,12 @@ struct worker {
     struct loop *loop;
     struct dispatch_worker *dispatch;
     struct worker_utilization utilization;
-    const uint64_t *now_ticks;                       /* See dispatch_worker_ticks. */
-    const uint64_t *event_ticks;                     /* See loop_event_ticks. */
-    uint64_t slice_end_ticks;                        /* Of the client whose requests run. */
-    uint64_t slice_ticks;                            /* TIME_SLICE_US, */
-    uint64_t short_wait_ticks;                       /* and SHORT_WAIT_US. */
+    const uint64_t *now_ticks;   /* See dispatch_worker_ticks. */
+    const uint64_t *event_ticks; /* See loop_event_ticks. */
+    uint64_t slice_end_ticks;    /* Of the client whose requests run. */
+    uint64_t slice_ticks;        /* TIME_SLICE_US, */
+    uint64_t short_wait_ticks;   /* and SHORT_WAIT_US. */
+    struct worker_turns turns;
     uint64_t *estimated_ns;                          /* Of the requests of this slice. */
     uint64_t bucket_ticks[METRIC_HISTOGRAM_BUCKETS]; /* The bounds of `long_waits`. */
     unsigned first_long_bucket;
@@ -324,6 +354,7 @@ struct worker {
     struct client_sums sums;
     struct room_queue waiting;
     _Atomic uint64_t blocked_count;
+    struct run_queue run_queue;
 } CACHE_ALIGNED;
 
 struct network {

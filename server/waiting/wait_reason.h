@@ -14,7 +14,7 @@ enum wait_reason {
 
     /* The host schedules the client. */
     WAIT_OUTPUT, /* The client must read its replies first. */
-    WAIT_SLICE,  /* Its pipeline has used its time slice, and resumes in the next iteration. */
+    WAIT_SLICE,  /* It is in its worker's run queue, and waits for a time slice. */
     WAIT_POOL,   /* Its request has been offloaded. */
 
     /* Deferred until session_host_wake names the reason. */

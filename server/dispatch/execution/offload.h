@@ -72,8 +72,9 @@ struct offload {
     enum offload_result result;
     const struct command_entry *entry;
     size_t request_len;
-    struct blob_offer offer; /* Of `input`. */
-    uint64_t waited_us;      /* Until it had a thread and its locks. */
+    struct blob_offer offer;       /* Of `input`. */
+    uint64_t waited_us;            /* Until it had a thread and its locks. */
+    uint64_t waited_for_others_us; /* The part of that in which other users' jobs ran. */
 
     /* Any thread. */
     _Atomic uint64_t began_us; /* Monotonic; 0: it is not running. */
@@ -86,8 +87,10 @@ struct offload {
     struct pool_job job;
     struct offload *next;  /* In the queue. */
     bool is_suspended;     /* Under the queue's lock. */
+    bool leads_mixed;      /* Only of the queue's first: other users' requests may follow. */
     uint32_t awaited_slot; /* It is not tried while a long command holds this; SLOT_COUNT: none. */
     uint64_t queued_us;
+    uint64_t others_us; /* fair_shares_of_others at that time. */
     struct request parsed;
     struct session_tracking tracking; /* The proxy's. */
     bool has_transaction;             /* The proxy has taken the origin's, with its watches. */

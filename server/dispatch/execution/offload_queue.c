@@ -1,5 +1,6 @@
 /* The queue of offloaded requests, and their way back to the workers. */
 #include "server/base/clock.h"
+#include "server/base/minmax.h"
 #include "server/dispatch/execution/cost.h"
 #include "server/dispatch/execution/offload_internal.h"
 #include "server/dispatch/execution/suspension_internal.h"
@@ -43,6 +44,9 @@ void offload_return(struct offload *offload, enum offload_result result) {
 /* -- the queue; the functions before start_next_and_unlock hold its lock -- */
 
 static void append(struct offloading *queue, struct offload *offload) {
+    offload->leads_mixed = false;
+    if (queue->first != NULL)
+        queue->first->leads_mixed |= queue->first->job.share != offload->job.share;
     offload->next = NULL;
     *queue->last_link = offload;
     queue->last_link = &offload->next;
@@ -50,33 +54,64 @@ static void append(struct offloading *queue, struct offload *offload) {
 }
 
 static void unlink_starting(struct offloading *queue) {
+    bool is_mixed = queue->first->leads_mixed;
     struct offload **link = &queue->first;
     while (*link != queue->starting)
         link = &(*link)->next;
     *link = queue->starting->next;
     if (*link == NULL) queue->last_link = link;
+    if (queue->first != NULL) queue->first->leads_mixed = is_mixed;
     queue->starting = NULL;
     queue->waiting_count--;
 }
 
+static bool has_had_less(const struct offloading *queue, const struct offload *offload,
+                         const struct offload *other) {
+    const struct fair_shares *shares = pool_shares(queue->pool);
+    return offload->job.share != other->job.share && fair_shares_used(shares, offload->job.share) <
+                                                         fair_shares_used(shares, other->job.share);
+}
+
+/* Moves the oldest request of the user who has had the least time to the front. */
+static void promote_least_served(struct offloading *queue) {
+    struct offload **best = &queue->first;
+    bool is_mixed = false;
+    for (struct offload **link = &queue->first; *link != NULL; link = &(*link)->next) {
+        is_mixed |= (*link)->job.share != queue->first->job.share;
+        if (has_had_less(queue, *link, *best)) best = link;
+    }
+    struct offload *offload = *best;
+    offload->leads_mixed = is_mixed;
+    if (best == &queue->first) return;
+    *best = offload->next;
+    if (*best == NULL) queue->last_link = best;
+    offload->next = queue->first;
+    queue->first = offload;
+}
+
 /* An attempt costs a thread switch, and with a crowd on one slot all but the first would fail. The first
  * request is always tried, since it counts the long commands that pass it. */
-static struct offload *find_next(const struct offloading *queue) {
+static struct offload *find_next(struct offloading *queue) {
+    if (queue->starting != NULL || queue->first == NULL) return NULL;
+    if (queue->first->leads_mixed) promote_least_served(queue);
     struct offload *offload = queue->first;
-    if (queue->starting != NULL || offload == NULL) return NULL;
     if (!offload->is_suspended) return offload;
     if (offload->proxy->deferral.count >= PASSED_MAX) return NULL;
     uint32_t held_slot = SLOT_COUNT;
-    while ((offload = offload->next) != NULL) {
-        if (offload->is_suspended) continue;
-        if (offload->awaited_slot == SLOT_COUNT) break;
-        if (offload->awaited_slot != held_slot &&
-            !suspension_awaits_slot(offload->dispatcher, (uint16_t)offload->awaited_slot))
-            break;
-        held_slot = offload->awaited_slot;
-        offload->is_suspended = true;
+    struct offload *best = NULL;
+    while ((offload = offload->next) != NULL && (best == NULL || queue->first->leads_mixed)) {
+        if (offload->is_suspended || (best != NULL && !has_had_less(queue, offload, best)))
+            continue;
+        if (offload->awaited_slot == SLOT_COUNT ||
+            (offload->awaited_slot != held_slot &&
+             !suspension_awaits_slot(offload->dispatcher, (uint16_t)offload->awaited_slot))) {
+            best = offload;
+        } else {
+            held_slot = offload->awaited_slot;
+            offload->is_suspended = true;
+        }
     }
-    return offload;
+    return best;
 }
 
 /* Without a thread, a request runs on its worker after all. */
@@ -96,7 +131,9 @@ static void start_next_and_unlock(struct offloading *queue) {
 
 void offload_queue_add(struct offload *offload) {
     struct offloading *queue = &offload->dispatcher->offloading;
+    offload->job.share = offload->origin->usage.share;
     offload->queued_us = clock_monotonic_us();
+    offload->others_us = fair_shares_of_others(pool_shares(queue->pool), offload->job.share);
     pthread_mutex_lock(&queue->lock);
     append(queue, offload);
     start_next_and_unlock(queue);
@@ -113,6 +150,10 @@ void offload_queue_remove(struct offload *offload) {
 void offload_queue_begin(struct offload *offload) {
     offload->began_us = clock_monotonic_us();
     offload->waited_us = offload->began_us - offload->queued_us;
+    uint64_t others_us = fair_shares_of_others(pool_shares(offload->dispatcher->offloading.pool),
+                                               offload->job.share);
+    offload->waited_for_others_us =
+        min_u64(offload->waited_us, sub_or_zero(others_us, offload->others_us));
     offload_queue_remove(offload);
 }
 

@@ -45,8 +45,8 @@ static void serve_client(struct client *client, struct request *request) {
     // Memory for a long request can't be made in the middle of a script.
     if (request_is_skipping(&client->room.skip) || client->room.link != NULL) return;
     if (suspension_uses_watches(network->dispatcher, &client->session)) return;
-    if (client->wait == WAIT_SLICE || wait_is_for_long_command(client->wait))
-        client_set_wait(client, WAIT_NONE);
+    bool was_queued = client->wait == WAIT_SLICE;
+    if (was_queued || wait_is_for_long_command(client->wait)) client_set_wait(client, WAIT_NONE);
     bool has_input = client->in.len > 0;
     for (int i = 0; flush(client) && client_may_run(client) && i < READS_MAX; i++) {
         if (dispatcher_busy_text(network->dispatcher) == NULL) break;
@@ -59,8 +59,9 @@ static void serve_client(struct client *client, struct request *request) {
     }
     flush(client);
     if (client->in.len == 0) worker_return_buffer(client->worker, &client->in);
-    // Its socket has no event for what was read here and not run.
-    if (client->in.len > 0 && !client->is_dying && !client->is_resumed_after_script) {
+    // Its socket has no event for what was read here and not run, and a queued one may not be watched.
+    if ((client->in.len > 0 || was_queued) && !client->is_dying &&
+        !client->is_resumed_after_script) {
         client->is_resumed_after_script = true;
         session_host_post(&network->host, client->session.id, resume_after_script, network);
     }

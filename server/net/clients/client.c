@@ -87,6 +87,7 @@ struct client *client_create(struct worker *worker, uint64_t id) {
 
 struct client *client_create_take(struct worker *worker, const struct newcomer *newcomer) {
     struct client *client = client_create(worker, newcomer->id);
+    client->session.usage.standing = CONNECTION_UNCOUNTED;
     transport_open_take(&client->transport, newcomer->fd);
     if (newcomer->tls != NULL)
         transport_secure_take(&client->transport, newcomer->tls, newcomer->peer);

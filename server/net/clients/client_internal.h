@@ -32,6 +32,11 @@ static inline size_t client_proven_bytes(const struct client *client) {
     return client->in.len > recent ? client->in.len : recent;
 }
 
+static inline struct request_limits client_request_limits(const struct client *client) {
+    return (struct request_limits){client->worker->network->types->proto_max_bulk_len,
+                                   client->session.access != SESSION_ACCESS_NONE};
+}
+
 static inline const struct output_limit *client_output_limit(const struct client *client) {
     bool is_subscriber = session_is_subscriber(&client->session);
     return &client->worker->network->options->output_limits[is_subscriber ? 2 : 0];
@@ -312,7 +317,9 @@ enum {
     SHORT_WAIT_US = 100, /* Shorter waits all count in this bucket of the histogram. */
 };
 
-void scheduling_measure_ticks(struct worker *worker); /* Before the worker starts. */
+/* Before the worker starts. `serve_round` is called with the worker while its run queue has clients. */
+void scheduling_init(struct worker *worker, void (*serve_round)(void *worker));
+void scheduling_review_sharing(struct worker *worker); /* Once a second. */
 void scheduling_count_long_wait(struct worker *worker, uint64_t ticks);
 void scheduling_note_wait_us(struct worker *worker, uint64_t wait_us);
 
@@ -329,6 +336,23 @@ static inline void scheduling_begin_slice(struct worker *worker) {
     *worker->estimated_ns = 0;
     scheduling_note_wait(worker, sub_or_zero(now, *worker->event_ticks));
 }
+
+bool scheduling_ask_for_turn(struct client *client);
+
+/* Before each batch of requests. False: the client has been queued. */
+static inline bool scheduling_has_turn(struct client *client) {
+    return LIKELY(client->session.usage.share == client->worker->turns.free_share) ||
+           scheduling_ask_for_turn(client);
+}
+
+/* Charges the turn of `turns.timed`, in which `input_bytes` of requests have run. */
+void scheduling_end_turn(struct worker *worker, size_t input_bytes);
+
+/* The client that the current round serves next, or NULL. The caller resumes it, and then calls
+ * scheduling_release_chosen. */
+struct client *scheduling_choose(struct worker *worker);
+void scheduling_release_chosen(struct worker *worker);
+void scheduling_end_round(struct worker *worker);
 
 /* Between two requests of a pipeline: whether scheduling_yield must be called. */
 static inline bool scheduling_may_yield(const struct worker *worker) {
@@ -406,6 +430,27 @@ static inline void request_memory_review_output(struct client *client,
 /* After DISPATCH_OFFLOADED. The request must stay in the client's input, as one that was put aside does. */
 void client_offload(struct client *client);
 
+/* -- greeting.c -- */
+
+enum { GREETING_REQUESTS = 4 }; /* A node reveals itself within so many requests. */
+
+enum greeting_verdict {
+    GREETING_IS_OVER,    /* The requests are scheduled as usual. */
+    GREETING_IS_URGENT,  /* They do not wait for a turn. */
+    GREETING_IS_REFUSED, /* For user-maxclients. They have been answered, and must not run. */
+};
+
+static inline bool greeting_applies(const struct client *client) {
+    return client->session.commands_run < GREETING_REQUESTS ||
+           client->session.usage.standing >= CONNECTION_UNCOUNTED;
+}
+
+/* Examines the requests at the beginning of `input`, and counts the connection once its user is known.
+ * The result applies to the first `*out_len` bytes. */
+enum greeting_verdict greeting_screen(struct client *client, struct bytes input, size_t *out_len);
+/* Once a second: counts a connection that needs no login, and has sent no command. */
+void greeting_count_silent(struct client *client, uint64_t now_ms);
+
 /* -- requests.c -- */
 
 /* Runs the complete requests in `input`, as far as the client may. Returns their length. */
@@ -423,6 +468,8 @@ bool client_receive(struct client *client);
 void client_on_readable(struct ev_loop *ev, ev_io *watcher, int events);
 /* Continues with the input that the client has sent. */
 void client_resume(struct client *client);
+/* Resumes clients of the worker's run queue. */
+void client_serve_round(void *worker);
 
 /* -- room_timer.c -- */
 

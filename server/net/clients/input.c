@@ -212,6 +212,8 @@ void client_resume(struct client *client) {
     // A command that runs between reading and running this one's input may resume it.
     bool was_in_work = client->is_in_work;
     if (client->is_dying || client->wait == WAIT_POOL) return;
+    // A queued client keeps its place, and is resumed at its turn.
+    if (client->wait == WAIT_SLICE && client->worker->turns.chosen != client) return;
     client_set_wait(client, client->wait == WAIT_OUTPUT ? WAIT_OUTPUT : WAIT_NONE);
     client->in_need = 0;
     client->is_in_work = true;
@@ -224,4 +226,19 @@ void client_resume(struct client *client) {
     } else if (!client->session.close_after_reply && !client_is_scheduled(client)) {
         transport_watch_input(&client->transport, true);
     }
+}
+
+void client_serve_round(void *arg) {
+    struct worker *worker = arg;
+    run_queue_begin_round(&worker->run_queue);
+    for (struct client *client; (client = scheduling_choose(worker)) != NULL;) {
+        client_resume(client);
+        scheduling_release_chosen(worker);
+        if (UNLIKELY(is_counted_as_unauthenticated(client))) client_count_unauthenticated(client);
+        client_note_memory(client);
+        client_evict_if_grown(worker);
+        if (UNLIKELY(turn_should_yield(&worker->turn))) turn_yield(&worker->turn);
+        loop_run_posted(worker->loop);
+    }
+    scheduling_end_round(worker);
 }

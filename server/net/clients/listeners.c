@@ -17,7 +17,11 @@
 #include "server/net/io/resolver.h"
 #include "server/net/io/socket.h"
 
-enum { ACCEPTS_A_TURN = 64 }; /* Some hundred microseconds: clients wait meanwhile. */
+enum {
+    ACCEPTS_A_TURN = 64, /* Some hundred microseconds: clients wait meanwhile. */
+    /* A login is never held back, so this alone bounds the logins of an iteration among several users. */
+    SHARED_ACCEPTS_A_TURN = 16,
+};
 
 /* -- new connections -- */
 
@@ -235,10 +239,13 @@ bool network_accept(struct accept_socket *listener,
     struct network *network = listener->network;
     struct newcomer newcomer = {0};
     int error = 0;
-    for (int i = 0; i < ACCEPTS_A_TURN && newcomer.fd >= 0; i++) {
+    const struct worker *acceptor = created == NULL ? placement_acceptor(network) : NULL;
+    int most =
+        acceptor != NULL && acceptor->turns.is_shared ? SHARED_ACCEPTS_A_TURN : ACCEPTS_A_TURN;
+    for (int i = 0; i < most && newcomer.fd >= 0; i++) {
         enum pressure_verdict verdict = client_ask_for_connection(network, kind_of(listener));
         // While keys are evicted for them, connections are accepted with pauses.
-        if (verdict == PRESSURE_WAIT && i >= ACCEPTS_A_TURN / 4) return false;
+        if (verdict == PRESSURE_WAIT && i >= most / 4) return false;
         if (!accept_next(listener, verdict != PRESSURE_REFUSE, &newcomer, &error)) continue;
         struct worker *worker = worker_for(network, &newcomer);
         if (accepts_tls(listener)) {

@@ -1,5 +1,6 @@
 /* A worker's lists of its clients: all of them, by id, with output to write, with replies that wait, and with
- * deferred requests. */
+ * requests that are deferred or wait for a time slice. */
+#include "server/acl/user_connections.h"
 #include "server/acl/user_stats.h"
 #include "server/net/client_lookup.h"
 #include "server/net/clients/client_internal.h"
@@ -39,6 +40,7 @@ void client_enlist(struct client *client) {
 }
 
 void client_leave_list(struct client *client) {
+    user_connections_release(&client->session, CONNECTION_EXEMPT);
     user_stats_end(&client->session);
     client->worker->client_count--;
     *client->link = client->next;
@@ -107,8 +109,11 @@ static void join_deferred(struct client *client) {
 
 void client_set_wait(struct client *client, enum wait_reason wait) {
     ASSERT((client->deferred_link != NULL) == client_is_deferred(client));
+    struct run_queue *queue = &client->worker->run_queue;
     if (client_is_deferred(client)) leave_deferred(client);
+    if (client->wait == WAIT_SLICE) run_queue_remove(queue, &client->queued.node);
     client->wait = (uint8_t)wait;
+    if (wait == WAIT_SLICE) run_queue_add(queue, &client->queued.node, client->session.usage.share);
     if (client_is_deferred(client)) join_deferred(client);
     client_count_blocked(client);
 }

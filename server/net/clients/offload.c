@@ -123,6 +123,7 @@ static void finish(struct offload *offload) {
         client->room.complete_bytes = 0;
         user_stats_flush(&client->session);
         scheduling_note_wait_us(worker, offload->waited_us);
+        user_stats_add_wait(&client->session, ticks_of(offload->waited_for_others_us));
         scheduling_end_request(client);
         request_memory_review_output(client, offload->entry, before, client->in.len);
         client_note_memory(client);

@@ -89,11 +89,6 @@ static bool run_request(struct client *client, const struct command_request *req
 
 enum { SCANNED_ARGUMENTS_MIN = 1024 };
 
-static struct request_limits limits_of(const struct client *client) {
-    return (struct request_limits){client->worker->network->types->proto_max_bulk_len,
-                                   client->session.access != SESSION_ACCESS_NONE};
-}
-
 /* Runs the worker's batch as far as the client may. Returns the length of the requests that have run.
  * The client's input ends at `input_end`. */
 static size_t run_batch(struct client *client, const uint8_t *input_end) {
@@ -145,11 +140,18 @@ size_t client_run_requests(struct client *client, struct bytes input) {
             continue;
         }
         // Computed again each time: the client may have authenticated since.
-        const struct request_limits limits = limits_of(client);
+        const struct request_limits limits = client_request_limits(client);
         session->reply.max_len = client->out_sent + client_hard_output_limit(client);
         client->in_need = 0;
         client->is_scanning = false;
         struct bytes next = bytes_from(input, at);
+        enum greeting_verdict greeting = GREETING_IS_OVER;
+        if (UNLIKELY(greeting_applies(client))) greeting = greeting_screen(client, next, &next.len);
+        if (UNLIKELY(greeting == GREETING_IS_REFUSED)) {
+            at += next.len;
+            continue;
+        }
+        if (LIKELY(greeting != GREETING_IS_URGENT) && !scheduling_has_turn(client)) break;
         enum request_result result = command_batch_read(&worker->batch, worker->dispatch, session,
                                                         next, &limits, &client->in_need);
         if (result == REQUEST_INCOMPLETE) {
@@ -160,7 +162,7 @@ size_t client_run_requests(struct client *client, struct bytes input) {
             break;
         }
         if (result == REQUEST_COMPLETE) {
-            at += run_batch(client, next.data + next.len);
+            at += run_batch(client, input.data + input.len);
         } else if (session->awaits_owners) {
             client_set_wait(client, WAIT_OWNER); // The error follows the replies.
         } else {
@@ -169,6 +171,7 @@ size_t client_run_requests(struct client *client, struct bytes input) {
         }
     }
     user_stats_flush(session);
+    if (UNLIKELY(worker->turns.timed != NULL)) scheduling_end_turn(worker, at);
     // The writes of one event-loop iteration can fill the process on their way to the append-only file.
     // A short buffer for them is also reused, and stays in the processor's cache.
     if (UNLIKELY(session->write_position > worker->flushed_position + ROOM_LARGE_BYTES)) {
@@ -197,7 +200,7 @@ size_t client_run_requests(struct client *client, struct bytes input) {
 }
 
 static NOINLINE bool is_still_incomplete(struct client *client) {
-    const struct request_limits limits = limits_of(client);
+    const struct request_limits limits = client_request_limits(client);
     if (client->in_need == 0 || !limits.is_authenticated ||
         !request_scan(&client->scan, buffer_view(&client->in), &limits, &client->in_need))
         return false;
@@ -230,7 +233,7 @@ void client_run_busy(struct client *client, struct dispatch_worker *stand_in,
     // After SCRIPT KILL admission refuses nothing any more, and the rest is left to the client's worker.
     while (at < input.len && client_may_run(client) &&
            dispatcher_busy_text(client->worker->network->dispatcher) != NULL) {
-        const struct request_limits limits = limits_of(client);
+        const struct request_limits limits = client_request_limits(client);
         session->reply.max_len = client->out_sent + client_hard_output_limit(client);
         size_t consumed = 0;
         client->in_need = 0;

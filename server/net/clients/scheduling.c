@@ -1,11 +1,23 @@
-/* When a client's next request runs: time slices, the reasons to wait, and how long requests wait. */
+/* When a client's next request runs: turns and time slices, the reasons to wait, and how long requests
+ * wait. run_queue.h has the policy that orders the turns. */
+#include "server/acl/user_stats.h"
 #include "server/base/clock.h"
 #include "server/base/minmax.h"
 #include "server/command/entry.h"
 #include "server/dispatch/execution/cost.h"
+#include "server/dispatch/execution/offload.h"
 #include "server/net/clients/client_internal.h"
 
-void scheduling_measure_ticks(struct worker *worker) {
+enum {
+    SHARED_MS = 60000, /* A worker stays shared for so long after a change of user. */
+    /* Reads and writes happen outside a turn, and a ring makes them for many clients at once. So their
+     * time is estimated. */
+    TURN_IO_US = 8,
+    IO_BYTES_PER_US = 2000,
+    CONNECTION_US = 40, /* To accept a connection, log it in and close it. */
+};
+
+static void measure_ticks(struct worker *worker) {
     worker->slice_ticks = (uint64_t)(TIME_SLICE_US * clock_ticks_per_us());
     worker->short_wait_ticks = (uint64_t)(SHORT_WAIT_US * clock_ticks_per_us());
     for (unsigned i = 0; i + 1 < METRIC_HISTOGRAM_BUCKETS; i++) {
@@ -14,6 +26,14 @@ void scheduling_measure_ticks(struct worker *worker) {
         if (worker->bucket_ticks[i] <= worker->short_wait_ticks) worker->first_long_bucket = i + 1;
     }
     worker->bucket_ticks[METRIC_HISTOGRAM_BUCKETS - 1] = UINT64_MAX;
+}
+
+void scheduling_init(struct worker *worker, void (*serve_round)(void *worker)) {
+    measure_ticks(worker);
+    run_queue_init(&worker->run_queue, worker->slice_ticks);
+    worker->turns.free_share = worker->turns.last_share = NO_SHARE;
+    worker->turns.timer = loop_timer_create(worker->loop, serve_round, worker);
+    loop_timer_fire_last(worker->turns.timer);
 }
 
 /* -- waiting -- */
@@ -38,6 +58,9 @@ NOINLINE void scheduling_defer(struct client *client) {
     if (wait == WAIT_HEADROOM) client->room.reply_bytes = 0; // Its reply does not lack memory.
     if (wait == WAIT_BRAKE) room_enqueue(client);
     if (client->last_wait == WAIT_NONE) client->wait_since_ms = clock_monotonic_ms();
+    if (wait_is_for_long_command(wait) && !client->waits_for_others)
+        client->waits_for_others = !pool_runs_only(
+            dispatcher_pool(client->worker->network->dispatcher), client->session.usage.share);
     client->last_wait = (uint8_t)wait;
     client_set_wait(client, wait);
 }
@@ -45,18 +68,120 @@ NOINLINE void scheduling_defer(struct client *client) {
 NOINLINE void scheduling_end_wait(struct client *client) {
     if (wait_is_for_long_command(client->last_wait)) {
         client->worker->stats.suspended++;
-        scheduling_note_wait_us(client->worker, client_deferred_ms(client) * 1000);
+        uint64_t ticks =
+            (uint64_t)((double)client_deferred_ms(client) * 1000 * clock_ticks_per_us());
+        scheduling_note_wait(client->worker, ticks);
+        if (client->waits_for_others) user_stats_add_wait(&client->session, ticks);
     }
+    client->waits_for_others = false;
     client->last_wait = WAIT_NONE;
 }
 
-/* -- between two requests of a pipeline -- */
+/* -- the run queue -- */
 
-/* A long script's thread may have served the client meanwhile, and ended its wait. */
-static void continue_pipeline(struct session *session, void *network) {
-    uint8_t wait = client_of(session)->wait;
-    if (wait == WAIT_SLICE || wait == WAIT_NONE) network_resume(network, session);
+/* A timer fires only after the loop has polled, unlike a posted function. */
+static void ask_for_round(struct worker *worker) {
+    if (worker->turns.is_round_due) return;
+    worker->turns.is_round_due = true;
+    loop_timer_start(worker->turns.timer, 0, 0);
 }
+
+static void enqueue(struct client *client) {
+    struct worker *worker = client->worker;
+    client_set_wait(client, WAIT_SLICE);
+    client->queued.since_ticks = *worker->now_ticks;
+    client->queued.others_ticks =
+        fair_shares_of_others(&worker->run_queue.shares, client->queued.node.share);
+    ask_for_round(worker);
+}
+
+struct client *scheduling_choose(struct worker *worker) {
+    struct run_node *node = run_queue_next(&worker->run_queue);
+    if (node == NULL) return NULL;
+    struct client *client = (struct client *)((char *)node - offsetof(struct client, queued.node));
+    uint64_t others_ticks = fair_shares_of_others(&worker->run_queue.shares, node->share);
+    // The charges include estimates, so they may exceed the time that has passed.
+    user_stats_add_wait(&client->session,
+                        min_u64(others_ticks - client->queued.others_ticks,
+                                sub_or_zero(*worker->now_ticks, client->queued.since_ticks)));
+    worker->turns.chosen = client;
+    worker->turns.queued_ticks = client->queued.since_ticks;
+    worker->event_ticks = &worker->turns.queued_ticks;
+    return client;
+}
+
+void scheduling_release_chosen(struct worker *worker) {
+    worker->turns.chosen = NULL;
+    worker->event_ticks = loop_event_ticks(worker->loop);
+}
+
+void scheduling_end_round(struct worker *worker) {
+    worker->turns.is_round_due = false;
+    if (worker->run_queue.count > 0) ask_for_round(worker);
+}
+
+/* -- turns -- */
+
+/* The request has also waited in its socket, probably for the user of the last turn. */
+static void note_change_of_user(struct client *client) {
+    struct worker *worker = client->worker;
+    struct worker_turns *turns = &worker->turns;
+    uint64_t waited_ticks = sub_or_zero(*worker->now_ticks, *worker->event_ticks);
+    if (turns->chosen != client && waited_ticks > worker->short_wait_ticks)
+        user_stats_add_wait(&client->session, waited_ticks);
+    turns->is_shared = true;
+    turns->free_share = NO_SHARE;
+    turns->shared_until_ms = dispatch_batch_now_ms(worker->dispatch) + SHARED_MS;
+}
+
+void scheduling_review_sharing(struct worker *worker) {
+    if (clock_monotonic_ms() > worker->turns.shared_until_ms) worker->turns.is_shared = false;
+}
+
+/* The request has had its turn before, and the code that wakes it expects an attempt at once. A wait for
+ * forwarded commands is different, because a deep pipeline has one after every few requests. */
+static bool is_retried(const struct client *client) {
+    return (client->last_wait != WAIT_NONE && client->last_wait != WAIT_OWNER) ||
+           client->room.is_waiting;
+}
+
+NOINLINE bool scheduling_ask_for_turn(struct client *client) {
+    struct worker *worker = client->worker;
+    struct worker_turns *turns = &worker->turns;
+    const struct session *session = &client->session;
+    uint16_t share = session->usage.share;
+    if (session->kind != SESSION_NORMAL || session->usage.standing == CONNECTION_OF_NODE)
+        return true;
+    if (turns->timed != NULL) scheduling_end_turn(worker, 0); // It has changed its user.
+    if (turns->last_share != share && turns->last_share != NO_SHARE) note_change_of_user(client);
+    if (turns->is_shared && turns->chosen != client && !is_retried(client) &&
+        !exclusive_is_mine() && !run_queue_admits(&worker->run_queue, share)) {
+        enqueue(client);
+        return false;
+    }
+    turns->free_share = turns->last_share = share;
+    if (!turns->is_shared) return true;
+    turns->timed = client;
+    turns->began_ticks = *worker->now_ticks;
+    turns->unsent_bytes = client_unsent_bytes(client);
+    return true;
+}
+
+NOINLINE void scheduling_end_turn(struct worker *worker, size_t input_bytes) {
+    struct worker_turns *turns = &worker->turns;
+    struct client *client = turns->timed;
+    uint64_t bytes = input_bytes + sub_or_zero(client_unsent_bytes(client), turns->unsent_bytes);
+    uint64_t io_us =
+        TURN_IO_US + bytes / IO_BYTES_PER_US + (client->has_had_turn ? 0 : CONNECTION_US);
+    run_queue_charge(&worker->run_queue, turns->last_share,
+                     sub_or_zero(clock_ticks(), turns->began_ticks) +
+                         io_us * worker->slice_ticks / TIME_SLICE_US);
+    client->has_had_turn = true;
+    turns->timed = NULL;
+    turns->free_share = NO_SHARE;
+}
+
+/* -- between two requests of a pipeline -- */
 
 /* Commands such as INFO and FT.SEARCH may be slow, and have no estimate. */
 static bool is_unestimated(const struct command_entry *entry) {
@@ -100,15 +225,12 @@ NOINLINE void scheduling_yield(struct client *client, const struct command_reque
         client->is_resting = false;
     }
     if (*worker->now_ticks <= worker->slice_end_ticks) return;
-    if (is_between_nodes(last->entry) || !has_much_work(client, last, rest_bytes)) {
+    if (is_between_nodes(last->entry) ||
+        (!worker->turns.is_shared && !has_much_work(client, last, rest_bytes))) {
         worker->slice_end_ticks = *worker->now_ticks + worker->slice_ticks;
         return;
     }
     if (!can_yield(client, rest_bytes)) return;
-    // A timer fires only after the loop has polled, unlike a posted function.
-    client->wait = WAIT_SLICE;
     worker->stats.yields++;
-    session_host_block(&worker->network->host, &client->session, 0, continue_pipeline,
-                       worker->network);
-    loop_note_due_timer(worker->loop);
+    enqueue(client);
 }

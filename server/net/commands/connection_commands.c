@@ -113,9 +113,22 @@ void connection_reset(struct command_context *context) {
 /* Checks a user's password; answers the error. */
 static bool authenticate(struct command_context *context, struct bytes user,
                          struct bytes password) {
-    if (acl_authenticate(context_modules(context)->acl, context, user, password)) return true;
-    reply_error(context->reply, "WRONGPASS invalid username-password pair or user is disabled.");
-    return false;
+    struct acl *acl = context_modules(context)->acl;
+    struct session *session = context->session;
+    enum login_result result = acl_authenticate(acl, context, user, password);
+    if (result == LOGIN_DENIED) {
+        reply_error(context->reply,
+                    "WRONGPASS invalid username-password pair or user is disabled.");
+    } else if (result == LOGIN_AT_LIMIT) {
+        char error[USER_LIMIT_ERROR_MAX];
+        reply_error(context->reply,
+                    user_connections_refuse(acl, session, user, context->command, error));
+        // Otherwise the refused connections of a leaking application would fill maxclients.
+        bool has_other_login = session->usage.standing == CONNECTION_COUNTED &&
+                               !bytes_equal_text(acl_session_user_name(session), "default");
+        if (!has_other_login) session->close_after_reply = true;
+    }
+    return result == LOGIN_DONE;
 }
 
 void connection_auth(struct command_context *context) {

@@ -140,10 +140,6 @@ void loop_await_exchange(struct loop *loop) {
     if (loop->ring != NULL) ring_await_exchange(loop->ring);
 }
 
-void loop_note_due_timer(struct loop *loop) {
-    loop->has_due_timer = true;
-}
-
 const uint64_t *loop_event_ticks(const struct loop *loop) {
     return &loop->event_ticks;
 }
@@ -393,6 +389,10 @@ void loop_timer_start(struct loop_timer *timer, uint64_t after_ms, uint64_t repe
     ev_now_update(timer->loop->ev);
     ev_timer_start(timer->loop->ev, &timer->timer);
     if (after_ms == 0) timer->loop->has_due_timer = true;
+}
+
+void loop_timer_fire_last(struct loop_timer *timer) {
+    ev_set_priority(&timer->timer, EV_MINPRI);
 }
 
 void loop_timer_stop(struct loop_timer *timer) {

@@ -57,9 +57,6 @@ struct loop_resolver {
 };
 struct loop_resolver *loop_resolver(struct loop *loop);
 
-/* A libev timer was started to fire at once, so the loop must not sleep before it does. */
-void loop_note_due_timer(struct loop *loop);
-
 /* Where the loop keeps an estimate, in clock_ticks, of when the events of this iteration happened. */
 const uint64_t *loop_event_ticks(const struct loop *loop);
 
@@ -101,5 +98,7 @@ bool loop_try_defer(struct loop *loop, void (*fn)(void *arg), void *arg);
  * first time: those of a process fire together, so that an idle processor wakes up once for all. */
 struct loop_timer *loop_timer_create(struct loop *loop, void (*fn)(void *arg), void *arg);
 void loop_timer_start(struct loop_timer *timer, uint64_t after_ms, uint64_t repeat_ms);
+/* Makes a timer that is not running fire after the other events of its iteration. */
+void loop_timer_fire_last(struct loop_timer *timer);
 void loop_timer_stop(struct loop_timer *timer);
 void loop_timer_destroy(struct loop_timer *timer); /* NULL is allowed. */

@@ -109,6 +109,7 @@ static enum fanout_progress serve(struct fanout_task *task, struct command_conte
     if (reading == NULL) {
         reading = task->state = begin(task, context, is_part);
         if (reading == NULL) return FANOUT_DONE;
+        reading->job.share = context->session->usage.share;
         // A worker's other clients must not wait for the disk.
         if (cursor_is_on_disk(reading->cursor) && !context->in_transaction &&
             pool_submit(context_modules(context)->search->pool, &reading->job))

@@ -248,7 +248,8 @@ static enum fanout_progress begin_merge(struct call *call, const struct command_
     for (size_t i = 0; i < call->part_count; i++)
         bytes += call->parts[i].len;
     call->stage = STAGE_MERGED;
-    call->job = (struct pool_job){.run = run_merge_job, .arg = call};
+    call->job = (struct pool_job){
+        .run = run_merge_job, .arg = call, .share = context->session->usage.share};
     if ((bytes > WORKER_MERGE_BYTES || call->request.base.merge_uses_disk) &&
         !context->is_exclusive && pool_submit(call->search->pool, &call->job))
         return FANOUT_LATER;

@@ -113,7 +113,10 @@ static struct task *create_task(struct fanout_task *fanout, struct command_conte
     struct arena arena = {0};
     task->search = fanout->service_state;
     task->fanout = fanout;
-    task->job = (struct pool_job){.run = run_job, .arg = task, .can_begin_again = true};
+    task->job = (struct pool_job){.run = run_job,
+                                  .arg = task,
+                                  .can_begin_again = true,
+                                  .share = context->session->usage.share};
     task->outcome = begin(task, context, &arena);
     arena_deinit(&arena);
     ledger_leave(account);
