@@ -61,7 +61,7 @@ static void sample_key(struct sampler *sampler, const struct data_type *type,
     if (sampler->piece_bytes == 0) return;
     double bytes = (double)sampler->piece_bytes;
     if (!is_whole) { // There is about one allocation for each piece.
-        double most = (double)type->memory_used(record, PIECES_MAX);
+        double most = (double)type->memory_used(record);
         bytes *= (double)type->free_effort(record) / (double)sampler->pieces;
         if (bytes > most) bytes = most;
     }

@@ -165,11 +165,12 @@ struct data_type {
 
     const struct data_type_links *links; /* NULL: its values name no keys. */
 
-    /* Bytes held by the value outside the record, estimated from `samples` elements; 0: from
-     * all. */
-    size_t (*memory_used)(const struct record *record, size_t samples);
+    /* Bytes that the allocator holds for the value outside the record. Memory budgets add up its changes, so it
+     * may change only after keyspace_before_change and in `recode`. O(1) */
+    size_t (*memory_used)(const struct record *record);
 
-    /* The same as if no part were packed or compressed. NULL: it is about memory_used. */
+    /* The same as if no part were packed or compressed, estimated from `samples` elements; 0: from all. NULL: it
+     * is about memory_used. */
     size_t (*unpacked_bytes)(const struct record *record, size_t samples);
 
     /* Number of elements (1 for a string), for introspection. */
@@ -243,5 +244,5 @@ static inline size_t data_type_save_effort(const struct data_type *type,
                                            const struct record *record) {
     enum { SAMPLES = 5 };
     return type->unpacked_bytes != NULL ? type->unpacked_bytes(record, SAMPLES)
-                                        : type->memory_used(record, SAMPLES);
+                                        : type->memory_used(record);
 }

@@ -24,8 +24,9 @@ struct databases *databases_create(const struct databases_options *options) {
     databases->unsharded = options->unsharded;
     databases->seed = options->seed;
     databases->types = options->types;
-    databases->hasher = (struct table_hasher){
-        options->is_cluster ? key_order_in_cluster : key_order_standalone, databases};
+    databases->hasher = (struct table_hasher){.order = options->is_cluster ? key_order_in_cluster
+                                                                           : key_order_standalone,
+                                              .state = databases};
     key_make_secret(options->seed, databases->secret);
     return databases;
 }

@@ -11,7 +11,6 @@
 
 enum {
     LAZY_EFFORT = 64, /* Values of more allocations than this are freed in the background. */
-    ELEMENT_SAMPLES = 16,
     KEY_SAMPLES = 128,
 };
 
@@ -52,8 +51,8 @@ static size_t charge(size_t estimate_bytes) {
     return estimate_bytes;
 }
 
-static size_t estimate_record(const struct data_type *type, const struct record *record) {
-    return record_memory_used(record) + type->memory_used(record, ELEMENT_SAMPLES);
+static size_t record_bytes(const struct data_type *type, const struct record *record) {
+    return record_memory_used(record) + type->memory_used(record);
 }
 
 /* -- records -- */
@@ -79,7 +78,7 @@ void keyspace_destroy_record(struct databases *databases, struct record *record,
     if (is_lazy && databases->defer != NULL && type->free_effort(record) > LAZY_EFFORT &&
         !pressure_frees_at_once()) {
         struct doomed *doomed = ledger_alloc(LEDGER_FREEING, sizeof(*doomed));
-        *doomed = (struct doomed){type, record, charge(estimate_record(type, record))};
+        *doomed = (struct doomed){type, record, charge(record_bytes(type, record))};
         databases->defer(databases->defer_state, destroy_job, doomed);
         return;
     }
@@ -96,7 +95,7 @@ struct estimate {
 
 static void add_record(void *arg, struct record *record) {
     struct estimate *estimate = arg;
-    estimate->bytes += estimate_record(databases_type(estimate->databases, record), record);
+    estimate->bytes += record_bytes(databases_type(estimate->databases, record), record);
 }
 
 static size_t estimate_each_key(const struct keyspace *keyspace) {
@@ -105,7 +104,7 @@ static size_t estimate_each_key(const struct keyspace *keyspace) {
          slot = keyspace_next_slot(keyspace, slot + 1)) {
         const struct table *table = slot_tables_view(&keyspace->tables, (uint16_t)slot);
         table_walk(table, 0, 0, &keyspace->databases->hasher, add_record, &estimate);
-        estimate.bytes += table_memory_used(table, 0);
+        estimate.bytes += table_estimate_memory(table);
     }
     return estimate.bytes;
 }
@@ -120,8 +119,8 @@ static size_t estimate_by_sample(const struct keyspace *keyspace, uint64_t keys)
         if (slot == SLOT_COUNT) slot = keyspace_next_slot(keyspace, 0); // All keys are hidden.
         const struct table *table = slot_tables_view(&keyspace->tables, (uint16_t)slot);
         const struct record *record = table_random(table, &rng);
-        bytes += (double)estimate_record(databases_type(databases, record), record) +
-                 (double)table_memory_used(table, 0) / table->count;
+        bytes += (double)record_bytes(databases_type(databases, record), record) +
+                 (double)table_estimate_memory(table) / table->count;
     }
     return (size_t)(bytes * (double)keys / KEY_SAMPLES);
 }

@@ -186,8 +186,8 @@ Test(keyspace, counts_the_bytes_of_its_tables_through_all_changes) {
         size_t counted = keyspace_table_bytes(keyspace);
         size_t growth = table_growth_memory(table);
         has_grown = has_grown || growth > 0;
-        // table_memory_used does not see the chains of old buckets.
-        size_t measured = table_memory_used(table, 0);
+        // table_estimate_memory does not see the chains of old buckets.
+        size_t measured = table_estimate_memory(table);
         if (databases_growth_bytes(databases) != growth || counted < measured ||
             counted > measured + (growth == 0 ? 0 : growth + GROWTH_BYTES_MAX))
             cr_assert_fail("step %u: %zu bytes counted, %zu measured", i, counted, measured);

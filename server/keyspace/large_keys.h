@@ -37,10 +37,9 @@ void large_keys_copy(struct databases *to, const struct databases *from);
 /* Copies all locators in ascending order, and returns their number. */
 uint32_t large_keys_list(const struct databases *databases, uint64_t out[LARGE_KEYS_MAX]);
 
-/* The bytes of a key and its value, as MEMORY USAGE reports them with so many samples. */
+/* The bytes of a key and its value, as MEMORY USAGE reports them. O(1) */
 enum { KEY_SIZE_SAMPLES = 5 };
 static inline size_t key_memory_used(const struct databases *databases, const struct record *record,
-                                     size_t samples) {
-    return record_memory_used(record) +
-           databases_type(databases, record)->memory_used(record, samples);
+                                     size_t samples UNUSED) {
+    return record_memory_used(record) + databases_type(databases, record)->memory_used(record);
 }

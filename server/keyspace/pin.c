@@ -62,7 +62,6 @@ NOINLINE void pins_follow(struct keyspace *keyspace, uint16_t slot, const struct
 }
 
 NOINLINE bool pins_adopt(struct databases *databases, struct record *record) {
-    enum { SAMPLES = 256 };
     const struct data_type *type = databases_type(databases, record);
     struct cow_reader *reader = type->readers(record);
     if (reader == NULL) return false;
@@ -70,7 +69,7 @@ NOINLINE bool pins_adopt(struct databases *databases, struct record *record) {
     *orphan = (struct keyspace_orphan){
         .record = record,
         .account = reader->owner->account,
-        .bytes = record_memory_used(record) + type->memory_used(record, SAMPLES),
+        .bytes = record_memory_used(record) + type->memory_used(record),
     };
     ledger_move(LEDGER_DATA, orphan->account, orphan->bytes);
     for (; reader != NULL; reader = reader->next) {

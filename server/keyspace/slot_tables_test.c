@@ -16,7 +16,7 @@ static uint64_t any_order(const void *state, struct bytes key) {
 }
 
 static void put(struct slot_tables *tables, uint16_t slot) {
-    const struct table_hasher hasher = {any_order, NULL};
+    const struct table_hasher hasher = {.order = any_order};
     struct record *record = record_create(&(struct record_spec){.key = BYTES_LITERAL("k")});
     table_insert_take(slot_tables_make(tables, slot), record, 0, &hasher);
     slot_tables_count(tables, slot, 1);
@@ -28,7 +28,7 @@ static void free_record(void *arg, struct record *record) {
 }
 
 static void destroy(struct slot_tables *tables) {
-    const struct table_hasher hasher = {any_order, NULL};
+    const struct table_hasher hasher = {.order = any_order};
     for (unsigned slot = slot_tables_next(tables, 0); slot < SLOT_COUNT;
          slot = slot_tables_next(tables, slot + 1)) {
         struct table *table = slot_tables_find(tables, (uint16_t)slot);

@@ -50,8 +50,8 @@ static bool fits(const struct result *result, const struct data_type *type,
                  const struct record *record, size_t samples) {
     return has_room(result,
                     record_memory_used(record) + (type->unpacked_bytes != NULL
-                                                      ? type->unpacked_bytes
-                                                      : type->memory_used)(record, samples));
+                                                      ? type->unpacked_bytes(record, samples)
+                                                      : type->memory_used(record)));
 }
 
 static bool append_value(struct result *result, struct bytes name) {

@@ -17,7 +17,10 @@ struct leaf_tree_node {
     uint32_t count;
     uint16_t cap;
     uint8_t level; /* 0: the children are leaves. */
-    bool has_keys;
+    bool has_keys : 1;
+    bool is_measured : 1;
+    /* In the root: leaf_tree_memory_used. It fits into the nodes' size classes, unlike the tree's. */
+    uint64_t tree_bytes;
     uint64_t places[];
 };
 
@@ -41,6 +44,52 @@ static inline void set_key_at(struct leaf_tree_node *node, uint32_t index, struc
     if (node->has_keys) keys_of(node)[index] = key;
 }
 
+/* -- the sizes of leaves --
+ *
+ * An address has 48 bits. In a measured tree, the bits above a leaf's address encode its size, since the leaf
+ * is freed by the time the tree learns of a change. Sizes from LARGE_BYTES on are rounded down to
+ * FRACTION_BITS + 1 significant bits, which loses nothing of the allocator's size classes. */
+
+enum { ADDRESS_BITS = 48, LEAF_TAG_MASK = 3, LARGE_SHIFT = 14, FRACTION_BITS = 10 };
+enum { LARGE_BYTES = 1 << LARGE_SHIFT, FRACTION_ONE = 1 << FRACTION_BITS };
+#define ADDRESS_MASK ((UINT64_C(1) << ADDRESS_BITS) - 1)
+
+static inline void *address_in(uint64_t word) {
+    return (void *)(uintptr_t)(word & ADDRESS_MASK); // NOLINT(performance-no-int-to-ptr)
+}
+
+static inline void *child_at(const struct leaf_tree_node *node, uint32_t index) {
+    return address_in((uintptr_t)children_of(node)[index]);
+}
+
+static inline size_t size_in(uint64_t word) {
+    size_t code = word >> ADDRESS_BITS;
+    if (LIKELY(code < LARGE_BYTES)) return code;
+    code -= LARGE_BYTES;
+    return (FRACTION_ONE + code % FRACTION_ONE)
+           << (code / FRACTION_ONE + LARGE_SHIFT - FRACTION_BITS);
+}
+
+static uint64_t size_code(size_t size) {
+    if (size < LARGE_BYTES) return size;
+    unsigned exponent = 63 - (unsigned)__builtin_clzll(size);
+    return LARGE_BYTES + (uint64_t)(exponent - LARGE_SHIFT) * FRACTION_ONE +
+           (size >> (exponent - FRACTION_BITS)) % FRACTION_ONE;
+}
+
+static inline void store_word(struct leaf_tree_node *node, uint32_t index, uint64_t word) {
+    children_of(node)[index] = (void *)(uintptr_t)word; // NOLINT(performance-no-int-to-ptr)
+}
+
+/* Replaces the leaf `old_word`, which is 0 for a new one. */
+static NOINLINE void measure_leaf(const struct leaf_place *place, uint64_t old_word,
+                                  const void *leaf) {
+    size_t size = mem_usable_size((const uint8_t *)leaf - ((uintptr_t)leaf & LEAF_TAG_MASK));
+    uint64_t word = (uintptr_t)leaf | size_code(size) << ADDRESS_BITS;
+    store_word(place->nodes[place->depth - 1], place->indexes[place->depth - 1], word);
+    place->nodes[0]->tree_bytes += size_in(word) - size_in(old_word);
+}
+
 static size_t node_bytes(uint32_t cap, bool has_keys) {
     return sizeof(struct leaf_tree_node) +
            cap * (2 * sizeof(uint64_t) + (has_keys ? sizeof(struct leaf_key) : 0));
@@ -51,30 +100,54 @@ struct leaf_tree {
     uint64_t count;
     struct cow_reader *readers;
     uint32_t leaf_count;
-    uint32_t node_count : 31;
+    uint32_t node_count : 30;
     bool has_keys : 1;
+    bool is_measured : 1;
 };
 
 _Static_assert(sizeof(struct leaf_tree) == 32, "a tree and its first node fit two small blocks");
 
 /* -- life -- */
 
+static size_t node_memory(const struct leaf_tree_node *node) {
+    return record_block_size(node, node_bytes(node->cap, node->has_keys));
+}
+
+/* The first node becomes the root. */
 static struct leaf_tree_node *node_create(struct leaf_tree *tree, uint32_t level, uint32_t cap) {
     struct leaf_tree_node *node = mem_alloc(node_bytes(cap, tree->has_keys));
-    *node = (struct leaf_tree_node){
-        .cap = (uint16_t)cap, .level = (uint8_t)level, .has_keys = tree->has_keys};
+    *node = (struct leaf_tree_node){.cap = (uint16_t)cap,
+                                    .level = (uint8_t)level,
+                                    .has_keys = tree->has_keys,
+                                    .is_measured = tree->is_measured,
+                                    .tree_bytes = sizeof(*tree)};
+    if (tree->root == NULL) tree->root = node;
+    tree->root->tree_bytes += node_memory(node);
     tree->node_count++;
     return node;
 }
 
+/* The node is not the root. */
 static void node_free(struct leaf_tree *tree, struct leaf_tree_node *node) {
+    if (tree->root != NULL) tree->root->tree_bytes -= node_memory(node);
     tree->node_count--;
     mem_free(node);
+}
+
+static void replace_root(struct leaf_tree *tree, struct leaf_tree_node *root) {
+    root->tree_bytes = tree->root->tree_bytes;
+    tree->root = root;
 }
 
 struct leaf_tree *leaf_tree_create(bool has_keys) {
     struct leaf_tree *tree = mem_alloc_zero(sizeof(*tree));
     tree->has_keys = has_keys;
+    return tree;
+}
+
+struct leaf_tree *leaf_tree_create_measured(bool has_keys) {
+    struct leaf_tree *tree = leaf_tree_create(has_keys);
+    tree->is_measured = true;
     return tree;
 }
 
@@ -84,7 +157,7 @@ static void destroy_under(struct leaf_tree_node *node, void (*free_leaf)(void *l
         if (node->level > 0) {
             destroy_under(children_of(node)[i], free_leaf);
         } else if (free_leaf != NULL) {
-            free_leaf(children_of(node)[i]);
+            free_leaf(child_at(node, i));
         }
     }
     mem_free(node);
@@ -106,6 +179,10 @@ size_t leaf_tree_leaf_count(const struct leaf_tree *tree) {
 }
 
 size_t leaf_tree_memory_used(const struct leaf_tree *tree) {
+    return tree->root == NULL ? sizeof(*tree) : tree->root->tree_bytes;
+}
+
+size_t leaf_tree_node_bytes(const struct leaf_tree *tree) {
     if (tree->root == NULL) return sizeof(*tree);
     return sizeof(*tree) + node_bytes(tree->root->cap, tree->has_keys) +
            ((size_t)tree->node_count - 1) * node_bytes(FAN_OUT, tree->has_keys);
@@ -127,7 +204,7 @@ static void sample_under(const struct leaf_tree_node *node, size_t samples, doub
     uint32_t picks = samples < node->count ? (uint32_t)samples : node->count;
     weight = weight * node->count / picks;
     for (uint32_t i = 0; i < picks; i++) {
-        const void *child = children_of(node)[(2 * i + 1) * node->count / (2 * picks)];
+        const void *child = child_at(node, (2 * i + 1) * node->count / (2 * picks));
         if (node->level > 0) {
             sample_under(child, (samples - 1) / picks + 1, weight, sample);
         } else if (child != sample->first && child != sample->last) {
@@ -285,7 +362,7 @@ bool leaf_place_previous(struct leaf_place *place) {
 }
 
 void *leaf_place_leaf(const struct leaf_place *place) {
-    return children_of(place->nodes[place->depth - 1])[place->indexes[place->depth - 1]];
+    return child_at(place->nodes[place->depth - 1], place->indexes[place->depth - 1]);
 }
 
 uint32_t leaf_place_count(const struct leaf_place *place) {
@@ -320,7 +397,7 @@ uint32_t leaf_tree_child_count(const struct leaf_tree_node *node) {
 }
 
 struct leaf_tree_child leaf_tree_child(const struct leaf_tree_node *node, uint32_t index) {
-    return (struct leaf_tree_child){children_of(node)[index], node->level == 0,
+    return (struct leaf_tree_child){child_at(node, index), node->level == 0,
                                     (uint32_t)counts_of(node)[index], key_at(node, index)};
 }
 
@@ -359,7 +436,13 @@ static inline bool may_change(const struct leaf_place *place) {
 /* -- changing -- */
 
 void leaf_tree_set_leaf(struct leaf_place *place, void *leaf) {
-    children_of(place->nodes[place->depth - 1])[place->indexes[place->depth - 1]] = leaf;
+    struct leaf_tree_node *node = place->nodes[place->depth - 1];
+    uint32_t index = place->indexes[place->depth - 1];
+    uint64_t word = (uintptr_t)children_of(node)[index];
+    // The allocator resizes only large blocks in place, so most changes need no measurement.
+    if (LIKELY(address_in(word) == leaf && word >> ADDRESS_BITS < LARGE_BYTES)) return;
+    if (node->is_measured) return measure_leaf(place, word, leaf);
+    children_of(node)[index] = leaf;
 }
 
 void leaf_tree_set_count(struct leaf_tree *tree, struct leaf_place *place, uint32_t count) {
@@ -419,7 +502,7 @@ static void grow_root(struct leaf_tree *tree, struct leaf_place *place) {
     place->nodes[0] = root;
     place->indexes[0] = 0;
     place->depth++;
-    tree->root = root;
+    replace_root(tree, root);
 }
 
 /* Gives a root that is smaller than other nodes more room. */
@@ -431,8 +514,8 @@ static void widen_root(struct leaf_tree *tree, struct leaf_place *place) {
     struct leaf_tree_node *wide = node_create(tree, root->level, cap);
     move_children(wide, 0, root, 0, root->count);
     wide->count = root->count;
+    replace_root(tree, wide);
     node_free(tree, root);
-    tree->root = wide;
     place->nodes[0] = wide;
 }
 
@@ -493,6 +576,7 @@ static void insert(struct leaf_tree *tree, struct leaf_place *place, void *leaf,
             counts_of(place->nodes[d])[place->indexes[d]] += count;
         if (at == 0) leaf_tree_set_key(place, key);
     }
+    if (tree->is_measured) measure_leaf(place, 0, leaf);
     tree->count += count;
     tree->leaf_count++;
 }
@@ -542,12 +626,12 @@ static void balance(struct leaf_tree *tree, struct leaf_tree_node *parent, uint3
 static void shrink_root(struct leaf_tree *tree) {
     struct leaf_tree_node *root = tree->root;
     if (root->count == 0) {
-        node_free(tree, root);
         tree->root = NULL;
+        node_free(tree, root);
         return;
     }
     while (root->level > 0 && root->count == 1) {
-        tree->root = children_of(root)[0];
+        replace_root(tree, children_of(root)[0]);
         node_free(tree, root);
         root = tree->root;
     }
@@ -563,6 +647,7 @@ bool leaf_tree_remove(struct leaf_tree *tree, struct leaf_place *place) {
     tree->count -= count;
     tree->leaf_count--;
     struct leaf_tree_node *node = place->nodes[bottom];
+    tree->root->tree_bytes -= size_in((uintptr_t)children_of(node)[place->indexes[bottom]]);
     drop_child(node, place->indexes[bottom]);
     // Only the root can be empty now. In other nodes the first key has changed, and the nodes above
     // keep a copy of it.

@@ -45,14 +45,19 @@ struct leaf_place {
 /* Creates an empty tree. Never NULL. Keys cost 16 bytes for each leaf; without them a leaf is found
  * by its rank only, and keys that callers pass are ignored. */
 struct leaf_tree *leaf_tree_create(bool has_keys);
+/* A tree that also counts the memory of its leaves. Each leaf is one allocation, and the lowest two bits
+ * of its address are the user's. leaf_tree_set_leaf must follow each reallocation. */
+struct leaf_tree *leaf_tree_create_measured(bool has_keys);
 
 /* Frees the tree; `free_leaf` (NULL: none) is called for each leaf. NULL tree is fine. O(leaves) */
 void leaf_tree_destroy(struct leaf_tree *tree, void (*free_leaf)(void *leaf));
 
 uint64_t leaf_tree_count(const struct leaf_tree *tree);    /* Elements. O(1) */
 size_t leaf_tree_leaf_count(const struct leaf_tree *tree); /* O(1) */
-/* Bytes that the tree's own nodes hold. O(1) */
+/* Bytes that the allocator holds for the tree's own nodes and, if it is measured, for its leaves. O(1) */
 size_t leaf_tree_memory_used(const struct leaf_tree *tree);
+/* The same without the leaves. O(1) */
+size_t leaf_tree_node_bytes(const struct leaf_tree *tree);
 
 /* The sum of `measure` over all leaves, estimated from both ends and about `samples` leaves that are
  * spread evenly between them; 0: from all. O(samples * log n) */

@@ -43,6 +43,7 @@
 #include <string.h>
 
 #include "server/base/bytes.h"
+#include "server/base/mem.h"
 
 #define RECORD_INLINE_MAX 2047u   /* Longest payload that is stored in the record. */
 #define RECORD_SHORT_KEY_MAX 254u /* Longer keys have their length in 8 bytes of their own. */
@@ -244,6 +245,15 @@ struct record *record_create_pointer(const struct record_spec *spec, void *point
 static inline size_t record_size_class(size_t size) {
     size_t step = (size_t)1 << (61 - __builtin_clzll((size - 1) | RECORD_EVEN_SIZES_MAX / 2));
     return (size + step - 1) & ~(step - 1);
+}
+
+/* mem_usable_size of a block that was allocated with `size` bytes, without a call into jemalloc. */
+static inline size_t record_block_size(const void *block UNUSED, size_t size UNUSED) {
+#ifdef DUNLIN_JEMALLOC
+    return size <= sizeof(uint64_t) ? sizeof(uint64_t) : record_size_class(size);
+#else
+    return mem_usable_size(block);
+#endif
 }
 
 /* The allocation of a record with RECORD_EMBEDDED, which has `head_len` bytes before its payload.

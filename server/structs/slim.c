@@ -70,21 +70,29 @@ static void *take_half(struct slim_pool *pool, size_t size) {
     }
     uint8_t *both = mem_alloc(2 * size);
     ASSERT(!is_second(both));
+    pool->bytes += 2 * size;
     add_spare(pool, both + size, size);
     return both;
 }
 
 struct record *slim_create(struct slim_pool *pool, struct bytes key, size_t tail_len) {
     size_t size = slim_size(key.len, tail_len);
-    return record_init_bare(is_twin_size(size) ? take_half(pool, size) : mem_alloc(size), key);
+    if (is_twin_size(size)) return record_init_bare(take_half(pool, size), key);
+    void *block = mem_alloc(size);
+    pool->bytes += record_block_size(block, size);
+    return record_init_bare(block, key);
 }
 
 void slim_destroy(struct slim_pool *pool, struct record *record, size_t tail_len) {
     size_t size = size_of(record, tail_len);
     if (!is_twin_size(size)) {
+        if (pool != NULL) pool->bytes -= record_block_size(record, size);
         mem_free(record);
     } else if (is_spare(other_half(record, size))) {
-        if (pool != NULL) remove_spare(pool, other_half(record, size), size);
+        if (pool != NULL) {
+            remove_spare(pool, other_half(record, size), size);
+            pool->bytes -= 2 * size;
+        }
         mem_free(allocation_of(record, size));
     } else {
         add_spare(pool, record, size);
@@ -125,6 +133,7 @@ struct record *slim_move(struct slim_pool *pool, struct record *record, size_t t
     if (fills_spare) {
         struct record *moved = memcpy(take_half(pool, size), record, size);
         mem_free(allocation_of(record, size));
+        pool->bytes -= 2 * size;
         mover->moved++;
         return moved;
     }

@@ -21,6 +21,8 @@ enum { SLIM_TWIN_SIZES = 3 };
 /* All-zero: empty. It owns nothing and may be moved. */
 struct slim_pool {
     struct slim_spare *spares[SLIM_TWIN_SIZES];
+    /* Memory of its records and spare halves. The collection adds that of its other elements. */
+    size_t bytes;
 };
 
 /* The key has at most RECORD_BARE_KEY_MAX bytes. The caller fills in the tail. Never NULL. */

@@ -127,23 +127,30 @@ static void make_whole(struct table *table) {
     table->buckets = bucket;
 }
 
-static void free_chain(struct table_bucket *head) {
+static void count_overflow(const struct table_hasher *hasher, ptrdiff_t buckets) {
+    if (hasher != NULL && hasher->counted_bytes != NULL)
+        *hasher->counted_bytes += (size_t)buckets * sizeof(struct table_bucket);
+}
+
+static void free_chain(struct table_bucket *head, const struct table_hasher *hasher) {
     struct table_bucket *next = bucket_next(head);
     while (next != NULL) {
         struct table_bucket *after = bucket_next(next);
         mem_free(next);
+        count_overflow(hasher, -1);
         next = after;
     }
 }
 
 static void buckets_destroy(struct table_bucket *buckets, uint32_t count) {
     for (uint32_t i = 0; i < count; i++)
-        free_chain(&buckets[i]);
+        free_chain(&buckets[i], NULL);
     mem_free(buckets);
 }
 
 /* Stores a record in the first free entry of the bucket or its chain. */
-static void bucket_insert(struct table_bucket *bucket, struct record *record, uint8_t tag) {
+static void bucket_insert(struct table_bucket *bucket, struct record *record, uint8_t tag,
+                          const struct table_hasher *hasher) {
     for (;;) {
         unsigned empty = bucket_match(bucket, 0);
         if (LIKELY(empty != 0)) {
@@ -155,6 +162,7 @@ static void bucket_insert(struct table_bucket *bucket, struct record *record, ui
         struct table_bucket *next = bucket_next(bucket);
         if (next == NULL) {
             next = buckets_create(1);
+            count_overflow(hasher, 1);
             next->tags[0] = bucket->tags[CHAIN_ENTRY];
             bucket_set_pointer(next, 0, bucket_pointer(bucket, CHAIN_ENTRY));
             bucket->tags[CHAIN_ENTRY] = 0;
@@ -166,7 +174,7 @@ static void bucket_insert(struct table_bucket *bucket, struct record *record, ui
 }
 
 /* Drops empty buckets from the chain behind `head`. */
-static void prune_chain(struct table_bucket *head) {
+static void prune_chain(struct table_bucket *head, const struct table_hasher *hasher) {
     struct table_bucket *bucket = head;
     while (bucket->is_chained) {
         struct table_bucket *next = bucket_next(bucket);
@@ -176,6 +184,7 @@ static void prune_chain(struct table_bucket *head) {
         }
         struct table_bucket *after = bucket_next(next);
         mem_free(next);
+        count_overflow(hasher, -1);
         bucket_set_pointer(bucket, CHAIN_ENTRY, after);
         bucket->tags[CHAIN_ENTRY] = 0;
         bucket->is_chained = after != NULL;
@@ -359,9 +368,11 @@ static uint32_t count_for(uint32_t records) {
 }
 
 /* Stores a record in the new buckets, whatever `place` says. */
-static void place_in_new(struct table *table, struct record *record, uint64_t order) {
+static void place_in_new(struct table *table, struct record *record,
+                         const struct table_hasher *hasher) {
+    uint64_t order = hasher->order(hasher->state, record_key(record));
     uint32_t index = bucket_index(order, table->bucket_count);
-    bucket_insert(&table->buckets[index], record, tag_of(order));
+    bucket_insert(&table->buckets[index], record, tag_of(order), hasher);
     if (record_is_timed(record)) {
         lower_bound_to(&table->bounds, table->bucket_count, index, record_bound(record));
     }
@@ -395,7 +406,7 @@ static void move_bucket(struct table *table, const struct table_bucket *bucket,
         unsigned used = ~bucket_match(bucket, 0) & bucket_limit(bucket);
         for (; used != 0; used &= used - 1) {
             struct record *record = bucket_pointer(bucket, (unsigned)__builtin_ctz(used));
-            place_in_new(table, record, hasher->order(hasher->state, record_key(record)));
+            place_in_new(table, record, hasher);
         }
     }
 }
@@ -413,7 +424,7 @@ bool table_grow_step(struct table *table, uint32_t buckets, const struct table_h
         if (growth->next + 1 < end && bucket_next(bucket + 1) != NULL)
             prefetch_keys(bucket_next(bucket + 1));
         move_bucket(table, bucket, hasher);
-        free_chain(bucket);
+        free_chain(bucket, hasher);
         memset(bucket, 0, sizeof(*bucket));
         growth->next++;
         growth->place = bucket_place(growth->next, growth->bucket_count);
@@ -538,7 +549,7 @@ NOINLINE void table_insert_take(struct table *table, struct record *record, uint
     }
     struct table_entry entry = {0};
     struct table_bucket *bucket = locate(table, order, &entry.bound_index, &entry.is_in_old);
-    bucket_insert(bucket, record, tag_of(order));
+    bucket_insert(bucket, record, tag_of(order), hasher);
     if (record_is_timed(record)) note_bound(table, &entry, record_bound(record));
 }
 
@@ -558,7 +569,7 @@ NOINLINE struct record *table_detach(struct table *table, struct table_entry *en
     bucket_set_pointer(entry->bucket, entry->index, NULL);
     struct table_bucket *head = entry->is_in_old ? &table->growth->buckets[entry->bound_index]
                                                  : &table->buckets[entry->bound_index];
-    if (head->is_chained) prune_chain(head);
+    if (head->is_chained) prune_chain(head, hasher);
     __atomic_store_n(&table->count, table->count - 1, __ATOMIC_RELAXED);
     entry->record = NULL;
     if (UNLIKELY(table->growth != NULL)) {
@@ -693,13 +704,13 @@ static void insert_copy(void *arg, struct record *record) {
 }
 
 static void copy_chain(struct table_bucket *copy, const struct table_bucket *bucket,
-                       struct table_copier copier) {
+                       struct table_copier copier, const struct table_hasher *hasher) {
     for (; bucket != NULL; bucket = bucket_next(bucket)) {
         unsigned used = ~bucket_match(bucket, 0) & bucket_limit(bucket);
         for (; used != 0; used &= used - 1) {
             unsigned index = (unsigned)__builtin_ctz(used);
             bucket_insert(copy, copier.copy(copier.arg, bucket_pointer(bucket, index)),
-                          bucket->tags[index]);
+                          bucket->tags[index], hasher);
         }
     }
 }
@@ -713,7 +724,7 @@ void table_copy(struct table *copy, const struct table *table, const struct tabl
     // Every record keeps its bucket and its tag, so no key is hashed.
     for (uint32_t i = 0; i < table->bucket_count; i++) {
         if (i + 1 < table->bucket_count) prefetch_keys(&table->buckets[i + 1]);
-        copy_chain(&copy->buckets[i], &table->buckets[i], copier);
+        copy_chain(&copy->buckets[i], &table->buckets[i], copier, hasher);
     }
     size_t bytes = table->bucket_count * sizeof(*table->bounds);
     if (table->bounds != NULL) copy->bounds = memcpy(mem_alloc(bytes), table->bounds, bytes);
@@ -1026,12 +1037,17 @@ void table_forget_deadlines(struct table *table) {
     table->growth->bounds = NULL;
 }
 
-size_t table_memory_used(const struct table *table, size_t samples) {
-    enum { SAMPLED_MAX = 1024, BUCKETS_A_SAMPLE = 4 };
-    size_t sampled = samples == 0 || samples > SAMPLED_MAX / BUCKETS_A_SAMPLE
-                         ? SAMPLED_MAX
-                         : samples * BUCKETS_A_SAMPLE;
-    size_t bytes = mem_usable_size(table->buckets) + mem_usable_size(table->bounds);
+size_t table_memory_used(const struct table *table) {
+    size_t bytes = mem_usable_size(table->buckets);
+    if (table->bounds != NULL) bytes += mem_usable_size(table->bounds);
+    if (LIKELY(table->growth == NULL)) return bytes;
+    return bytes + mem_usable_size(table->growth) + table_growth_memory(table);
+}
+
+size_t table_estimate_memory(const struct table *table) {
+    enum { SAMPLED_MAX = 1024 };
+    size_t sampled = SAMPLED_MAX;
+    size_t bytes = table_memory_used(table);
     // Buckets are in the order of the hash, so the first ones have as many chains as any.
     if (sampled > table->bucket_count) sampled = table->bucket_count;
     size_t chained = 0;
@@ -1041,7 +1057,7 @@ size_t table_memory_used(const struct table *table, size_t samples) {
             chained += sizeof(*b);
     }
     if (sampled > 0) bytes += chained * table->bucket_count / sampled;
-    return bytes + table_growth_memory(table);
+    return bytes;
 }
 
 size_t table_growth_memory(const struct table *table) {

@@ -45,6 +45,9 @@ uint32_t timed_parts_earliest(const struct record *record);
 struct table_hasher {
     uint64_t (*order)(const void *state, struct bytes key);
     const void *state;
+    /* A sum of the owner's, in which the table counts the memory of its overflow buckets. May be NULL.
+     * table_deinit does not update it. */
+    size_t *counted_bytes;
 };
 
 /* The position of a record, valid until the next call that changes the table. */
@@ -165,8 +168,9 @@ uint64_t table_compact(struct table *table, uint64_t place, struct mem_mover *mo
 /* Moves `buckets` buckets of a growth under way. True while there are more. */
 bool table_grow_step(struct table *table, uint32_t buckets, const struct table_hasher *hasher);
 
-/* Bytes that the allocator holds for buckets and bounds; of a large table an estimate, for which
- * `samples` is as in MEMORY USAGE. O(1) */
-size_t table_memory_used(const struct table *table, size_t samples);
+/* Bytes that the allocator holds for the table, without its overflow buckets (struct table_hasher). O(1) */
+size_t table_memory_used(const struct table *table);
+/* Including the overflow buckets, which are estimated if the table is large. O(1) */
+size_t table_estimate_memory(const struct table *table);
 /* The part that a resize under way will free. */
 size_t table_growth_memory(const struct table *table);

@@ -12,6 +12,7 @@ struct table_copier {
     void *arg;
 };
 
-/* Fills the empty table `copy` with a copy of each record. Both tables have this hasher. O(n) */
+/* Fills the empty table `copy` with a copy of each record. `hasher` is that of the copy, and
+ * gives the same orders as that of `table`. O(n) */
 void table_copy(struct table *copy, const struct table *table, const struct table_hasher *hasher,
                 struct table_copier copier);

@@ -16,7 +16,7 @@ static uint64_t order_of(const void *state, struct bytes key) {
     return hash * 0x94d049bb133111ebu;
 }
 
-static const struct table_hasher hasher = {order_of, NULL};
+static const struct table_hasher hasher = {.order = order_of};
 
 static struct bytes name_of(int i, char *text) {
     return bytes_of(text, (size_t)sprintf(text, "key:%d", i));
@@ -162,7 +162,7 @@ Test(table, may_be_tiny) {
         struct record *out[KEYS];
         cr_assert_eq(table_sample(&table, &rng, false, out, KEYS), count);
         cr_assert_eq(table_random(&table, &rng) == NULL, count == 0);
-        cr_assert_eq(table_memory_used(&table, 0) == 0, count == 0);
+        cr_assert_eq(table_memory_used(&table) == 0, count == 0);
     }
     finish(&table);
 }
@@ -348,7 +348,7 @@ static uint64_t order_of_first(const void *state, struct bytes key) {
 }
 
 Test(table, brings_the_deadlines_of_parts_into_its_own) {
-    const struct table_hasher by_first = {order_of_first, NULL};
+    const struct table_hasher by_first = {.order = order_of_first};
     const int64_t now = 1700000000000;
     struct timed_parts parts = {0};
     const char *names[] = {"a", "b", "c"};
@@ -389,7 +389,7 @@ Test(table, brings_the_deadlines_of_parts_into_its_own) {
 }
 
 Test(table, does_not_forget_a_deadline_when_a_part_is_due_before) {
-    const struct table_hasher by_first = {order_of_first, NULL};
+    const struct table_hasher by_first = {.order = order_of_first};
     const int64_t now = 1700000000000;
     const struct bytes name = BYTES_LITERAL("a");
     struct timed_parts parts = {0};

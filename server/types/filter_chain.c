@@ -12,6 +12,7 @@ static void take_array(struct filter_chain *chain, struct sketch_bytes array) {
     }
     chain->arrays[chain->count++] = array;
     chain->len += array.len;
+    chain->allocated_bytes += sketch_bytes_memory_used(&array);
 }
 
 void filter_chain_init_copy(struct filter_chain *chain, const struct filter_chain *source) {
@@ -47,6 +48,7 @@ enum status filter_chain_load(struct filter_chain *chain, uint64_t len, struct r
 void filter_chain_drop_last(struct filter_chain *chain) {
     struct sketch_bytes *last = &chain->arrays[--chain->count];
     chain->len -= last->len;
+    chain->allocated_bytes -= sketch_bytes_memory_used(last);
     sketch_bytes_deinit(last);
 }
 
@@ -84,14 +86,9 @@ size_t filter_free_effort(const struct record *record) {
     return chain->count * sketch_bytes_free_effort(&chain->arrays[chain->count - 1]);
 }
 
-/* Arrays beyond the samples lack only the allocator's rounding. */
-size_t filter_memory_used(const struct record *record, size_t samples) {
+size_t filter_memory_used(const struct record *record) {
     const struct filter_chain *chain = record_pointer(record);
-    size_t bytes = mem_usable_size(chain) + mem_usable_size(chain->arrays) + chain->len;
-    for (size_t i = samples == 0 || samples > chain->count ? 0 : chain->count - samples;
-         i < chain->count; i++)
-        bytes += sketch_bytes_memory_used(&chain->arrays[i]) - chain->arrays[i].len;
-    return bytes;
+    return mem_usable_size(chain) + mem_usable_size(chain->arrays) + chain->allocated_bytes;
 }
 
 uint8_t filter_rdb_type(const struct record *record) {

@@ -7,7 +7,8 @@
 /* All-zero is empty. A stored filter begins with its chain, which has at least one array. */
 struct filter_chain {
     struct sketch_bytes *arrays;
-    uint64_t len; /* Of all arrays. */
+    uint64_t len;             /* Of all arrays. */
+    uint64_t allocated_bytes; /* For them. */
     uint32_t count;
 };
 
@@ -29,7 +30,7 @@ MUST_USE bool filter_chain_write(struct filter_chain *chain, uint64_t offset, st
 /* Members of struct data_type. They cover the filter's own struct and its chain. */
 const char *filter_encoding_name(const struct record *record);
 size_t filter_free_effort(const struct record *record);
-size_t filter_memory_used(const struct record *record, size_t samples);
+size_t filter_memory_used(const struct record *record);
 uint8_t filter_rdb_type(const struct record *record);
 unsigned filter_rdb_features(const struct record *record);
 bool filter_loads(uint8_t rdb_type);

@@ -64,6 +64,8 @@ if criterion_dep.found()
   unit = executable(
     'waiting_clients_test', 'waiting_clients_test.c', dependencies: [types_dep, test_host_dep, criterion_dep])
   test('waiting_clients', unit, suite: ['unit', 'types'])
+  unit = executable('memory_test', 'memory_test.c', dependencies: [types_dep, dispatch_dep, criterion_dep])
+  test('types_memory', unit, suite: ['unit', 'types'])
 endif
 
 if get_option('fuzzers')

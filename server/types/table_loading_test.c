@@ -8,7 +8,7 @@ static uint64_t order_of(const void *state UNUSED, struct bytes key) {
     return number * 0x9e3779b97f4a7c15;
 }
 
-static const struct table_hasher hasher = {order_of, NULL};
+static const struct table_hasher hasher = {.order = order_of};
 static const uint8_t input[100000];
 
 static void free_record(void *arg UNUSED, struct record *record) {

@@ -55,7 +55,6 @@ struct slot_stats {
 enum {
     /* Keys that one command looks at to measure memory: a tenth of a second at the most. */
     MEASURED_KEYS_MAX = 1 << 20,
-    PARTS_TO_MEASURE = 5, /* Elements of a large value. */
 };
 
 struct measurement {
@@ -65,9 +64,8 @@ struct measurement {
 
 static void measure_record(void *arg, struct record *record) {
     struct measurement *measurement = arg;
-    measurement->bytes +=
-        record_memory_used(record) +
-        databases_type(measurement->databases, record)->memory_used(record, PARTS_TO_MEASURE);
+    measurement->bytes += record_memory_used(record) +
+                          databases_type(measurement->databases, record)->memory_used(record);
 }
 
 /* Of a table with more keys than may be measured, a part of them stands for all. */

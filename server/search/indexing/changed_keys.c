@@ -6,11 +6,10 @@
 
 enum {
     OLD_VALUES_BYTES_MAX = 1 << 30,
-    SIZE_SAMPLES = 5,
 };
 
 struct kept_value *kept_value_create(const struct data_type *type, const struct record *record) {
-    size_t estimate = type->memory_used(record, SIZE_SAMPLES);
+    size_t estimate = type->memory_used(record);
     if (estimate > COMMAND_ROOM_LONG_BYTES && !search_room_fits(estimate)) return NULL;
     // The copy may share parts with keys, so it is allocated and freed as data, and only moved.
     enum ledger_account account = ledger_enter(LEDGER_DATA);

@@ -51,12 +51,20 @@ void graph_deinit(struct graph *graph) {
     mem_free(graph->nodes);
     graph->nodes = NULL;
     graph->count = graph->cap = 0;
+    graph->node_bytes = 0;
 }
 
 /* The room that fills the allocation of so many bytes. */
 static uint16_t room_in(size_t bytes, size_t header) {
     size_t room = (mem_good_size(bytes) - header) / sizeof(uint32_t);
     return (uint16_t)(room < UINT16_MAX ? room : UINT16_MAX);
+}
+
+static void *resize_block(struct graph *graph, void *block, size_t size) {
+    graph->node_bytes -= mem_usable_size(block);
+    block = mem_realloc(block, size);
+    graph->node_bytes += mem_usable_size(block);
+    return block;
 }
 
 /* Links come one by one, so there is room for a few more each time. */
@@ -67,14 +75,14 @@ static struct graph_links *grow_links(struct graph *graph, uint32_t node, uint32
     if (level == 0) {
         size_t header = node_bytes(graph, 0);
         uint16_t new_room = room_in(node_bytes(graph, room), header);
-        graph->nodes[node] = mem_realloc(graph->nodes[node], node_bytes(graph, new_room));
+        graph->nodes[node] = resize_block(graph, graph->nodes[node], node_bytes(graph, new_room));
         links = graph_links_of(graph, node, 0);
         links->room = new_room;
         return links;
     }
     size_t header = sizeof(*links);
     uint16_t new_room = room_in(header + room * sizeof(uint32_t), header);
-    links = mem_realloc(links, header + new_room * sizeof(uint32_t));
+    links = resize_block(graph, links, header + new_room * sizeof(uint32_t));
     links->room = new_room;
     graph->nodes[node]->upper[level - 1] = links;
     return links;
@@ -146,6 +154,7 @@ uint32_t graph_append(struct graph *graph, const struct vector *vector, struct r
     fit_array(graph, graph->count + 1);
     graph->nodes[graph->count] = node;
     *graph_links_of(graph, graph->count, 0) = (struct graph_links){.count = 0, .room = room};
+    graph->node_bytes += graph_node_bytes(graph, graph->count);
     return graph->count++;
 }
 
@@ -831,6 +840,7 @@ void graph_remove(struct graph *graph, uint32_t node) {
     if (graph->entry == node) graph->entry = next_entry(graph);
     for (uint32_t level = 0; level <= graph->nodes[node]->level; level++)
         detach(graph, node, level);
+    graph->node_bytes -= graph_node_bytes(graph, node);
     free_node(graph->nodes[node]);
     uint32_t last = graph->count - 1;
     if (node != last) renumber(graph, last, node);

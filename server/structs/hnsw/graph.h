@@ -60,6 +60,7 @@ struct graph {
      * one, and may end in the wrong cluster. */
     uint32_t descent_width_max;
     uint32_t removal_count;     /* Tells a plan whether its numbers still hold. */
+    size_t node_bytes;          /* The sum of graph_node_bytes. */
     struct cow_reader *readers; /* Each node is a part (structs/cow.h). */
 };
 

@@ -131,7 +131,7 @@ Test(array, memory_follows_the_values_and_not_the_indexes) {
     struct array *array = array_create();
     for (uint64_t i = COUNT; i-- > 0;)
         (void)array_set(array, i * stride, BYTES_LITERAL("abcd"));
-    cr_assert_lt(array_memory_used(array, 0), (size_t)COUNT * 20);
+    cr_assert_lt(array_memory_used(array), (size_t)COUNT * 20);
     for (uint64_t i = 0; i < COUNT; i++)
         if (i % 100 != 0) (void)array_delete(array, i * stride, i * stride);
     cr_assert_leq(array_leaf_count(array), 5);

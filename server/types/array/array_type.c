@@ -26,8 +26,8 @@ static struct record *copy(const struct record *record, struct bytes key) {
     return array_record_create(key, array_copy(record_pointer(record)));
 }
 
-static size_t memory_used(const struct record *record, size_t samples) {
-    return array_memory_used(record_pointer(record), samples);
+static size_t memory_used(const struct record *record) {
+    return array_memory_used(record_pointer(record));
 }
 
 static uint64_t element_count(const struct record *record) {

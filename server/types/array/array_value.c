@@ -55,7 +55,7 @@ static void insert_leaf(struct array *array, struct array_leaf *leaf) {
             array->only = leaf;
             return;
         }
-        array->tree = leaf_tree_create(true);
+        array->tree = leaf_tree_create_measured(true);
         leaf_tree_insert_after(array->tree, &place, array->only, array->only->count,
                                key_of(array->only));
         array->only = NULL;
@@ -105,12 +105,11 @@ struct array *array_copy(const struct array *array) {
     return copy;
 }
 
-size_t array_memory_used(const struct array *array, size_t samples) {
+size_t array_memory_used(const struct array *array) {
     size_t bytes = mem_usable_size(array);
     if (array->tree == NULL)
         return bytes + (array->only == NULL ? 0 : mem_usable_size(array->only));
-    return bytes + leaf_tree_memory_used(array->tree) +
-           leaf_tree_estimate(array->tree, samples, mem_usable_size);
+    return bytes + leaf_tree_memory_used(array->tree);
 }
 
 bool array_compact(struct array **inout_array, uint64_t *inout_rank, struct mem_mover *mover) {

@@ -45,7 +45,7 @@ bool array_set(struct array *array, uint64_t index, struct bytes value);
 uint64_t array_delete(struct array *array, uint64_t low, uint64_t high);
 
 /* See struct data_type. array_compact may move the array itself. */
-size_t array_memory_used(const struct array *array, size_t samples);
+size_t array_memory_used(const struct array *array);
 bool array_compact(struct array **array, uint64_t *inout_rank, struct mem_mover *mover);
 
 /* A walk over the values in one direction, which skips holes. It ends with the next change. */

@@ -19,9 +19,9 @@ static struct record *copy(const struct record *record, struct bytes key) {
     return create_record(key, bloom_copy(record_pointer(record)));
 }
 
-static size_t memory_used(const struct record *record, size_t samples) {
+static size_t memory_used(const struct record *record) {
     const struct bloom *filter = record_pointer(record);
-    return filter_memory_used(record, samples) + mem_usable_size(filter->layers);
+    return filter_memory_used(record) + mem_usable_size(filter->layers);
 }
 
 static uint64_t element_count(const struct record *record) {

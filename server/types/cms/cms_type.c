@@ -29,8 +29,7 @@ static size_t free_effort(const struct record *record) {
     return sketch_bytes_free_effort(&value_of(record)->counters);
 }
 
-static size_t memory_used(const struct record *record, size_t samples) {
-    (void)samples;
+static size_t memory_used(const struct record *record) {
     const struct cms *cms = value_of(record);
     return mem_usable_size(cms) + sketch_bytes_memory_used(&cms->counters);
 }

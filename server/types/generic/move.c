@@ -149,13 +149,12 @@ static void propagate_copy(struct command_context *context, const struct key *ta
     context_propagate(context, words, ARRAY_COUNT(words));
 }
 
-/* Measuring reads the whole value, so it is done only under a memory limit. */
 static bool has_room_for_copy(struct command_context *context, const struct record *record,
                               size_t payload_len) {
     if (!pressure_is_limited()) return true;
     const struct data_type *type = databases_type(context->databases, record);
     return command_room_require_effects(context, payload_len + context_arguments_len(context),
-                                        mem_padded_size(type->memory_used(record, 0)) +
+                                        mem_padded_size(type->memory_used(record)) +
                                             context->argv[2].len);
 }
 

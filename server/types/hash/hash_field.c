@@ -40,10 +40,22 @@ static struct record *write_tail(struct record *field, const struct tail *tail) 
     return field;
 }
 
+/* The pool counts slim records by itself. These two count the others. */
+static struct record *count_field(struct slim_pool *pool, struct record *field) {
+    pool->bytes += record_memory_used(field) + string_memory_used(field);
+    return field;
+}
+
+static struct record *uncount_field(struct slim_pool *pool, struct record *field) {
+    pool->bytes -= record_memory_used(field) + string_memory_used(field);
+    return field;
+}
+
 struct record *hash_field_create(struct hash_table *hash, struct bytes name, struct bytes value,
                                  int64_t deadline_ms) {
     if (!suits_slim(name, value, deadline_ms))
-        return string_record_create(name, value, deadline_ms != 0, deadline_ms);
+        return count_field(&hash->pool,
+                           string_record_create(name, value, deadline_ms != 0, deadline_ms));
     struct tail tail = tail_for(value);
     return write_tail(slim_create(&hash->pool, name, tail_len_for(tail.first)), &tail);
 }
@@ -55,10 +67,11 @@ struct record *hash_field_copy(void *pool, const struct record *field) {
         return copy;
     }
     if (record_encoding(field) == STRING_BLOB || string_is_compressed(field))
-        return record_with_deadline(string_type.copy(field, record_key(field)),
-                                    record_has_deadline(field), record_deadline_ms(field));
+        return count_field(pool, record_with_deadline(string_type.copy(field, record_key(field)),
+                                                      record_has_deadline(field),
+                                                      record_deadline_ms(field)));
     size_t bytes = record_key_offset(field) + record_key_len(field) + record_payload_len(field);
-    return memcpy(mem_alloc(bytes), field, bytes);
+    return count_field(pool, memcpy(mem_alloc(bytes), field, bytes));
 }
 
 void hash_field_destroy(void *pool, struct record *field) {
@@ -66,6 +79,7 @@ void hash_field_destroy(void *pool, struct record *field) {
         slim_destroy(pool, field, tail_len_of(field));
         return;
     }
+    if (pool != NULL) uncount_field(pool, field);
     string_destroy(field);
     record_free(field);
 }
@@ -82,8 +96,10 @@ struct record *hash_field_set(struct hash_table *hash, struct record *field, str
     struct bytes name = record_key(field);
     if (record_is_bare(field) != suits_slim(name, value, deadline_ms))
         return rebuild(hash, field, value, deadline_ms);
-    if (!record_is_bare(field))
-        return record_with_deadline(string_record_set(field, value), deadline_ms != 0, deadline_ms);
+    if (!record_is_bare(field)) {
+        field = string_record_set(uncount_field(&hash->pool, field), value);
+        return count_field(&hash->pool, record_with_deadline(field, deadline_ms != 0, deadline_ms));
+    }
     struct tail tail = tail_for(value);
     if (slim_size(name.len, tail_len_for(tail.first)) != slim_size(name.len, tail_len_of(field)))
         return rebuild(hash, field, value, 0);
@@ -98,16 +114,12 @@ struct record *hash_field_set_deadline(struct hash_table *hash, struct record *f
     if (record_is_bare(field) != suits_slim(record_key(field), value, deadline_ms))
         return rebuild(hash, field, value, deadline_ms);
     if (record_is_bare(field)) return field;
-    return record_with_deadline(field, deadline_ms != 0, deadline_ms);
-}
-
-size_t hash_field_memory_used(const struct record *field) {
-    if (record_is_bare(field)) return slim_memory_used(field, tail_len_of(field));
-    return record_memory_used(field) + string_memory_used(field);
+    uncount_field(&hash->pool, field);
+    return count_field(&hash->pool, record_with_deadline(field, deadline_ms != 0, deadline_ms));
 }
 
 size_t hash_field_unpacked_bytes(const struct record *field) {
-    if (record_is_bare(field)) return hash_field_memory_used(field);
+    if (record_is_bare(field)) return slim_memory_used(field, tail_len_of(field));
     return record_memory_used(field) + string_unpacked_bytes(field);
 }
 
@@ -125,7 +137,7 @@ struct record *hash_field_recode(struct hash_table *hash, struct record *field,
         string_record_create_text(record_key(field), BYTES_LITERAL(""), false,
                                   record_has_deadline(field), record_deadline_ms(field));
     hash_field_destroy(&hash->pool, field);
-    return string_record_set_piece(fresh, piece);
+    return count_field(&hash->pool, string_record_set_piece(fresh, piece));
 }
 
 struct record *hash_field_compact(struct hash_table *hash, struct record *field,

@@ -42,7 +42,6 @@ static inline struct listpack_value hash_field_value(const struct record *field)
     return (struct listpack_value){.text = string_view(field, NULL)};
 }
 
-size_t hash_field_memory_used(const struct record *field);
 size_t hash_field_unpacked_bytes(const struct record *field);
 
 /* Offers the field's value (keyspace/recoder.h). The caller stores the result in the table. */

@@ -28,9 +28,9 @@ static inline bool hash_is_listpack(const struct record *record) {
 struct hash_table {
     struct table table; /* These two are as in struct timed_parts. */
     uint32_t earliest;
-    uint32_t timed_count; /* How many fields have a deadline. */
-    uint64_t seed;        /* Seed of the fields' order. */
-    struct slim_pool pool;
+    uint32_t timed_count;  /* How many fields have a deadline. */
+    uint64_t seed;         /* Seed of the fields' order. */
+    struct slim_pool pool; /* Its `bytes` include all fields and the overflow buckets. */
     struct cow_reader *readers;
 };
 _Static_assert(offsetof(struct hash_table, earliest) == offsetof(struct timed_parts, earliest),

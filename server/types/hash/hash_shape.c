@@ -190,7 +190,3 @@ void hash_shape_unref(struct hash_shape *shape) {
 struct bytes hash_shape_names(const struct hash_shape *shape) {
     return bytes_of(shape->names, shape->names_len);
 }
-
-size_t hash_shape_memory_share(const struct hash_shape *shape) {
-    return mem_usable_size(shape) / atomic_load_explicit(&shape->refs, memory_order_relaxed);
-}

@@ -32,4 +32,3 @@ MUST_USE struct hash_shape *hash_shape_find_ref(struct bytes names, struct bytes
 void hash_shape_ref(struct hash_shape *shape);
 void hash_shape_unref(struct hash_shape *shape);
 struct bytes hash_shape_names(const struct hash_shape *shape);
-size_t hash_shape_memory_share(const struct hash_shape *shape); /* Its bytes for each reference. */

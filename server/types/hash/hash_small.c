@@ -41,11 +41,6 @@ struct record *hash_small_copy(const struct record *record, struct bytes key) {
     return body_record_copy(record, key);
 }
 
-size_t hash_small_memory_used(const struct record *record) {
-    return body_memory_used(record) +
-           (is_shaped(record) ? hash_shape_memory_share(shape_of(body_of(record))) : 0);
-}
-
 void hash_small_save(const struct record *record, struct rdb_writer *writer) {
     const struct body body = body_of(record);
     struct strip_sequence entries = {body.data, NULL, (size_t)2 * body.count, body.len};

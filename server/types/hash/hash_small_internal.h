@@ -17,7 +17,6 @@ void hash_small_destroy(struct record *record);
 /* The same, but the record then points to a table. */
 void hash_small_replace(struct record *record, unsigned encoding, struct hash_table *table);
 MUST_USE struct record *hash_small_copy(const struct record *record, struct bytes key);
-size_t hash_small_memory_used(const struct record *record);
 
 /* The entry of the field's value, and the field's index. */
 struct strip_match hash_small_find(const struct record *record, struct bytes field);

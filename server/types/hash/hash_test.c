@@ -286,13 +286,13 @@ Test(hash, one_without_deadlines_pays_nothing_for_them) {
     struct record *record = hash_with_fields(40);
     set_deadlines(record, 40);
     cr_assert(record_has_timed_parts(record));
-    cr_assert_gt(hash_type.memory_used(record, 0), hash_type.memory_used(plain, 0));
+    cr_assert_gt(hash_type.memory_used(record), hash_type.memory_used(plain));
     for (size_t i = 0; i < 40; i++) {
         char name[32];
         cr_assert(hash_set_deadline(record, field_name(i, name), 0, &policy));
     }
     cr_assert_not(record_has_timed_parts(record));
-    cr_assert_eq(hash_type.memory_used(record, 0), hash_type.memory_used(plain, 0));
+    cr_assert_eq(hash_type.memory_used(record), hash_type.memory_used(plain));
     destroy(plain);
     destroy(record);
 }

@@ -33,7 +33,6 @@ static uint64_t element_count(const struct record *record) {
 enum { FEW_FIELDS_MAX = 128 };
 
 struct memory_sample {
-    size_t (*measure)(const struct record *field);
     size_t fields;
     size_t bytes;
 };
@@ -41,15 +40,21 @@ struct memory_sample {
 static void add_field(void *arg, struct record *field) {
     struct memory_sample *sample = arg;
     sample->fields++;
-    sample->bytes += sample->measure(field);
+    sample->bytes += hash_field_unpacked_bytes(field);
 }
 
-static size_t sum_fields(const struct record *record, size_t samples,
-                         size_t (*measure)(const struct record *field)) {
+static size_t memory_used(const struct record *record) {
     const struct hash_table *hash = hash_table_of(record);
-    if (hash == NULL) return hash_small_memory_used(record);
-    size_t bytes = mem_usable_size(hash) + table_memory_used(&hash->table, samples);
-    struct memory_sample sample = {.measure = measure};
+    if (hash == NULL) return body_memory_used(record);
+    return record_block_size(hash, sizeof(*hash)) + table_memory_used(&hash->table) +
+           hash->pool.bytes;
+}
+
+static size_t unpacked_bytes(const struct record *record, size_t samples) {
+    const struct hash_table *hash = hash_table_of(record);
+    if (hash == NULL) return body_memory_used(record);
+    size_t bytes = mem_usable_size(hash) + table_memory_used(&hash->table);
+    struct memory_sample sample = {0};
     struct table_hasher hasher = hash_hasher(hash);
     if (samples == 0 || samples >= hash->table.count || hash->table.count <= FEW_FIELDS_MAX) {
         table_walk(&hash->table, 0, 0, &hasher, add_field, &sample);
@@ -65,14 +70,6 @@ static size_t sum_fields(const struct record *record, size_t samples,
     }
     if (sample.fields == 0) return bytes;
     return bytes + (size_t)((double)sample.bytes / (double)sample.fields * hash->table.count);
-}
-
-static size_t memory_used(const struct record *record, size_t samples) {
-    return sum_fields(record, samples, hash_field_memory_used);
-}
-
-static size_t unpacked_bytes(const struct record *record, size_t samples) {
-    return sum_fields(record, samples, hash_field_unpacked_bytes);
 }
 
 /* -- RDB -- */

@@ -22,7 +22,8 @@ static ALWAYS_INLINE uint64_t order_for_change(const struct hash_table *hash, st
 }
 
 struct table_hasher hash_hasher(const struct hash_table *hash) {
-    return (struct table_hasher){.order = field_order, .state = &hash->seed};
+    return (struct table_hasher){
+        .order = field_order, .state = &hash->seed, .counted_bytes = (size_t *)&hash->pool.bytes};
 }
 
 static bool is_table(const struct record *record) {
@@ -85,7 +86,7 @@ struct record *hash_copy(const struct record *record, struct bytes key) {
         return small;
     }
     struct hash_table *copy = create_table(hash->seed);
-    struct table_hasher hasher = hash_hasher(hash);
+    struct table_hasher hasher = hash_hasher(copy);
     table_copy(&copy->table, &hash->table, &hasher,
                (struct table_copier){hash_field_copy, &copy->pool});
     copy->timed_count = hash->timed_count;

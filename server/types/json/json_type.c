@@ -45,8 +45,7 @@ static void destroy(struct record *record) {
     mem_free(document);
 }
 
-static size_t memory_used(const struct record *record, size_t samples) {
-    (void)samples;
+static size_t memory_used(const struct record *record) {
     const struct json_document *document = json_record_document(record);
     return document == NULL
                ? 0
@@ -55,7 +54,7 @@ static size_t memory_used(const struct record *record, size_t samples) {
 
 static size_t free_effort(const struct record *record) {
     enum { TYPICAL_NODE_BYTES = 1024 };
-    return memory_used(record, 0) / TYPICAL_NODE_BYTES;
+    return memory_used(record) / TYPICAL_NODE_BYTES;
 }
 
 static struct record *copy(const struct record *record, struct bytes key) {

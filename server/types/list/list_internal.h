@@ -25,7 +25,7 @@ static ALWAYS_INLINE struct leaf_tree *list_tree_of(const struct record *record)
 }
 
 /* See struct data_type. */
-size_t list_memory_used(const struct record *record, size_t samples);
+size_t list_memory_used(const struct record *record);
 size_t list_unpacked_bytes(const struct record *record, size_t samples);
 
 /* Replies with the next elements, at least one and at most `count`, and moves the cursor past

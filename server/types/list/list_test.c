@@ -226,8 +226,8 @@ Test(list, a_stack_at_the_head_keeps_its_order_and_gives_memory_back) {
         list_cursor_end(&cursor);
         list_delete_range(record, 0, 1, &options);
         if (i % 1000 != 0) continue;
-        cr_assert_lt(list_type.memory_used(record, 0), last_used);
-        last_used = list_type.memory_used(record, 0);
+        cr_assert_lt(list_type.memory_used(record), last_used);
+        last_used = list_type.memory_used(record);
     }
     destroy(record);
 }

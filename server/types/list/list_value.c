@@ -264,7 +264,7 @@ struct record *list_copy(const struct record *record, struct bytes key) {
     struct leaf_tree *tree = list_tree_of(record);
     if (list_is_strip(record)) return body_record_copy(record, key);
     if (tree == NULL) return create_around(key, LIST_LISTPACK, copy_leaf(only_leaf(record)));
-    struct leaf_tree *copy = leaf_tree_create(false);
+    struct leaf_tree *copy = leaf_tree_create_measured(false);
     struct leaf_place place;
     bool has_more = leaf_tree_first(tree, &place);
     for (; has_more; has_more = leaf_place_next(&place))
@@ -363,7 +363,7 @@ bool list_recode(struct record **inout_record, struct save_walk *walk, struct re
 }
 
 static NOINLINE void become_tree(struct record *record) {
-    struct leaf_tree *tree = leaf_tree_create(false);
+    struct leaf_tree *tree = leaf_tree_create_measured(false);
     uint8_t *block = open_block(record);
     size_t count = listpack_count(block);
     if (count > 0) {
@@ -449,24 +449,18 @@ uint64_t list_count(const struct record *record) {
     return listpack_count(leaf);
 }
 
-static size_t sum_leaves(const struct record *record, size_t samples,
-                         size_t (*measure)(const void *leaf)) {
-    const struct leaf_tree *tree = list_tree_of(record);
+size_t list_memory_used(const struct record *record) {
     if (list_is_strip(record)) return body_memory_used(record);
-    if (tree == NULL) return measure(only_leaf(record));
-    return leaf_tree_memory_used(tree) + leaf_tree_estimate(tree, samples, measure);
-}
-
-static size_t leaf_memory_used(const void *leaf) {
-    return mem_usable_size(memory_of(leaf));
-}
-
-size_t list_memory_used(const struct record *record, size_t samples) {
-    return sum_leaves(record, samples, leaf_memory_used);
+    const struct leaf_tree *tree = list_tree_of(record);
+    return tree != NULL ? leaf_tree_memory_used(tree)
+                        : mem_usable_size(memory_of(only_leaf(record)));
 }
 
 size_t list_unpacked_bytes(const struct record *record, size_t samples) {
-    return sum_leaves(record, samples, plain_bytes);
+    const struct leaf_tree *tree = list_tree_of(record);
+    if (list_is_strip(record)) return body_memory_used(record);
+    if (tree == NULL) return plain_bytes(only_leaf(record));
+    return leaf_tree_node_bytes(tree) + leaf_tree_estimate(tree, samples, plain_bytes);
 }
 
 void list_visit_leaf(const void *leaf, void (*visit)(void *arg, const uint8_t *block), void *arg) {

@@ -23,6 +23,7 @@ struct set_table {
     struct table table;
     uint64_t seed; /* Seed of the members' order. */
     struct cow_reader *readers;
+    size_t member_bytes; /* Including the overflow buckets. */
 };
 
 void set_destroy(struct record *record); /* Frees what the record points to. */

@@ -27,32 +27,12 @@ static uint64_t element_count(const struct record *record) {
 
 /* -- memory -- */
 
-struct memory_sample {
-    size_t members;
-    size_t bytes;
-};
-
-static void add_member(void *arg, struct record *member) {
-    struct memory_sample *sample = arg;
-    sample->members++;
-    sample->bytes += record_memory_used(member);
-}
-
-static size_t memory_used(const struct record *record, size_t samples) {
+static size_t memory_used(const struct record *record) {
     const struct set_table *set = set_table_of(record);
     if (set_packed_of(record) != NULL) return packed_set_memory_used(set_packed_of(record));
     if (set == NULL) return body_memory_used(record);
-    size_t bytes = mem_usable_size(set) + table_memory_used(&set->table, samples);
-    struct memory_sample sample = {0};
-    struct table_hasher hasher = set_hasher(set);
-    uint64_t place = 0;
-    do {
-        uint64_t next = samples == 0 ? 0 : table_place_after(&set->table, place, 1);
-        table_walk(&set->table, place, next, &hasher, add_member, &sample);
-        place = next;
-    } while (place != 0 && sample.members < samples);
-    if (sample.members == 0) return bytes;
-    return bytes + (size_t)((double)sample.bytes / (double)sample.members * set->table.count);
+    return record_block_size(set, sizeof(*set)) + table_memory_used(&set->table) +
+           set->member_bytes;
 }
 
 /* -- RDB -- */

@@ -8,7 +8,9 @@
 #include "server/types/table_picks.h"
 
 struct table_hasher set_hasher(const struct set_table *set) {
-    return (struct table_hasher){.order = packed_set_order, .state = &set->seed};
+    return (struct table_hasher){.order = packed_set_order,
+                                 .state = &set->seed,
+                                 .counted_bytes = (size_t *)&set->member_bytes};
 }
 
 struct set_table *set_table_of(const struct record *record) {
@@ -40,9 +42,20 @@ static struct set_table *create_table(uint64_t seed) {
     return set;
 }
 
+static inline size_t member_bytes(const struct record *member) {
+    if (UNLIKELY(!record_is_bare(member))) return record_memory_used(member);
+    return record_block_size(member, RECORD_BARE_HEADER_BYTES + record_key(member).len);
+}
+
+static struct record *create_member(struct set_table *set, struct bytes name) {
+    struct record *member = record_create_bare(name);
+    set->member_bytes += member_bytes(member);
+    return member;
+}
+
 static void insert_member(struct set_table *set, struct bytes member, uint64_t order) {
     struct table_hasher hasher = set_hasher(set);
-    struct record *record = record_create_bare(member);
+    struct record *record = create_member(set, member);
     table_insert_take(&set->table, record, order, &hasher);
 }
 
@@ -87,8 +100,8 @@ bool set_compact(struct record *record, struct save_walk *walk, struct mem_mover
     return walk->place[0] == 0;
 }
 
-static struct record *copy_member(void *arg UNUSED, const struct record *member) {
-    return record_create_bare(record_key(member));
+static struct record *copy_member(void *set, const struct record *member) {
+    return create_member(set, record_key(member));
 }
 
 struct record *set_copy(const struct record *record, struct bytes key) {
@@ -97,8 +110,8 @@ struct record *set_copy(const struct record *record, struct bytes key) {
     const struct set_table *set = set_table_of(record);
     if (set == NULL) return body_record_copy(record, key);
     struct set_table *copy = create_table(set->seed);
-    struct table_hasher hasher = set_hasher(set);
-    table_copy(&copy->table, &set->table, &hasher, (struct table_copier){copy_member, NULL});
+    struct table_hasher hasher = set_hasher(copy);
+    table_copy(&copy->table, &set->table, &hasher, (struct table_copier){copy_member, copy});
     return create_around(key, SET_TABLE, copy);
 }
 
@@ -401,6 +414,7 @@ bool set_remove(struct record *record, struct bytes member) {
         struct table_entry entry = table_find_entry(&set->table, member, order);
         if (entry.record == NULL) return false;
         cow_before_table_change(set->readers, order);
+        set->member_bytes -= member_bytes(entry.record);
         record_free(table_detach(&set->table, &entry, &hasher));
         return true;
     }

@@ -143,6 +143,13 @@ static uint32_t compact_node(void *mover, struct leaf_place *place, uint32_t fir
     return leaf_place_count(place);
 }
 
+static struct stream *move_head(struct stream *stream, struct mem_mover *mover) {
+    stream = mem_mover_move(mover, stream);
+    for (uint32_t i = 0; i < stream->group_count; i++)
+        stream->groups[i]->stream = stream;
+    return stream;
+}
+
 enum compact_stage { COMPACT_NODES, COMPACT_PRODUCERS, COMPACT_GROUPS };
 
 /* For nodes, place[0] is the rank of the next entry. */
@@ -150,7 +157,7 @@ bool stream_compact(struct record *record, struct save_walk *walk, struct mem_mo
     struct stream *stream = stream_of(record);
     if (walk->stage == COMPACT_NODES) {
         if (walk->place[0] == 0) {
-            stream = mem_mover_compact(mover, stream);
+            if (mem_mover_wants(mover, stream)) stream = move_head(stream, mover);
             record_set_pointer(record, stream);
             stream->nodes = leaf_tree_compact(stream->nodes, mover);
             stream->groups = mem_mover_compact(mover, stream->groups);

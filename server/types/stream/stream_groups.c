@@ -3,11 +3,49 @@
 #include "server/rdb/rdb_format.h"
 #include "server/types/stream/stream_internal.h"
 
+/* -- memory -- */
+
+static size_t pel_bytes(const struct stream_pel *pel) {
+    return pel->tree == NULL ? 0 : leaf_tree_memory_used(pel->tree);
+}
+
+/* `pel` is a list of the group, or of one of its consumers. */
+static void insert_counted(struct stream_group *group, struct stream_pel *pel,
+                           struct stream_pending *pending) {
+    size_t old_bytes = pel_bytes(pel);
+    stream_pel_insert(pel, pending);
+    group->stream->group_bytes += pel_bytes(pel) - old_bytes;
+}
+
+static void remove_counted(struct stream_group *group, struct stream_pel *pel,
+                           struct stream_id key) {
+    size_t old_bytes = pel_bytes(pel);
+    stream_pel_remove(pel, key);
+    group->stream->group_bytes += pel_bytes(pel) - old_bytes;
+}
+
+static void free_counted(struct stream_group *group, void *block) {
+    group->stream->group_bytes -= mem_usable_size(block);
+    mem_free(block);
+}
+
+static void free_pending(struct stream_group *group, struct stream_pending *pending) {
+    group->stream->group_bytes -= sizeof(*pending);
+    mem_free(pending);
+}
+
+static void free_pel(struct stream_group *group, struct stream_pel *pel) {
+    group->stream->group_bytes -= pel_bytes(pel);
+    stream_pel_deinit(pel);
+}
+
+_Static_assert(sizeof(struct stream_pending) == 48, "a size class, so it is counted exactly");
+
 /* -- streams -- */
 
 struct stream *stream_create(const struct data_type_options *options) {
     struct stream *stream = mem_alloc_zero(sizeof(*stream));
-    stream->nodes = leaf_tree_create(true);
+    stream->nodes = leaf_tree_create_measured(true);
     stream->limits =
         (struct rdb_stream_limits){RDB_STREAM_DURATION_DEFAULT_S, RDB_STREAM_SIZE_DEFAULT};
     if (options != NULL && options->stream_idmp_duration != 0)
@@ -25,24 +63,24 @@ unsigned stream_features(const struct stream *stream) {
     return features;
 }
 
-static void free_consumer(struct stream_consumer *consumer) {
-    stream_pel_deinit(&consumer->pel);
-    mem_free(consumer);
+static void free_consumer(struct stream_group *group, struct stream_consumer *consumer) {
+    free_pel(group, &consumer->pel);
+    free_counted(group, consumer);
 }
 
 static void free_group(struct stream_group *group) {
     stream_pel_before_end(&group->pel);
     stream_pel_before_end(&group->released);
     for (uint32_t i = 0; i < group->consumer_count; i++)
-        free_consumer(group->consumers[i]);
+        free_consumer(group, group->consumers[i]);
     struct stream_pel_cursor cursor;
     for (stream_pel_seek(&group->pel, STREAM_ID_MIN, &cursor); cursor.has; stream_pel_next(&cursor))
-        mem_free(stream_pel_at(&cursor));
-    stream_pel_deinit(&group->pel);
-    stream_pel_deinit(&group->released);
-    stream_pel_deinit(&group->delivered);
-    mem_free(group->consumers);
-    mem_free(group);
+        free_pending(group, stream_pel_at(&cursor));
+    free_pel(group, &group->pel);
+    free_pel(group, &group->released);
+    free_pel(group, &group->delivered);
+    free_counted(group, group->consumers);
+    free_counted(group, group);
 }
 
 void stream_free(struct stream *stream) {
@@ -113,6 +151,8 @@ struct stream_group *stream_add_group(struct stream *stream, struct bytes name,
     if (is_there) return NULL;
     struct stream_group *group = stream_named_create(sizeof(*group), name);
     group->released.is_by_time = group->delivered.is_by_time = true;
+    group->stream = stream;
+    stream->group_bytes += mem_usable_size(group);
     group->last = last;
     group->entries_read = entries_read;
     stream->groups =
@@ -145,8 +185,11 @@ struct stream_consumer *stream_add_consumer(struct stream_group *group, struct b
     struct stream_consumer *consumer = stream_named_create(sizeof(*consumer), name);
     consumer->seen_ms = now_ms;
     consumer->active_ms = -1;
+    size_t old_bytes = mem_usable_size(group->consumers);
     group->consumers = stream_names_insert(group->consumers, group->consumer_count++,
                                            &group->consumer_cap, at, consumer);
+    group->stream->group_bytes +=
+        mem_usable_size(consumer) + mem_usable_size(group->consumers) - old_bytes;
     return consumer;
 }
 
@@ -157,15 +200,15 @@ uint64_t stream_remove_consumer(struct stream_group *group, struct stream_consum
     for (stream_pel_seek(&consumer->pel, STREAM_ID_MIN, &cursor); cursor.has;
          stream_pel_next(&cursor)) {
         struct stream_pending *entry = stream_pel_at(&cursor);
-        stream_pel_remove(&group->pel, entry->id);
-        stream_pel_remove(&group->delivered, stream_pel_key(&group->delivered, entry));
-        mem_free(entry);
+        remove_counted(group, &group->pel, entry->id);
+        remove_counted(group, &group->delivered, stream_pel_key(&group->delivered, entry));
+        free_pending(group, entry);
     }
     bool is_there;
     uint32_t at =
         stream_names_find(group->consumers, group->consumer_count, consumer->name, &is_there);
     stream_names_remove(group->consumers, group->consumer_count--, at);
-    free_consumer(consumer);
+    free_consumer(group, consumer);
     return pending;
 }
 
@@ -174,7 +217,8 @@ uint64_t stream_remove_consumer(struct stream_group *group, struct stream_consum
 struct stream_pending *stream_add_pending(struct stream_group *group, struct stream_id id) {
     struct stream_pending *pending = mem_alloc(sizeof(*pending));
     *pending = (struct stream_pending){.id = id, .count = 1};
-    stream_pel_insert(&group->pel, pending);
+    group->stream->group_bytes += sizeof(*pending);
+    insert_counted(group, &group->pel, pending);
     return pending;
 }
 
@@ -187,14 +231,14 @@ struct stream_pel *stream_queue_of(struct stream_group *group,
 
 static void leave_queue(struct stream_group *group, const struct stream_pending *pending) {
     struct stream_pel *queue = stream_queue_of(group, pending);
-    if (queue != NULL) stream_pel_remove(queue, stream_pel_key(queue, pending));
+    if (queue != NULL) remove_counted(group, queue, stream_pel_key(queue, pending));
 }
 
 void stream_remove_pending(struct stream_group *group, struct stream_pending *pending) {
     leave_queue(group, pending);
-    stream_pel_remove(&group->pel, pending->id);
-    if (pending->consumer != NULL) stream_pel_remove(&pending->consumer->pel, pending->id);
-    mem_free(pending);
+    remove_counted(group, &group->pel, pending->id);
+    if (pending->consumer != NULL) remove_counted(group, &pending->consumer->pel, pending->id);
+    free_pending(group, pending);
 }
 
 void stream_hand_pending(struct stream_group *group, struct stream_pending *pending,
@@ -202,14 +246,14 @@ void stream_hand_pending(struct stream_group *group, struct stream_pending *pend
     stream_pel_before_change(&group->pel, pending);
     leave_queue(group, pending);
     if (pending->consumer != consumer) {
-        if (pending->consumer != NULL) stream_pel_remove(&pending->consumer->pel, pending->id);
-        if (consumer != NULL) stream_pel_insert(&consumer->pel, pending);
+        if (pending->consumer != NULL) remove_counted(group, &pending->consumer->pel, pending->id);
+        if (consumer != NULL) insert_counted(group, &consumer->pel, pending);
         pending->consumer = consumer;
     }
     pending->delivered_ms = delivered_ms < 0 ? 0 : delivered_ms;
     pending->order = ++group->last_order;
     struct stream_pel *queue = stream_queue_of(group, pending);
-    if (queue != NULL) stream_pel_insert(queue, pending);
+    if (queue != NULL) insert_counted(group, queue, pending);
 }
 
 void stream_track_delivered(struct stream_group *group) {
@@ -219,7 +263,7 @@ void stream_track_delivered(struct stream_group *group) {
     for (stream_pel_seek(&group->pel, STREAM_ID_MIN, &cursor); cursor.has;
          stream_pel_next(&cursor)) {
         struct stream_pending *pending = stream_pel_at(&cursor);
-        if (pending->consumer != NULL) stream_pel_insert(&group->delivered, pending);
+        if (pending->consumer != NULL) insert_counted(group, &group->delivered, pending);
     }
 }
 

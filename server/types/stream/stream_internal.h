@@ -110,7 +110,8 @@ struct stream_consumer {
 #define STREAM_READ_UNKNOWN (-1)
 
 struct stream_group {
-    struct bytes name; /* In memory after the struct. */
+    struct bytes name;     /* In memory after the struct. */
+    struct stream *stream; /* Its `group_bytes` count the memory of this group. */
     struct stream_id last;
     int64_t entries_read;        /* STREAM_READ_UNKNOWN when it can't be determined. */
     struct stream_pel pel;       /* Owns the pending entries. */
@@ -148,6 +149,7 @@ struct stream_producers {
     uint32_t cap;
     uint32_t next_swept;
     uint64_t message_count;
+    size_t bytes;   /* Of the producers, their arrays and their messages. */
     uint64_t added; /* Both count since the stream was created. */
     uint64_t duplicates;
 };
@@ -161,6 +163,7 @@ struct stream {
     struct stream_group **groups; /* Sorted by name. */
     uint32_t group_count;
     uint32_t group_cap;
+    size_t group_bytes; /* Of the groups, their consumers and their pending entries. */
     struct stream_producers *producers; /* NULL: it has never used idempotent XADD or XCFGSET. */
     struct rdb_stream_limits limits;
     uint8_t features;  /* enum rdb_feature, as the keyspace has counted them. */
@@ -287,7 +290,7 @@ struct stream_producers *stream_use_producers(struct stream *stream); /* Creates
 void stream_producers_clear(struct stream_producers *producers);      /* Keeps the counters. */
 void stream_producers_free(struct stream_producers *producers);       /* NULL is fine. */
 void stream_producers_copy(struct stream *to, const struct stream *from);
-size_t stream_producers_bytes(const struct stream_producers *producers, size_t samples);
+size_t stream_producers_bytes(const struct stream_producers *producers);
 struct stream_producer *stream_find_producer(const struct stream *stream, struct bytes name);
 /* NULL: it is unknown, or has expired at `now_ms`. */
 const struct stream_message *stream_find_message(const struct stream *stream, struct bytes producer,

@@ -103,7 +103,7 @@ static void insert_leaf(struct stream_pel *pel, struct leaf_place *place,
 void stream_pel_insert(struct stream_pel *pel, struct stream_pending *pending) {
     struct leaf_place place = {0};
     struct stream_id key = stream_pel_key(pel, pending);
-    if (pel->tree == NULL) pel->tree = leaf_tree_create(true);
+    if (pel->tree == NULL) pel->tree = leaf_tree_create_measured(true);
     if (!leaf_tree_find(pel->tree, compare_to_key, &key, &place)) {
         insert_leaf(pel, &place, pointer_leaf_create(pending), 1);
         return;

@@ -12,17 +12,33 @@ struct stream_producers *stream_use_producers(struct stream *stream) {
     return stream->producers;
 }
 
-static void free_producer(struct stream_producer *producer) {
+static size_t array_bytes(const struct stream_producer *producer) {
+    return ((size_t)producer->age_cap + producer->name_cap) * sizeof(void *);
+}
+
+static void free_named(struct stream_producers *producers, void *item) {
+    producers->bytes -= mem_usable_size(item);
+    mem_free(item);
+}
+
+static void *create_named(struct stream_producers *producers, size_t size, struct bytes name) {
+    void *item = stream_named_create(size, name);
+    producers->bytes += mem_usable_size(item);
+    return item;
+}
+
+static void free_producer(struct stream_producers *producers, struct stream_producer *producer) {
     for (uint32_t i = 0; i < producer->count; i++)
-        mem_free(producer->by_age[i]);
+        free_named(producers, producer->by_age[i]);
+    producers->bytes -= array_bytes(producer);
     mem_free(producer->by_age);
     mem_free(producer->by_name);
-    mem_free(producer);
+    free_named(producers, producer);
 }
 
 void stream_producers_clear(struct stream_producers *producers) {
     for (uint32_t i = 0; i < producers->count; i++)
-        free_producer(producers->items[i]);
+        free_producer(producers, producers->items[i]);
     mem_free(producers->items);
     *producers =
         (struct stream_producers){.added = producers->added, .duplicates = producers->duplicates};
@@ -45,24 +61,9 @@ void stream_producers_copy(struct stream *to, const struct stream *from) {
     }
 }
 
-size_t stream_producers_bytes(const struct stream_producers *producers, size_t samples) {
+size_t stream_producers_bytes(const struct stream_producers *producers) {
     if (producers == NULL) return 0;
-    size_t seen = samples == 0 || samples > producers->count ? producers->count : samples;
-    size_t heads = 0;
-    size_t messages = 0;
-    size_t messages_seen = 0;
-    for (size_t i = 0; i < seen; i++) {
-        const struct stream_producer *producer = producers->items[i];
-        heads +=
-            mem_usable_size(producer) + (producer->age_cap + producer->name_cap) * sizeof(void *);
-        for (uint32_t k = 0; k < producer->count && (samples == 0 || k < samples);
-             k++, messages_seen++)
-            messages += mem_usable_size(producer->by_age[k]);
-    }
-    size_t bytes = mem_usable_size(producers) + producers->cap * sizeof(void *);
-    if (seen == 0) return bytes;
-    return bytes + heads * producers->count / seen +
-           (size_t)((double)messages / (double)messages_seen * (double)producers->message_count);
+    return mem_usable_size(producers) + mem_usable_size(producers->items) + producers->bytes;
 }
 
 /* -- messages -- */
@@ -117,7 +118,7 @@ static void remove_message(struct stream_producers *producers, struct stream_pro
     remove_name(producer, message);
     stream_names_remove(producer->by_age, producer->count--, age);
     producers->message_count--;
-    mem_free(message);
+    free_named(producers, message);
 }
 
 void stream_add_message(struct stream *stream, struct bytes producer_name, struct bytes name,
@@ -126,19 +127,21 @@ void stream_add_message(struct stream *stream, struct bytes producer_name, struc
     bool is_there;
     uint32_t at = stream_names_find(producers->items, producers->count, producer_name, &is_there);
     if (!is_there)
-        producers->items =
-            stream_names_insert(producers->items, producers->count++, &producers->cap, at,
-                                stream_named_create(sizeof(struct stream_producer), producer_name));
+        producers->items = stream_names_insert(
+            producers->items, producers->count++, &producers->cap, at,
+            create_named(producers, sizeof(struct stream_producer), producer_name));
     struct stream_producer *producer = producers->items[at];
     struct stream_message *old = find_message(producer, name);
     if (old == NULL && producer->count >= stream->limits.max_size) old = producer->by_age[0];
     if (old != NULL) remove_message(producers, producer, old);
-    struct stream_message *message = stream_named_create(sizeof(*message), name);
+    struct stream_message *message = create_named(producers, sizeof(*message), name);
     message->id = id;
     message->since_ms = id.ms < (uint64_t)now_ms ? (int64_t)id.ms : now_ms;
+    size_t old_bytes = array_bytes(producer);
     insert_name(producer, producer->count, message);
     producer->by_age = stream_names_insert(producer->by_age, producer->count, &producer->age_cap,
                                            producer->count, message);
+    producers->bytes += array_bytes(producer) - old_bytes;
     producer->count++;
     producers->message_count++;
 }
@@ -160,7 +163,7 @@ void stream_sweep_producers(struct stream *stream, int64_t now_ms) {
         uint32_t expired = count_expired(stream, producer, now_ms);
         if (expired == producer->count) {
             producers->message_count -= expired;
-            free_producer(producer);
+            free_producer(producers, producer);
             stream_names_remove(producers->items, producers->count--, at);
             continue;
         }

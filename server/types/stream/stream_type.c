@@ -42,65 +42,25 @@ static uint64_t element_count(const struct record *record) {
 
 /* -- memory -- */
 
-static size_t node_memory_used(const void *node) {
-    return mem_usable_size(compressed_block_memory(node));
-}
-
 static size_t node_unpacked_bytes(const void *node) {
     return compressed_is_block(node) ? compressed_len(compressed_block_stored(node))
                                      : mem_usable_size(node);
 }
 
-static size_t pel_bytes(const struct stream_pel *pel) {
-    if (pel->tree == NULL) return 0;
-    return leaf_tree_memory_used(pel->tree) + stream_pel_count(pel) * sizeof(void *);
+static size_t bytes_beside_entries(const struct stream *stream) {
+    return record_block_size(stream, sizeof(*stream)) + stream->group_cap * sizeof(void *) +
+           stream->group_bytes + stream_producers_bytes(stream->producers);
 }
 
-static size_t group_bytes(const struct stream_group *group, size_t samples) {
-    size_t bytes = mem_usable_size(group) + pel_bytes(&group->pel) + pel_bytes(&group->released) +
-                   pel_bytes(&group->delivered) +
-                   stream_pel_count(&group->pel) * sizeof(struct stream_pending) +
-                   group->consumer_cap * sizeof(void *);
-    size_t count = group->consumer_count;
-    size_t seen = samples == 0 || samples > count ? count : samples;
-    size_t consumers = 0;
-    for (size_t i = 0; i < seen; i++)
-        consumers += mem_usable_size(group->consumers[i]);
-    if (seen > 0) bytes += consumers * count / seen;
-    // The consumers' lists have the group's entries between them.
-    if (seen < count) return bytes + pel_bytes(&group->pel);
-    for (size_t i = 0; i < count; i++)
-        bytes += pel_bytes(&group->consumers[i]->pel);
-    return bytes;
-}
-
-/* Measures up to `groups_max` evenly spaced groups, and scales their sum. */
-static size_t groups_bytes(const struct stream *stream, size_t samples, size_t groups_max) {
-    size_t count = stream->group_count;
-    size_t seen = min_u64(count, groups_max);
-    size_t bytes = 0;
-    for (size_t i = 0; i < seen; i++)
-        bytes += group_bytes(stream->groups[i * count / seen], samples);
-    return seen == count ? bytes : (size_t)((double)bytes / (double)seen * (double)count);
-}
-
-static size_t stream_bytes(const struct record *record, size_t samples, size_t groups_max,
-                           size_t (*measure)(const void *node)) {
+static size_t memory_used(const struct record *record) {
     const struct stream *stream = stream_of(record);
-    size_t bytes = mem_usable_size(stream) + leaf_tree_memory_used(stream->nodes) +
-                   leaf_tree_estimate(stream->nodes, samples, measure);
-    bytes += groups_bytes(stream, samples, groups_max);
-    return bytes + stream_producers_bytes(stream->producers, samples);
-}
-
-static size_t memory_used(const struct record *record, size_t samples) {
-    enum { FEW_GROUPS_MAX = 16 }; /* Groups differ widely, so a few are all measured. */
-    size_t groups_max = samples == 0 ? SIZE_MAX : max_u64(samples, FEW_GROUPS_MAX);
-    return stream_bytes(record, samples, groups_max, node_memory_used);
+    return bytes_beside_entries(stream) + leaf_tree_memory_used(stream->nodes);
 }
 
 static size_t unpacked_bytes(const struct record *record, size_t samples) {
-    return stream_bytes(record, samples, SIZE_MAX, node_unpacked_bytes);
+    const struct stream *stream = stream_of(record);
+    return bytes_beside_entries(stream) + leaf_tree_node_bytes(stream->nodes) +
+           leaf_tree_estimate(stream->nodes, samples, node_unpacked_bytes);
 }
 
 /* -- saving -- */

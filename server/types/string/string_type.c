@@ -37,8 +37,7 @@ static struct record *copy(const struct record *record, struct bytes key) {
                                      record_encoding(record) == STRING_EMBEDDED_RAW, false, 0);
 }
 
-static size_t memory_used(const struct record *record, size_t samples) {
-    (void)samples;
+static size_t memory_used(const struct record *record) {
     return string_memory_used(record);
 }
 

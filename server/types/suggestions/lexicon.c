@@ -7,7 +7,7 @@
 
 struct lexicon *lexicon_create(void) {
     struct lexicon *lexicon = mem_alloc(sizeof(*lexicon));
-    *lexicon = (struct lexicon){.tree = leaf_tree_create(false)};
+    *lexicon = (struct lexicon){.tree = leaf_tree_create_measured(false)};
     return lexicon;
 }
 
@@ -24,8 +24,7 @@ void lexicon_destroy(struct lexicon *lexicon) {
 }
 
 size_t lexicon_memory_used(const struct lexicon *lexicon) {
-    return sizeof(*lexicon) + leaf_tree_memory_used(lexicon->tree) + lexicon->item_bytes +
-           leaf_tree_leaf_count(lexicon->tree) * sizeof(struct lexicon_leaf);
+    return mem_usable_size(lexicon) + leaf_tree_memory_used(lexicon->tree) + lexicon->item_bytes;
 }
 
 struct bytes lexicon_lower(struct bytes text, uint8_t out[static SUGGESTION_LOWER_MAX]) {

@@ -47,8 +47,7 @@ static struct record *copy(const struct record *record, struct bytes key) {
     return create_record(key, lexicon);
 }
 
-static size_t memory_used(const struct record *record, size_t samples) {
-    (void)samples;
+static size_t memory_used(const struct record *record) {
     return lexicon_memory_used(value_of(record));
 }
 

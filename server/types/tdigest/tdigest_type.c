@@ -32,8 +32,7 @@ static size_t free_effort(const struct record *record) {
     return 2 + value_of(record)->cap / CENTROIDS_PER_EFFORT;
 }
 
-static size_t memory_used(const struct record *record, size_t samples) {
-    (void)samples;
+static size_t memory_used(const struct record *record) {
     return tdigest_memory_used(value_of(record));
 }
 

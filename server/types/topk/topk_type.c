@@ -29,8 +29,7 @@ static size_t free_effort(const struct record *record) {
     return sketch_bytes_free_effort(&value_of(record)->cells) + value_of(record)->shape.k;
 }
 
-static size_t memory_used(const struct record *record, size_t samples) {
-    (void)samples;
+static size_t memory_used(const struct record *record) {
     const struct topk *topk = value_of(record);
     return mem_usable_size(topk) + sketch_bytes_memory_used(&topk->cells) +
            sketch_bytes_memory_used(&topk->heap) + mem_usable_size(topk->items) + topk->item_bytes;

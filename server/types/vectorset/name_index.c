@@ -86,9 +86,3 @@ void name_index_replace(struct name_cursor *cursor, const struct record *record)
     pointer_leaf_set(leaf, cursor->at, record);
     leaf_tree_set_key(&cursor->place, key_of(leaf));
 }
-
-size_t name_index_memory_used(const struct leaf_tree *tree) {
-    enum { LEAF_SLACK_BYTES = 32 };
-    return leaf_tree_memory_used(tree) + leaf_tree_count(tree) * sizeof(struct packed_pointer) +
-           leaf_tree_leaf_count(tree) * LEAF_SLACK_BYTES;
-}

@@ -27,6 +27,3 @@ void name_index_insert(struct leaf_tree *tree, const struct record *record);
 void name_index_remove(struct leaf_tree *tree, struct bytes name);
 /* Replaces the record whose name was sought by one with the same name. The old one is not read. */
 void name_index_replace(struct name_cursor *cursor, const struct record *record);
-
-/* An estimate. O(1) */
-size_t name_index_memory_used(const struct leaf_tree *tree);

@@ -17,6 +17,7 @@ struct vectorset {
     uint64_t uid;       /* VINFO shows it: another one for each set. */
     uint64_t last_id;   /* How many nodes were ever added, so far as is known. */
     uint64_t attribute_count;
+    size_t member_bytes; /* Of the records with their attributes, and the overflow buckets. */
 };
 
 struct vectorset_spec {
@@ -72,7 +73,7 @@ MUST_USE struct vectorset *vectorset_add_piece(struct vectorset *set, struct byt
                                                struct bytes piece,
                                                const struct data_type_load_context *context);
 
-size_t vectorset_memory_used(const struct vectorset *set, size_t samples);
+size_t vectorset_memory_used(const struct vectorset *set);
 bool vectorset_compact(struct record *record, struct save_walk *walk, struct mem_mover *mover);
 
 /* vectorset_arguments.c: vectors as clients write them. */

@@ -33,8 +33,8 @@ static struct record *copy(const struct record *record, struct bytes key) {
     return vectorset_record_create(key, vectorset_clone(vectorset_of(record)));
 }
 
-static size_t memory_used(const struct record *record, size_t samples) {
-    return vectorset_memory_used(vectorset_of(record), samples);
+static size_t memory_used(const struct record *record) {
+    return vectorset_memory_used(vectorset_of(record));
 }
 
 static uint64_t element_count(const struct record *record) {

@@ -41,6 +41,11 @@ static struct blob *blob_of(const struct record *member) {
     return blob;
 }
 
+static size_t member_bytes(const struct record *member) {
+    const struct blob *blob = blob_of(member);
+    return record_memory_used(member) + (blob == NULL ? 0 : blob_memory_used(blob));
+}
+
 static void free_member(struct record *member) {
     blob_release(blob_of(member));
     record_free(member);
@@ -70,7 +75,8 @@ static uint64_t member_order(const void *state, struct bytes name) {
 }
 
 struct table_hasher vectorset_hasher(const struct vectorset *set) {
-    return (struct table_hasher){.order = member_order, .state = &set->seed};
+    return (struct table_hasher){
+        .order = member_order, .state = &set->seed, .counted_bytes = (size_t *)&set->member_bytes};
 }
 
 /* The signs are those of a Hadamard matrix, as in Redis: no randomness, so that replicas project as
@@ -98,7 +104,7 @@ struct vectorset *vectorset_create(const struct vectorset_spec *spec) {
         mem_free(set);
         return NULL;
     }
-    set->names = leaf_tree_create(true);
+    set->names = leaf_tree_create_measured(true);
     return set;
 }
 
@@ -121,13 +127,15 @@ static void insert_member(struct vectorset *set, struct record *member) {
     struct table_hasher hasher = vectorset_hasher(set);
     table_insert_take(&set->table, member, member_order(&set->seed, record_key(member)), &hasher);
     name_index_insert(set->names, member);
+    set->member_bytes += member_bytes(member);
 }
 
 struct vectorset *vectorset_clone(const struct vectorset *set) {
     struct vectorset *copy = mem_alloc(sizeof(*copy));
     *copy = *set;
     copy->table = (struct table){0};
-    copy->names = leaf_tree_create(true);
+    copy->member_bytes = 0;
+    copy->names = leaf_tree_create_measured(true);
     graph_copy(&set->graph, &copy->graph);
     if (set->projection != NULL) {
         size_t bytes = (size_t)set->graph.shape.dim * set->input_dim * sizeof(float);
@@ -232,6 +240,7 @@ void vectorset_set_attributes(struct vectorset *set, uint32_t node, struct bytes
     struct name_cursor cursor;
     if (name_index_seek(set->names, name, &cursor)) name_index_replace(&cursor, member);
     set->graph.nodes[node]->member = member;
+    set->member_bytes += member_bytes(member) - member_bytes(old);
     free_member(old);
 }
 
@@ -244,27 +253,16 @@ void vectorset_remove(struct vectorset *set, uint32_t node) {
     name_index_remove(set->names, name);
     set->attribute_count -= attributes_of(member).len > 0;
     drop_node(set, node);
+    set->member_bytes -= member_bytes(member);
     free_member(member);
 }
 
 /* -- memory -- */
 
-static size_t member_bytes(const struct record *member) {
-    const struct blob *blob = blob_of(member);
-    return record_memory_used(member) + (blob == NULL ? 0 : blob_memory_used(blob));
-}
-
-size_t vectorset_memory_used(const struct vectorset *set, size_t samples) {
-    const struct graph *graph = &set->graph;
-    size_t bytes = mem_usable_size(set) + table_memory_used(&set->table, samples) +
-                   graph_array_bytes(graph) + name_index_memory_used(set->names);
-    if (set->projection != NULL) bytes += mem_usable_size(set->projection);
-    uint32_t count = samples == 0 || samples > graph->count ? graph->count : (uint32_t)samples;
-    if (count == 0) return bytes;
-    size_t sampled = 0;
-    for (uint32_t i = 0; i < count; i++)
-        sampled += graph_node_bytes(graph, i) + member_bytes(graph->nodes[i]->member);
-    return bytes + (size_t)((double)sampled / (double)count * (double)graph->count);
+size_t vectorset_memory_used(const struct vectorset *set) {
+    return mem_usable_size(set) + mem_usable_size(set->projection) +
+           table_memory_used(&set->table) + leaf_tree_memory_used(set->names) + set->member_bytes +
+           graph_array_bytes(&set->graph) + set->graph.node_bytes;
 }
 
 struct compacting {

@@ -22,7 +22,7 @@ struct zset_table {
     struct table table;
     uint64_t seed;          /* Seed of the members' order in the table. */
     struct leaf_tree *tree; /* Its leaves are sorted arrays of pointers to the table's records. */
-    struct slim_pool pool;
+    struct slim_pool pool;  /* Its `bytes` include all members and the overflow buckets. */
 };
 
 void zset_destroy(struct record *record); /* Frees what the record points to. */

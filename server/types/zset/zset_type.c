@@ -29,36 +29,11 @@ static uint64_t element_count(const struct record *record) {
 
 /* -- memory -- */
 
-struct memory_sample {
-    size_t members;
-    size_t bytes;
-};
-
-static void add_member(void *arg, struct record *member) {
-    struct memory_sample *sample = arg;
-    sample->members++;
-    sample->bytes += record_is_bare(member) ? slim_memory_used(member, sizeof(double))
-                                            : record_memory_used(member);
-}
-
-static size_t memory_used(const struct record *record, size_t samples) {
+static size_t memory_used(const struct record *record) {
     const struct zset_table *set = zset_table_of(record);
     if (set == NULL) return body_memory_used(record);
-    struct memory_sample sample = {0};
-    struct table_hasher hasher = zset_hasher(set);
-    uint64_t place = 0;
-    do {
-        uint64_t next = samples == 0 ? 0 : table_place_after(&set->table, place, 1);
-        table_walk(&set->table, place, next, &hasher, add_member, &sample);
-        place = next;
-    } while (place != 0 && sample.members < samples);
-    // Arrays of pointers grow in steps, so they have a little more room than members.
-    size_t bytes =
-        mem_usable_size(set) + table_memory_used(&set->table, samples) +
-        leaf_tree_memory_used(set->tree) +
-        (set->table.count + leaf_tree_leaf_count(set->tree) * 4) * sizeof(struct packed_pointer);
-    if (sample.members == 0) return bytes;
-    return bytes + (size_t)((double)sample.bytes / (double)sample.members * set->table.count);
+    return record_block_size(set, sizeof(*set)) + table_memory_used(&set->table) +
+           leaf_tree_memory_used(set->tree) + set->pool.bytes;
 }
 
 /* -- RDB -- */

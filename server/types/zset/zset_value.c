@@ -22,7 +22,8 @@ static uint64_t member_order(const void *state, struct bytes member) {
 }
 
 struct table_hasher zset_hasher(const struct zset_table *set) {
-    return (struct table_hasher){.order = member_order, .state = &set->seed};
+    return (struct table_hasher){
+        .order = member_order, .state = &set->seed, .counted_bytes = (size_t *)&set->pool.bytes};
 }
 
 static uint8_t *block_of(const struct record *record) {
@@ -268,7 +269,7 @@ struct record *zset_fit(struct record *record) {
 static struct zset_table *create_table(uint64_t seed) {
     struct zset_table *set = mem_alloc_zero(sizeof(*set));
     set->seed = seed;
-    set->tree = leaf_tree_create(true);
+    set->tree = leaf_tree_create_measured(true);
     return set;
 }
 
@@ -288,6 +289,7 @@ static struct record *insert_member(struct zset_table *set, struct bytes member,
         member.len <= RECORD_BARE_KEY_MAX
             ? slim_create(&set->pool, member, sizeof(score))
             : record_create(&(struct record_spec){.key = member, .payload = {NULL, sizeof(score)}});
+    if (UNLIKELY(member.len > RECORD_BARE_KEY_MAX)) set->pool.bytes += record_memory_used(record);
     zset_record_set_score(record, score);
     table_insert_take(&set->table, record, order, &hasher);
     return record;
@@ -337,6 +339,7 @@ static void free_member(void *pool, struct record *member) {
     if (record_is_bare(member)) {
         slim_destroy(pool, member, sizeof(double));
     } else {
+        if (pool != NULL) ((struct slim_pool *)pool)->bytes -= record_memory_used(member);
         record_free(member);
     }
 }

@@ -31,20 +31,18 @@ def test_hashes_with_the_same_fields_of_which_one_is_long(lab, field_count, fact
     assert exact / factor < sampled < exact * factor
 
 
-def test_large_hashes_with_the_same_fields_do_not_all_sample_the_same_ones(lab):
+def test_one_long_field_of_a_large_hash_is_always_counted(lab):
     node = lab.node()
     node.call('HSET', 'job:0', 'data', 'x' * 20_000, *[word for i in range(150) for word in (f'field{i}', i)])
     node.connect().call_all([('COPY', 'job:0', f'job:{i}') for i in range(1, 1000)])
     sizes = node.connect().call_all([('MEMORY', 'USAGE', f'job:{i}') for i in range(1000)])
-    assert min(sizes) < 20_000 < max(sizes)
+    assert min(sizes) > 20_000
 
 
-def test_the_groups_of_a_stream_are_sampled(lab):
-    """Writes measure their key, so that must not take longer with each group."""
+def test_every_group_of_a_stream_is_counted(lab):
     node = lab.node()
     node.connect().call_all([('XGROUP', 'CREATE', 'queue', f'group{i:04}', 0, 'MKSTREAM') for i in range(2000)])
-    sampled, exact = node.call('MEMORY', 'USAGE', 'queue'), exact_bytes(node, 'queue')
-    assert sampled == pytest.approx(exact, rel=0.05)
+    before = node.call('MEMORY', 'USAGE', 'queue')
+    assert before == exact_bytes(node, 'queue')
     node.call('XGROUP', 'CREATECONSUMER', 'queue', 'group0001', 'consumer')
-    assert exact_bytes(node, 'queue') > exact
-    assert node.call('MEMORY', 'USAGE', 'queue') == sampled
+    assert node.call('MEMORY', 'USAGE', 'queue') == exact_bytes(node, 'queue') > before

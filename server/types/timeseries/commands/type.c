@@ -25,7 +25,7 @@ static struct record *copy(const struct record *record, struct bytes key) {
     return series_record_create(key, series_copy(value_of(record)));
 }
 
-static size_t memory_used(const struct record *record, size_t samples UNUSED) {
+static size_t memory_used(const struct record *record) {
     return series_memory_used(value_of(record));
 }
 
