@@ -212,6 +212,8 @@ WRITABLE = {
     ('base', 'lock_waited_ticks'): 'how long the calling thread has waited for locks, at any depth of a command',
     ('keyspace', 'notes'): 'the keys that the calling thread has changed: the keyspace is not told who changes it',
     ('keyspace', 'keyspace_noted_bytes'): 'their length, which every command tests',
+    ('keyspace', 'open_keys'): 'the keys of memory budgets that the calling thread is changing, with their former sizes',
+    ('keyspace', 'budgets_are_unsettled'): 'whether there are any, which every command tests',
     ('keyspace', 'counts_pending'): "the calling thread's changes of the counts of keys, until it unlocks their slots",
     ('dispatch', 'held_guard'): 'the guard of the calling thread, for the queue of pushes, which knows no worker',
     ('base', 'locked_slots'): 'how many slots the calling thread has locked, for assertions',

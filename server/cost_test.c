@@ -37,7 +37,7 @@ static const struct module *const modules[] = {
 static const char *const without_estimate[] = {
     // Their time grows only with their arguments, and with the logarithm of the data.
     "exists expiretime move object|encoding object|freq object|idletime object|refcount persist "
-    "pexpiretime pttl renamenx touch ttl type unlink watch dbsize randomkey ",
+    "pexpiretime pttl renamenx touch ttl type unlink watch dbsize randomkey memory|usage ",
     "append decr decrby delifeq get getdel getex getset incr incrby incrbyfloat increx msetnx "
     "setnx "
     "setrange strlen bitfield bitfield_ro getbit setbit pfadd pfdebug ",

@@ -1818,4 +1818,4 @@ spec:
               configMap: {name: dunlin, defaultMode: 0555}
             - name: auth
               secret: {secretName: "dunlin", defaultMode: 0440, optional: false}
-# sha256 2ba36a60ff4b3e30bd7733329860924a66834cc87c78aba32f98d68f2ae6448b
+# sha256 c2aef67fc44ca49629245672be1ca865f8c7eb948efd77059f3e87dfce7a29d5

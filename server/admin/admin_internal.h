@@ -40,6 +40,7 @@ void admin_config_help(struct command_context *context);
 void admin_debug(struct command_context *context);
 
 /* memory.c */
+void admin_memory_budgets(struct command_context *context);
 void admin_memory_usage(struct command_context *context);
 void admin_memory_stats(struct command_context *context);
 void admin_memory_doctor(struct command_context *context);

@@ -392,6 +392,19 @@ static const struct argument memory_count_arguments[] = {
 
 static const struct command memory_subcommands[] = {
     {
+        .name = "budgets",
+        .container = "memory",
+        .arity = 2,
+        .group = GROUP_SERVER,
+        .class = COMMAND_CLASS_CLIENT,
+        .flags = COMMAND_ADMIN | COMMAND_NO_SCRIPT | COMMAND_LOADING | COMMAND_STALE,
+        .handler = admin_memory_budgets,
+        .since = "8.6.0",
+        .summary = "Returns the size and the use of each memory budget on this node.",
+        .complexity = "O(N) where N is the number of budgets.",
+        .tips = varying_shards_tips,
+    },
+    {
         .name = "doctor",
         .container = "memory",
         .arity = 2,
@@ -491,10 +504,9 @@ static const struct command memory_subcommands[] = {
         .flags = COMMAND_READONLY,
         .keys = KEYS_AT(2, KEY_RO),
         .handler = admin_memory_usage,
-        .cost = COST_SAMPLES_AT(4, 40),
         .since = "4.0.0",
-        .summary = "Estimated bytes that a key occupies.",
-        .complexity = "O(N) where N is the number of samples.",
+        .summary = "Returns the bytes that a key and its value occupy.",
+        .complexity = "O(1)",
         .arguments = memory_usage_arguments,
     },
     COMMAND_END,

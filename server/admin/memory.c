@@ -6,6 +6,7 @@
 #include "server/base/mem.h"
 #include "server/base/pressure/pressure.h"
 #include "server/compression/compression.h"
+#include "server/keyspace/budgets.h"
 #include "server/keyspace/counts.h"
 #include "server/keyspace/large_keys.h"
 #include "server/observe/memory_figures.h"
@@ -245,8 +246,48 @@ void admin_memory_purge(struct command_context *context) {
     reply_ok(context->reply);
 }
 
+/* -- BUDGETS -- */
+
+static void reply_text(struct reply_writer *reply, const char *name, const char *text) {
+    reply_bulk_text(reply, name);
+    reply_bulk_text(reply, text);
+}
+
+static void reply_budget(struct reply_writer *reply, const struct budget_entry *entry,
+                         struct budget_report report) {
+    reply_map(reply, 9);
+    reply_bulk_text(reply, "pattern");
+    reply_bulk(reply, entry->glob);
+    reply_bulk_text(reply, "db");
+    if (entry->db == BUDGET_ANY_DB) {
+        reply_null(reply);
+    } else {
+        reply_integer(reply, entry->db);
+    }
+    reply_text(reply, "action", budget_action_name(entry->action));
+    reply_figure(reply, "limit_bytes", report.limit_bytes);
+    reply_figure(reply, "bytes", report.bytes);
+    reply_figure(reply, "keys", report.keys);
+    reply_figure(reply, "refusals", report.refusals);
+    reply_figure(reply, "evictions", report.evictions);
+    reply_text(reply, "state",
+               report.is_counting                  ? "counting"
+               : report.bytes > report.limit_bytes ? "exceeded"
+                                                   : "within");
+}
+
+void admin_memory_budgets(struct command_context *context) {
+    const struct budget_list *list = budgets_list(context->databases);
+    uint32_t count = list == NULL ? 0 : list->count;
+    reply_array(context->reply, count);
+    for (uint32_t i = 0; i < count; i++)
+        reply_budget(context->reply, &list->entries[i], budgets_report(context->databases, i));
+}
+
 void admin_memory_help(struct command_context *context) {
     static const char *const lines[] = {
+        "BUDGETS",
+        "    Show the size and the use of each entry of memory-budgets.",
         "DOCTOR",
         "    What is wrong with the use of memory, and what to do about it.",
         "MALLOC-STATS",
@@ -260,8 +301,7 @@ void admin_memory_help(struct command_context *context) {
         "TOP [COUNT <count>]",
         "    List the largest keys (default: 20).",
         "USAGE <key> [SAMPLES <count>]",
-        "    Bytes that a key and its value take. Of a collection, <count> elements are looked",
-        "    at and the rest is estimated (default: 5; 0: all of them).",
+        "    Bytes that a key and its value take. The result is exact, whatever <count> is.",
         NULL,
     };
     context_help(context, lines);

@@ -5,6 +5,7 @@ dispatch_lib = static_library(
 
   # From a parsed request to its reply.
   'execution/access.c', 'execution/acquire.c', 'execution/admit.c', 'execution/batch.c', 'execution/between_commands.c',
+  'execution/budget_check.c',
   'execution/busy.c', 'execution/clock.c', 'execution/commit.c', 'execution/execute.c', 'execution/forward.c', 'execution/guard.c',
   'execution/consume.c', 'execution/continuation.c', 'execution/foreign_effect.c', 'execution/held_messages.c', 'execution/linked_keys.c',
   'execution/invoke.c', 'execution/keys.c', 'execution/resolve.c', 'execution/running.c', 'execution/suspension.c', 'execution/scripted.c',

@@ -298,8 +298,10 @@ struct dispatcher {
     struct command_modules *modules;
     struct dispatch_hooks hooks;
     _Atomic uint32_t admission;
-    _Atomic uint64_t short_request_bytes; /* See offload_may_apply. */
-    const void *home_route;               /* See dispatcher_set_home. */
+    uint32_t budget_checks;                /* ADMISSION_MEMORY while there is a gate, else 0. */
+    const struct budget_gate *budget_gate; /* NULL: no memory budget refuses writes. */
+    _Atomic uint64_t short_request_bytes;  /* See offload_may_apply. */
+    const void *home_route;                /* See dispatcher_set_home. */
     const _Atomic uint64_t *home_until_ms;
     _Atomic uint64_t users_until_ms; /* See dispatcher_users_lease. */
     _Atomic uint32_t monitor_count;

@@ -1,5 +1,7 @@
 #include "server/keyspace/compaction.h"
 
+#include "server/keyspace/budgets_internal.h"
+#include "server/keyspace/large_keys.h"
 #include "server/keyspace/recoder.h"
 
 bool compaction_init(struct compaction *compaction) {
@@ -21,6 +23,8 @@ struct slot_walk {
     struct compaction *compaction;
     const struct databases *databases;
     const struct table_hasher *hasher;
+    struct keyspace *keyspace;
+    uint16_t slot;
 };
 
 static void count_key(struct compaction *compaction, bool has_moved) {
@@ -29,8 +33,8 @@ static void count_key(struct compaction *compaction, bool has_moved) {
 }
 
 /* True at the end of the value. */
-static bool step_in_value(const struct slot_walk *slot_walk, struct record **inout_record,
-                          struct save_walk *walk) {
+static bool move_or_recode(const struct slot_walk *slot_walk, struct record **inout_record,
+                           struct save_walk *walk) {
     struct compaction *compaction = slot_walk->compaction;
     const struct data_type *type = databases_type(slot_walk->databases, *inout_record);
     if (type->readers(*inout_record) != NULL) return true; // A snapshot points into it.
@@ -39,6 +43,16 @@ static bool step_in_value(const struct slot_walk *slot_walk, struct record **ino
     if (type->recode == NULL) return true;
     compaction->recoder->begin_key(compaction->recoder, *inout_record);
     return type->recode(inout_record, walk, compaction->recoder);
+}
+
+/* Recoding changes the size of a value, and so does a move that joins two half-empty blocks. */
+static bool step_in_value(const struct slot_walk *slot_walk, struct record **inout_record,
+                          struct save_walk *walk) {
+    if (slot_walk->databases->budgets == NULL) return move_or_recode(slot_walk, inout_record, walk);
+    size_t old_bytes = key_memory_used(slot_walk->databases, *inout_record, 0);
+    bool is_done = move_or_recode(slot_walk, inout_record, walk);
+    budgets_after_compaction(slot_walk->keyspace, slot_walk->slot, *inout_record, old_bytes);
+    return is_done;
 }
 
 /* -- keys -- */
@@ -102,7 +116,9 @@ bool compaction_step(struct compaction *compaction, const struct databases *data
                      struct keyspace *keyspace, uint16_t slot) {
     struct table *table = keyspace_table_if_any(keyspace, slot);
     if (table == NULL) return true;
-    const struct slot_walk slot_walk = {compaction, databases, keyspace_hasher(keyspace)};
+    const struct slot_walk slot_walk = {compaction, databases, keyspace_hasher(keyspace), keyspace,
+                                        slot};
+    keyspace_settle_sizes(); // A command may have just changed a record that is about to move.
     mem_mover_begin_step(&compaction->mover);
     if (compaction->large_count > 0) {
         compact_large(&slot_walk, table);

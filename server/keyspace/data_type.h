@@ -166,7 +166,7 @@ struct data_type {
     const struct data_type_links *links; /* NULL: its values name no keys. */
 
     /* Bytes that the allocator holds for the value outside the record. Memory budgets add up its changes, so it
-     * may change only after keyspace_before_change and in `recode`. O(1) */
+     * may change only after keyspace_before_change and in `compact` and `recode`. O(1) */
     size_t (*memory_used)(const struct record *record);
 
     /* The same as if no part were packed or compressed, estimated from `samples` elements; 0: from all. NULL: it

@@ -3,8 +3,9 @@
 
 #include "server/base/check.h"
 #include "server/base/ledger.h"
+#include "server/base/lock_order.h"
 #include "server/base/mem.h"
-#include "server/keyspace/keyspace_internal.h"
+#include "server/keyspace/budgets_internal.h"
 #include "server/keyspace/labels.h"
 #include "server/keyspace/large_keys.h"
 
@@ -19,6 +20,7 @@ struct databases *databases_create(const struct databases_options *options) {
     ledger_leave(previous);
     count_banks_init(&databases->count_banks);
     census_list_init(&databases->censuses);
+    mutex_init(&databases->budgets_lock, LOCK_LEAF);
     databases->count = options->count;
     databases->is_cluster = options->is_cluster;
     databases->unsharded = options->unsharded;
@@ -42,6 +44,7 @@ struct databases *databases_create_sibling(const struct databases *databases) {
     sibling->defer = databases->defer;
     sibling->defer_state = databases->defer_state;
     observers_inherit(sibling, databases);
+    budgets_inherit(sibling, (struct databases *)databases);
     return sibling;
 }
 
@@ -50,6 +53,8 @@ void databases_destroy(struct databases *databases) {
     counts_publish(); // No pointer to a keyspace may stay with the thread.
     DATABASES_EACH (databases, db)
         keyspace_unref(keyspace_at(databases, db));
+    budgets_destroy(databases->budgets);
+    pthread_mutex_destroy(&databases->budgets_lock);
     census_list_deinit(&databases->censuses);
     count_banks_deinit(&databases->count_banks);
     sparse_array_deinit(&databases->keyspaces);
@@ -226,6 +231,7 @@ void databases_swap(struct databases *databases, unsigned a, unsigned b) {
     sparse_array_set(&databases->keyspaces, b, first);
     first->db = b;
     second->db = a;
+    budgets_follow_swap(databases, a, b);
     observers_tell_replaced(databases, a);
     observers_tell_replaced(databases, b);
 }
@@ -312,6 +318,7 @@ void databases_adopt(struct databases *databases, struct databases *loaded) {
     if (!unsharded_equal(&databases->unsharded, &loaded->unsharded))
         databases->unsharded = loaded->unsharded;
     large_keys_copy(databases, loaded);
+    budgets_follow_adoption(databases, loaded);
     databases_destroy(loaded);
     DATABASES_EACH (databases, db)
         observers_tell_replaced(databases, db);

@@ -152,6 +152,7 @@ static void destroy_slots(struct keyspace *keyspace,
         if (settlement != NULL) settlement_catch_up(settlement);
     }
     observers_destroy_derived(keyspace);
+    mem_free(keyspace->budget_sums);
     slot_tables_deinit(&keyspace->tables);
     mem_free(keyspace);
 }

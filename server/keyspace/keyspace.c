@@ -2,7 +2,7 @@
 
 #include "server/base/check.h"
 #include "server/base/mem.h"
-#include "server/keyspace/keyspace_internal.h"
+#include "server/keyspace/budgets_internal.h"
 
 enum { SHARE_MAX = 400 }; /* The most keys that a slot gets room for in advance. */
 
@@ -155,6 +155,10 @@ static inline void uncount_features(struct keyspace *keyspace, const struct reco
         keyspace_note_features(keyspace, features_of(keyspace, record), 0);
 }
 
+static inline bool has_budgets(const struct keyspace *keyspace) {
+    return UNLIKELY(keyspace->databases->budgets != NULL);
+}
+
 void keyspace_insert_take(struct keyspace *keyspace, const struct key *key, struct record *record) {
     ASSERT(is_ours(keyspace->databases, key->slot));
     passes_mark_newborn(keyspace, key, record);
@@ -165,6 +169,7 @@ void keyspace_insert_take(struct keyspace *keyspace, const struct key *key, stru
     table_insert_take(table, record, key->order, &keyspace->databases->hasher);
     table_change_end(&change, keyspace, key->slot);
     count_key(keyspace, key->slot, 1);
+    if (has_budgets(keyspace)) budgets_after_insert(keyspace, key, record);
     note_if_observed(keyspace, key, record);
     note_for_census(keyspace, key, record);
 }
@@ -201,6 +206,7 @@ void keyspace_moved(struct keyspace *keyspace, const struct key *key, struct tab
     DEBUG_ASSERT(is_ours(keyspace->databases, key->slot));
     (void)had_deadline;
     swap_record(keyspace, key->slot, entry, record);
+    if (has_budgets(keyspace)) budgets_after_swap(keyspace, key, record);
 }
 
 struct record *keyspace_detach(struct keyspace *keyspace, const struct key *key,
@@ -210,6 +216,7 @@ struct record *keyspace_detach(struct keyspace *keyspace, const struct key *key,
     passes_check_seen(keyspace, key, record);
     if (record_is_timed(record)) uncount_timed(keyspace, key->slot, record);
     uncount_features(keyspace, record);
+    if (has_budgets(keyspace)) budgets_before_detach(keyspace, key, record);
     bool was_timed = record_is_timed(record);
     struct table *table = slot_tables_find(&keyspace->tables, key->slot);
     struct table_change change = table_change_begin(table);
@@ -249,6 +256,7 @@ NOINLINE void keyspace_replace_take(struct keyspace *keyspace, const struct key 
     count_features(keyspace, record);
     if (record_is_timed(old)) keyspace_forget_own(keyspace, key);
     swap_record(keyspace, key->slot, entry, record);
+    if (has_budgets(keyspace)) budgets_after_swap(keyspace, key, record);
     note_if_observed(keyspace, key, old);
     note_if_observed(keyspace, key, record);
     if (record_has_deadline(old) || record_has_deadline(record))
@@ -281,6 +289,7 @@ NOINLINE struct record *keyspace_set_deadline(struct keyspace *keyspace, const s
     record = record_with_deadline(record, deadline_ms != 0, deadline_ms);
     // The bucket's lower bound still holds for a later deadline, and reading it costs a cache miss.
     if (!is_postponed || record != entry->record) swap_record(keyspace, key->slot, entry, record);
+    if (has_budgets(keyspace)) budgets_after_swap(keyspace, key, record);
     note_for_census(keyspace, key, record);
     return record;
 }

@@ -50,6 +50,7 @@ struct keyspace {
     size_t freeing_bytes;                              /* See keyspace_charge_freeing. */
     _Atomic uint64_t features[DATA_TYPE_FEATURE_BITS]; /* Values with each bit of rdb_features. */
     void *_Atomic derived[OBSERVERS_MAX];              /* By observer; NULL: not created yet. */
+    struct budget_sums *_Atomic budget_sums;           /* NULL: not created yet. */
     uint32_t part_count;
     bool is_own; /* It is another keyspace's `own`. */
     struct shared_counts spare_bank;
@@ -75,6 +76,7 @@ struct databases {
     struct slot_mark *marks;                          /* By slot. */
     struct sparse_array keyspaces;                    /* By number; NULL for unused ones. */
     _Atomic(struct keyspace_pass *) passes[PASS_MAX]; /* One may be attached in a partial stop. */
+    struct budgets *budgets; /* NULL: there are none. See budgets_internal.h. */
     _Atomic uint32_t pass_count;
     bool is_cluster;
     bool is_served;          /* Other threads use the databases, too. */
@@ -96,6 +98,7 @@ struct databases {
     struct observers observers;
     void (*adopted)(void *arg);
     void *adopted_arg;
+    pthread_mutex_t budgets_lock; /* For loaders, which copy the budgets and are never parked. */
     _Atomic uint64_t *large_keys; /* See large_keys.c. */
     struct position *positions;   /* NULL: none. See positions.h. */
     _Atomic uint64_t standby_epoch;

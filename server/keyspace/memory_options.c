@@ -4,6 +4,7 @@
 
 #include "server/base/compiler.h"
 #include "server/base/number.h"
+#include "server/keyspace/budget_list.h"
 
 static const struct option_choice policies[] = {
     {"volatile-lru", EVICT_VOLATILE | EVICT_LRU},
@@ -71,6 +72,13 @@ static const struct option_ops max_ops = {
     .format_line = format_max_line,
 };
 
+static bool check_budgets(const char *value, struct buffer *error) {
+    struct budget_list *list = budget_list_parse(bytes_of_text(value), error);
+    bool is_valid = list != NULL;
+    budget_list_destroy(list);
+    return is_valid;
+}
+
 #define DEFRAG_NUMBER(name_, member_, initial_, min_, max_, doc_)                                  \
     {                                                                                              \
         .name = (name_), .field = OPTION_UINT(struct memory_options, defrag.member_),              \
@@ -102,6 +110,23 @@ const struct option memory_option_rows[] = {
                "among keys with a TTL. They evict the least recently used (lru), least recently "
                "modified (lrm) or least frequently used (lfu) keys, those that expire first (ttl), "
                "or random keys (random).",
+    },
+    {
+        .name = "memory-budgets",
+        .field = OPTION_STRING(struct memory_options, budgets),
+        .check = check_budgets,
+        .multi_word = true,
+        .live = true,
+        .doc = "Limits the memory of groups of keys on this node, so that one application can't "
+               "take that of the others. "
+               "Up to 64 entries of the form [db=N] GLOB SIZE ACTION, such as bull:* 20% refuse "
+               "page:* 4gb evict. "
+               "A key belongs to the first entry that matches. SIZE is a size or a percentage of "
+               "maxmemory. With refuse, "
+               "writes above the size are rejected, and the keys are never evicted. With evict, "
+               "the keys are "
+               "evicted first when the node is full and they exceed the size, and otherwise last, "
+               "under any maxmemory-policy.",
     },
     {
         .name = "import-mode",

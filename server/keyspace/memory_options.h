@@ -52,6 +52,8 @@ struct memory_options {
     uint64_t max_bytes;       /* maxmemory in bytes. */
     uint64_t container_bytes; /* The memory limit of the process's control group. */
     int policy;               /* maxmemory-policy */
+    char *budgets;            /* memory-budgets (budget_list.h) */
+    bool has_evicting_budget; /* Set by upkeep/budget_upkeep.h. */
     uint64_t samples;         /* maxmemory-samples: how many keys are compared for each eviction. */
     uint64_t tenacity;        /* maxmemory-eviction-tenacity: how long one command may evict. */
     /* lfu-log-factor: how slowly the counter of an often used key grows. */
@@ -69,6 +71,11 @@ struct memory_options {
 /* True if the process as a whole keeps within `max.whole_bytes` (base/pressure/pressure.h). */
 static inline bool memory_is_confined(const struct memory_options *options) {
     return options->max.percent > 0 || options->container_bytes > 0;
+}
+
+/* Whether the policy or a budget allows eviction at all. */
+static inline bool memory_may_evict(const struct memory_options *options) {
+    return options->policy != EVICT_NOTHING || options->has_evicting_budget;
 }
 
 static inline bool memory_is_lfu(const struct memory_options *options) {

@@ -1,8 +1,8 @@
 #include "server/keyspace/observer.h"
 
 #include "server/base/check.h"
+#include "server/keyspace/budgets_internal.h"
 #include "server/keyspace/key.h"
-#include "server/keyspace/keyspace_internal.h"
 
 /* A changed key. Its name follows, padded to the alignment of the next note. */
 struct note {
@@ -200,7 +200,7 @@ static void show(const struct note *note) {
     }
 }
 
-NOINLINE void keyspace_settle_noted(void) {
+static NOINLINE void show_notes(void) {
     const struct observers *observers = &note_at(0)->keyspace->databases->observers;
     unsigned called = 0;
     for (size_t at = 0; at < keyspace_noted_bytes; at += note_size(note_at(at)->name_len)) {
@@ -214,6 +214,11 @@ NOINLINE void keyspace_settle_noted(void) {
         const struct keyspace_observer *observer = &observers->list[i];
         if ((called >> i & 1) != 0 && observer->settled != NULL) observer->settled(observer->state);
     }
+}
+
+NOINLINE void keyspace_settle_noted(void) {
+    if (budgets_are_unsettled != 0) budgets_settle();
+    if (keyspace_noted_bytes > 0) show_notes();
 }
 
 /* -- the comparison with a fresh scan -- */
@@ -245,6 +250,7 @@ void keyspace_each(struct keyspace *keyspace,
 void databases_verify_derived(struct databases *databases, struct buffer *out) {
     ASSERT_PARKED();
     keyspace_settle();
+    budgets_verify(databases, out);
     DATABASES_EACH (databases, db) {
         struct keyspace *keyspace = databases_whole(databases, db);
         for (uint32_t i = 0; i < databases->observers.count; i++) {

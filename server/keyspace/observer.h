@@ -81,17 +81,25 @@ void keyspace_each(struct keyspace *keyspace,
                    void (*visit)(void *arg, const struct key *key, const struct record *record),
                    void *arg);
 
-/* Calls each observer's `verify` for each database. Everything is parked. */
+/* Calls each observer's `verify` for each database, and recounts the budgets. Everything is parked. */
 void databases_verify_derived(struct databases *databases, struct buffer *out);
 
 /* The length of this thread's notes. Only the inline functions below read it. */
 extern _Thread_local size_t keyspace_noted_bytes __attribute__((tls_model("local-exec")));
+/* Not 0 while the memory budgets (budgets.h) have to measure keys that this thread has changed. */
+extern _Thread_local size_t budgets_are_unsettled __attribute__((tls_model("local-exec")));
 void keyspace_settle_noted(void);
+void budgets_close_keys(void);
 
 /* Shows the keys that this thread has changed. Dispatch calls it before it unlocks their slots, and
  * the fan-out before a query inside a transaction or script. */
 static inline void keyspace_settle(void) {
-    if (UNLIKELY(keyspace_noted_bytes > 0)) keyspace_settle_noted();
+    if (UNLIKELY((keyspace_noted_bytes | budgets_are_unsettled) != 0)) keyspace_settle_noted();
+}
+
+/* Updates only the budgets. Call it between the commands of a transaction or script. */
+static inline void keyspace_settle_sizes(void) {
+    if (UNLIKELY(budgets_are_unsettled != 0)) budgets_close_keys();
 }
 
 void keyspace_amend_note(const struct keyspace *keyspace, const struct key *key);

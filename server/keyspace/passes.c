@@ -3,7 +3,7 @@
 #include "server/keyspace/passes.h"
 
 #include "server/base/check.h"
-#include "server/keyspace/keyspace_internal.h"
+#include "server/keyspace/budgets_internal.h"
 
 bool databases_attach_pass(struct databases *databases, struct keyspace_pass *pass) {
     ASSERT_PARKED();
@@ -63,6 +63,7 @@ static inline bool is_unseen(struct keyspace_pass *pass, const struct keyspace *
 static NOINLINE void announce_change(struct keyspace *keyspace, const struct key *key,
                                      struct record *record) {
     struct databases *databases = keyspace->databases;
+    if (databases->budgets != NULL) budgets_before_change(keyspace, key, record);
     if (has_tag_in(databases->observers.edit_tags, record))
         observers_before_edit(keyspace, key, record);
     for (unsigned i = 0; databases->pass_count > 0 && i < PASS_MAX; i++) {
@@ -81,7 +82,8 @@ void keyspace_before_change(struct keyspace *keyspace, const struct key *key,
     DEBUG_ASSERT(is_ours(databases, key->slot));
     if (UNLIKELY(databases->slots[key->slot].long_replies != NULL ||
                  (databases->pass_count | databases->observers.edit_tags) != 0))
-        announce_change(keyspace, key, record);
+        return announce_change(keyspace, key, record);
+    if (UNLIKELY(databases->budgets != NULL)) budgets_before_change(keyspace, key, record);
 }
 
 void passes_mark_newborn(struct keyspace *keyspace, const struct key *key, struct record *record) {

@@ -20,7 +20,7 @@ static bool fits_maxmemory(const struct memory_options *memory, uint64_t bytes) 
     uint64_t limit = memory->max_bytes;
     if (bytes < COMMAND_ROOM_STEP || limit == 0) return true;
     if (bytes > limit) return false;
-    if (memory->policy != EVICT_NOTHING) return true;
+    if (memory_may_evict(memory)) return true;
     struct ledger_totals totals;
     ledger_read(&totals);
     return totals.bytes[LEDGER_DATA] + totals.command_bytes <= limit - bytes;

@@ -103,7 +103,7 @@ void eviction_apply_limits(struct eviction *eviction) {
         .max_bytes = max_bytes,
         .has_container = limits->container_bytes > 0,
         .is_limited = is_limited,
-        .is_cache = limits->policy != EVICT_NOTHING,
+        .is_cache = memory_may_evict(limits),
     });
     forget_level(&eviction->data_level);
     forget_level(&eviction->held_level);

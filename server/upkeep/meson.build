@@ -1,5 +1,5 @@
 upkeep_lib = static_library(
-  'upkeep', 'container.c', 'defrag.c', 'deletion.c', 'eviction.c', 'expiry.c', 'stale_keys.c', 'upkeep_module.c', 'victims.c',
+  'upkeep', 'budget_upkeep.c', 'container.c', 'defrag.c', 'deletion.c', 'eviction.c', 'expiry.c', 'stale_keys.c', 'upkeep_module.c', 'victims.c',
   dependencies: dispatch_dep)
 upkeep_dep = declare_dependency(link_with: upkeep_lib, dependencies: dispatch_dep)
 

@@ -1,10 +1,14 @@
 #include "server/upkeep/upkeep_module.h"
 
+#include <stdio.h>
+
 #include "server/base/background.h"
 #include "server/base/clock.h"
 #include "server/base/mem.h"
 #include "server/dispatch/execution/suspension.h"
+#include "server/keyspace/budgets.h"
 #include "server/keyspace/type_options.h"
+#include "server/upkeep/budget_upkeep.h"
 #include "server/upkeep/container.h"
 #include "server/upkeep/defrag.h"
 #include "server/upkeep/eviction.h"
@@ -31,8 +35,23 @@ static void decide_on_purging(struct command_modules *modules) {
     background_defer(modules->background, set_purging, is_on ? modules : NULL);
 }
 
+/* Once the container has shrunk, the budgets may not fit any more. Other options can still be changed then. */
+static bool budgets_fit(const struct memory_options *limits, struct config_change *change) {
+    bool has_budgets = config_change_has(change, "memory-budgets");
+    if (config_change_is_rollback(change) ||
+        !(has_budgets || config_change_has(change, "maxmemory")))
+        return true;
+    struct buffer error = {0};
+    bool fits = budget_upkeep_check(limits, &error) ||
+                config_change_refuse(change, has_budgets ? "memory-budgets" : "maxmemory", "%.*s",
+                                     (int)error.len, (const char *)error.data);
+    buffer_deinit(&error);
+    return fits;
+}
+
 static bool apply_memory(void *context, struct config_change *change) {
     struct command_modules *modules = context;
+    uint64_t old_max_bytes = modules->settings.types->memory.max_bytes;
     if (modules->settings.types->memory.defrag.is_on && !defrag_is_possible(modules->defrag) &&
         !config_change_is_rollback(change))
         return config_change_refuse(change, "activedefrag",
@@ -40,8 +59,13 @@ static bool apply_memory(void *context, struct config_change *change) {
                                     "server compiled with jemalloc");
     if (config_change_has(change, "jemalloc-bg-thread")) decide_on_purging(modules);
     container_apply(&modules->settings.types->memory);
+    if (!budgets_fit(&modules->settings.types->memory, change)) {
+        modules->settings.types->memory.max_bytes = old_max_bytes;
+        return false;
+    }
     if (config_change_has(change, "maxmemory") && !config_change_is_rollback(change))
         container_log(&modules->settings.types->memory);
+    budget_upkeep_apply(modules);
     eviction_apply_limits(modules->eviction);
     return true;
 }
@@ -49,12 +73,17 @@ static bool apply_memory(void *context, struct config_change *change) {
 /* -- life -- */
 
 static bool check(struct command_modules *modules, struct start_error *error) {
-    (void)error;
     struct memory_options *limits = &modules->settings.types->memory;
     limits->container_bytes = container_read_limit(0);
     container_apply(limits);
     if (modules->settings.snapshot != NULL) container_log(limits); // A sentinel holds no data.
-    return true;
+    struct buffer reason = {0};
+    bool fits = budget_upkeep_check(limits, &reason);
+    if (!fits)
+        snprintf(error->text, sizeof(error->text), "Invalid memory-budgets: %.*s.", (int)reason.len,
+                 (const char *)reason.data);
+    buffer_deinit(&reason);
+    return fits;
 }
 
 static bool create(struct command_modules *modules, struct start_error *error) {
@@ -81,6 +110,7 @@ static bool create(struct command_modules *modules, struct start_error *error) {
     hooks->has_victims = eviction_has_victims;
     hooks->make_room_state = modules->eviction;
     command_room_start_evictor(modules->dispatcher, eviction_run_for_command, modules->eviction);
+    budget_upkeep_apply(modules);
     eviction_apply_limits(modules->eviction);
     return true;
 }
@@ -135,6 +165,7 @@ static uint64_t follow_container(struct command_modules *modules) {
     limits->container_bytes = bytes;
     container_apply(limits);
     if (modules->settings.snapshot != NULL) container_log(limits);
+    budget_upkeep_apply(modules);
     eviction_apply_limits(modules->eviction);
     for (MODULE_EACH(module, modules)) { // Other limits may be a percentage of maxmemory.
         if (module->follow != NULL) module->follow(modules, NULL);
@@ -146,6 +177,7 @@ static uint64_t follow_container(struct command_modules *modules) {
 static const struct module_task tasks[] = {
     {.run = follow_container, .period_ms = CONTAINER_MS},
     {.run = run_expiry},
+    {.run = budget_upkeep_run},
     {.run = run_eviction},
     {.run = run_defrag},
     {.run = NULL},
@@ -169,13 +201,24 @@ static const struct module_options options[] = {
     {.rows = NULL},
 };
 
+static const struct module_metrics metrics[] = {
+    {budget_metrics, MODULE_STATE(databases)},
+    {.groups = NULL},
+};
+
+static void reset_statistics(const struct command_modules *modules) {
+    budgets_reset_statistics(modules->databases);
+}
+
 const struct module upkeep_module = {
     .name = "upkeep",
     .settings = MODULE_SETTINGS(types),
     .settings_size = sizeof(struct data_type_options),
     .options = options,
+    .metrics = metrics,
     .check = check,
     .create = create,
     .destroy = destroy,
     .tasks = tasks,
+    .reset_statistics = reset_statistics,
 };

@@ -9,7 +9,11 @@
 #include "server/keyspace/key.h"
 #include "server/waiting/holds.h"
 
-enum { ROUNDS = 16 }; /* Of sampling, before all slots are searched. */
+enum {
+    ROUNDS = 16,           /* Of sampling, before all slots are searched. */
+    GROUP_DRAWS = 4,       /* Rounds of draws for one sample of a group, */
+    GROUP_WALK_KEYS = 512, /* and keys to look at for more samples once there is one. */
+};
 
 struct search {
     struct dispatch_worker *worker;
@@ -17,6 +21,10 @@ struct search {
     struct dispatcher *dispatcher;
     struct databases *databases;
     const struct memory_options *limits;
+    int policy;
+    uint32_t group; /* The victim must be one of its keys (keyspace/budgets.h). */
+    bool has_budgets;
+    uint32_t offered_count;
     bool has_deadline; /* The policy takes only keys with a deadline. */
     bool awaits_scripts;
     bool has_met_script;
@@ -29,7 +37,8 @@ static bool is_volatile(const struct memory_options *limits) {
 
 /* The higher, the sooner the key goes. */
 static uint64_t score_of(const struct search *search, const struct record *record) {
-    int policy = search->limits->policy;
+    int policy = search->policy;
+    if ((policy & EVICT_RANDOM) != 0) return 0;
     if ((policy & EVICT_TTL) != 0)
         return record_has_deadline(record) ? UINT64_MAX - (uint64_t)record_deadline_ms(record) : 0;
     if ((policy & EVICT_LFU) != 0)
@@ -37,22 +46,30 @@ static uint64_t score_of(const struct search *search, const struct record *recor
     return (uint64_t)access_idle_ms(record, search->now_ms);
 }
 
-/* NULL if the database is gone or the slot is hidden, or a script has it. The caller unlocks either way. */
-static struct keyspace *lock_slot(struct search *search, unsigned db, uint16_t slot) {
+/* False if the slot is hidden, or a script has it. The caller unlocks either way. */
+static bool lock_visible_slot(struct search *search, uint16_t slot) {
     bool is_locked = search->awaits_scripts ? dispatch_lock_slot_for_room(search->worker, slot)
                                             : dispatch_lock_slot_unless_long(search->worker, slot);
     search->has_met_script |= !is_locked;
-    if (!is_locked) return NULL;
-    if (databases_is_hidden(search->databases, slot)) return NULL;
+    if (!is_locked || databases_is_hidden(search->databases, slot)) return false;
     // Read after the lock: to an older time, a key that was just used would look 194 days idle.
     search->now_ms = (int64_t)clock_wall_ms();
-    return databases_keyspace_if_any(search->databases, db, slot);
+    return true;
 }
 
-/* Deletes the key with its slot locked. False: it is on its way to another node, or its effect does not fit. */
+/* NULL in those cases, and if the database is gone. */
+static struct keyspace *lock_slot(struct search *search, unsigned db, uint16_t slot) {
+    return lock_visible_slot(search, slot) ? databases_keyspace_if_any(search->databases, db, slot)
+                                           : NULL;
+}
+
+/* Deletes the key with its slot locked. False: it is not in the group, is on its way to another node, or its
+ * effect does not fit. */
 static bool evict(const struct search *search, struct keyspace *keyspace, const struct key *key,
                   struct table_entry *entry) {
     unsigned db = keyspace_database(keyspace);
+    // The budgets may have changed while the worker waited for the slot.
+    if (!budgets_group_has(search->databases, search->group, db, entry->record)) return false;
     if ((dispatcher_admission(search->dispatcher) & ADMISSION_HOLD) != 0 &&
         holds_block(dispatcher_holds(search->dispatcher), db, key, 1, NULL))
         return false;
@@ -60,6 +77,7 @@ static bool evict(const struct search *search, struct keyspace *keyspace, const 
     struct session session = {.kind = SESSION_NORMAL, .db = db};
     dispatch_drop_key(search->worker, &session, key, entry, search->limits->is_lazy, EVENT_EVICTED,
                       "evicted");
+    if (search->group < BUDGET_NONE) budgets_note_eviction(search->databases, search->group);
     return true;
 }
 
@@ -95,10 +113,16 @@ static bool evict_random(struct search *search) {
     return is_evicted;
 }
 
-static void offer(const struct search *search, unsigned db, const struct record *record) {
-    if (record != NULL)
-        candidates_offer(&search->own->candidates, db, record_key(record),
-                         score_of(search, record));
+static void offer_member(void *arg, unsigned db, const struct record *record) {
+    struct search *search = arg;
+    search->offered_count++;
+    candidates_offer(&search->own->candidates, db, record_key(record), score_of(search, record));
+}
+
+static void offer(struct search *search, unsigned db, const struct record *record) {
+    if (record != NULL && (LIKELY(!search->has_budgets) ||
+                           budgets_group_has(search->databases, search->group, db, record)))
+        offer_member(search, db, record);
 }
 
 struct sample {
@@ -171,7 +195,6 @@ static bool evict_best(struct search *search) {
     struct candidates *candidates = &search->own->candidates;
     const struct candidate *best;
     bool is_evicted = false;
-    offer_samples(search);
     while (!is_evicted && (best = candidates_best(candidates)) != NULL) {
         struct key key;
         key_init(&key, search->databases, best->db, buffer_view(&best->name));
@@ -220,14 +243,122 @@ static bool evict_first(struct search *search) {
     return false;
 }
 
+/* -- with memory budgets -- */
+
+/* Takes the slots that may have keys of the group in turn, for at most one cycle. */
+static void offer_from_known_slots(struct search *search, uint64_t wanted) {
+    const struct budget_sampler sampler = {search->group, dispatch_worker_rng(search->worker),
+                                           offer_member, search};
+    uint16_t *next = &search->own->next_slots[search->group];
+    uint64_t visited_count = 0;
+    for (unsigned passed = 0; passed < SLOT_COUNT;) {
+        if (search->offered_count >= (visited_count < GROUP_WALK_KEYS ? wanted : 1)) return;
+        unsigned slot = budgets_next_slot(search->databases, search->group, *next);
+        unsigned end = slot < SLOT_COUNT ? slot + 1 : SLOT_COUNT;
+        passed += end - *next;
+        *next = (uint16_t)(end % SLOT_COUNT);
+        if (slot == SLOT_COUNT || databases_is_hidden(search->databases, (uint16_t)slot)) continue;
+        if (lock_visible_slot(search, (uint16_t)slot))
+            visited_count += budgets_sample_slot(search->databases, (uint16_t)slot, &sampler);
+        dispatch_unlock_slots(search->worker);
+    }
+}
+
+/* The known slots are incomplete while the keys are being counted. */
+static bool may_have_keys(const struct databases *databases, uint32_t group) {
+    return (budgets_are_counting(databases) ||
+            budgets_next_slot(databases, group, 0) < SLOT_COUNT) &&
+           draw_population(databases, group == BUDGET_NONE_VOLATILE) > 0;
+}
+
+static bool evict_from_group(struct search *search, uint32_t group) {
+    struct worker_eviction *own = search->own;
+    search->group = group;
+    search->has_deadline = group == BUDGET_NONE_VOLATILE;
+    // The keys of a budget need no expiry time, and go by their use under any policy.
+    search->policy =
+        group >= BUDGET_NONE ? search->limits->policy : search->limits->policy & EVICT_LFU;
+    bool is_random = (search->policy & EVICT_RANDOM) != 0;
+    while ((own->group != group || is_random) && candidates_best(&own->candidates) != NULL)
+        candidates_drop_best(&own->candidates);
+    own->group = group;
+    uint64_t wanted = is_random ? 1 : search->limits->samples;
+    for (int round = 0; round < ROUNDS; round++) {
+        search->offered_count = 0;
+        for (int i = 0; i < GROUP_DRAWS && search->offered_count < wanted; i++)
+            offer_samples(search);
+        offer_from_known_slots(search, wanted);
+        if (evict_best(search)) return true;
+        own->draws.count = 0;
+        if (search->offered_count == 0 && !budgets_are_counting(search->databases)) break;
+        if (search->awaits_scripts && search->has_met_script) break;
+    }
+    return false;
+}
+
+/* The evicting budget with keys that is furthest above its size, or least below it. BUDGET_NONE: there is none. */
+static uint32_t choose_budget(const struct databases *databases, uint64_t excluded,
+                              bool *out_is_exceeded) {
+    const struct budget_list *list = budgets_list(databases);
+    uint32_t best = BUDGET_NONE;
+    int64_t best_excess = INT64_MIN;
+    for (uint64_t left = list == NULL ? 0 : list->all & ~list->refusing & ~excluded; left != 0;
+         left &= left - 1) {
+        uint32_t index = (uint32_t)__builtin_ctzll(left);
+        const struct budget_report report = budgets_report(databases, index);
+        int64_t excess = (int64_t)report.bytes - (int64_t)report.limit_bytes;
+        if ((report.keys == 0 && !report.is_counting) || excess <= best_excess) continue;
+        best = index;
+        best_excess = excess;
+    }
+    *out_is_exceeded = best_excess > 0;
+    return best;
+}
+
+static uint32_t group_of_policy(const struct memory_options *limits) {
+    return is_volatile(limits) ? BUDGET_NONE_VOLATILE : BUDGET_NONE;
+}
+
+static bool policy_may_have_keys(const struct databases *databases,
+                                 const struct memory_options *limits) {
+    return limits->policy != EVICT_NOTHING && may_have_keys(databases, group_of_policy(limits));
+}
+
+static enum victims_result evict_by_budgets(struct search *search) {
+    uint64_t tried = 0;
+    bool has_tried_policy = false;
+    // A group whose keys a script holds must not be skipped, or the keys of others would go instead.
+    while (!search->has_met_script) {
+        bool is_exceeded;
+        uint32_t group = choose_budget(search->databases, tried, &is_exceeded);
+        if (!is_exceeded && !has_tried_policy &&
+            policy_may_have_keys(search->databases, search->limits)) {
+            group = group_of_policy(search->limits);
+            has_tried_policy = true;
+        } else if (group == BUDGET_NONE) {
+            return VICTIMS_NONE;
+        } else {
+            tried |= UINT64_C(1) << group;
+        }
+        if (evict_from_group(search, group)) return VICTIMS_EVICTED;
+    }
+    return VICTIMS_IN_SCRIPT;
+}
+
+/* -- the choice -- */
+
 /* In import mode the source of the data decides which keys go. */
 static bool may_take_keys(const struct memory_options *limits) {
-    return limits->policy != EVICT_NOTHING && !limits->is_importing;
+    return memory_may_evict(limits) && !limits->is_importing;
 }
 
 bool victims_exist(struct dispatcher *dispatcher, const struct memory_options *limits) {
     const struct databases *databases = dispatcher_databases(dispatcher);
-    return may_take_keys(limits) && draw_population(databases, is_volatile(limits)) > 0;
+    if (!may_take_keys(limits)) return false;
+    if (budgets_list(databases) == NULL) return draw_population(databases, is_volatile(limits)) > 0;
+    bool is_exceeded;
+    return choose_budget(databases, 0, &is_exceeded) != BUDGET_NONE ||
+           policy_may_have_keys(databases, limits);
 }
 
 enum victims_result victims_evict_one(struct dispatch_worker *worker,
@@ -240,12 +371,17 @@ enum victims_result victims_evict_one(struct dispatch_worker *worker,
         .dispatcher = dispatcher,
         .databases = dispatcher_databases(dispatcher),
         .limits = limits,
+        .policy = limits->policy,
+        .group = BUDGET_NONE,
+        .has_budgets = budgets_list(dispatcher_databases(dispatcher)) != NULL,
         .has_deadline = is_volatile(limits),
         .awaits_scripts = awaits_scripts,
     };
+    if (search.has_budgets) return evict_by_budgets(&search);
     for (int i = 0; i < ROUNDS; i++) {
-        if ((limits->policy & EVICT_RANDOM) != 0 ? evict_random(&search) : evict_best(&search))
-            return VICTIMS_EVICTED;
+        bool is_random = (limits->policy & EVICT_RANDOM) != 0;
+        if (!is_random) offer_samples(&search);
+        if (is_random ? evict_random(&search) : evict_best(&search)) return VICTIMS_EVICTED;
         search.own->draws.count = 0;
         if (!victims_exist(dispatcher, limits)) return VICTIMS_NONE;
         if (awaits_scripts && search.has_met_script) return VICTIMS_IN_SCRIPT;

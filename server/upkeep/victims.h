@@ -2,13 +2,17 @@
  *
  * The victim is the best of maxmemory-samples keys, plus good candidates from earlier samples. Each
  * sample is drawn by itself and evenly from the keys that the policy may take (keyspace/draw.h).
+ *
+ * With memory budgets, the victim comes from the first of these groups that has one: the evicting budgets that are
+ * exceeded, the keys without a budget as far as the policy allows, and the other evicting budgets. If the draws
+ * rarely hit the group, its samples come from the slots that are known to have its keys (keyspace/budgets.h).
  */
 #pragma once
 
 #include "server/dispatch/dispatch.h"
 #include "server/keyspace/memory_options.h"
 
-/* True if the policy may take any key at all. The caller's turn is held. */
+/* True if the policy or a budget may take any key at all. The caller's turn is held. */
 bool victims_exist(struct dispatcher *dispatcher, const struct memory_options *limits);
 
 enum victims_result {

@@ -18,7 +18,8 @@ def pod_template(*settings):
 
 @pytest.mark.parametrize('setting, restarts', [
     ('config=# a cache\n MAXMEMORY-POLICY allkeys-lru\n\nslave-priority 3', False), ('auth.users.a=+@all', False),
-    ('maxmemoryPercent=50', False), ('confirmWrites=false', False), ('shards=1,replicasPerShard=0', False),
+    ('maxmemoryPercent=50', False), ('memoryBudgets[0]=db=1 a:* 20% refuse', False),
+    ('confirmWrites=false', False), ('shards=1,replicasPerShard=0', False),
     ('config=user app on nopass', False), ('config=io-threads-do-reads yes', True), ('config=lua-replicate-commands yes', True),
     ('config=tcp-backlog 100', True), ('config=dbfilename other', True), ('config=rename-command keys x', True)])
 def test_what_restarts_the_pods(setting, restarts):

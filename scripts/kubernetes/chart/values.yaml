@@ -97,6 +97,9 @@ resources:
   limits: {memory: 1Gi}
 # maxmemory as a share of the memory limit. The server keeps its buffers within the rest.
 maxmemoryPercent: 75
+# Entries of memory-budgets, which limit each application's keys on every pod (docs/reference/memory-budgets.md).
+# Example: ["bull:* 20% refuse", "page:* 50% evict", "* 20% refuse"]
+memoryBudgets: []
 
 # More lines of dunlin.conf. They win over the chart's own, except for the ports, the folder and the password.
 # Options that CONFIG SET can change need no restart. Example: "maxmemory-policy allkeys-lru"

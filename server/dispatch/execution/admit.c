@@ -3,6 +3,7 @@
 #include "server/base/number.h"
 #include "server/command/value_bytes.h"
 #include "server/dispatch/execution/admit_internal.h"
+#include "server/dispatch/execution/budget_check.h"
 #include "server/dispatch/execution/commit_internal.h"
 #include "server/dispatch/execution/fence_internal.h"
 #include "server/dispatch/execution/resolve_internal.h"
@@ -351,6 +352,16 @@ static COLD enum outcome redirect_or_refuse(struct command_context *context, con
     return is_redirected ? OUTCOME_REFUSED : refuse(context, text);
 }
 
+static NOINLINE enum outcome check_memory(struct command_context *context) {
+    char text[BUDGET_ERROR_SIZE];
+    if (budget_refuses_request(context, text)) return refuse(context, text);
+    // The worker's flag is current only while data has a bound.
+    if (!context->worker->is_out_of_memory ||
+        (admission_now(context->worker->dispatcher) & ADMISSION_MEMORY) == 0)
+        return OUTCOME_RUN;
+    return redirect_or_refuse(context, "OOM command not allowed when used memory > 'maxmemory'.");
+}
+
 /* A primary of a standby cluster takes only its follower's writes, and those that move slots. */
 static COLD enum outcome check_read_only(struct command_context *context, const struct plan *plan) {
     const struct dispatcher *dispatcher = context->worker->dispatcher;
@@ -405,9 +416,7 @@ static inline enum outcome check(struct command_context *context, const struct p
     case ADMISSION_CLUSTER:
         return check_cluster(context, plan);
     case ADMISSION_MEMORY:
-        if (!context->worker->is_out_of_memory) return OUTCOME_RUN;
-        return redirect_or_refuse(context,
-                                  "OOM command not allowed when used memory > 'maxmemory'.");
+        return has_memory(context) ? OUTCOME_RUN : check_memory(context);
     case ADMISSION_DISK_ERROR:
     case ADMISSION_LOG_ERROR:
         return redirect_or_refuse(context, dispatch_disk_error(dispatcher));

@@ -7,6 +7,7 @@
 #pragma once
 
 #include "server/dispatch/execution/plan_internal.h"
+#include "server/keyspace/budgets.h"
 
 /* The checks that concern a command with these COMMAND_* flags. They are usually the row's. */
 uint32_t admit_checks_of(const struct command_entry *entry, uint64_t flags);
@@ -34,11 +35,22 @@ static inline uint32_t session_checks(const struct session *session,
 enum outcome admit_check_each(struct command_context *context, const struct plan *plan,
                               uint32_t checks);
 
+/* True if neither maxmemory nor a budget can refuse the request. */
+static inline bool has_memory(const struct command_context *context) {
+    const struct budget_gate *gate = context->worker->dispatcher->budget_gate;
+    return !context->worker->is_out_of_memory &&
+           (LIKELY(gate == NULL) ||
+            (atomic_load_explicit(&gate->near_limit, memory_order_relaxed) == 0 &&
+             context->request->wire.len < gate->large_request_bytes &&
+             context->session->transaction == NULL));
+}
+
 static inline enum outcome admit_command(struct command_context *context, const struct plan *plan) {
-    uint32_t states = admission_now(context->worker->dispatcher) |
+    const struct dispatcher *dispatcher = context->worker->dispatcher;
+    uint32_t states = admission_now(dispatcher) | dispatcher->budget_checks |
                       session_checks(context->session, context->request);
     uint32_t checks = states & plan->checks;
-    if (LIKELY(checks == 0) || (checks == ADMISSION_MEMORY && !context->worker->is_out_of_memory))
+    if (LIKELY(checks == 0) || (checks == ADMISSION_MEMORY && has_memory(context)))
         return OUTCOME_RUN;
     return admit_check_each(context, plan, checks);
 }

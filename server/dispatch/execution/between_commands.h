@@ -10,6 +10,7 @@
 #include <stdint.h>
 
 #include "server/dispatch/dispatch.h"
+#include "server/keyspace/budgets.h"
 #include "server/keyspace/candidates.h"
 #include "server/keyspace/draw.h"
 
@@ -74,6 +75,8 @@ uint64_t dispatcher_room_epoch(const struct dispatcher *dispatcher);
 struct worker_eviction {
     struct candidates candidates;
     struct draw_stock draws;
+    uint32_t group;                     /* Of the candidates, while there are memory budgets. */
+    uint16_t next_slots[BUDGET_GROUPS]; /* Where the search for each group's keys continues. */
     /* From the last time that the worker evicted down to the limit (upkeep/eviction.c). */
     struct full_cache {
         int64_t own_bytes; /* Its ledger_thread_bytes of data. */

@@ -227,14 +227,6 @@ uint64_t cost_of_index_range(const struct cost_query *query) {
     return cost_of_elements(query, record, cost_index_range(query, element_count(query, record)));
 }
 
-uint64_t cost_of_samples(const struct cost_query *query) {
-    const struct record *record = cost_record(query, 0);
-    if (record == NULL) return 0;
-    uint64_t count = type_of(query, record)->free_effort(record);
-    uint64_t samples = cost_number(query, query->command->cost.argument, 1);
-    return (samples == 0 ? count : min_u64(count, samples)) * query->command->cost.unit_ns;
-}
-
 /* -- arguments that take long -- */
 
 uint64_t cost_of_payload(const struct cost_query *query) {

@@ -83,10 +83,6 @@ uint64_t cost_of_count_option(const struct cost_query *query);
 /* The elements of the first key from the index in argument 2 to that in argument 3. */
 uint64_t cost_of_index_range(const struct cost_query *query);
 
-/* As many allocations of the first key as the optional argument `index` says; 0 means all. */
-uint64_t cost_of_samples(const struct cost_query *query);
-#define COST_SAMPLES_AT(index, ns) COST_MODEL(cost_of_samples, ns, index, COST_IF_ARGUMENT)
-
 /* Every byte of every source. */
 uint64_t cost_of_value_bytes(const struct cost_query *query);
 #define COST_VALUE_BYTES(ns_per_kb) COST_BY(cost_of_value_bytes, ns_per_kb)

@@ -105,6 +105,8 @@ static inline enum outcome run_acquired(struct dispatch_worker *worker, struct s
             consume_rest(&context);
         commit_command(&context);
         if (UNLIKELY(worker->noted_count > 0) && !context.is_shared) blocking_serve_locked(worker);
+    } else {
+        keyspace_settle(); // Its admission may have reserved a part of a memory budget.
     }
 
     release_guard(worker, plan);

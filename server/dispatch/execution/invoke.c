@@ -6,6 +6,7 @@
 #include "server/dispatch/execution/keys_internal.h"
 #include "server/dispatch/stats/account_internal.h"
 #include "server/dispatch/stats/errors_internal.h"
+#include "server/keyspace/observer.h"
 
 NOINLINE void invoke_add_own_effect(const struct command_context *context) {
     uint32_t db = context_database(context);
@@ -86,6 +87,7 @@ uint64_t invoke_inner(struct command_context *context) {
     }
     worker_read_clock(worker);
     uint64_t ticks = invoke_handler(context);
+    keyspace_settle_sizes();
     if (UNLIKELY(worker->room.repeating == context->session)) return ticks;
     worker->stats.commands++;
     account_call(worker, context->request->entry, ticks);

@@ -80,6 +80,7 @@ void scripted_begin(struct scripted *scripted, struct command_context *outer,
                     const struct script_rights *rights, bool (*gives_up)(void *arg), void *arg) {
     scripted->outer = outer;
     scripted->rights = *rights;
+    scripted->budgets = (struct script_budgets){0};
     scripted->gives_up = gives_up;
     scripted->gives_up_arg = arg;
     scripted->targets = JOURNAL_FOR_ALL;
@@ -395,6 +396,8 @@ bool scripted_lacks_memory(const struct command_context *outer) {
     return !scripted_must_finish(outer) || (max_bytes > 0 && ledger_bytes(LEDGER_DATA) > max_bytes);
 }
 
+_Static_assert((size_t)ACCESS_TEXT_MAX >= BUDGET_ERROR_SIZE, "`denial` holds either error");
+
 /* NULL: the command may run. */
 static const char *refusal(struct scripted *scripted, struct command_context *context,
                            const struct command_entry *entry) {
@@ -425,6 +428,9 @@ static const char *refusal(struct scripted *scripted, struct command_context *co
         if (dispatch_lacks_replicas(dispatcher, scripted->outer->session))
             return "NOREPLICAS Not enough good replicas to write.";
     }
+    if (UNLIKELY(dispatcher->budget_gate != NULL) && !scripted->rights.ignores_memory &&
+        budget_refuses_call(&scripted->budgets, scripted->outer, context, scripted->denial))
+        return scripted->denial;
     if ((command_memory_flags(row->flags) & COMMAND_DENY_OOM) != 0 &&
         !scripted->rights.ignores_memory && !scripted->has_written &&
         scripted_lacks_memory(scripted->outer))

@@ -13,6 +13,7 @@
 
 #include "server/dispatch/context.h"
 #include "server/dispatch/execution/access.h"
+#include "server/dispatch/execution/budget_check.h"
 
 struct command_entry;
 struct script_plan;
@@ -91,6 +92,7 @@ struct scripted {
     struct session session;        /* The script's: its database, its protocol; replies to `out`. */
     struct buffer out;
     struct script_rights rights;
+    struct script_budgets budgets;
     struct script_limit reply_limit; /* For each reply in `out`; at first none. */
     bool (*gives_up)(void *arg);
     void *gives_up_arg;
@@ -118,7 +120,7 @@ struct scripted {
     uint16_t slot;
     uint64_t first_hits; /* The worker's counters at its start. */
     uint64_t first_misses;
-    char denial[ACCESS_TEXT_MAX]; /* The error of the last call that the ACL rules refused. */
+    char denial[ACCESS_TEXT_MAX]; /* The last error of the ACL rules or of a memory budget. */
 };
 
 /* Shows a command that runs a script to MONITOR sessions. Called before any check, so that the

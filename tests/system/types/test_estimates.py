@@ -38,7 +38,7 @@ def contents():
 
 
 # A write uses the copy `spare` of the key that is named before the colon.
-LONG = ['KEYS nothing*', 'SCAN 0 COUNT 100000 TYPE list', 'DUMP hash', 'COPY set spare REPLACE', 'MEMORY USAGE set SAMPLES 0',
+LONG = ['KEYS nothing*', 'SCAN 0 COUNT 100000 TYPE list', 'DUMP hash', 'COPY set spare REPLACE',
         'LCS text text LEN', 'GETRANGE bits 0 -1', 'DIGEST bits', 'BITCOUNT bits', 'BITPOS bits 1', 'BITOP NOT spare bits',
         'PFCOUNT' + ' hll' * 20, 'EXISTS' + ' key:1' * 1000, 'SORT_RO list LIMIT 0 1', 'LPOS list none', 'LREM list 0 none',
         'LINSERT list BEFORE none x', 'list: LTRIM spare 0 0', 'list: LPOP spare 10000', 'list: LMPOP 1 spare LEFT COUNT 10000',
@@ -59,7 +59,7 @@ LONG = ['KEYS nothing*', 'SCAN 0 COUNT 100000 TYPE list', 'DUMP hash', 'COPY set
         'json: JSON.NUMINCRBY spare $.list[*] 1', 'BF.SCANDUMP bloom 1', 'CF.COMPACT cuckoo', 'CMS.MERGE cms 1 cms',
         'TOPK.LIST topk', 'TDIGEST.MERGE digest 1 digest OVERRIDE']
 
-SHORT = ['SCAN 0', 'SCAN 0 MATCH key:* COUNT 100', 'DUMP few', 'MEMORY USAGE set', 'GET bits', 'GETRANGE bits 100 200',
+SHORT = ['SCAN 0', 'SCAN 0 MATCH key:* COUNT 100', 'DUMP few', 'MEMORY USAGE set SAMPLES 0', 'GET bits', 'GETRANGE bits 100 200',
          'BITCOUNT bits 0 100', 'BITPOS bits 1 -100 -1 BIT', 'PFCOUNT hll', 'MGET key:1 key:2', 'list: DEL spare',
          'set: SET spare x', 'LRANGE list 0 9', 'LINDEX list 100000', 'LPOS list 5 MAXLEN 100', 'list: LTRIM spare 1 -1',
          'list: LPOP spare', 'list: LPOP spare 100', 'HGET hash f1', 'HRANDFIELD hash 20', 'HSCAN hash 0 COUNT 100',

@@ -208,6 +208,9 @@ cluster-forwarding-port 6380
 {{- if include "dunlin.externalType" . }}
 cluster-external-port 6381
 {{- end }}
+{{- with .Values.memoryBudgets }}
+memory-budgets {{ join " " . | quote }}
+{{- end }}
 {{- with .Values.unshardedDatabases }}
 {{- $count := 16 }}
 {{- range . }}{{ $count = max $count (add1 .) }}{{ end }}

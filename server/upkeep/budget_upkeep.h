@@ -1,0 +1,16 @@
+/* Connects the memory budgets (keyspace/budgets.h) to the server: the option, the count, and the metrics. */
+#pragma once
+
+#include "server/dispatch/module.h"
+
+/* False, with the reason, if the budgets do not fit into maxmemory. */
+MUST_USE bool budget_upkeep_check(const struct memory_options *limits, struct buffer *error);
+
+/* Applies memory-budgets and maxmemory. Call it before eviction_apply_limits. Everything is parked. */
+void budget_upkeep_apply(struct command_modules *modules);
+
+/* A task that counts the keys of new budgets. */
+uint64_t budget_upkeep_run(struct command_modules *modules);
+
+/* Their state is the struct databases. */
+extern const struct metric_group *const budget_metrics[];
