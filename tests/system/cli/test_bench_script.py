@@ -43,6 +43,7 @@ def test_the_sweep_leaves_out_a_peer_that_lacks_a_command():
                                                ('collections', 'RESTORE: CPU ns an element', 18),
                                                ('neighbours', 'p99 of the GETs, ms', 20),
                                                ('offloading', 'Dunlin, 300 clients', 8),
+                                               ('budgets', 'runaway', 4),
                                                ('defaults', 'CPU µs a request, 3 primaries', 20),
                                                ('archive', "archiver's peak MB", 2),
                                                ('repl-compression', 'bytes to the replica for a write', 12),
