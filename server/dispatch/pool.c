@@ -36,6 +36,8 @@ struct pool_thread {
     uint64_t trial_us;   /* Its time slice. 0: this run is no trial. */
     bool has_long_job;
     bool has_job;
+    /* It will look at the queue in a moment: it is starting, or its job is returning. */
+    _Atomic bool is_about_free;
     uint16_t share; /* Of the job. */
     struct cpu_meter meter;
 };
@@ -178,7 +180,7 @@ static void run_job(struct pool *pool, struct pool_thread *thread, struct pool_j
     cpu_budget_end(&thread->meter);
     pthread_mutex_lock(&pool->mutex);
     fair_shares_charge(&pool->shares, thread->share, elapsed_us);
-    thread->has_job = false;
+    thread->has_job = thread->is_about_free = false;
     pool->long_count -= thread->has_long_job;
     thread->has_long_job = false;
     if (thread->trial_us == 0) note_work(pool, thread->work_us);
@@ -241,6 +243,7 @@ static void *serve(void *arg) {
     // Otherwise a worker would wait for the end of this thread's slice when all processors are busy.
     syscall_lengthen_slice();
     pthread_mutex_lock(&pool->mutex);
+    thread->is_about_free = false;
     while (pool->first != NULL || !pool->is_stopping) {
         struct pool_job **trial = is_full(pool) ? find_trial(pool) : NULL;
         if (trial != NULL) {
@@ -270,14 +273,23 @@ static bool start_thread(struct pool *pool) {
         return false;
     struct pool_thread *thread = &pool->threads[pool->started_count];
     if (!thread_start(&thread->id, "pool", serve, thread)) return false;
+    thread->is_about_free = true;
     pool->started_count++;
     return true;
+}
+
+/* Each thread keeps statistics and a Lua state, so requests that come one at a time should share one. */
+static bool expects_free_thread(const struct pool *pool) {
+    for (uint32_t i = 0; !pool->has_work && i < pool->started_count; i++) {
+        if (pool->threads[i].is_about_free) return true;
+    }
+    return false;
 }
 
 /* For the next job that can run. The thread that takes it calls this again. */
 static void wake_thread(struct pool *pool) {
     if (pool->first == NULL || is_idle(pool)) return;
-    if (pool->idle_count == 0) start_thread(pool);
+    if (pool->idle_count == 0 && !expects_free_thread(pool)) start_thread(pool);
     pthread_cond_signal(&pool->woken);
 }
 
@@ -295,6 +307,10 @@ bool pool_submit(struct pool *pool, struct pool_job *job) {
 bool pool_submit_long(struct pool *pool, struct pool_job *job) {
     job->is_postponed = job->is_slow = true;
     return pool_submit(pool, job);
+}
+
+void pool_job_announce_end(struct pool_job *job) {
+    job->thread->is_about_free = true;
 }
 
 const struct fair_shares *pool_shares(const struct pool *pool) {

@@ -74,3 +74,7 @@ bool pool_job_should_stop(struct pool_job *job);
 
 /* Around a fork. The child's pool has no threads, and starts none. */
 void pool_at_fork(struct pool *pool, enum fork_phase phase);
+
+/* For a running job, before it publishes its result: it will return without waiting for anything. So a job
+ * that is submitted in response needs no new thread. */
+void pool_job_announce_end(struct pool_job *job);

@@ -124,6 +124,7 @@ static bool run(void *arg, struct turn *turn) {
         if (offload->began_us == 0) offload_queue_remove(offload);
         // As on a worker, woken clients are served before the command is answered.
         if (worker->noted_count > 0) blocking_serve(worker);
+        pool_job_announce_end(&offload->job);
         offload_return(offload, result);
     }
     turn_end(turn);

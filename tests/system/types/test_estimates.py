@@ -1,5 +1,6 @@
 """A request on much data is offloaded, and one on a small part of a huge key is not. No time is measured."""
 import json
+import pathlib
 import shlex
 
 import pytest
@@ -167,6 +168,16 @@ def test_an_attempt_can_be_abandoned_while_replies_are_off(node):
         connection.send('CLIENT', 'REPLY', 'SKIP')
         connection.send('LPOS', 'list', 5, 'COUNT', 0)
         assert connection.call('ECHO', 'next') == b'next'
+
+
+def test_requests_that_come_one_at_a_time_share_a_pool_thread(lab):
+    node = lab.node({'offload-threshold': 0}, workers=4)
+    with node.connect() as connection:
+        for i in range(300):
+            connection.call('SET', 'key', i)
+    assert offloaded_count(node) >= 300
+    names = [path.read_text() for path in pathlib.Path(f'/proc/{node.process.pid}/task').glob('*/comm')]
+    assert sum('pool' in name for name in names) == 1
 
 
 def test_a_copy_is_estimated_by_its_allocations(node):
