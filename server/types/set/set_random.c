@@ -173,17 +173,30 @@ void set_spop(struct command_context *context) {
 struct repeated {
     struct reply_writer *reply;
     const struct record *record;
+    const uint8_t **entries; /* Of a strip, so that a pick need not walk it. May be NULL. */
+    size_t count;
 };
 
 static void reply_repeated_member(void *arg, struct rng *rng) {
     const struct repeated *repeated = arg;
-    struct listpack_value member = set_random(repeated->record, rng);
+    struct listpack_value member =
+        repeated->entries != NULL ? strip_get(repeated->entries[rng_below(rng, repeated->count)])
+                                  : set_random(repeated->record, rng);
     element_reply(repeated->reply, &member);
 }
 
 static bool walk_repeated(struct reply_walk *walk, const struct record *record,
                           struct reply_writer *reply, size_t max_bytes) {
-    struct repeated repeated = {reply, record};
+    const uint8_t *entries[512];
+    struct repeated repeated = {reply, record, NULL, set_count(record)};
+    // One pick walks half of the strip on average.
+    if (set_encoding_of(record) == SET_STRIP && walk->left > 2 &&
+        repeated.count <= ARRAY_COUNT(entries)) {
+        const uint8_t *entry = body_of(record).data;
+        for (size_t i = 0; i < repeated.count; i++, entry = strip_next(entry))
+            entries[i] = entry;
+        repeated.entries = entries;
+    }
     return repeated_picks_step(walk, reply, max_bytes, reply_repeated_member, &repeated);
 }
 
