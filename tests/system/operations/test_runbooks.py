@@ -2,17 +2,20 @@
 
 A test unpacks all blocks of its runbook, so a block that is added to the page fails the test until it is run.
 """
+import concurrent.futures
 import os
 import shutil
+import socket
 
 import pytest
 
 from archiving import Archive, moment
 from harness import NODE_TIMEOUT_MS, Cluster, wait_for
 from pages import Terminal, read_sections
-from resp import ClusterClient, ReplyError, slot_of as key_slot
+from resp import Closed, ClusterClient, ReplyError, slot_of as key_slot
 from standby_pair import Pair, make_cluster, picture
 from test_full_disk import VALUE, check, disk, write_until_refused  # noqa: F401
+from test_shared_state import SHARED, form
 from test_slots_in_motion import migrate, slot_of, tag_of
 from tls_mode import PLAIN
 
@@ -141,6 +144,113 @@ def test_high_cpu(lab, terminal):
     with pytest.raises(ReplyError, match='NOPERM'):
         client.call('SORT_RO', 'ranking:1')
     terminal.run(verify)
+
+
+def log_in_shop(node):
+    connection = node.connect()
+    connection.call('AUTH', 'shop', 'secret')
+    return connection
+
+
+def start_shop(lab, terminal, replicas):
+    """A cluster with the user `shop`, and three connections of that user to each node."""
+    cluster, nodes = start_cluster(lab, terminal, replicas)
+    for node in cluster.nodes:
+        node.call('ACL', 'SETUSER', 'shop', 'on', '>secret', '~*', '+@all')
+    return nodes, [log_in_shop(node) for node in cluster.nodes for _ in range(3)]
+
+
+def assert_all_closed(connections):
+    for connection in connections:
+        with pytest.raises(Closed):
+            connection.read()
+
+
+def leak_until_full(node):
+    """The node has more connections than it allows, so it stays full if another client leaves."""
+    leaked = [log_in_shop(node) for _ in range(20)]
+    leaked[0].call('CONFIG', 'SET', 'maxclients', 10)
+    return leaked
+
+
+def test_a_retry_storm(lab, terminal):
+    look, (switch_off, close), verify, switch_on = RUNBOOKS['A retry storm']
+    nodes, connections = start_shop(lab, terminal, 1)
+    terminal.run([*look, switch_off])
+    assert all(connection.call('PING') == b'PONG' for connection in connections)
+    terminal.run([close])
+    assert_all_closed(connections)
+    for node in nodes.values():
+        with pytest.raises(ReplyError, match='WRONGPASS'):
+            log_in_shop(node)
+    terminal.watch(verify)
+    terminal.run(switch_on)
+    assert all(log_in_shop(node).call('PING') == b'PONG' for node in nodes.values())
+
+
+def test_a_connection_leak(lab, terminal):
+    look, remedy, verify, _, _, _ = RUNBOOKS['A connection leak']
+    nodes, connections = start_shop(lab, terminal, 0)
+    terminal.run(look + remedy)
+    assert_all_closed(connections)
+    for node in nodes.values():
+        connections += [log_in_shop(node) for _ in range(10)]
+        with pytest.raises(ReplyError, match='user-maxclients'):
+            log_in_shop(node)
+    terminal.run(verify)
+
+
+def test_a_connection_leak_has_filled_a_node_that_has_a_reserve(lab, terminal):
+    _, remedy, _, _, _, _ = RUNBOOKS['A connection leak']
+    nodes, connections = start_shop(lab, terminal, 0)
+    nodes[1].call('CONFIG', 'SET', 'maxclients', 30, 'maxclients-reserved', 16, 'priority-subnets', '127.0.0.1')
+
+    def is_refused():
+        leaked = socket.create_connection(('127.0.0.1', nodes[1].port), 30, ('127.0.0.2', 0))
+        leaks.append(leaked)
+        leaked.sendall(b'AUTH shop secret\r\n')
+        return b'max number of clients' in leaked.recv(100)
+
+    leaks = []
+    wait_for(is_refused, 'the node is full', every=0)
+    terminal.run(remedy)
+    assert_all_closed(connections)
+    assert not is_refused()
+
+
+def test_a_connection_leak_has_filled_a_node_with_shared_users(lab, terminal):
+    _, _, _, symptom, delete, _ = RUNBOOKS['A connection leak']
+    nodes = form(lab, 3, {**SHARED, **PLAIN})
+    name_hosts(terminal, dict(enumerate(nodes, 1)))
+    nodes[0].call('ACL', 'SETUSER', 'shop', 'on', '>secret', '~*', '+@all')
+    leaked = leak_until_full(nodes[0])
+    terminal.watch(symptom)
+    terminal.watch(delete[:1])
+    terminal.run(delete[1:])
+    assert_all_closed(leaked)
+    wait_for(lambda: nodes[0].call('PING'), 'the node accepts connections')
+
+
+def test_a_connection_leak_has_filled_a_node_without_a_reserve(lab, terminal):
+    _, _, _, symptom, _, take_over = RUNBOOKS['A connection leak']
+    node = lab.node({**OPTIONS, 'user': 'shop on >secret ~* +@all'})
+    name_hosts(terminal, {1: node})
+    leaked = leak_until_full(node)
+    terminal.watch(symptom)
+
+    def rejected():
+        return int(leaked[0].call('INFO', 'stats').split(b'rejected_connections:')[1].split()[0])
+
+    before = rejected()
+    with concurrent.futures.ThreadPoolExecutor(1) as operator:
+        step = operator.submit(terminal.run, take_over)
+        wait_for(lambda: rejected() > before, 'the operator has been refused')
+        for connection in leaked[9:]:
+            connection.close()
+        step.result()
+    assert_all_closed(leaked[:9])
+    with pytest.raises(ReplyError, match='WRONGPASS'):
+        log_in_shop(node)
 
 
 def test_a_failed_node(lab, terminal):
