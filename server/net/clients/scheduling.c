@@ -129,13 +129,16 @@ static void note_change_of_user(struct client *client) {
     uint64_t waited_ticks = sub_or_zero(*worker->now_ticks, *worker->event_ticks);
     if (turns->chosen != client && waited_ticks > worker->short_wait_ticks)
         user_stats_add_wait(&client->session, waited_ticks);
+    if (!turns->is_shared) loop_set_eager(worker->loop, true);
     turns->is_shared = true;
     turns->free_share = NO_SHARE;
     turns->shared_until_ms = dispatch_batch_now_ms(worker->dispatch) + SHARED_MS;
 }
 
 void scheduling_review_sharing(struct worker *worker) {
-    if (clock_monotonic_ms() > worker->turns.shared_until_ms) worker->turns.is_shared = false;
+    if (!worker->turns.is_shared || clock_monotonic_ms() <= worker->turns.shared_until_ms) return;
+    worker->turns.is_shared = false;
+    loop_set_eager(worker->loop, false);
 }
 
 /* The request has had its turn before, and the code that wakes it expects an attempt at once. A wait for

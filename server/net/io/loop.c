@@ -71,6 +71,7 @@ struct loop {
     struct loop_resolver names;
     struct ring *ring;    /* NULL: none was needed yet, */
     bool is_ring_refused; /* or the system has refused it. */
+    bool is_eager;        /* See loop_set_eager. */
     bool waits_in_ring;   /* At the end of this turn. */
     bool may_yield;       /* See loop_yield.h. */
     bool will_yield;      /* At the end of this iteration. */
@@ -130,10 +131,16 @@ struct ring *loop_ring(struct loop *loop) {
     if (LIKELY(loop->ring != NULL) || loop->is_ring_refused) return loop->ring;
     loop->ring = ring_create(loop->ev);
     loop->is_ring_refused = loop->ring == NULL;
+    loop_set_eager(loop, loop->is_eager);
     if (loop->is_ring_refused && errno != ENOPKG)
         log_notice("%s goes on with epoll alone: the system refuses io_uring (%s)", loop->name,
                    strerror(errno));
     return loop->ring;
+}
+
+void loop_set_eager(struct loop *loop, bool is_eager) {
+    loop->is_eager = is_eager;
+    if (loop->ring != NULL) ring_set_eager(loop->ring, is_eager);
 }
 
 void loop_await_exchange(struct loop *loop) {

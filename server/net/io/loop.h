@@ -70,6 +70,8 @@ bool loop_is_crowded(const struct loop *loop);
  * is logged once. */
 struct ring;
 struct ring *loop_ring(struct loop *loop);
+/* Whether the loop's owner wants to see all ready sockets at once, so that it can choose their order. */
+void loop_set_eager(struct loop *loop, bool is_eager);
 /* Any thread that has everything parked, before it uses the transports of this loop. */
 void loop_await_exchange(struct loop *loop);
 

@@ -33,6 +33,8 @@ enum {
     DEFERRED_MAX = 8192, /* For longer output the copy costs more than the system call. */
     OUTPUT_BYTES = 256 * 1024,
     SLEEP_MAX_NS = 1000000,
+    /* Since Linux 6.13, a system call completes about twice this number of receives at most. */
+    KERNEL_BATCH = 20,
     QUIET_EXCHANGES_MAX = 64, /* After so many without input the loop sleeps by itself again. */
 };
 
@@ -87,6 +89,7 @@ struct ring {
     uint32_t news_count;
     uint32_t buffer_count;             /* The input buffers that are in use. */
     uint32_t quiet_count;              /* Exchanges since the last news. */
+    bool is_eager;                     /* See ring_set_eager. */
     bool is_polling;                   /* The kernel watches the loop's epoll for the ring. */
     TAILQ_HEAD(, ring_socket) news;    /* Sockets whose owners are to be notified. */
     STAILQ_HEAD(, ring_socket) chores; /* Sockets that need a submission, or are to be freed. */
@@ -318,6 +321,19 @@ void ring_await_exchange(struct ring *ring) {
     pthread_mutex_unlock(&ring->exchange_lock);
 }
 
+void ring_set_eager(struct ring *ring, bool is_eager) {
+    ring->is_eager = is_eager;
+    if (is_eager) use_input_buffers(ring, INPUT_BUFFERS);
+}
+
+static void collect_backlog(struct ring *ring) {
+    for (uint32_t before = 0; ring->news_count >= before + KERNEL_BATCH &&
+                              ring->news_count + 4 * KERNEL_BATCH <= INPUT_BUFFERS;) {
+        before = ring->news_count;
+        enter(ring);
+    }
+}
+
 uint64_t ring_exchange(struct ring *ring, struct turn *turn, bool may_sleep, bool yields) {
     uint64_t idle_ticks = 0;
     pthread_mutex_lock(&ring->exchange_lock);
@@ -326,6 +342,7 @@ uint64_t ring_exchange(struct ring *ring, struct turn *turn, bool may_sleep, boo
     if (++ring->quiet_count % QUIET_EXCHANGES_MAX == 0)
         prepare_cancel(ring, 0, IORING_ASYNC_CANCEL_ANY);
     enter(ring);
+    if (ring->is_eager) collect_backlog(ring);
     if (may_sleep && ring->is_polling && ring->receiving_count > 0 && !has_work(ring)) {
         uint64_t began = clock_ticks();
         if (yields) sched_yield();

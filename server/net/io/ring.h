@@ -45,6 +45,10 @@ bool ring_take_over_wait(struct ring *ring);
  * long, all sockets leave the ring. With `yields` it yields the processor before it sleeps. */
 uint64_t ring_exchange(struct ring *ring, struct turn *turn, bool may_sleep, bool yields);
 
+/* Whether an exchange collects the input of as many sockets as there are buffers. Otherwise recent kernels
+ * deliver that of a few dozen, and keep the others waiting in the order of their arrival. */
+void ring_set_eager(struct ring *ring, bool is_eager);
+
 /* Any thread that has everything parked: returns when the ring's thread is outside the kernel. */
 void ring_await_exchange(struct ring *ring);
 

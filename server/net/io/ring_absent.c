@@ -29,6 +29,9 @@ uint64_t ring_exchange(struct ring *ring UNUSED, struct turn *turn UNUSED, bool 
     abort();
 }
 
+void ring_set_eager(struct ring *ring UNUSED, bool is_eager UNUSED) {
+}
+
 void ring_await_exchange(struct ring *ring UNUSED) {
 }
 
