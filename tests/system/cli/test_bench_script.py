@@ -53,6 +53,15 @@ def test_further_parts_give_their_figures(part, title, rows):
 
 
 @pytest.mark.deep
+def test_a_flood_is_measured_with_and_without_fair_shares():
+    figures = json.loads(bench('--only', 'floods', '--kind', 'short scripts', '--transport', 'tls', '--transport', 'forwarding',
+                               '--seconds', 0.3).stdout)['figures']
+    assert len(figures) == 4
+    for rows in figures.values():
+        assert (len(rows['tls: short scripts']), len(rows['forwarding: short scripts'])) == (3, 2)
+
+
+@pytest.mark.deep
 def test_the_patterns_of_the_usage_part_are_found():
     figures = json.loads(bench('--only', 'usage', '--quick', '--keys', 20000).stdout)['figures']
     assert len(figures['largest error in 10 reports, % (20,000 keys)']) == 7
