@@ -3,7 +3,6 @@
 #include <errno.h>
 #include <fcntl.h>
 #include <sched.h>
-#include <stdint.h>
 #include <sys/prctl.h>
 #include <sys/resource.h>
 #include <sys/syscall.h>
@@ -25,11 +24,6 @@ static void try_sched_setaffinity(void) {
     sched_setaffinity(0, sizeof(none), &none);
 }
 
-static void try_sched_setattr(void) {
-    syscall(SYS_sched_getattr, 0, NULL, 0, 0);
-    syscall(SYS_sched_setattr, 0, NULL, 0);
-}
-
 static void try_chown(void) {
     if (chown("", (uid_t)-1, (gid_t)-1) != 0) return; // No file has the empty name.
 }
@@ -49,8 +43,6 @@ static const struct probe {
                              "snapshots and TLS handshakes run at the priority of the workers"},
     [SYSCALL_SCHED_SETAFFINITY] = {try_sched_setaffinity, "sched_setaffinity",
                                    "threads can't be bound to processors"},
-    [SYSCALL_SCHED_SETATTR] = {try_sched_setattr, "sched_setattr",
-                               "a worker may wait longer for a processor beside slow commands"},
     [SYSCALL_CHOWN] = {try_chown, "chown", "unixsocketgroup can't be used"},
     [SYSCALL_IO_URING] = {try_io_uring, "io_uring", "sockets are served without it"},
 };
@@ -92,26 +84,4 @@ bool syscall_filter_allows(enum optional_syscall call) {
 bool syscall_lower_priority(int steps) {
     return syscall_filter_allows(SYSCALL_SETPRIORITY) &&
            setpriority(PRIO_PROCESS, (id_t)gettid(), getpriority(PRIO_PROCESS, 0) + steps) == 0;
-}
-
-void syscall_lengthen_slice(void) {
-    // The kernel's struct sched_attr. Its header conflicts with <sched.h>.
-    struct {
-        uint32_t size;
-        uint32_t policy;
-        uint64_t flags;
-        int32_t nice;
-        uint32_t priority;
-        uint64_t slice_ns;
-        uint64_t deadline_ns;
-        uint64_t period_ns;
-    } attributes = {0};
-    __typeof__(attributes) first = {0}; // The caller may have inherited a longer slice already.
-    if (!syscall_filter_allows(SYSCALL_SCHED_SETATTR) ||
-        syscall(SYS_sched_getattr, getpid(), &first, sizeof(first), 0) != 0 ||
-        syscall(SYS_sched_getattr, 0, &attributes, sizeof(attributes), 0) != 0 ||
-        attributes.policy != SCHED_OTHER || first.slice_ns == 0)
-        return;
-    attributes.slice_ns = first.slice_ns + first.slice_ns / 4;
-    syscall(SYS_sched_setattr, 0, &attributes, 0);
 }

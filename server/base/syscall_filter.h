@@ -13,7 +13,6 @@
 enum optional_syscall {
     SYSCALL_SETPRIORITY,
     SYSCALL_SCHED_SETAFFINITY,
-    SYSCALL_SCHED_SETATTR,
     SYSCALL_CHOWN,
     SYSCALL_IO_URING,
     OPTIONAL_SYSCALL_COUNT,
@@ -28,7 +27,3 @@ bool syscall_filter_allows(enum optional_syscall call);
 
 /* Raises the nice value of the calling thread by `steps`. False: it stays as it is. */
 bool syscall_lower_priority(int steps);
-
-/* Makes the kernel's time slice of the calling thread longer than the default. A thread that wakes up then
- * preempts it at once, while its share of the processor stays the same. It has no effect before Linux 6.12. */
-void syscall_lengthen_slice(void);

@@ -6,7 +6,6 @@
 #include "server/base/lock_order.h"
 #include "server/base/mem.h"
 #include "server/base/minmax.h"
-#include "server/base/syscall_filter.h"
 #include "server/base/thread.h"
 #include "server/structs/compressed.h"
 
@@ -240,8 +239,6 @@ static void rest(struct pool *pool) {
 static void *serve(void *arg) {
     struct pool_thread *thread = arg;
     struct pool *pool = thread->pool;
-    // Otherwise a worker would wait for the end of this thread's slice when all processors are busy.
-    syscall_lengthen_slice();
     pthread_mutex_lock(&pool->mutex);
     thread->is_about_free = false;
     while (pool->first != NULL || !pool->is_stopping) {
