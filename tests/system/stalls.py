@@ -1,7 +1,8 @@
 """Stalls randomly chosen threads of the servers that a test has started, as an overloaded machine would.
 
-It is on with DUNLIN_STALLS=1. A separate process stops one thread at a time with ptrace, so the servers run unchanged. It is not
-their parent, and so needs root or kernel.yama.ptrace_scope=0. The seed fixes the lengths of the stalls, but not what they meet.
+It is on with DUNLIN_STALLS=1. A separate process stops some threads of one server at a time with ptrace, so the servers run
+unchanged. It is not their parent, and so needs root or kernel.yama.ptrace_scope=0.
+The seed fixes the lengths of the stalls, but not the work that they interrupt.
 """
 import contextlib
 import ctypes
@@ -54,42 +55,45 @@ class Staller:
         return int(answer)
 
 
-def server_threads(parent):
-    """The threads of the Dunlin servers that are children of this process."""
-    threads = []
+def threads_by_server(parent):
+    """A list of threads for each Dunlin server that is a child of this process."""
+    servers = []
     for listing in pathlib.Path(f'/proc/{parent}/task').glob('*/children'):
         with contextlib.suppress(OSError):
             for child in listing.read_text().split():
                 if os.path.basename(os.readlink(f'/proc/{child}/exe')) == 'dunlin-server':
-                    threads += [int(name) for name in os.listdir(f'/proc/{child}/task')]
-    return threads
+                    servers.append([int(name) for name in os.listdir(f'/proc/{child}/task')])
+    return [threads for threads in servers if threads]
 
 
-def await_stop(thread):
-    """Returns the signal that the thread was about to receive, 0 for none, or None if the thread has ended."""
+def await_stops(threads):
+    """Waits until each thread has stopped or ended. Returns those that have stopped, each with the signal that it was about to get."""
+    stopped, running = {}, set(threads)
     deadline = time.monotonic() + STOP_TIMEOUT_S
-    while time.monotonic() < deadline:
-        found, status = os.waitpid(thread, WAIT_FOR_THREADS | os.WNOHANG)
-        if found and not os.WIFSTOPPED(status):
-            return None
-        if found:
-            return 0 if status >> 16 else os.WSTOPSIG(status)
-        time.sleep(0.002)
-    sys.exit(f'thread {thread} has not stopped')  # The exit releases it.
+    while running:
+        if time.monotonic() > deadline:
+            sys.exit(f'the threads {running} have not stopped')  # The exit releases them.
+        found, status = os.waitpid(-1, WAIT_FOR_THREADS | os.WNOHANG)
+        if not found:
+            time.sleep(0.002)
+        elif os.WIFSTOPPED(status):
+            stopped[found] = 0 if status >> 16 else os.WSTOPSIG(status)
+        else:
+            stopped.pop(found, None)
+        running.discard(found)
+    return stopped
 
 
-def stall(thread, seconds):
-    """Returns whether the thread was stalled. The next request ends the stall."""
-    if _LIBC.ptrace(PTRACE_SEIZE, thread, 0, 0) != 0:
-        return False  # It is ending, or a test traces it.
-    _LIBC.ptrace(PTRACE_INTERRUPT, thread, 0, 0)
-    pending = await_stop(thread)
-    if pending is None:
-        return False
+def stall(threads, seconds):
+    """Returns how many of the threads were stalled. The next request ends the stall."""
+    seized = [thread for thread in threads if _LIBC.ptrace(PTRACE_SEIZE, thread, 0, 0) == 0]  # Others end, or a test traces them.
+    for thread in seized:
+        _LIBC.ptrace(PTRACE_INTERRUPT, thread, 0, 0)
+    stopped = await_stops(seized)
     select.select([sys.stdin], [], [], seconds)
-    if _LIBC.ptrace(PTRACE_DETACH, thread, 0, pending) != 0:
-        await_stop(thread)  # It was killed meanwhile. Its parent learns that only after this wait.
-    return True
+    # The parent of a server that was killed meanwhile learns that only after this wait.
+    await_stops([thread for thread, pending in stopped.items() if _LIBC.ptrace(PTRACE_DETACH, thread, 0, pending) != 0])
+    return len(stopped)
 
 
 def require_permission(parent):
@@ -113,8 +117,9 @@ def main():
                 return
             print(count, flush=True)
             chance, count = random.Random(line) if line.strip() else None, 0
-        elif chance and (threads := server_threads(parent)):
-            count += stall(chance.choice(threads), LONGEST_STALL_S * chance.random() ** 2)
+        elif chance and (servers := threads_by_server(parent)):
+            threads = chance.choice(servers)
+            count += stall(chance.sample(threads, chance.randint(1, len(threads))), LONGEST_STALL_S * chance.random() ** 2)
 
 
 if __name__ == '__main__':
