@@ -42,7 +42,6 @@ void role_become_primary(struct bus *bus) {
     struct node *me = bus->myself;
     if (i_am_primary(bus)) return;
     bool is_chosen = !node_id_is_zero(&bus->gossip->data.chooser);
-    bus->gossip->data.chooser = (struct node_id){0};
     node_set_primary(me, NULL);
     node_drop_flags(me, BUS_NODE_REPLICA);
     node_add_flags(me, BUS_NODE_PRIMARY);

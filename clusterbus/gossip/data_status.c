@@ -195,10 +195,9 @@ static void note_impairment(struct bus *bus, struct node *sender) {
  * successor has applied it. The choice therefore stands unless the sender withdraws it as a primary. */
 static void note_choice(struct bus *bus, const struct node *sender) {
     struct node_id *chooser = &bus->gossip->data.chooser;
-    if (sender->data.flags & WIRE_DATA_CHOOSES_YOU && !i_am_primary(bus))
-        *chooser = sender->id;
-    else if (sender->claims_primary && node_id_equal(chooser, &sender->id))
+    if (i_am_primary(bus) || (sender->claims_primary && node_id_equal(chooser, &sender->id)))
         *chooser = (struct node_id){0};
+    if (!i_am_primary(bus) && sender->data.flags & WIRE_DATA_CHOOSES_YOU) *chooser = sender->id;
 }
 
 void data_status_note(struct bus *bus, struct node *sender, const struct wire_message *message) {
