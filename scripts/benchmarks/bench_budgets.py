@@ -65,7 +65,7 @@ def run_away(bench: Bench, product: Product, name: str, seconds: float) -> dict[
         words = load_words(bench, server, '-P', 16, '-c', 8, '-r', 1_000_000_000, '--duration', seconds,
                            '--on-error', 'ignore', *RUNAWAYS[name])
         errors = 0
-        with subprocess.Popen(words, stdout=subprocess.DEVNULL) as load:
+        with subprocess.Popen(words, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL) as load:
             while load.poll() is None:
                 # The other half of the keys stays idle, so that an eviction of one is not hidden by the next write.
                 errors += exchange(connection, b''.join(encode(['SET', key, VALUE]) for key in keys[::2])).count(b'-OOM')
@@ -73,9 +73,11 @@ def run_away(bench: Bench, product: Product, name: str, seconds: float) -> dict[
                     load.wait(0.02)
         if load.returncode != 0:
             raise Failure(f'the load of {name} has failed')
+        limit = budgets_of(server)[runaway]['limit_bytes']
+        server.call('CONFIG', 'SET', 'maxmemory', '1gb')  # The recount must not cause evictions.
         budget = budgets_of(server)[runaway]
         counted = recount(server, runaway)
-        excess = 100 * (budget['bytes'] / budget['limit_bytes'] - 1) if budget['action'] == b'refuse' else 0
+        excess = 100 * (budget['bytes'] / limit - 1) if budget['action'] == b'refuse' else 0
         return {'refusals': budget['refusals'], 'evictions': budget['evictions'], "others' errors": errors,
                 "others' lost keys": len(keys) - server.call('EXISTS', *keys),
                 '% off a recount': 100 * abs(budget['bytes'] - counted) / counted, '% above a refuse budget': excess}
