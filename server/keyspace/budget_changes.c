@@ -5,16 +5,20 @@
  * follows the record's address. The slots of open keys stay locked. */
 #include "server/base/ledger.h"
 #include "server/keyspace/budgets_internal.h"
-#include "server/keyspace/large_keys.h"
 
-enum { FEW_KEYS = 8, RESERVATIONS_MAX = 4 };
+enum {
+    FEW_KEYS = 8,
+    RESERVATIONS_MAX = 4,
+    SMALL_RECORD_BYTES = 4096, /* Up to this size a record can't be resized in place. */
+};
 
 /* Slot and order are at least 64 bits of a seeded hash, and identify a key among those of one command. */
 struct open_key {
     struct keyspace *keyspace;   /* NULL: a free entry of `many`. */
     const struct record *record; /* NULL: it is deleted. */
     uint64_t order;
-    size_t counted_bytes; /* 0: the key did not exist. */
+    size_t counted_bytes;  /* 0: the key did not exist. */
+    uint16_t record_bytes; /* The size of `record` itself; 0: not known. */
     uint16_t slot;
     uint8_t index; /* Of its budget. */
 };
@@ -63,14 +67,25 @@ static inline bool is_counted(const struct budget_sums *sums, const struct open_
            (key->slot == cursor_slot && key->order < sums->cursor_place);
 }
 
-static inline size_t size_of(const struct keyspace *keyspace, const struct record *record) {
-    return record == NULL ? 0 : key_memory_used(keyspace->databases, record, 0);
+static inline size_t value_bytes(const struct keyspace *keyspace, const struct record *record) {
+    return keyspace->databases->types[record_type(record)]->memory_used(record);
 }
 
-static void close_key(const struct open_key *key) {
+static inline size_t size_of(const struct open_key *key) {
+    if (key->record == NULL) return 0;
+    return (key->record_bytes != 0 ? key->record_bytes : record_memory_used(key->record)) +
+           value_bytes(key->keyspace, key->record);
+}
+
+static inline void set_record(struct open_key *key, const struct record *record) {
+    key->record = record;
+    key->record_bytes = 0;
+}
+
+static ALWAYS_INLINE void close_key(const struct open_key *key) {
     struct keyspace *keyspace = key->keyspace;
     DEBUG_ASSERT(is_ours(keyspace->databases, key->slot));
-    size_t bytes = size_of(keyspace, key->record);
+    size_t bytes = size_of(key);
     if (bytes == key->counted_bytes) return;
     struct budget_sums *sums = sums_of(keyspace);
     if (LIKELY(is_counted(sums, key)))
@@ -119,14 +134,15 @@ static NOINLINE struct open_key *add_to_many(const struct keyspace *keyspace,
     return probe(keyspace, key);
 }
 
-static inline void add_open(struct keyspace *keyspace, const struct key *key, uint32_t index,
-                            const struct record *record, size_t counted_bytes) {
+static inline struct open_key *add_open(struct keyspace *keyspace, const struct key *key,
+                                        uint32_t index, const struct record *record) {
     struct open_key *entry = LIKELY(open_keys.few_count < FEW_KEYS)
                                  ? &open_keys.few[open_keys.few_count++]
                                  : add_to_many(keyspace, key);
     *entry =
-        (struct open_key){keyspace, record, key->order, counted_bytes, key->slot, (uint8_t)index};
+        (struct open_key){keyspace, record, key->order, .slot = key->slot, .index = (uint8_t)index};
     budgets_are_unsettled = 1;
+    return entry;
 }
 
 static NOINLINE void close_many(void) {
@@ -138,15 +154,19 @@ static NOINLINE void close_many(void) {
     open_keys.many_count = open_keys.many_cap = 0;
 }
 
-void budgets_close_keys(void) {
+static ALWAYS_INLINE void close_keys(void) {
     for (uint32_t i = 0; i < open_keys.few_count; i++)
         close_key(&open_keys.few[i]);
     open_keys.few_count = 0;
     if (UNLIKELY(open_keys.many != NULL)) close_many();
 }
 
+void budgets_close_keys(void) {
+    close_keys();
+}
+
 void budgets_settle(void) {
-    budgets_close_keys();
+    close_keys();
     while (UNLIKELY(open_keys.reservation_count > 0)) {
         const struct reservation *last = &open_keys.reservations[--open_keys.reservation_count];
         atomic_fetch_sub(&last->state->reserved_bytes, last->bytes);
@@ -188,7 +208,11 @@ void budgets_before_change(struct keyspace *keyspace, const struct key *key,
                            const struct record *record) {
     if (UNLIKELY(keyspace->is_own) || find_open(keyspace, key) != NULL) return;
     uint32_t index = index_of(keyspace, key->name);
-    if (index != BUDGET_NONE) add_open(keyspace, key, index, record, size_of(keyspace, record));
+    if (index == BUDGET_NONE) return;
+    struct open_key *entry = add_open(keyspace, key, index, record);
+    size_t record_bytes = record_memory_used(record);
+    entry->counted_bytes = record_bytes + value_bytes(keyspace, record);
+    if (LIKELY(record_bytes <= SMALL_RECORD_BYTES)) entry->record_bytes = (uint16_t)record_bytes;
 }
 
 void budgets_after_insert(struct keyspace *keyspace, const struct key *key,
@@ -198,9 +222,9 @@ void budgets_after_insert(struct keyspace *keyspace, const struct key *key,
     uint32_t index = entry != NULL ? entry->index : index_of(keyspace, key->name);
     mark_slot(keyspace->databases->budgets, index, key->slot, record);
     if (entry != NULL) {
-        entry->record = record;
+        set_record(entry, record);
     } else if (index != BUDGET_NONE) {
-        add_open(keyspace, key, index, record, 0);
+        add_open(keyspace, key, index, record);
         // A load has no commands, and so no other moment at which to settle.
         if (UNLIKELY(!keyspace->databases->is_served)) budgets_settle();
     }
@@ -212,7 +236,7 @@ void budgets_after_swap(struct keyspace *keyspace, const struct key *key,
     struct open_key *entry = find_open(keyspace, key);
     DEBUG_ASSERT(entry != NULL || index_of(keyspace, record_key(record)) == BUDGET_NONE);
     if (entry != NULL) {
-        entry->record = record;
+        set_record(entry, record);
     } else {
         mark_slot(keyspace->databases->budgets, BUDGET_NONE, key->slot, record);
     }
@@ -235,11 +259,11 @@ void budgets_before_detach(struct keyspace *keyspace, const struct key *key,
 
 void budgets_after_compaction(struct keyspace *keyspace, uint16_t slot, const struct record *record,
                               size_t old_bytes) {
-    if (size_of(keyspace, record) == old_bytes) return;
+    if (record_memory_used(record) + value_bytes(keyspace, record) == old_bytes) return;
     const struct bytes name = record_key(record);
     const struct table_hasher *hasher = keyspace_hasher(keyspace);
     uint32_t index = index_of(keyspace, name);
     if (index != BUDGET_NONE)
         close_key(&(struct open_key){keyspace, record, hasher->order(hasher->state, name),
-                                     old_bytes, slot, (uint8_t)index});
+                                     old_bytes, .slot = slot, .index = (uint8_t)index});
 }

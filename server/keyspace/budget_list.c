@@ -218,6 +218,7 @@ static struct budget_list *add_table(struct budget_list *list) {
         find_prefix(&list->entries[i]);
         list->depth = (uint32_t)max_u64(list->depth, list->entries[i].prefix_len);
     }
+    list->depth += list->depth % 2;
     size_t table_bytes = list->depth * sizeof(list->by_byte[0]);
     list = mem_realloc(list, sizeof(*list) + table_bytes);
     memset(list->by_byte, 0, table_bytes);
@@ -225,6 +226,7 @@ static struct budget_list *add_table(struct budget_list *list) {
         const struct budget_entry *entry = &list->entries[i];
         uint64_t bit = UINT64_C(1) << i;
         list->all |= bit;
+        if (entry->is_prefix && entry->db == BUDGET_ANY_DB) list->plain |= bit;
         if (entry->action == BUDGET_REFUSE) list->refusing |= bit;
         for (uint32_t at = 0; at < list->depth; at++) {
             for (unsigned byte = 0; byte <= UINT8_MAX; byte++) {
@@ -236,11 +238,8 @@ static struct budget_list *add_table(struct budget_list *list) {
     return list;
 }
 
-uint32_t budget_list_match(const struct budget_list *list, uint32_t db, struct bytes name) {
-    uint64_t candidates = list->all;
-    size_t depth = min_u64(list->depth, name.len);
-    for (size_t at = 0; at < depth; at++)
-        candidates &= list->by_byte[at][name.data[at]];
+static NOINLINE uint32_t match_candidates(const struct budget_list *list, uint32_t db,
+                                          struct bytes name, uint64_t candidates) {
     for (; candidates != 0; candidates &= candidates - 1) {
         uint32_t index = (uint32_t)__builtin_ctzll(candidates);
         const struct budget_entry *entry = &list->entries[index];
@@ -250,6 +249,21 @@ uint32_t budget_list_match(const struct budget_list *list, uint32_t db, struct b
             return index;
     }
     return BUDGET_NONE;
+}
+
+uint32_t budget_list_match(const struct budget_list *list, uint32_t db, struct bytes name) {
+    uint64_t candidates = list->all;
+    const uint64_t(*row)[256] = list->by_byte;
+    const uint8_t *at = name.data;
+    size_t left = min_u64(list->depth, name.len);
+    for (; left >= 2; left -= 2, row += 2, at += 2)
+        candidates &= row[0][at[0]] & row[1][at[1]];
+    if (UNLIKELY(left > 0)) candidates &= row[0][at[0]];
+    if (candidates == 0) return BUDGET_NONE;
+    // Usually the table has decided. The other cases are a tail call, so that this needs no stack frame.
+    uint32_t first = (uint32_t)__builtin_ctzll(candidates);
+    if (LIKELY((list->plain >> first & 1) != 0 && name.len >= list->depth)) return first;
+    return match_candidates(list, db, name, candidates);
 }
 
 /* -- life -- */

@@ -33,8 +33,9 @@ struct budget_entry {
 struct budget_list {
     char *text; /* Owns the bytes of the entries. */
     uint32_t count;
-    uint32_t depth;    /* Rows of `by_byte`. */
+    uint32_t depth;    /* Rows of `by_byte`; even. */
     uint64_t all;      /* A bit for each entry, */
+    uint64_t plain;    /* for those that are a prefix in any database, */
     uint64_t refusing; /* and for those with BUDGET_REFUSE. */
     struct budget_entry entries[BUDGETS_MAX];
     uint64_t by_byte[][256]; /* The entries that allow this byte at this position of a name. */

@@ -1038,7 +1038,11 @@ void table_forget_deadlines(struct table *table) {
 }
 
 size_t table_memory_used(const struct table *table) {
-    size_t bytes = mem_usable_size(table->buckets);
+    // Only the allocator knows whether a single bucket is a stub.
+    size_t bytes =
+        table->bucket_count <= 1
+            ? mem_usable_size(table->buckets)
+            : record_block_size(table->buckets, table->bucket_count * sizeof(struct table_bucket));
     if (table->bounds != NULL) bytes += mem_usable_size(table->bounds);
     if (LIKELY(table->growth == NULL)) return bytes;
     return bytes + mem_usable_size(table->growth) + table_growth_memory(table);
