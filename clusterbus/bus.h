@@ -779,6 +779,7 @@ struct bus_peer_fault {
     struct node_id id;
     bool is_unreachable; /* A third node reaches it. */
     bool is_late;        /* It often answers late. */
+    bool is_duplicated;  /* Two processes use its id. */
     /* It is a replica that confirmed writes often wait for, or that is on probation for that. */
     bool delays_confirmations;
 };

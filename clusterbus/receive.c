@@ -138,7 +138,7 @@ static void on_heartbeat(struct bus *bus, struct link *link, struct node *sender
         epoch_note_pong(link->node, header);
     }
     if (sender == NULL || sender == bus->myself) return;
-    agreement_note_status(bus, sender, message);
+    agreement_note_status(bus, sender, link, message);
     consensus_of(bus)->receive(bus, STAGE_CLAIMS, link, sender, message);
     gossip_apply(bus, sender, message);
     forget_listed_nodes(bus, sender, message);

@@ -88,12 +88,13 @@ static bool releases_me(const struct bus *bus, const struct wire_log_status *rep
            reported->flags & WIRE_LOG_LEADS && reported->flags & WIRE_LOG_NOT_A_MEMBER;
 }
 
-void agreement_note_status(struct bus *bus, struct node *sender,
+void agreement_note_status(struct bus *bus, struct node *sender, const struct link *link,
                            const struct wire_message *message) {
     struct agreement *agreement = bus->agreement;
     struct node_log *its = &sender->log;
     struct wire_log_status reported;
     if (!wire_find_log_status(message, &reported)) return;
+    diagnosis_note_process(bus, sender, link, reported.incarnation);
     if (reported.file_id != its->reported.file_id) agreement->founding.version = 0;
     bus->wants_log_run |= log_is_leader(bus) && reported.flags != its->reported.flags;
     its->reported = reported;

@@ -28,7 +28,7 @@ enum bus_result agreement_command(struct bus *bus, const struct bus_command *com
 
 void agreement_note_header(struct bus *bus, struct node *sender, const struct wire_header *header);
 /* PING, PONG or MEET. */
-void agreement_note_status(struct bus *bus, struct node *sender,
+void agreement_note_status(struct bus *bus, struct node *sender, const struct link *link,
                            const struct wire_message *message);
 void agreement_receive(struct bus *bus, struct node *sender, struct bytes message); /* WIRE_LOG */
 /* A link of the node has ended. `was_answered`: it was outbound, and the node had answered on

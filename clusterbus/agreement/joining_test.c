@@ -215,3 +215,51 @@ Test(joining, a_reset_ignores_the_results_of_earlier_writes) {
     bus_log_view(f.bus, &log);
     cr_assert_not(log.is_write_failing);
 }
+
+/* ---- Two processes with one id ---- */
+
+static uint64_t open_link(void) {
+    f.now.mono_ms++;
+    return fixture_accept(&f);
+}
+
+/* Node b answers on the link that this node has dialled (BUS_LINK_NONE), or pings on another. */
+static void receive_from_process(uint64_t link, uint64_t incarnation) {
+    uint8_t extension[WIRE_EXTENSION_SIZE(WIRE_LOG_STATUS_LEN)];
+    struct wire_log_status status = fixture_log_status('b');
+    struct wire_header header;
+    status.incarnation = incarnation;
+    fixture_header(&f, 'b', link == BUS_LINK_NONE ? WIRE_PONG : WIRE_PING, &header);
+    header.extension_count = 1;
+    wire_put_log_status(extension, &status);
+    fixture_receive(&f, link, &header, bytes_of(extension, sizeof(extension)));
+}
+
+static bool reports_duplicate(void) {
+    struct bus_peer_fault faults[8];
+    size_t count = bus_peer_faults_view(f.bus, faults, ARRAY_COUNT(faults));
+    for (size_t i = 0; i < count; i++)
+        if (faults[i].is_duplicated) return true;
+    return false;
+}
+
+Test(joining, a_process_that_returns_on_a_new_link_is_a_duplicate_until_one_of_them_stops) {
+    fixture_start_with_log(&f, 'a');
+    receive_from_process(open_link(), 1001);
+    receive_from_process(open_link(), 1002);
+    cr_assert_not(reports_duplicate());
+    receive_from_process(open_link(), 1001);
+    cr_assert(reports_duplicate());
+    fixture_live(&f, 5000 + BUS_TICK_MS, "");
+    cr_assert_not(reports_duplicate());
+}
+
+Test(joining, restarts_and_late_packets_of_an_earlier_process_show_no_duplicate) {
+    fixture_start_with_log(&f, 'a');
+    receive_from_process(open_link(), 1001);
+    receive_from_process(open_link(), 1002);
+    receive_from_process(BUS_LINK_NONE, 1001);
+    receive_from_process(open_link(), 1002);
+    receive_from_process(open_link(), 1003);
+    cr_assert_not(reports_duplicate());
+}

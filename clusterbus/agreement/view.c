@@ -76,9 +76,11 @@ size_t bus_peer_faults_view(const struct bus *bus, struct bus_peer_fault *out, s
         struct bus_peer_fault fault = {.id = node->id,
                                        .is_unreachable = node_is_cut_off_from_me(bus, node),
                                        .is_late = node_answers_late(bus, node),
+                                       .is_duplicated = node_is_duplicated(bus, node),
                                        .delays_confirmations =
                                            peer != NULL && peer_delays_confirmations(bus, peer)};
-        if (count < cap && (fault.is_unreachable || fault.is_late || fault.delays_confirmations))
+        if (count < cap && (fault.is_unreachable || fault.is_late || fault.is_duplicated ||
+                            fault.delays_confirmations))
             out[count++] = fault;
     }
     return count;

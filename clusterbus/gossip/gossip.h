@@ -224,6 +224,11 @@ bool node_answers_late(const struct bus *bus, const struct node *node);
 /* `voucher` has described the node as healthy, while this one waits for its answer. */
 void diagnosis_note_voucher(struct bus *bus, struct node *node, const struct node *voucher);
 void diagnosis_note_pong(struct bus *bus, struct node *node);
+/* A heartbeat with the node's id and this incarnation has arrived on the link. */
+void diagnosis_note_process(struct bus *bus, struct node *node, const struct link *link,
+                            uint64_t incarnation);
+/* Two processes have recently used the node's id at the same time. */
+bool node_is_duplicated(const struct bus *bus, const struct node *node);
 
 /* ---- table_cache.c ---- */
 

@@ -64,6 +64,15 @@ struct node_timing {
     uint64_t minority_ms; /* Since when it has reported that it lacks a majority; 0: it does not. */
 };
 
+/* The processes that have used a node's id: see diagnosis_note_process. */
+struct node_processes {
+    /* Owner: gossip/diagnosis.c */
+    uint64_t latest, previous; /* Their incarnations; 0: none. */
+    uint64_t changed_ms;       /* When `latest` replaced `previous`. */
+    uint64_t duplicate_ms;     /* When two of them last proved to run at once; 0: never. */
+    uint64_t explained_ms;     /* When the log file last said so. */
+};
+
 /* `reporter` suspects the node that has this report. */
 struct failure_report {
     struct node *reporter;
@@ -158,6 +167,7 @@ struct node { // NOLINT(clang-analyzer-optin.performance.Padding): the fields ar
     bool needs_fallback;     /* It has rejected the preferred transport: see transport.c. */
     struct link *in_link;
     struct node_timing timing;
+    struct node_processes processes;
 
     /* Owner: slots/ */
     uint64_t answered_epoch;   /* The current epoch in its last answer to a ping. */

@@ -30,6 +30,9 @@ static const struct metric rows[] = {
      .value = OF(delays_confirmations),
      .help = "Whether that replica delays this primary's confirmed writes, or is kept out of the "
              "in-sync set because it did."},
+    {.name = "duplicated",
+     .value = OF(is_duplicated),
+     .help = "Whether two processes use that node's ID, as after a volume was cloned."},
     METRIC_END,
 };
 

@@ -114,6 +114,27 @@ def test_check_names_a_process_that_runs_from_a_copied_directory(lab):
     assert set(wait_for(finding, 'check names the copy').groups()) == {original.address, copy.address}
 
 
+def test_check_fails_until_the_copy_that_has_ended_the_log_is_stopped(lab):
+    cluster = lab.cluster(3, 1, {'cluster-node-timeout': 60000, 'cluster-ping-interval': 300, 'cluster-metadata-log': 'yes'})
+    wait_in_sync(cluster)
+    entry, primary = cluster.primaries()[:2]
+    original = cluster.replica_of(primary)
+    original_id = original.id
+    copy = lab.cluster_node({'cluster-node-timeout': 60000, 'cluster-metadata-log': 'no'}, start=False)
+    shutil.copy(os.path.join(original.folder, 'nodes.conf'), copy.folder)
+    copy.start()
+    wait_for(lambda: 'The metadata log has ended' in entry.log_text(), 'the copy ends the log', PATIENCE_S)
+    wait_for(lambda: 'Two processes use the ID of node ' + original_id in entry.log_text(), 'the log names the ID', PATIENCE_S)
+    wait_for(lambda: 'duplicated=1' in entry.cluster_info()['cluster_peer_' + original_id], 'a metric names it', PATIENCE_S)
+    for _ in range(3):
+        done = run(DUNLIN_CLI, '--cluster', 'check', entry.address, '--cluster-wait', '1', check=False)
+        assert done.returncode == 1 and 'has the same ID as' in done.stdout, done.stdout
+    copy.kill()
+    wait_for(lambda: entry.cluster_info()['cluster_log_state'] == 'on', 'a new log starts', PATIENCE_S)
+    wait_for(lambda: run(DUNLIN_CLI, '--cluster', 'check', entry.address, check=False).returncode == 0, 'check passes',
+             PATIENCE_S, every=1)
+
+
 def test_fix_and_check_name_the_remedy_when_no_election_is_possible(lab):
     cluster = lab.cluster(3, 1, {'cluster-node-timeout': 60000, 'cluster-ping-interval': 300})
     primary = cluster.owner_of(0)

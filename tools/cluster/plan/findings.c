@@ -573,8 +573,15 @@ static bool has_lost_log(const struct cluster_node *node) {
     return node->facts.has_lost_log;
 }
 
-static bool has_copy(const struct cluster_node *node) {
-    return node->facts.copy_port != 0;
+/* The tool finds the second process only while the members list different addresses for the ID. */
+static void find_duplicates(const struct node_list *nodes, struct findings *out) {
+    for (size_t i = 0; i < nodes->count; i++) {
+        const struct cluster_node *node = nodes->items[i];
+        bool has_copy = node->facts.copy_port != 0;
+        for (size_t k = 0; k < nodes->count && !has_copy; k++)
+            has_copy = peer_faults_has(nodes->items[k], node, PEER_DUPLICATED);
+        if (has_copy) add_about(out, FINDING_DUPLICATE_ID, node, NULL);
+    }
 }
 
 /* A link that both of its nodes report is one finding. */
@@ -640,7 +647,7 @@ void findings_collect(const struct node_list *nodes, const struct finding_option
         if (lacks_leader(nodes)) add(out, FINDING_NO_LEADER);
         find_group(nodes, FINDING_LOG_ENDED, has_lost_log, out);
     }
-    find_nodes(nodes, FINDING_DUPLICATE_ID, has_copy, out);
+    find_duplicates(nodes, out);
     find_nodes(nodes, FINDING_CANNOT_DIAL, cannot_dial, out);
     find_missing_hostnames(nodes, FINDING_NO_HOSTNAME, out);
     if (options->searches_extra) find_extra(nodes, options, out);
@@ -761,6 +768,16 @@ static void describe_waiting_replica(const struct finding *finding, struct buffe
                          is_empty ? "the shard's data" : "the writes that only the primary has");
 }
 
+static void describe_duplicate(const struct finding *finding, struct buffer *out) {
+    const struct node_facts *facts = &finding->nodes[0]->facts;
+    append_sentence(finding, "Node %1 has the same ID as ", out);
+    if (facts->copy_port != 0)
+        buffer_append_format(out, "the process at %s:%d", facts->copy_host, facts->copy_port);
+    else
+        buffer_append_text(out, "another process, whose address is in the members' logs");
+    buffer_append_text(out, ". One of them runs from a copy of the other's directory");
+}
+
 static void describe_waiting_primary(const struct finding *finding, struct buffer *out) {
     append_sentence(finding, "Node %1 serves nothing: a replica may have newer data", out);
     if (finding->node_count < 2) return;
@@ -856,10 +873,7 @@ void finding_describe(const struct finding *finding, struct buffer *out) {
         describe_waiting_primary(finding, out);
         break;
     case FINDING_DUPLICATE_ID:
-        append_sentence(finding, "Node %1 has the same ID as the process at ", out);
-        buffer_append_format(out, "%s:%d. One of them runs from a copy of the other's directory",
-                             finding->nodes[0]->facts.copy_host,
-                             finding->nodes[0]->facts.copy_port);
+        describe_duplicate(finding, out);
         break;
     case FINDING_CUT_LINK:
         append_sentence(finding, "Node %1 can't reach %2", out);

@@ -56,7 +56,12 @@ struct log_facts {
 
 #define PEER_FAULTS_MAX 16u
 
-enum peer_fault_kind { PEER_UNREACHABLE = 1, PEER_LATE = 2, PEER_DELAYS_CONFIRMATIONS = 4 };
+enum peer_fault_kind {
+    PEER_UNREACHABLE = 1,
+    PEER_LATE = 2,
+    PEER_DELAYS_CONFIRMATIONS = 4,
+    PEER_DUPLICATED = 8,
+};
 
 /* The nodes with which a node has trouble: see peer_faults.h. */
 struct peer_faults {

@@ -22,6 +22,7 @@ void peer_faults_read(struct bytes cluster_info, struct peer_faults *out) {
         bytes_to_text(bytes_of(line.data, NODE_ID_LEN), fault->id, sizeof(fault->id));
         fault->kinds = (contains(line, "unreachable=1") ? PEER_UNREACHABLE : 0u) |
                        (contains(line, "late=1") ? PEER_LATE : 0u) |
+                       (contains(line, "duplicated=1") ? PEER_DUPLICATED : 0u) |
                        (contains(line, "delays_confirmations=1") ? PEER_DELAYS_CONFIRMATIONS : 0u);
     }
 }

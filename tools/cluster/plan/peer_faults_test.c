@@ -66,6 +66,12 @@ Test(peer_faults, a_late_node_is_named_with_all_that_report_it) {
            "Node a:1 is slow or loses packets: it often answers late to b:1,c:1");
 }
 
+Test(peer_faults, a_duplicate_id_that_one_member_reports_fails_the_check) {
+    struct node_list nodes = three_nodes("");
+    report(&nodes, 2, INFO LINE(A, "unreachable=0,late=0,delays_confirmations=0,duplicated=1"));
+    expect(&nodes, FINDING_DUPLICATE_ID, true, "Node a:1 has the same ID as another process");
+}
+
 Test(peer_faults, a_truncated_text_yields_only_whole_ids) {
     const char *info = INFO LINE(C, "unreachable=0,late=0,delays_confirmations=1");
     for (size_t len = 0; len <= strlen(info); len++) {
