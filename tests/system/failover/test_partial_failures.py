@@ -85,6 +85,37 @@ def test_a_primary_that_long_commands_keep_late_is_not_replaced(lab):
     assert primary.role() == 'master' and 'is impaired' not in replica.log_text()
 
 
+@pytest.mark.deep
+@pytest.mark.parametrize('mode', [{}, {'cluster-metadata-log': 'yes'}, {'confirm-writes': 'yes'}],
+                         ids=['gossip', 'log', 'confirmed'])
+def test_a_primary_that_saves_under_overload_is_not_replaced(lab, mode):
+    primary, replica = start_shard(lab, {'appendonly': 'yes', 'rdb-key-save-delay': 20}, {**OPTIONS, **mode})
+    if mode:
+        wait_for(lambda: standings(primary)[replica.port] == 'in-sync', 'the replica is in sync', PATIENCE_S)
+    primary.call('DEBUG', 'POPULATE', 20000, '{%s}' % KEY, 1000)
+    primary.call('RPUSH', '{%s}list' % KEY, *range(50000))
+    term = primary.cluster_info()['cluster_my_epoch']
+
+    def sort_and_write():
+        with primary.connect() as client:
+            for number in range(20):
+                client.call('SORT_RO', '{%s}list' % KEY, 'ALPHA', 'LIMIT', 0, 1)
+                client.call('SET', '{%s}:%d' % (KEY, number), 'x' * 100000)
+
+    def is_saving():
+        info = primary.info('persistence')
+        return any(int(info[name]) for name in ('rdb_bgsave_in_progress', 'aof_rewrite_in_progress', 'aof_rewrite_scheduled'))
+    with contextlib.ExitStack() as stack:
+        for _ in range(16):
+            stack.enter_context(repeatedly(sort_and_write))
+        for command in ['BGSAVE', 'BGREWRITEAOF'] * 3:
+            wait_for(lambda: primary.call(command), 'the save begins', PATIENCE_S)
+            wait_for(lambda: not is_saving(), 'the save ends', PATIENCE_S)
+    assert primary.info('persistence')['rdb_last_bgsave_status'] == 'ok'
+    assert (primary.role(), primary.cluster_info()['cluster_my_epoch']) == ('master', term)
+    assert 'is impaired' not in replica.log_text()
+
+
 def test_a_slow_replica_leaves_the_in_sync_set_and_is_named(lab):
     cluster = lab.cluster(3, 1, {**OPTIONS, 'confirm-writes': 'yes'})
     wait_in_sync(cluster)
