@@ -60,6 +60,7 @@ struct log_driver {
     uint64_t members_index; /* Of the view whose members Raft knows. */
     bool is_changed;        /* The view has changed since gossip's tables last showed it. */
     struct node_id leader;
+    uint64_t elected_ms;    /* When an election in any shard was last applied. */
     uint64_t leaderless_ms; /* Since when no leader is known; 0: one is. */
     uint64_t barrier_id;    /* See log_send_barrier; 0: none is under way. */
     uint64_t barrier_ms;

@@ -291,7 +291,7 @@ static bool has_answered_recently(const struct bus *bus, const struct node *vote
 }
 
 /* True when voters with at least half of the weight have answered that the primary does not serve,
- * unless the primaries among them let it keep its role. FAIL overrides them, or it would stop the
+ * unless its backers among them let it keep its role. FAIL overrides them, or it would stop the
  * cluster for good. */
 static bool is_failure_confirmed(const struct bus *bus, const struct node *primary) {
     uint32_t weight = node_is_serving(bus, primary) ? 0 : bus->myself->log.vote_weight;
@@ -302,7 +302,7 @@ static bool is_failure_confirmed(const struct bus *bus, const struct node *prima
         bool sees_it_serve = voter->log.reported.flags & WIRE_LOG_PRIMARY_SERVES;
         if (has_answered && !sees_it_serve) weight += voter->log.vote_weight;
         /* An objection holds until its next answer, unless that is late. */
-        backers += sees_it_serve && voter != primary && node_is_voting(bus, voter) &&
+        backers += sees_it_serve && node_can_back(bus, voter, primary) &&
                    node_contact(bus, voter) == CONTACT_RESPONSIVE && !node_is_late(bus, voter);
     }
     return weight * 2 >= bus->log.total_weight &&

@@ -108,6 +108,7 @@ static void apply(struct bus *bus, uint64_t index, struct bytes bytes) {
             topology_verdict_text(verdict));
     count_stale(bus, index, entry, verdict);
     log->is_changed |= verdict == TOPOLOGY_VALID;
+    if (verdict == TOPOLOGY_VALID && entry.kind == TOPOLOGY_ELECT) log->elected_ms = bus->now_ms;
     if (entry.request_id == log->barrier_id) log->barrier_id = 0;
     for (int i = 0; i < PROPOSER_COUNT; i++)
         if (log->proposals[i].request_id == entry.request_id) log->proposals[i].sent_ms = 0;

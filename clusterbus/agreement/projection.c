@@ -88,6 +88,24 @@ static void show_others(struct bus *bus, struct node *const *primaries) {
     }
 }
 
+static void show_irreplaceable(struct bus *bus, struct node *const *primaries) {
+    const struct topology *view = bus->agreement->log.view;
+    bool before = bus->myself->log.is_irreplaceable;
+    FOR_EACH_NODE (node, bus)
+        node->log.is_irreplaceable = false;
+    for (uint32_t i = 0; i < view->shard_count; i++)
+        if (primaries[i] != NULL && !node_id_is_zero(&view->shards[i].primary))
+            primaries[i]->log.is_irreplaceable = view->shards[i].is_confirming;
+    for (uint32_t i = 0; i < view->member_count; i++) {
+        const struct topology_member *member = &view->members[i];
+        struct node *primary = primaries[member->shard];
+        if (primary != NULL && member->standing != TOPOLOGY_OUTSIDE &&
+            !node_id_equal(&member->id, &primary->id))
+            primary->log.is_irreplaceable = false;
+    }
+    bus->wants_health_check |= before != bus->myself->log.is_irreplaceable;
+}
+
 static struct node *owner_of(const struct topology *view, struct node *const *primaries,
                              uint32_t slot) {
     return view->owners[slot] == TOPOLOGY_NO_SHARD ? NULL : primaries[view->owners[slot]];
@@ -221,6 +239,7 @@ void projection_run(struct bus *bus) {
     struct node **primaries = find_primaries(bus);
     struct node *primary = primaries[my_shard_number(bus)];
     show_others(bus, primaries);
+    show_irreplaceable(bus, primaries);
     show_owners(bus, primaries);
     bool is_promoted = primary == bus->myself && lead(bus, is_same_shard);
     if (primary != bus->myself && primary != NULL) follow(bus, primary, is_same_shard);

@@ -10,6 +10,7 @@
 #define TOGETHER_MS 200u /* Nodes that are stopped together learn of each other within this time. */
 #define RESIGN_MAX_MS 3000u
 #define HOLD_MAX_MS 2500u
+#define SETTLE_MAX_MS 2000u /* After an election: see awaits_other_elections. */
 
 static uint64_t name_digest(const char *name) {
     uint64_t digest = 0;
@@ -163,11 +164,28 @@ static bool take_next_change(struct bus *bus, struct raft_input *out) {
     return false;
 }
 
+/* The fault behind an election may have begun others, whose candidates have counted the present votes.
+ * So votes follow a new primary only after a delay, unless a voter or a planned event needs a change. */
+static bool awaits_other_elections(const struct bus *bus) {
+    uint64_t since_ms = bus->now_ms - bus->agreement->log.elected_ms;
+    if (since_ms >= SETTLE_MAX_MS || since_ms >= bus->config.node_timeout_ms / 2 ||
+        bus->agreement->held.count > 0)
+        return false;
+    FOR_EACH_NODE (node, bus) {
+        if (node->log.vote_weight > 0 &&
+            (node_is_down(bus, node) || !can_vote(bus, node, true, false)))
+            return false;
+    }
+    return true;
+}
+
 /* Returns true when the log has the last change, committed or not. */
 static bool move_votes(struct bus *bus) {
     struct voting *voting = &bus->agreement->voting;
     struct raft_input change;
-    if (bus->agreement->log.is_changed || !has_status_of_all_voters(bus)) return false;
+    if (bus->agreement->log.is_changed || !has_status_of_all_voters(bus) ||
+        awaits_other_elections(bus))
+        return false;
     if (!take_next_change(bus, &change)) {
         voting->barrier_index = 0;
         return true;

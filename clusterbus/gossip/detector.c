@@ -285,7 +285,8 @@ void detector_on_gossip(struct bus *bus, struct node *sender, struct node *node,
         bus_log(bus, LOG_LEVEL_VERBOSE,
                 "Node " ID_FORMAT " reported node " ID_FORMAT " is back online.", sender->id.text,
                 node->id.text);
-    if (sender != NULL && entry->ping_sent_s == 0 && node_is_late(bus, node))
+    if (sender != NULL && entry->ping_sent_s == 0 &&
+        (node_is_late(bus, node) || node_state(node) != NODE_ALIVE))
         diagnosis_note_voucher(bus, node, sender);
     /* A recent pong to the sender postpones this node's own ping, unless anyone suspects the node. */
     if (node_has_open_ping(node) || entry->pong_received_s == 0) return;

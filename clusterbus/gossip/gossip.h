@@ -61,7 +61,7 @@ struct cluster_health {
     uint64_t first_check_ms;
     uint64_t minority_ms;  /* When this node last reached no majority, or was stalled. */
     bool lacks_majority;   /* At the last check. */
-    bool awaits_failover;  /* The state is ok although a primary with slots has failed. */
+    bool depends_on_time;  /* The state may change without an event, so each tick checks it. */
     bool has_served;       /* The state has been ok while this process was a primary. */
     bool is_new_primary;   /* The state has not been ok since this node's promotion. */
     uint64_t announced_ms; /* When it pinged the other primaries about that; 0: not yet. */

@@ -6,6 +6,7 @@
 #define REJOIN_DELAY_MAX_MS 5000u
 #define ANNOUNCE_MAX_MS 500u
 #define FAILOVER_MIN_MS 2000u
+#define VOUCHED_TIMEOUTS 2u /* Gossip mentions a node only now and then. */
 
 bool health_had_minority(const struct bus *bus) {
     uint64_t delay_ms = later_of(bus->config.node_timeout_ms, REJOIN_DELAY_MIN_MS);
@@ -19,10 +20,18 @@ bool health_can_be_replaced(const struct bus *bus) {
             bus->myself->log.vote_weight * 2u < bus->log.total_weight);
 }
 
+/* Other nodes have declared this voter failed, but it still answers this node. */
+static bool answers_despite_fail(const struct bus *bus, const struct node *node) {
+    return node->log.vote_weight > 0 && node_state(node) == NODE_FAILED &&
+           node_is_connected(node) && node_answered_ms(node) != 0 && !node_is_late(bus, node) &&
+           bus->now_ms - node_packet_ms(node) <= bus->config.node_timeout_ms;
+}
+
 /* An overdue node counts only while this one has a leader of the log, which a minority would lack. */
 static bool is_in_contact(const struct bus *bus, const struct node *node) {
     bool has_leader = bus->log.status.flags & WIRE_LOG_HAS_LEADER;
-    return node_presence(bus, node) >= (has_leader ? PRESENCE_OVERDUE : PRESENCE_PRESENT);
+    return node_presence(bus, node) >= (has_leader ? PRESENCE_OVERDUE : PRESENCE_PRESENT) ||
+           answers_despite_fail(bus, node);
 }
 
 bool health_misses_replica(const struct bus *bus) {
@@ -33,9 +42,19 @@ bool health_misses_replica(const struct bus *bus) {
     return false;
 }
 
+/* A backer that has a leader would report an election's result. An irreplaceable primary needs only
+ * one, so that one's status must be recent, unless this node has a leader itself. */
+static bool is_my_backer(const struct bus *bus, const struct node *node) {
+    if (!node_can_back(bus, node, bus->myself) || node_presence(bus, node) != PRESENCE_PRESENT ||
+        !(node->log.reported.flags & WIRE_LOG_HAS_LEADER))
+        return false;
+    return !bus->myself->log.is_irreplaceable || bus->log.status.flags & WIRE_LOG_HAS_LEADER ||
+           bus->now_ms - node->log.reported_ms <= bus->config.node_timeout_ms;
+}
+
 /* A majority of the log's voters is enough. Without it, a majority of the primaries is, unless the
  * missing voters could be electing a replica of this node. They can even if they refuse connections.
- * Primaries that have a leader would object to that election, and would report its result. */
+ * Backers would object to that election. */
 static bool reaches_majority(const struct bus *bus) {
     uint32_t primaries = 0;
     uint32_t present_primaries = 0;
@@ -47,9 +66,7 @@ static bool reaches_majority(const struct bus *bus) {
         primaries += node_is_voting(bus, node);
         present_primaries +=
             node_is_voting(bus, node) && node_presence(bus, node) != PRESENCE_ABSENT;
-        backers += node != bus->myself && node_is_voting(bus, node) &&
-                   node_presence(bus, node) == PRESENCE_PRESENT &&
-                   node->log.reported.flags & WIRE_LOG_HAS_LEADER;
+        backers += is_my_backer(bus, node);
         if (node->log.vote_weight == 0) continue;
         *(is_in_contact(bus, node) ? &present_weight : &missing_weight) += node->log.vote_weight;
     }
@@ -71,13 +88,23 @@ static bool may_be_replaced_soon(const struct bus *bus, const struct node *prima
     return false;
 }
 
+/* FAIL ends only by the node's own answer, which can't cross a cut link. But the log's votes may have
+ * moved since, so that the primary keeps its role. The nodes that reach it then clear the flag. */
+static bool is_cleared_by_others(const struct bus *bus, const struct node *primary) {
+    uint64_t vouched_ms = node_vouched_ms(primary);
+    return bus->log.total_weight > 0 && vouched_ms > node_failed_ms(primary) + LATE_MS &&
+           bus->now_ms - vouched_ms <= bus->config.node_timeout_ms * VOUCHED_TIMEOUTS;
+}
+
 /* A node keeps serving while another shard fails over, so that the healthy shards don't stop. */
 static bool check_coverage(struct bus *bus) {
     struct cluster_health *health = &bus->gossip->health;
     FOR_EACH_NODE (node, bus) {
         if (node_state(node) != NODE_FAILED || node_slot_count(bus, node) == 0) continue;
-        if (!health->is_ok || !may_be_replaced_soon(bus, node)) return false;
-        health->awaits_failover = true;
+        if (!is_cleared_by_others(bus, node) &&
+            (!health->is_ok || !may_be_replaced_soon(bus, node)))
+            return false;
+        health->depends_on_time = true;
     }
     return slot_map_assigned_count(bus->slots) == BUS_SLOT_COUNT;
 }
@@ -143,7 +170,7 @@ bool health_awaits_pongs(const struct bus *bus) {
 }
 
 void health_tick(struct bus *bus) {
-    bus->wants_health_check |= !bus->gossip->health.is_ok || bus->gossip->health.awaits_failover;
+    bus->wants_health_check |= !bus->gossip->health.is_ok || bus->gossip->health.depends_on_time;
 }
 
 static void note_majority(struct bus *bus, bool has_majority) {
@@ -166,7 +193,9 @@ void health_update(struct bus *bus) {
         return;
     bool has_majority = reaches_majority(bus);
     note_majority(bus, has_majority);
-    health->awaits_failover = false;
+    health->depends_on_time = false;
+    FOR_EACH_OTHER_NODE (node, bus)
+        health->depends_on_time |= answers_despite_fail(bus, node);
     bool is_ok = has_majority && (!bus->config.require_full_coverage || check_coverage(bus)) &&
                  !bus_awaits_successor(bus) && !bus->plan.is_forming;
     /* After a manual failover no node has the cluster as down, so there is nothing to announce. */

@@ -105,8 +105,9 @@ struct node_log {
     uint64_t elected_ms;  /* When the log last showed a new term with this node as the primary. */
     uint64_t restarted_ms; /* When the log last showed a new process of this shard member. */
     bool is_member;
-    uint8_t vote_weight; /* 0: it is not a voter. */
-    bool is_confirming;  /* Its shard is. */
+    uint8_t vote_weight;   /* 0: it is not a voter. */
+    bool is_confirming;    /* Its shard is. */
+    bool is_irreplaceable; /* It leads a confirming shard, whose in-sync set has no other member. */
     bool is_introduced;
     bool is_released; /* This node is its primary, and does not wait for its acknowledgements. */
     uint32_t stale_count; /* Its latest entries about slots that failed only for being stale. */
@@ -331,12 +332,21 @@ static inline uint32_t primary_quorum(const struct bus *bus) {
     return slot_map_owner_count(bus->slots) / 2 + 1;
 }
 
-/* Whether a primary that so many other primaries reach keeps its role, even against the log's voters.
- * It would by gossip, and a failover would lose the writes that it has not had confirmed. */
+/* Whether the node counts as a *backer* of that primary while it reaches it. */
+static inline bool node_can_back(const struct bus *bus, const struct node *node,
+                                 const struct node *primary) {
+    if (node == primary) return false;
+    return primary->log.is_irreplaceable ? node->log.vote_weight > 0 : node_is_voting(bus, node);
+}
+
+/* Whether a primary with so many backers keeps its role, even against the log's voters. If its shard
+ * is not confirming, gossip would keep it, and a failover would lose writes. If it is irreplaceable,
+ * the log would refuse every candidate. */
 static inline bool primary_keeps_role(const struct bus *bus, const struct node *primary,
                                       uint32_t backers) {
-    return node_is_voting(bus, primary) && !primary->log.is_confirming && backers > 0 &&
-           backers + 1 >= primary_quorum(bus);
+    if (!node_is_voting(bus, primary) || backers == 0) return false;
+    return primary->log.is_confirming ? primary->log.is_irreplaceable
+                                      : backers + 1 >= primary_quorum(bus);
 }
 
 static inline bool node_is_in_my_shard(const struct bus *bus, const struct node *node) {

@@ -78,12 +78,12 @@ static bool may_be_alive(const struct bus *bus, const struct node *node) {
             suspecting_weight(bus, node) * 2 < bus->log.total_weight);
 }
 
-/* Whether the primary and the living primaries that don't report it are a majority. */
-static bool is_backed_by_primaries(const struct bus *bus, const struct node *node) {
+/* Its backers are the living nodes that don't report it. */
+static bool is_backed(const struct bus *bus, const struct node *node) {
     uint32_t backers = 0;
     uint32_t at;
     FOR_EACH_OTHER_NODE (other, bus)
-        backers += other != node && node_is_voting(bus, other) && !find_report(node, other, &at) &&
+        backers += node_can_back(bus, other, node) && !find_report(node, other, &at) &&
                    may_be_alive(bus, other);
     return primary_keeps_role(bus, node, backers);
 }
@@ -101,7 +101,7 @@ enum quorum reports_find_quorum(const struct bus *bus, const struct node *node) 
     for (uint32_t i = 0; i < node->report_count; i++)
         primaries += node_is_voting(bus, node->reports[i].reporter);
     if (suspecting_weight(bus, node) > bus->log.total_weight / 2)
-        return is_backed_by_primaries(bus, node) ? QUORUM_NONE : QUORUM_FULL;
+        return is_backed(bus, node) ? QUORUM_NONE : QUORUM_FULL;
     if (primaries < primary_quorum(bus) || reaches_most_voters(bus)) return QUORUM_NONE;
     return bus->log.total_weight > 0 ? QUORUM_LOCAL : QUORUM_FULL;
 }

@@ -6,6 +6,7 @@
  * covers all six positions of the leader. Sets that leave no core have no promise, and are skipped.
  *
  *   DUNLIN_CUTS_EVERY=50     runs one of so many cases; 1 by default
+ *   DUNLIN_CUTS_FIRST=7      begins with that case, so that 50 such runs cover all; 0 by default
  *   DUNLIN_CUTS_MODE=gossip  only this mode: see modes[]
  *   DUNLIN_CUTS_SET=1234     only this set, with a trace
  */
@@ -40,6 +41,14 @@ static const struct mode {
     {"confirmed", true, SIM_CONFIRMS_ALL},
 };
 
+/* Each of these has revealed a fault, so a sample includes them. */
+static const uint32_t regression_sets[] = {
+    2230,  /* Votes move to a primary that nodes without a link to it keep as failed. */
+    4231,  /* Votes move between two elections. */
+    6547,  /* Votes move away from a primary that has removed its replica. */
+    31619, /* The voters that make up a primary's majority are declared failed by others. */
+};
+
 static const uint8_t orders[][SHARDS] = {{0, 1, 2}, {0, 2, 1}, {1, 0, 2},
                                          {1, 2, 0}, {2, 0, 1}, {2, 1, 0}};
 
@@ -71,6 +80,12 @@ static bool is_canonical(uint32_t set, const struct mode *mode, uint32_t leader)
         if (!moves_leader && renumber(set, orders[i]) < set) return false;
     }
     return true;
+}
+
+static bool is_regression(uint32_t set) {
+    for (size_t i = 0; i < ARRAY_COUNT(regression_sets); i++)
+        if (regression_sets[i] == set) return true;
+    return false;
 }
 
 /* Returns a whole cluster with this leader, or NULL. */
@@ -129,6 +144,7 @@ static enum outcome fork_case(struct sim *sim, uint32_t set, bool explains) {
 static bool run_mode(const struct mode *mode, uint32_t leader) {
     uint32_t only = number_from_environment("DUNLIN_CUTS_SET", 0);
     uint32_t every = number_from_environment("DUNLIN_CUTS_EVERY", 1);
+    uint32_t first = number_from_environment("DUNLIN_CUTS_FIRST", 0);
     uint32_t counts[OUTCOME_COUNT] = {0};
     struct sim *sim = create_cluster(mode, leader, only != 0);
     if (sim == NULL) {
@@ -136,9 +152,10 @@ static bool run_mode(const struct mode *mode, uint32_t leader) {
         return false;
     }
     for (uint32_t set = 1, number = 0; set < 1u << LINKS; set++) {
-        bool is_due =
-            only != 0 ? set == only
-                      : is_canonical(set, mode, leader) && (every <= 1 || number++ % every == 0);
+        bool is_due = only != 0 ? set == only
+                                : is_canonical(set, mode, leader) &&
+                                      (every <= 1 || number++ % every == first);
+        is_due |= only == 0 && first == 0 && is_regression(set);
         if (is_due) counts[fork_case(sim, set, counts[OUTCOME_BROKEN] < FAILURES_SHOWN)]++;
     }
     const char *led = leader < SHARDS ? ", led by a primary" : ", led by a replica";
