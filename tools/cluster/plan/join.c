@@ -34,11 +34,6 @@ static size_t count_known(const struct node_list *view, const struct node_view *
     return count;
 }
 
-bool join_knows_all(const struct node_list *view, const struct node_view *views,
-                    size_t view_count) {
-    return count_known(view, views, view_count) == view_count;
-}
-
 static void add_open(const struct open_slots *open, struct slot_set *out) {
     for (size_t i = 0; i < open->count; i++)
         slot_set_add(out, open->items[i].slot);

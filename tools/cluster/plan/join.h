@@ -19,13 +19,10 @@ struct node_view {
 /* True when the view lists the node by its id and with an address. */
 MUST_USE bool join_knows(const struct node_list *view, const struct cluster_node *node);
 
-/* True when the view lists every node that has a view, with its own id and an address. Other nodes
- * in the list (in a handshake, failed, about to be forgotten) do not count, since they may stay. */
-MUST_USE bool join_knows_all(const struct node_list *view, const struct node_view *views,
-                             size_t view_count);
-
 /* What one view says of the join; small, unlike the view. */
 struct join_word {
+    /* It lists every node that has a view, with its own id and an address. Other nodes in the list (in
+     * a handshake, failed, about to be forgotten) do not count, since they may stay. */
     bool knows_all;
     size_t known_count;
     bool is_replica;
