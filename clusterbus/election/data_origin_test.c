@@ -369,6 +369,22 @@ Test(data_origin, a_primary_that_lost_its_data_asks_to_be_replaced) {
     fixture_end(&f);
 }
 
+Test(data_origin, a_file_without_an_offset_yields_to_no_replica_that_may_lack_confirmed_writes) {
+    for (int is_out_of_sync = 0; is_out_of_sync <= 1; is_out_of_sync++) {
+        struct fixture f;
+        fixture_start(&f, fixture_three_primaries);
+        f.facts.history = (struct bus_history){7, 100, 6, 100};
+        fixture_tick(&f);
+        fixture_load(&f, BUS_LOADED_LOG);
+        receive_data_status(
+            &f, 'd',
+            (struct wire_data_status){.flags = is_out_of_sync ? WIRE_DATA_IS_OUT_OF_SYNC : 0,
+                                      .history = {7, 150, 6, 100}});
+        cr_assert_eq(reports_own_failure(&f), !is_out_of_sync);
+        fixture_end(&f);
+    }
+}
+
 Test(data_origin, files_without_keys_are_data) {
     struct fixture f;
     fixture_start(&f, fixture_three_primaries);

@@ -138,6 +138,17 @@ static bool may_need_failed_replica(const struct bus *bus, const struct restart_
     return (bus->facts.confirms_some || bus->log.is_confirming) && !data->is_from_aof;
 }
 
+/* An append-only file that names no offset seems behind any replica, although only a power cut can
+ * shorten it. That is no reason to prefer a replica that may lack confirmed writes. */
+static bool has_newer_data(const struct bus *bus, const struct node *replica,
+                           const struct restart_facts *facts) {
+    const struct own_data *data = &bus->gossip->data;
+    bool is_offset_unknown =
+        data->is_from_aof && data->log_end.offset == 0 && facts->loaded_offset > 0;
+    if (is_offset_unknown && replica->data.flags & WIRE_DATA_IS_OUT_OF_SYNC) return false;
+    return offset_of(bus, replica) > facts->loaded_offset;
+}
+
 /* A replica that has reported its data counts even if it is silent now, but after those that answer. */
 static bool is_better_successor(const struct bus *bus, const struct node *a, const struct node *b) {
     int order = (node_contact(bus, a) <= CONTACT_SLOW) - (node_contact(bus, b) <= CONTACT_SLOW);
@@ -160,7 +171,7 @@ static const struct node *survey_replicas(const struct bus *bus, struct restart_
             facts->is_replica_silent |= !has_answered && facts->waited_ms < SURVEY_MS;
         } else if (!has_answered || node->claims_primary) {
             facts->is_replica_silent |= !bus->config.allow_data_loss;
-        } else if (offset_of(bus, node) > facts->loaded_offset) {
+        } else if (has_newer_data(bus, node, facts)) {
             if (best == NULL || is_better_successor(bus, node, best)) best = node;
         }
     }
