@@ -10,7 +10,7 @@
 #define TOGETHER_MS 200u /* Nodes that are stopped together learn of each other within this time. */
 #define RESIGN_MAX_MS 3000u
 #define HOLD_MAX_MS 2500u
-#define SETTLE_MAX_MS 2000u /* After an election: see awaits_other_elections. */
+#define SETTLE_MAX_MS 2000u /* After an election: see postpones_changes. */
 
 static uint64_t name_digest(const char *name) {
     uint64_t digest = 0;
@@ -164,16 +164,18 @@ static bool take_next_change(struct bus *bus, struct raft_input *out) {
     return false;
 }
 
-/* The fault behind an election may have begun others, whose candidates have counted the present votes.
- * So votes follow a new primary only after a delay, unless a voter or a planned event needs a change. */
-static bool awaits_other_elections(const struct bus *bus) {
+/* Whether the votes stay although a new primary would get more of them. In a partial partition, moving
+ * them could take the majority from a primary that serves. And the fault behind an election may have
+ * begun others, whose candidates have counted the present votes. A planned event can't wait, and
+ * neither can the removal of a voter. */
+static bool postpones_changes(const struct bus *bus) {
     uint64_t since_ms = bus->now_ms - bus->agreement->log.elected_ms;
-    if (since_ms >= SETTLE_MAX_MS || since_ms >= bus->config.node_timeout_ms / 2 ||
-        bus->agreement->held.count > 0)
-        return false;
+    bool is_settling = since_ms < SETTLE_MAX_MS && since_ms < bus->config.node_timeout_ms / 2;
+    bool keeps_votes = is_partitioned_partly(bus);
+    if (!(is_settling || keeps_votes) || bus->agreement->held.count > 0) return false;
     FOR_EACH_NODE (node, bus) {
-        if (node->log.vote_weight > 0 &&
-            (node_is_down(bus, node) || !can_vote(bus, node, true, false)))
+        if (node->log.vote_weight == 0) continue;
+        if (!can_vote(bus, node, true, keeps_votes) || (!keeps_votes && node_is_down(bus, node)))
             return false;
     }
     return true;
@@ -183,8 +185,7 @@ static bool awaits_other_elections(const struct bus *bus) {
 static bool move_votes(struct bus *bus) {
     struct voting *voting = &bus->agreement->voting;
     struct raft_input change;
-    if (bus->agreement->log.is_changed || !has_status_of_all_voters(bus) ||
-        awaits_other_elections(bus))
+    if (bus->agreement->log.is_changed || !has_status_of_all_voters(bus) || postpones_changes(bus))
         return false;
     if (!take_next_change(bus, &change)) {
         voting->barrier_index = 0;

@@ -44,6 +44,7 @@ static const struct mode {
 /* Each of these has revealed a fault, so a sample includes them. */
 static const uint32_t regression_sets[] = {
     2230,  /* Votes move to a primary that nodes without a link to it keep as failed. */
+    2483,  /* Votes move to a new primary, and away from a primary that serves. */
     4231,  /* Votes move between two elections. */
     6547,  /* Votes move away from a primary that has removed its replica. */
     31619, /* The voters that make up a primary's majority are declared failed by others. */
