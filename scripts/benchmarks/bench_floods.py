@@ -9,6 +9,7 @@ import dataclasses
 import json
 import os
 import platform
+import re
 import resource
 import struct
 import subprocess
@@ -41,6 +42,7 @@ class Flood:
 SHORT_SEARCH = ('LPOS', 'short', 'missing')
 SCRIPT = ('EVAL', "for i = 1, 200 do redis.call('LLEN', KEYS[1]) end", '1', 'short')
 GET = ('GET', 'read:__rand_int__')
+READS = Flood(READERS, GET, ('--rps', str(RATE), '--arrival', 'poisson', '--max-backlog', str(WAIT_MAX_S)), is_quiet=True)
 KINDS = {
     'many connections': Flood(1000, SHORT_SEARCH),
     'many connections, GET': Flood(1000, GET),
@@ -60,7 +62,6 @@ class Target:
     owner: Server  # It has the keys.
     entry: Server  # It has the connections.
     words: list[str]
-    quiet_user: str
 
 
 def fill(server: Server) -> None:
@@ -86,7 +87,7 @@ def start(stack: contextlib.ExitStack, bench: Bench, product: Product, column: s
         wait_for(lambda: owner.is_in_cluster() and entry.is_in_cluster(), 'the cluster')
         words = ['-p', str(port + 4)]
     fill(owner)
-    return Target(column, owner, entry, words, 'default' if column == ONE_USER else 'quiet')
+    return Target(column, owner, entry, words)
 
 
 def shorten_slice() -> None:
@@ -126,35 +127,39 @@ def await_connections(target: Target, process: subprocess.Popen[str], count: int
     wait_for(lambda: process.poll() is not None or opened() - first >= count, 'the connections of the flood')
 
 
+def calls_of(target: Target, flood: Flood) -> int:
+    found = re.search(rb'cmdstat_%s:calls=(\d+)' % flood.command[0].lower().encode(), target.owner.call('INFO', 'commandstats'))
+    return int(found[1]) if found else 0
+
+
+def measure_beside(bench: Bench, target: Target, flood: Flood, user: str, other: Flood,
+                   seconds: float) -> tuple[Any, float, float]:
+    """Runs `other` during a flood. Returns its result, the calls a second of the flood's command, and the server's CPU use."""
+    with client(bench, target, 'default', flood, WAIT_MAX_S) as load:
+        await_connections(target, load, flood.connections)
+        before = calls_of(target, flood)
+        wait_for(lambda: load.poll() is not None or calls_of(target, flood) > before, 'the flood')
+        before, began, cpu_s = calls_of(target, flood), time.monotonic(), target.owner.own_cpu_seconds()
+        with client(bench, target, 'default' if target.column == ONE_USER else user, other, seconds) as process:
+            result = result_of(process)
+        calls, elapsed_s = calls_of(target, flood) - before, time.monotonic() - began
+        if load.poll() is not None:
+            raise Failure(f'the flood has ended: {load.communicate()[1][-400:]}')
+        return result, calls / elapsed_s, (target.owner.own_cpu_seconds() - cpu_s) / elapsed_s
+
+
 def measure_flood(bench: Bench, target: Target, flood: Flood | None, seconds: float) -> dict[str, float]:
-    """The flood begins before the GETs, and ends after them."""
-    reads = Flood(READERS, GET, ('--rps', str(RATE), '--arrival', 'poisson', '--max-backlog', str(WAIT_MAX_S)), is_quiet=True)
-    with contextlib.ExitStack() as stack:
-        if flood:
-            load = stack.enter_context(client(bench, target, 'default', flood, seconds + 0.7))
-            await_connections(target, load, flood.connections)
-        began, cpu_s = time.monotonic(), target.owner.own_cpu_seconds()
-        quiet = result_of(stack.enter_context(client(bench, target, target.quiet_user, reads, seconds)))
-        figures = {P99: quiet['latency_us']['p99'] / 1000}
-        if flood:
-            figures[BUSY] = 100 * (target.owner.own_cpu_seconds() - cpu_s) / (time.monotonic() - began)
-            figures[FLOOD_RATE] = result_of(load)['rps']
-    return figures
+    if flood is None:
+        with client(bench, target, 'default' if target.column == ONE_USER else 'quiet', READS, seconds) as process:
+            return {P99: result_of(process)['latency_us']['p99'] / 1000}
+    quiet, rate, cpu_use = measure_beside(bench, target, flood, 'quiet', READS, seconds)
+    return {P99: quiet['latency_us']['p99'] / 1000, FLOOD_RATE: rate - (RATE if flood.command == GET else 0), BUSY: 100 * cpu_use}
 
 
 def measure_contest(bench: Bench, target: Target, command: tuple[str, ...], seconds: float) -> dict[str, float]:
     """Both users send the same command, so their shares of the calls are their shares of the time."""
-    def calls() -> int:
-        return int(target.owner.info('commandstats', f'cmdstat_{command[0].lower()}').split(',')[0].removeprefix('calls='))
-
-    with client(bench, target, 'default', Flood(1000, command), WAIT_MAX_S) as load:
-        await_connections(target, load, 1000)
-        wait_for(lambda: f'cmdstat_{command[0].lower()}:'.encode() in target.owner.call('INFO', 'commandstats'), 'the flood')
-        with client(bench, target, 'default' if target.column == ONE_USER else 'other', Flood(10, command), seconds) as small:
-            began, before = time.monotonic(), calls()
-            rate = result_of(small)['rps']
-            all_rate = (calls() - before) / (time.monotonic() - began)
-    return {SHARE: 100 * rate / all_rate}
+    small, rate, _ = measure_beside(bench, target, Flood(1000, command), 'other', Flood(10, command), seconds)
+    return {SHARE: 100 * small['rps'] / rate}
 
 
 def measure(bench: Bench, kinds: Sequence[str], transports: Sequence[str], seconds: float) -> tuple[Tables, list[str]]:
