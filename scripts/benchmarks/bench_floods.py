@@ -31,6 +31,10 @@ SHARE = 'share of the user with 10 connections beside one with 1,000, %'
 TRANSPORTS = ('epoll', 'io_uring', 'tls', 'forwarding')
 
 
+class Unanswered(Failure):
+    """Without fair shares, a flood may delay requests beyond the end of the measurement."""
+
+
 @dataclasses.dataclass(frozen=True)
 class Flood:
     connections: int
@@ -113,6 +117,8 @@ def client(bench: Bench, target: Target, user: str, flood: Flood, seconds: float
 
 def result_of(process: subprocess.Popen[str]) -> Any:
     output, complaints = process.communicate(timeout=WAIT_MAX_S)
+    if process.returncode != 0 and 'got no reply' in complaints:
+        raise Unanswered('some requests got no reply in time')
     if process.returncode != 0:
         raise Failure(f'a client has failed: {complaints[-400:]}')
     return json.loads(output)['tests'][0]
@@ -182,5 +188,8 @@ def measure(bench: Bench, kinds: Sequence[str], transports: Sequence[str], secon
                         for title, figure in figures.items():
                             tables.add(title, row, target.column, figure)
                     except (Failure, OSError) as failure:
-                        failures.append(f'{row} on {target.column}: {failure}')
+                        if isinstance(failure, Unanswered) and target.column != bench.products[-1].name:
+                            print(f'no figure for {row} on {target.column}: {failure}')
+                        else:
+                            failures.append(f'{row} on {target.column}: {failure}')
     return tables, failures
