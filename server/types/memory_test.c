@@ -8,7 +8,12 @@
 #include "server/keyspace/large_keys.h"
 #include "server/types/registry.h"
 
-enum { ROUNDS = 24, ARGUMENTS_MAX = 16, NAMES = 700, LONG_BYTES = 40000 };
+enum { ROUNDS = 24, ARGUMENTS_MAX = 16, NAMES = 700 };
+#ifdef DUNLIN_JEMALLOC
+enum { LONG_BYTES = 40000 };
+#else
+enum { LONG_BYTES = 3000 }; /* Without size classes, a tree rounds the size of a large leaf. */
+#endif
 
 static struct data_type_options options = {
     .hash_max_listpack_entries = 16,
