@@ -179,7 +179,8 @@ static void run_job(struct pool *pool, struct pool_thread *thread, struct pool_j
     cpu_budget_end(&thread->meter);
     pthread_mutex_lock(&pool->mutex);
     fair_shares_charge(&pool->shares, thread->share, elapsed_us);
-    thread->has_job = thread->is_about_free = false;
+    thread->has_job = false;
+    thread->is_about_free = false;
     pool->long_count -= thread->has_long_job;
     thread->has_long_job = false;
     if (thread->trial_us == 0) note_work(pool, thread->work_us);
