@@ -26,7 +26,7 @@ static uint64_t order_of(const void *state, struct bytes key) {
 
 struct label_index *label_index_create(uint64_t seed) {
     struct label_index *index = mem_alloc(sizeof(*index));
-    *index = (struct label_index){.seed = seed, .hasher = {order_of, index}};
+    *index = (struct label_index){.seed = seed, .hasher = {.order = order_of, .state = index}};
     mutex_init(&index->lock, LOCK_LEAF);
     return index;
 }
