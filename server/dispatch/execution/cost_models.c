@@ -128,7 +128,7 @@ uint64_t cost_of_cloning(const struct cost_query *query) {
     const struct record *record = cost_record(query, 0);
     if (record == NULL) return 0;
     return cost_product(type_of(query, record)->free_effort(record), query->command->cost.unit_ns) +
-           cost_of_copying(value_bytes(query, record));
+           cost_of_copying(type_of(query, record)->memory_used(record));
 }
 
 uint64_t cost_of_union(const struct cost_query *query) {

@@ -200,8 +200,8 @@ static inline bool charge_search(struct work_budget *budget, uint64_t index) {
 }
 
 /* The index of the first element from the head that equals `element`, or -1. */
-static int64_t find_element(const struct record *record, struct bytes element,
-                            struct work_budget *budget) {
+static FLATTEN int64_t find_element(const struct record *record, struct bytes element,
+                                    struct work_budget *budget) {
     struct list_cursor cursor;
     char scratch[NUMBER_TEXT_MAX];
     int64_t index = 0;
@@ -245,8 +245,8 @@ void list_linsert(struct command_context *context) {
 
 /* Removes up to `limit` elements that equal `element`. The indexes are collected first and then
  * removed from the end, so that only the affected leaves change. */
-static uint64_t remove_equal(struct record *record, struct bytes element, uint64_t limit,
-                             bool from_tail, struct work_budget *budget) {
+static FLATTEN uint64_t remove_equal(struct record *record, struct bytes element, uint64_t limit,
+                                     bool from_tail, struct work_budget *budget) {
     struct list_cursor cursor;
     char scratch[NUMBER_TEXT_MAX];
     struct buffer indexes = {0};
@@ -370,9 +370,10 @@ static bool parse_position_options(struct command_context *context,
 }
 
 /* Replies with the positions of matches while searching. Returns how many. */
-static uint64_t reply_positions(struct command_context *context, const struct record *record,
-                                const struct position_options *options,
-                                struct work_budget *budget) {
+static FLATTEN uint64_t reply_positions(struct command_context *context,
+                                        const struct record *record,
+                                        const struct position_options *options,
+                                        struct work_budget *budget) {
     bool from_tail = options->rank < 0;
     uint64_t to_skip = (uint64_t)llabs(options->rank) - 1;
     uint64_t wanted = options->count < 0    ? 1
