@@ -10,6 +10,7 @@
 #include "server/dispatch/execution/commit_internal.h"
 #include "server/dispatch/execution/effects_internal.h"
 #include "server/dispatch/stats/key_growth.h"
+#include "server/dispatch/stats/unseen_reads.h"
 #include "server/journal/time_marks.h"
 #include "server/keyspace/access.h"
 #include "server/keyspace/key.h"
@@ -137,8 +138,12 @@ struct record *context_look_up(struct command_context *context, const struct key
 
 struct record *context_find(struct command_context *context, const struct key *key) {
     struct record *record = look_up(context, key);
-    if (record != NULL && !context->session->is_no_touch && !memory_is_lrm(&context->types->memory))
+    if (record == NULL) return NULL;
+    if (UNLIKELY(context->session->is_no_touch)) {
+        unseen_reads_add(context, key, record);
+    } else if (!memory_is_lrm(&context->types->memory)) {
         note_use(context, record);
+    }
     return record;
 }
 

@@ -14,6 +14,7 @@
 #include "server/dispatch/stats/key_usage.h"
 #include "server/dispatch/stats/refused_clients.h"
 #include "server/dispatch/stats/slot_costs.h"
+#include "server/dispatch/stats/unseen_reads.h"
 
 struct dispatcher *dispatcher_create(const struct dispatch_options *options) {
     struct dispatcher *dispatcher = mem_alloc_aligned_zero(sizeof(*dispatcher), CACHE_LINE);
@@ -38,6 +39,7 @@ struct dispatcher *dispatcher_create(const struct dispatch_options *options) {
     mutex_init(&dispatcher->monitors_lock, LOCK_MONITORS);
     tracking_init(&dispatcher->tracking);
     dispatcher->refused_clients = refused_clients_create();
+    dispatcher->unseen_reads = unseen_reads_create();
     databases_serve(dispatcher->databases);
     databases_set_readers(dispatcher->databases, long_reply_before_change,
                           long_reply_before_parting, dispatcher);
@@ -60,6 +62,7 @@ void dispatcher_destroy(struct dispatcher *dispatcher) {
     destroy_offloading(&dispatcher->offloading);
     tracking_forget_all(dispatcher);
     tracking_deinit(&dispatcher->tracking);
+    unseen_reads_destroy(dispatcher->unseen_reads);
     refused_clients_destroy(dispatcher->refused_clients);
     recent_changes_deinit(&dispatcher->recent_changes);
     pthread_mutex_destroy(&dispatcher->workers_lock);

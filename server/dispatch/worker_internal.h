@@ -321,6 +321,7 @@ struct dispatcher {
     _Atomic uint64_t holds_long_until_ms;
 
     struct refused_clients *refused_clients;
+    struct unseen_reads *unseen_reads;
 
     struct recent_changes recent_changes CACHE_ALIGNED;
     _Atomic uint64_t release_count CACHE_ALIGNED; /* See dispatcher_room_epoch. */

@@ -1,12 +1,18 @@
 #include "server/patterns/key_sample.h"
 
+#include <math.h>
+
 #include "server/base/check.h"
+#include "server/base/glob.h"
 #include "server/base/mem.h"
 #include "server/base/minmax.h"
 #include "server/base/rng.h"
 #include "server/patterns/patterns_internal.h"
 
-enum { MEAN_NAME_MAX = 96 }; /* Longer names make the sample smaller. */
+enum {
+    MEAN_NAME_MAX = 96, /* Longer names make the sample smaller. */
+    UNSEEN_KEYS = 2,    /* The variance is that of a sample with so many more keys. */
+};
 
 struct entry {
     double bytes;
@@ -15,9 +21,9 @@ struct entry {
     uint32_t db;
     uint32_t name_offset;
     uint16_t name_len;
+    uint8_t use; /* enum key_use */
     bool is_cut : 1;
     bool has_ttl : 1;
-    bool is_idle : 1;
     bool is_certain : 1;
 };
 
@@ -61,7 +67,7 @@ static struct entry entry_of(const struct offered_key *key) {
     return (struct entry){.bytes = (double)key->bytes,
                           .db = key->db,
                           .has_ttl = key->has_ttl,
-                          .is_idle = key->is_idle,
+                          .use = (uint8_t)key->use,
                           .is_certain = key->is_certain};
 }
 
@@ -157,6 +163,7 @@ void key_sample_add_time(struct key_sample *sample, const struct offered_key *ke
     uint32_t index = tally_add(&sample->timed_names, tally_hash(key->name) + key->db, 0);
     if (index == sample->timed.count) append(&sample->timed, entry_of(key), key->name);
     struct entry *entry = &sample->timed.items[index];
+    entry->use = KEY_USE_RECENT;
     entry->time += (float)time;
     if (entry->bytes > 0) return;
     entry->bytes = (double)key->bytes;
@@ -221,10 +228,13 @@ static uint32_t list_timed(const struct key_sample *sample, struct sampled_name 
 static void add_key(struct pattern *pattern, const struct entry *entry, double chance) {
     const struct pattern_usage usage = {
         .keys = 1,
+        .sampled = chance,
         .bytes = entry->bytes,
         .variance = entry->bytes * entry->bytes * (1 - chance) / chance,
         .bytes_without_ttl = entry->has_ttl ? 0 : entry->bytes,
-        .bytes_idle = entry->is_idle ? entry->bytes : 0,
+        .bytes_idle = entry->use == KEY_USE_UNKNOWN ? NAN
+                      : entry->use == KEY_USE_IDLE  ? entry->bytes
+                                                    : 0,
     };
     pattern_usage_add(&pattern->usage, &usage, 1 / chance);
 }
@@ -244,6 +254,49 @@ static void add_timed(const struct key_sample *sample, const struct sampled_name
     mem_free(is_unsampled);
 }
 
+/* Gives each name the most specific pattern that matches it, so that the keys of a pattern are those
+ * that its glob matches without its overlaps. The inference can leave some with a general pattern. */
+static void prefer_specific(struct sampled_name *names, uint32_t count, struct pattern_pause pause,
+                            const struct pattern_list *list) {
+    if (list->count > 4 * PATTERNS_MAX) return; // Most of them are about to be summed anyway.
+    struct pattern_list overlaps = {0};
+    for (uint32_t i = 0; i < list->count; i++)
+        pattern_list_add(&overlaps, list->items[i].db, list->items[i].glob, &list->items[i].usage);
+    pattern_list_find_overlaps(&overlaps);
+    for (struct sampled_name *name = names; name < names + count; name++) {
+        const struct pattern *general = &overlaps.items[name->pattern];
+        for (uint32_t i = 0; !name->is_cut && i < general->except_count; i++) {
+            const struct bytes glob = list->items[general->except[i]].glob;
+            if (glob_matches(glob, name->text, false) &&
+                pattern_covers(list->items[name->pattern].glob, glob))
+                name->pattern = general->except[i];
+        }
+        if (general->except_count > 0 && pause.call != NULL) pause.call(pause.arg);
+    }
+    pattern_list_deinit(&overlaps);
+}
+
+double sampling_unseen_variance(const struct pattern_sampling *sampling, double key_bytes) {
+    if (sampling->visited == 0) return 0;
+    double bytes = fmin(key_bytes, KEY_CERTAIN_BYTES);
+    double chance =
+        sampling->visited * fmin(1, fmax(sampling->least_chance, bytes / sampling->sure_bytes));
+    return UNSEEN_KEYS * bytes * bytes * (1 - chance) / (chance * chance);
+}
+
+/* `squares` has, for each pattern, the estimated sum of the squares of its keys' sizes. */
+static void allow_for_unseen_keys(struct pattern_list *list, const double *squares) {
+    for (uint32_t i = 0; i < list->count; i++) {
+        struct pattern *pattern = &list->items[i];
+        struct pattern_usage *usage = &pattern->usage;
+        if (usage->bytes == 0 || memchr(pattern->glob.data, '*', pattern->glob.len) == NULL)
+            continue;
+        // The size of the key to which an average byte belongs.
+        double key_bytes = fmax(squares[i] / usage->bytes, usage->bytes / usage->keys);
+        usage->variance += sampling_unseen_variance(&list->sampling, key_bytes);
+    }
+}
+
 void key_sample_estimate(const struct key_sample *sample, double visited,
                          struct pattern_pause pause, struct pattern_list *out) {
     ASSERT(visited > 0 && visited <= 1 && out->count == 0);
@@ -252,15 +305,23 @@ void key_sample_estimate(const struct key_sample *sample, double visited,
     struct sampled_name *names = mem_alloc(most * sizeof(*names));
     uint32_t *timed_places = mem_alloc((sample->timed.count + 1) * sizeof(*timed_places));
     list_keys(sample, visited, names);
-    patterns_infer(names, list_timed(sample, names, timed_places), pause, out);
+    uint32_t name_count = list_timed(sample, names, timed_places);
+    patterns_infer(names, name_count, pause, out);
+    prefer_specific(names, name_count, pause, out);
+    out->sampling = (struct pattern_sampling){visited, sample->least_chance, sample->sure_bytes};
+    double *squares = mem_alloc_zero(out->count * sizeof(*squares));
     for (uint32_t i = 0; i < sample->keys.count; i++) {
         const struct entry *entry = &sample->keys.items[i];
         struct pattern *pattern = &out->items[names[i].pattern];
         // A pattern without a wildcard is this key alone.
         bool is_alone = bytes_equal(pattern->glob, names[i].text);
-        add_key(pattern, entry, is_alone ? 1 : chance_of(sample, entry, visited));
+        double chance = is_alone ? 1 : chance_of(sample, entry, visited);
+        add_key(pattern, entry, chance);
+        squares[names[i].pattern] += entry->bytes * entry->bytes / chance;
     }
     add_timed(sample, names, timed_places, out);
+    allow_for_unseen_keys(out, squares);
+    mem_free(squares);
     mem_free(timed_places);
     mem_free(names);
     pattern_list_finish(out);

@@ -15,6 +15,13 @@ enum {
     /* About the most memory that a place of the sample needs, the inference included. */
     KEY_SAMPLE_BYTES_PER_KEY = 256,
     KEY_IDLE_SECONDS = 3600,
+    KEY_CERTAIN_BYTES = 256 << 10, /* A caller offers larger keys wherever they lie. */
+};
+
+enum key_use {
+    KEY_USE_UNKNOWN,
+    KEY_USE_RECENT,
+    KEY_USE_IDLE, /* Not used for KEY_IDLE_SECONDS. */
 };
 
 struct offered_key {
@@ -22,7 +29,7 @@ struct offered_key {
     uint32_t db;
     uint64_t bytes;
     bool has_ttl;
-    bool is_idle; /* Not used for KEY_IDLE_SECONDS. */
+    enum key_use use;
     /* It was offered for certain, and not because it lies in the part of the keys that was visited. */
     bool is_certain;
 };

@@ -1,5 +1,6 @@
 patterns_lib = static_library(
-  'patterns', 'inference.c', 'key_sample.c', 'pattern_list.c', 'pattern_merge.c', 'tally.c', 'tokens.c', 'words.c',
+  'patterns', 'inference.c', 'key_sample.c', 'overlap.c', 'pattern_list.c', 'pattern_merge.c', 'redaction.c', 'tally.c',
+  'tokens.c', 'words.c',
   dependencies: [base_dep, m_dep])
 patterns_dep = declare_dependency(link_with: patterns_lib, dependencies: [base_dep, m_dep])
 

@@ -3,7 +3,7 @@
  * A *pattern* is a glob for SCAN MATCH, such as `user:*:cart`, in which `*` stands for the parts of
  * the names that vary. Patterns are inferred from a sample of the keys (key_sample.h). Each key counts
  * for one pattern only, although a general glob such as `user:*` also matches the keys of a more
- * specific one. The server, dunlin-cli and dunlin-check-rdb all use this code.
+ * specific one: see pattern_list_find_overlaps. The server, dunlin-cli and dunlin-check-rdb all use this code.
  */
 #pragma once
 
@@ -12,24 +12,34 @@
 
 #include "server/base/bytes.h"
 
-/* Further patterns are summed in the pattern `*` of their database. */
+/* Each further pattern is added to a more general one, or to the pattern `*` of its database. */
 enum { PATTERNS_MAX = 256 };
 
 /* Estimates. They can be added. */
 struct pattern_usage {
     double keys;
+    double sampled; /* The keys that were really seen, on which the estimates rest. */
     double bytes;
     double variance; /* Of `bytes`, from sampling; 0 if every key was counted. */
     double bytes_without_ttl;
-    double bytes_idle;
-    double growth; /* Bytes a second. */
-    double time;   /* Command time, in the caller's unit. */
+    double bytes_idle; /* NAN: unknown. A sum with such a part is unknown too. */
+    double growth;     /* Bytes a second. */
+    double time;       /* Command time, in the caller's unit. */
 };
 
 struct pattern {
     struct bytes glob; /* Owned by the list. */
     uint32_t db;
     struct pattern_usage usage;
+    uint32_t *except; /* Owned; indexes in the list. Set by pattern_list_find_overlaps. */
+    uint32_t except_count;
+};
+
+/* How the keys behind a list were sampled. All zero: every key was counted. */
+struct pattern_sampling {
+    double visited;      /* The part of the keys that was offered to the sample. */
+    double least_chance; /* That an offered key had to stay in it, */
+    double sure_bytes;   /* and the size from which it always stayed. */
 };
 
 /* All zero: empty. */
@@ -37,6 +47,7 @@ struct pattern_list {
     struct pattern *items;
     uint32_t count;
     uint32_t cap;
+    struct pattern_sampling sampling;
 };
 
 void pattern_list_deinit(struct pattern_list *list);
@@ -51,6 +62,15 @@ struct pattern *pattern_list_find(const struct pattern_list *list, uint32_t db, 
 /* Sums equal patterns, limits the list to PATTERNS_MAX and the rest, and sorts it largest first. */
 void pattern_list_finish(struct pattern_list *list);
 
+/* Gives each pattern the other patterns whose keys its glob may also match, except for more general
+ * ones. A key that matches the glob and none of these belongs to the pattern. The list is finished,
+ * and must not change afterwards. O(n * n) */
+void pattern_list_find_overlaps(struct pattern_list *list);
+
+/* Fills the empty `out` with the same usage under globs that contain no mail address, no token, and
+ * no part of a name that few keys share. `out` is finished, and has its overlaps. O(n * n) */
+void pattern_list_redact(const struct pattern_list *list, struct pattern_list *out);
+
 /* Sets the growth of each pattern from an earlier list. A difference that sampling can explain counts
  * as none. */
 void pattern_list_set_growth(struct pattern_list *list, const struct pattern_list *earlier,
@@ -63,7 +83,7 @@ void pattern_lists_merge(const struct pattern_list *lists, uint32_t count,
 
 void pattern_usage_add(struct pattern_usage *sum, const struct pattern_usage *part, double factor);
 
-/* The true bytes are within this distance of the estimate in about 95 % of all reports. */
+/* The true bytes are within this distance of the estimate in at least 95 % of all reports. */
 double pattern_bytes_error(const struct pattern_usage *usage);
 /* The inverse. */
 double pattern_variance_of_error(double error);

@@ -69,6 +69,17 @@ uint32_t tally_find(const struct tally *tally, uint64_t hash); /* The index, or 
 uint32_t tally_count_of(const struct tally *tally, uint64_t hash);
 void tally_deinit(struct tally *tally);
 
+/* -- overlap.c -- */
+
+/* Whether `general` matches every name that `specific` matches. */
+bool pattern_covers(struct bytes general, struct bytes specific);
+
+/* -- key_sample.c -- */
+
+/* A sample can't show the variance that comes from keys that it has missed altogether. Returns an
+ * allowance for them, if they have about this size. */
+double sampling_unseen_variance(const struct pattern_sampling *sampling, double key_bytes);
+
 /* -- pattern_list.c -- */
 
 /* The most specific other pattern of the list that matches the keys of `pattern`, or NULL. */

@@ -312,3 +312,97 @@ Test(patterns, growth_follows_a_pattern_that_has_become_more_general) {
     pattern_list_deinit(&earlier);
     pattern_list_deinit(&list);
 }
+
+Test(patterns, a_pattern_that_splits_off_has_not_grown) {
+    struct pattern_list earlier = {0};
+    struct pattern_list list = {0};
+    add(&earlier, "page:*", 1000);
+    add(&list, "page:*", 900);
+    add(&list, "page:home:*", 100);
+    add(&list, "page:new:*", 50);
+    pattern_list_set_growth(&list, &earlier, 10);
+    cr_expect(list.items[0].usage.growth == 0 && list.items[1].usage.growth == 0 &&
+              list.items[2].usage.growth == 500);
+    pattern_list_deinit(&earlier);
+    pattern_list_deinit(&list);
+}
+
+Test(patterns, overlaps_are_found_in_the_direction_that_matters) {
+    static const struct {
+        const char *glob;
+        const char *other;
+        bool is_excluded;
+    } cases[] = {
+        {"user:*", "user:*:cart", true},
+        {"user:*:cart", "user:*", false},
+        {"user:*", "user:admin", true},
+        {"user:admin", "user:*", false},
+        {"*", "queue", true},
+        {"user:*:cart", "user:*:profile", false},
+        {"user:*:cart", "user:a:*", true},
+        {"user:*", "users:*", false},
+        {"a\\[*", "a\\[*\\]", true},
+        {"a\\[*\\]", "a\\[*", false},
+        {"a\\*", "ab", false},
+        {"a*", "a\\*", true},
+    };
+    for (size_t i = 0; i < ARRAY_COUNT(cases); i++) {
+        struct pattern_list list = {0};
+        add(&list, cases[i].glob, 1);
+        add(&list, cases[i].other, 1);
+        pattern_list_find_overlaps(&list);
+        cr_expect(list.items[0].except_count == cases[i].is_excluded, "%s %s", cases[i].glob,
+                  cases[i].other);
+        pattern_list_deinit(&list);
+    }
+}
+
+Test(patterns, the_error_holds_for_few_keys_and_for_skewed_sizes) {
+    enum { REPORTS = 400 };
+    static const uint32_t counts[] = {10, 40, 400};
+    struct rng rng;
+    rng_seed(&rng, 8);
+    for (size_t c = 0; c < ARRAY_COUNT(counts); c++) {
+        int misses = 0;
+        for (int report = 0; report < REPORTS; report++) {
+            struct key_sample *sample = key_sample_create(1024, 1);
+            double all_bytes = 0;
+            for (uint32_t i = 0; i < counts[c]; i++) {
+                uint64_t bytes = i % 10 == 0 ? 4000 : 1000;
+                all_bytes += (double)bytes;
+                if (rng_below(&rng, 5) == 0) offer(sample, "page:%n", 1, bytes, &rng);
+            }
+            struct pattern_list list = {0};
+            key_sample_estimate(sample, 0.2, (struct pattern_pause){0}, &list);
+            misses += list.count > 0 && fabs(list.items[0].usage.bytes - all_bytes) >
+                                            pattern_bytes_error(&list.items[0].usage);
+            key_sample_destroy(sample);
+            pattern_list_deinit(&list);
+        }
+        cr_expect(misses <= REPORTS / 50, "%u keys: %d misses", counts[c], misses);
+    }
+}
+
+Test(patterns, redaction_keeps_only_what_many_keys_share) {
+    struct rng rng;
+    rng_seed(&rng, 9);
+    struct key_sample *sample = key_sample_create(8192, 1);
+    offer(sample, "user:%n:cart", 500, 100, &rng);
+    offer(sample, "bull:mail:%n", 500, 100, &rng);
+    offer(sample, "bull:mail:events", 1, 100000, &rng);
+    offer(sample, "video:%n", 12, 100000, &rng);
+    offer(sample, "feed:alice:%n", 30, 100000, &rng);
+    offer(sample, "login:qWeRtYuIoPaSdFgH:%n", 500, 100, &rng);
+    offer(sample, "mail:john.smith@host:%n", 500, 100, &rng);
+    offer(sample, "secret", 1, 1000000, &rng);
+    struct pattern_list list = estimate(sample);
+    struct pattern_list redacted = {0};
+    pattern_list_redact(&list, &redacted);
+    cr_expect(keys_of(&redacted, "user:*:cart") == 500 &&
+                  keys_of(&redacted, "bull:mail:*") == 501 && keys_of(&redacted, "video:*") == 12 &&
+                  keys_of(&redacted, "feed:*") == 30 && keys_of(&redacted, "login:*") == 500 &&
+                  keys_of(&redacted, "mail:*") == 500 && keys_of(&redacted, "*") == 1,
+              "%s", show(&redacted));
+    pattern_list_deinit(&redacted);
+    pattern_list_deinit(&list);
+}

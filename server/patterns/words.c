@@ -13,6 +13,7 @@ enum {
     SIBLINGS_MIN = 4, /* A successor is shared if it follows so many different words. */
     SHORT_WORD_MAX = 2,
     RANDOM_ID_MIN = 7,
+    LONG_ID_MIN = 12,
 };
 #define LARGE_SHARE 0.04f /* Somewhat below the 5 % that a report must not miss. */
 #define FAMILY_SHARE 0.0025f
@@ -62,6 +63,10 @@ static bool is_chance(const struct census *census, const struct tally_entry *wor
         return true;
     if (position == WORD_FIRST || position == WORD_INNER) {
         if (census->id_count <= census->name_count / 2) return false;
+        // A token that happens to look like a word, with all the keys that share it.
+        if (!is_common && census->id_len >= LONG_ID_MIN && word->share < LARGE_SHARE &&
+            text_field_len(name_rest(name)) == census->id_len)
+            return true;
         if (!text_is_plain(name_rest(name))) return !is_frequent || (is_short && !is_common);
         // Some identifiers happen to have no digit.
         return word->count == 1 && word->share < LARGE_SHARE && census->id_len >= RANDOM_ID_MIN &&

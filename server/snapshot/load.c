@@ -21,6 +21,7 @@
 #include "server/config/redis_version.h"
 #include "server/dispatch/catalog_hooks.h"
 #include "server/dispatch/replay/origin.h"
+#include "server/dispatch/stats/unseen_reads.h"
 #include "server/image/loader.h"
 #include "server/index/schema/definitions.h"
 #include "server/keyspace/access.h"
@@ -59,6 +60,7 @@ struct load {
     struct load_gaps gaps;
     uint32_t origin;
     bool may_skip_modules;
+    bool has_idle_times;
     bool has_id;
     bool has_offset;
     bool has_database;
@@ -278,6 +280,11 @@ static enum status gather_key(struct load *load, const struct rdb_item *item) {
                                "a key has a data type (RDB type %u) that this build of Dunlin does "
                                "not have",
                                item->type);
+    // The idle time lacks the reads on other copies, and those since the snapshot was taken.
+    if (item->has_idle && !load->has_idle_times) {
+        load->has_idle_times = true;
+        unseen_reads_note_gap(load->snapshotter->options.modules->dispatcher);
+    }
     const struct load_attributes attributes = {
         .keyspace = load->keyspace,
         .expires_at_ms = item->expires_at_ms,

@@ -8,7 +8,6 @@
 #include "server/usage/usage_internal.h"
 
 enum { LINE_GAP_MS = 5 * 60 * 1000, LARGEST_SHOWN = 5, GROWING_SHOWN = 3, GLOB_SHOWN_MAX = 72 };
-enum { FAMILY_KEYS_MIN = 10, LARGE_PART = 20 };
 
 static void count_refusals(void *arg, const char *code, uint64_t count) {
     if (strcmp(code, "OOM") == 0) *(uint64_t *)arg = count;
@@ -51,18 +50,10 @@ bool limit_watch_tick(struct limit_watch *watch, const struct command_modules *m
     return true;
 }
 
-/* A pattern of a few small keys may be a person's name rather than a part of the application. */
-static struct bytes loggable_glob(const struct pattern *pattern) {
-    bool is_structure = pattern->usage.keys >= FAMILY_KEYS_MIN ||
-                        pattern->usage.bytes * LARGE_PART >= (double)pressure_share(LEDGER_DATA);
-    return is_structure ? pattern->glob : log_data(pattern->glob);
-}
-
 static void append_pattern(const struct pattern *pattern, bool is_first, struct buffer *out) {
-    const struct bytes glob = loggable_glob(pattern);
     buffer_append_text(out, is_first ? " '" : ", '");
     size_t end = out->len + GLOB_SHOWN_MAX;
-    utf8_append_printable(out, glob);
+    utf8_append_printable(out, pattern->glob);
     if (out->len > end) {
         for (out->len = end; (out->data[out->len] & 0xc0) == 0x80;) // Not inside a character.
             out->len--;
@@ -70,6 +61,8 @@ static void append_pattern(const struct pattern *pattern, bool is_first, struct 
     }
     buffer_append_text(out, "'");
     if (pattern->db != 0) buffer_append_format(out, " in database %u", pattern->db);
+    if (pattern->except_count > 0)
+        buffer_append_text(out, " without the other patterns that it matches");
 }
 
 static void append_growing(const struct pattern_list *patterns, struct buffer *out) {
@@ -93,7 +86,7 @@ static void append_growing(const struct pattern_list *patterns, struct buffer *o
 }
 
 void limit_log_write(const struct report *report) {
-    const struct pattern_list *patterns = &report->patterns;
+    const struct pattern_list *patterns = log_hides_data() ? &report->redacted : &report->patterns;
     if (patterns->count == 0) return;
     struct buffer line = {0};
     for (uint32_t i = 0; i < min_u64(patterns->count, LARGEST_SHOWN); i++) {
@@ -107,7 +100,8 @@ void limit_log_write(const struct report *report) {
     } else {
         buffer_append_text(&line, " not known yet");
     }
-    log_warning("The memory limit is reached. Largest key patterns:%.*s.",
+    log_warning("The memory limit is reached. Largest key patterns:%.*s. MEMORY PATTERNS has the "
+                "complete names, and the globs to exclude.",
                 BYTES_PRINTED(buffer_view(&line)));
     buffer_deinit(&line);
 }

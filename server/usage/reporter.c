@@ -102,6 +102,7 @@ static struct report *make_report(struct usage *usage, const struct report_waite
     report_unref(previous);
     if (report == NULL) return NULL;
     add_growth(usage, report, version);
+    pattern_list_redact(&report->patterns, &report->redacted);
     publish(usage, report, version);
     return report;
 }

@@ -4,6 +4,10 @@
  * of hash values in each slot, which is a uniform sample that can be read bucket by bucket. It widens
  * the range while it has time, so a small data set is visited completely.
  *
+ * A key that the sample finds does not join the large keys, unless it is huge. The keys that are left
+ * would otherwise be concentrated in the ranges that earlier surveys have not visited, and the next
+ * sample would not be uniform. The largest keys of the previous report are measured again instead.
+ *
  * The survey never waits for a slot, and holds one for a few hundred keys at most. It returns to locked
  * slots at the end.
  */
@@ -17,9 +21,11 @@
 #include "server/base/pressure/pressure.h"
 #include "server/base/slot_set.h"
 #include "server/dispatch/stats/key_time.h"
+#include "server/dispatch/stats/unseen_reads.h"
 #include "server/keyspace/access.h"
 #include "server/keyspace/key.h"
 #include "server/keyspace/large_keys.h"
+#include "server/types/timeseries/timeseries.h"
 #include "server/usage/usage_internal.h"
 
 enum {
@@ -36,11 +42,13 @@ enum {
     LOCK_TRIES = 64,
     WORK_US = 300, /* The thread rests after so long, so that a worker can have its processor. */
     REST_NS = 30000,
-    HUGE_BYTES = 1 << 20, /* Larger keys are measured from more of their elements. */
-    HUGE_SAMPLES = 128,
-    /* So are all listed keys, if they are few. They share this many samples. */
-    LISTED_SAMPLES_TOTAL = 1 << 19,
-    LISTED_SAMPLES_MAX = 2048,
+    HUGE_BYTES = 1 << 20, /* A larger key joins the large keys if the sample finds it. */
+};
+
+enum stretch_kind {
+    STRETCH_SAMPLE,
+    STRETCH_LISTED, /* A large key's locator, in all databases. */
+    STRETCH_TOP, /* The same for a key of the previous report. It counts only for the top list. */
 };
 
 /* The keys of a slot whose orders are at least `from` and below `to`; 0 is the end. */
@@ -49,7 +57,7 @@ struct stretch {
     uint64_t to;
     uint32_t db;
     uint16_t slot;
-    bool is_listed; /* It is a locator's, in all databases. */
+    enum stretch_kind kind;
 };
 
 struct survey {
@@ -88,6 +96,7 @@ void report_unref(struct report *report) {
         mem_free((void *)report->top[i].name.data);
     mem_free(report->top);
     pattern_list_deinit(&report->patterns);
+    pattern_list_deinit(&report->redacted);
     mem_free(report);
     ledger_leave(previous);
 }
@@ -96,6 +105,13 @@ static bool belongs_to_top(const struct survey *survey, uint64_t bytes) {
     const struct report *report = survey->report;
     return report->top_count < survey->request->top_cap ||
            bytes > report->top[report->top_count - 1].bytes;
+}
+
+static bool is_in_top(const struct report *report, uint64_t locator, uint32_t db) {
+    for (uint32_t i = 0; i < report->top_count; i++) {
+        if (report->top[i].locator == locator && report->top[i].db == db) return true;
+    }
+    return false;
 }
 
 /* Copies the name. */
@@ -155,49 +171,55 @@ static int compare_locators(const void *a, const void *b) {
     return left < right ? -1 : left > right;
 }
 
-static uint64_t locator_of(const struct survey *survey, const struct record *record) {
+static uint64_t order_of(const struct survey *survey, const struct record *record) {
     const struct table_hasher *hasher = databases_hasher(survey->databases);
-    return large_keys_locator(survey->at.slot, hasher->order(hasher->state, record_key(record)));
+    return hasher->order(hasher->state, record_key(record));
+}
+
+static uint64_t locator_of(const struct survey *survey, const struct record *record) {
+    return large_keys_locator(survey->at.slot, order_of(survey, record));
 }
 
 /* A listed key counts by its locator while it is large, and otherwise like any other key. */
 static bool counts_here(struct survey *survey, const struct record *record, uint64_t bytes) {
-    if (bytes < LARGE_KEY_MIN_BYTES) return !survey->at.is_listed;
-    if (survey->at.is_listed) return true;
+    if (survey->at.kind == STRETCH_TOP)
+        return !is_in_top(survey->report, locator_of(survey, record), survey->at.db);
+    if (bytes < LARGE_KEY_MIN_BYTES) return survey->at.kind == STRETCH_SAMPLE;
+    if (survey->at.kind == STRETCH_LISTED) return true;
     uint64_t locator = locator_of(survey, record);
     if (bsearch(&locator, survey->listed, survey->listed_count, sizeof(locator),
                 compare_locators) != NULL)
         return false;
-    large_keys_offer(survey->databases, locator, bytes);
+    if (bytes >= HUGE_BYTES) large_keys_offer(survey->databases, locator, bytes);
     return true;
 }
 
-/* `bytes` is the first estimate, from a few elements. */
-static uint64_t measure_closely(const struct survey *survey, const struct record *record,
-                                uint64_t bytes) {
-    uint64_t samples = survey->at.is_listed ? LISTED_SAMPLES_TOTAL / survey->listed_count : 0;
-    if (samples <= HUGE_SAMPLES && bytes < HUGE_BYTES) return bytes;
-    return key_memory_used(survey->databases, record,
-                           min_u64(max_u64(samples, HUGE_SAMPLES), LISTED_SAMPLES_MAX));
+static enum key_use use_of(const struct survey *survey, const struct record *record) {
+    // A clock that is slightly ahead of the survey's looks like the longest idle time.
+    int64_t idle_ms = access_idle_ms(record, survey->wall_ms + 60000) - 60000;
+    if (idle_ms < (int64_t)KEY_IDLE_SECONDS * 1000) return KEY_USE_RECENT;
+    // TS.MRANGE and TS.MGET reach a series through the index of labels.
+    if (record_type(record) == RECORD_TIMESERIES) return KEY_USE_UNKNOWN;
+    return unseen_reads_has(survey->request->modules->dispatcher, order_of(survey, record),
+                            survey->wall_ms)
+               ? KEY_USE_RECENT
+               : KEY_USE_IDLE;
 }
 
 static void visit_key(void *arg, struct record *record) {
     struct survey *survey = arg;
     uint64_t bytes = key_memory_used(survey->databases, record, KEY_SIZE_SAMPLES);
     if (!counts_here(survey, record, bytes)) return;
-    bytes = measure_closely(survey, record, bytes);
     survey->largest_bytes = max_u64(survey->largest_bytes, bytes);
-    // A clock that is slightly ahead of the survey's looks like the longest idle time.
-    int64_t idle_ms = access_idle_ms(record, survey->wall_ms + 60000) - 60000;
     const struct offered_key key = {
         .name = record_key(record),
         .db = survey->at.db,
         .bytes = bytes,
         .has_ttl = record_has_deadline(record),
-        .is_idle = idle_ms >= (int64_t)KEY_IDLE_SECONDS * 1000,
-        .is_certain = survey->at.is_listed,
+        .use = use_of(survey, record),
+        .is_certain = survey->at.kind == STRETCH_LISTED,
     };
-    key_sample_offer(survey->sample, &key);
+    if (survey->at.kind != STRETCH_TOP) key_sample_offer(survey->sample, &key);
     if (!belongs_to_top(survey, bytes)) return;
     if (key.has_ttl && record_deadline_ms(record) <= survey->wall_ms) return;
     const struct data_type *type = databases_type(survey->databases, record);
@@ -226,8 +248,8 @@ static const struct table *table_at(const struct survey *survey) {
     return keyspace_table(databases_keyspace(survey->databases, at->db, at->slot), at->slot);
 }
 
-/* Measures the keys of a locator, and corrects its entry. The slot is locked. */
-static void visit_listed(struct survey *survey) {
+/* Measures the keys of a locator, and corrects its entry if it has one. The slot is locked. */
+static void visit_locator(struct survey *survey) {
     struct stretch *at = &survey->at;
     survey->largest_bytes = 0;
     DATABASES_EACH (survey->databases, db) {
@@ -237,8 +259,9 @@ static void visit_listed(struct survey *survey) {
             table_walk(table, at->from, at->to, databases_hasher(survey->databases), visit_key,
                        survey);
     }
-    large_keys_offer(survey->databases, large_keys_locator(at->slot, at->from),
-                     survey->largest_bytes);
+    if (at->kind == STRETCH_LISTED)
+        large_keys_offer(survey->databases, large_keys_locator(at->slot, at->from),
+                         survey->largest_bytes);
 }
 
 /* Visits the next buckets. True: the stretch has more. The slot is locked. */
@@ -261,8 +284,8 @@ static bool try_stretch(struct survey *survey, struct stretch stretch) {
         rest_if_due(survey);
         if (survey->is_aborted || databases_is_hidden(survey->databases, stretch.slot)) break;
         if (!try_lock(lock)) return false;
-        if (stretch.is_listed) visit_listed(survey);
-        has_more = !stretch.is_listed && visit_buckets(survey);
+        if (stretch.kind != STRETCH_SAMPLE) visit_locator(survey);
+        has_more = stretch.kind == STRETCH_SAMPLE && visit_buckets(survey);
         slot_lock_release(lock);
     }
     return true;
@@ -282,13 +305,6 @@ static void visit_stretch(struct survey *survey, struct stretch stretch) {
     survey->postponed[survey->postponed_count++] = survey->at;
 }
 
-static bool is_in_top(const struct report *report, const struct top_key *key) {
-    for (uint32_t i = 0; i < report->top_count; i++) {
-        if (report->top[i].locator == key->locator && report->top[i].db == key->db) return true;
-    }
-    return false;
-}
-
 /* Counts a key of a skipped slot by an earlier measurement. Only the top list shows that it was
  * not counted before, so a key that is too small for it merely keeps its pattern in the report. */
 static void add_skipped_key(struct survey *survey, const struct top_key *key) {
@@ -297,7 +313,7 @@ static void add_skipped_key(struct survey *survey, const struct top_key *key) {
                                         .bytes = key->bytes,
                                         .has_ttl = key->has_ttl,
                                         .is_certain = true};
-    if (is_in_top(survey->report, key)) return;
+    if (is_in_top(survey->report, key->locator, key->db)) return;
     if (!belongs_to_top(survey, key->bytes))
         return key_sample_add_time(survey->sample, &offered, 0);
     key_sample_offer(survey->sample, &offered);
@@ -340,7 +356,7 @@ static void visit_postponed(struct survey *survey) {
     key_time_each_held(survey->request->modules->dispatcher, take_from_command, survey);
     for (uint32_t i = 0; i < survey->postponed_count; i++) {
         const struct stretch *stretch = &survey->postponed[i];
-        if (stretch->is_listed)
+        if (stretch->kind == STRETCH_LISTED)
             take_from_previous(survey, large_keys_locator(stretch->slot, stretch->from));
     }
 }
@@ -349,9 +365,22 @@ static void visit_postponed(struct survey *survey) {
 
 static void visit_large_keys(struct survey *survey) {
     for (uint32_t i = 0; i < survey->listed_count && !survey->is_aborted; i++) {
-        struct stretch stretch = {.slot = large_keys_slot(survey->listed[i]), .is_listed = true};
+        struct stretch stretch = {.slot = large_keys_slot(survey->listed[i]),
+                                  .kind = STRETCH_LISTED};
         large_keys_orders(survey->listed[i], &stretch.from, &stretch.to);
         visit_stretch(survey, stretch);
+    }
+}
+
+/* Keeps the keys that earlier samples have found in the top list. A locked key drops out. */
+static void visit_previous_top(struct survey *survey) {
+    const struct report *previous = survey->request->previous;
+    for (uint32_t i = 0; previous != NULL && i < previous->top_count; i++) {
+        uint64_t locator = previous->top[i].locator;
+        if (is_in_top(survey->report, locator, previous->top[i].db)) continue;
+        struct stretch stretch = {.slot = large_keys_slot(locator), .kind = STRETCH_TOP};
+        large_keys_orders(locator, &stretch.from, &stretch.to);
+        (void)try_stretch(survey, stretch);
     }
 }
 
@@ -363,9 +392,10 @@ static void visit_range(struct survey *survey, uint64_t from, uint64_t to) {
         for (unsigned slot = databases_next_slot(databases, db, 0);
              slot < SLOT_COUNT && !survey->is_aborted;
              slot = databases_next_slot(databases, db, slot + 1)) {
-            visit_stretch(survey,
-                          (struct stretch){from, wraps ? 0 : to, db, (uint16_t)slot, false});
-            if (wraps) visit_stretch(survey, (struct stretch){0, to, db, (uint16_t)slot, false});
+            visit_stretch(
+                survey, (struct stretch){from, wraps ? 0 : to, db, (uint16_t)slot, STRETCH_SAMPLE});
+            if (wraps)
+                visit_stretch(survey, (struct stretch){0, to, db, (uint16_t)slot, STRETCH_SAMPLE});
         }
     }
 }
@@ -440,6 +470,10 @@ static void estimate(struct survey *survey, double visited) {
     for (uint32_t i = 0; all_ticks > 0 && i < patterns->count; i++)
         patterns->items[i].usage.time /= all_ticks;
     survey->report->time_us = all_ticks / clock_ticks_per_us();
+    pattern_list_find_overlaps(patterns);
+    take_turn(survey);
+    idleness_qualify(survey->request->modules, survey->wall_ms, survey->report);
+    end_turn(survey);
 }
 
 struct report *survey_run(const struct survey_request *request) {
@@ -460,12 +494,11 @@ struct report *survey_run(const struct survey_request *request) {
     survey.listed_count = large_keys_list(survey.databases, survey.listed);
 
     take_turn(&survey);
-    const struct memory_options *options = &modules->settings.types->memory;
-    report->knows_idle = !memory_is_lfu(options) && !memory_is_lrm(options);
     if (!survey.is_aborted) key_time_each(modules->dispatcher, add_time, &survey);
     visit_large_keys(&survey);
     double visited = survey.is_aborted ? 0 : walk(&survey, &rng);
     visit_postponed(&survey);
+    if (visited < 1) visit_previous_top(&survey);
     end_turn(&survey);
 
     mem_free(survey.postponed);

@@ -78,10 +78,26 @@ static void reply_number(struct reply_writer *reply, const char *name, double va
     }
 }
 
-static void reply_pattern(struct reply_writer *reply, const struct report *report,
+static void reply_except(const struct question *question, struct session *session,
+                         const struct pattern *pattern) {
+    size_t count = 0;
+    reply_bulk_text(&session->reply, "except");
+    size_t mark = reply_begin(&session->reply);
+    for (uint32_t i = 0; i < pattern->except_count; i++) {
+        const struct pattern *other = &question->waiter.report->patterns.items[pattern->except[i]];
+        if (!may_see_pattern(question, session, other)) continue;
+        reply_bulk(&session->reply, other->glob);
+        count++;
+    }
+    reply_end_array(&session->reply, mark, count);
+}
+
+static void reply_pattern(const struct question *question, struct session *session,
                           const struct pattern *pattern) {
+    const struct report *report = question->waiter.report;
+    struct reply_writer *reply = &session->reply;
     const struct pattern_usage *usage = &pattern->usage;
-    reply_map(reply, 11);
+    reply_map(reply, 14);
     reply_bulk_text(reply, "pattern");
     reply_bulk(reply, pattern->glob);
     reply_number(reply, "database", pattern->db, true);
@@ -89,12 +105,16 @@ static void reply_pattern(struct reply_writer *reply, const struct report *repor
     reply_number(reply, "bytes", usage->bytes, true);
     reply_number(reply, "bytes_error", pattern_bytes_error(usage), true);
     reply_number(reply, "bytes_without_ttl", usage->bytes_without_ttl, true);
-    reply_number(reply, "bytes_idle", usage->bytes_idle, report->knows_idle);
+    reply_number(reply, "bytes_idle", usage->bytes_idle,
+                 usage->bytes_idle == 0 || (usage->bytes_idle > 0 && !report->has_other_copies));
     reply_number(reply, "growth_bytes_per_second", usage->growth, report->knows_growth);
     reply_bulk_text(reply, "time_share");
     reply_double(reply, round(usage->time * 1e4) / 1e4);
     reply_number(reply, "recent_usec", usage->time * report->time_us, true);
     reply_number(reply, "skipped_slots", report->skipped_slots, true);
+    reply_except(question, session, pattern);
+    reply_number(reply, "bytes_idle_on_node", usage->bytes_idle, !isnan(usage->bytes_idle));
+    reply_number(reply, "replicas", report->replica_count, true);
 }
 
 static size_t write_patterns(const struct question *question, struct session *session) {
@@ -103,7 +123,7 @@ static size_t write_patterns(const struct question *question, struct session *se
     for (uint32_t i = 0; i < report->patterns.count && count < question->count; i++) {
         const struct pattern *pattern = &report->patterns.items[i];
         if (!may_see_pattern(question, session, pattern)) continue;
-        reply_pattern(&session->reply, report, pattern);
+        reply_pattern(question, session, pattern);
         count++;
     }
     return count;

@@ -32,11 +32,13 @@ struct top_key {
 struct report {
     _Atomic uint32_t refs;
     struct pattern_list patterns; /* Their `time` is a share of all command time. */
+    struct pattern_list redacted; /* The same, for the log and the metrics. */
     double time_us;               /* That time, of which the past counts less. */
     struct top_key *top;          /* Largest first. */
     uint32_t top_count;
     uint32_t skipped_slots; /* Other commands have kept them locked throughout the survey. */
-    bool knows_idle;
+    uint32_t replica_count;
+    bool has_other_copies; /* Its `bytes_idle` lacks the reads that they serve. */
     bool knows_growth;
 };
 
@@ -142,6 +144,7 @@ struct usage {
     struct turn turn;
     _Atomic bool is_stopping;
     struct limit_watch limit;
+    bool had_other_clocks; /* The policy was LFU or LRM. Changed only while the world is stopped. */
 
     pthread_mutex_t lock; /* A leaf, for all that follows. */
     struct history history;
@@ -165,3 +168,14 @@ void reporter_wait_take(struct usage *usage, struct report_waiter *waiter);
 
 /* With a reference for the caller; NULL: there is none yet. */
 struct report *reporter_latest(struct usage *usage);
+
+/* -- idleness.c -- */
+
+/* For the module's hooks `start` and `follow`, and for `role_changed`. */
+void idleness_follow_policy(struct usage *usage);
+void idleness_follow_role(const struct command_modules *modules);
+
+/* Corrects the idle memory of a report whose survey began at the Unix time `wall_ms`. The calling
+ * thread holds its turn. */
+void idleness_qualify(const struct command_modules *modules, int64_t wall_ms,
+                      struct report *report);

@@ -34,8 +34,8 @@ static void read_patterns(void *state, struct metric_samples *out) {
     uint64_t count = usage->modules->settings.usage->exported_patterns;
     struct report *report = count == 0 ? NULL : reporter_latest(usage);
     if (report == NULL) return;
-    const struct pattern *patterns = report->patterns.items;
-    if (count > report->patterns.count) count = report->patterns.count;
+    const struct pattern *patterns = report->redacted.items;
+    if (count > report->redacted.count) count = report->redacted.count;
     bool is_added[EXPORTED_PATTERNS_MAX] = {0};
     struct buffer label = {0};
     for (uint32_t i = 0; i < count; i++) {
@@ -94,6 +94,7 @@ static bool create(struct command_modules *modules, struct start_error *error) {
 static bool start(struct command_modules *modules, struct start_error *error) {
     (void)error;
     reporter_start(modules->usage);
+    idleness_follow_policy(modules->usage);
     return true;
 }
 
@@ -109,6 +110,11 @@ static void tick(struct command_modules *modules, uint64_t monotonic_ms) {
     reporter_tick(modules->usage, monotonic_ms);
 }
 
+static void follow(struct command_modules *modules, const struct config_change *change) {
+    (void)change;
+    if (modules->usage != NULL) idleness_follow_policy(modules->usage);
+}
+
 static const struct option option_rows[] = {
     {
         .name = "metrics-key-patterns",
@@ -117,7 +123,8 @@ static const struct option option_rows[] = {
         .live = true,
         .doc =
             "Number of the largest key patterns that the metrics show; 0 disables these metrics. "
-            "Patterns can contain key names, and the metrics port has no authentication.",
+            "Patterns contain the parts of key names that many keys share, and the metrics port "
+            "has no authentication.",
     },
 };
 static const uint32_t option_count = ARRAY_COUNT(option_rows);
@@ -148,4 +155,6 @@ const struct module usage_module = {
     .stop = stop,
     .destroy = destroy,
     .tick = tick,
+    .follow = follow,
+    .role_changed = idleness_follow_role,
 };

@@ -1,5 +1,6 @@
 /* A view as JSON. The members have the names of the server's replies. */
 #include <math.h>
+#include <stdio.h>
 
 #include "server/base/mem.h"
 #include "tools/client/json.h"
@@ -25,9 +26,13 @@ static void write_patterns(const struct usage_view *view, struct json *json, con
         write_estimate(json, "bytes", usage->bytes, true);
         write_estimate(json, "bytes_error", pattern_bytes_error(usage), true);
         write_estimate(json, "bytes_without_ttl", usage->bytes_without_ttl, true);
-        write_estimate(json, "bytes_idle", usage->bytes_idle, view->knows_idle);
+        write_estimate(json, "bytes_idle", usage->bytes_idle, !isnan(usage->bytes_idle));
         write_estimate(json, "growth_bytes_per_second", usage->growth, view->knows_growth);
         json_real(json, "time_share", view->knows_time ? usage->time : NAN, 4);
+        json_array(json, "except");
+        for (uint32_t k = 0; k < pattern->except_count; k++)
+            json_text(json, NULL, view->patterns.items[pattern->except[k]].glob);
+        json_end(json);
         json_end(json);
     }
     json_end(json);
@@ -66,15 +71,20 @@ static void write_keys(const struct usage_view *view, struct json *json) {
 }
 
 static void write_users(const struct usage_view *view, struct json *json) {
-    const struct usage_user **users = usage_view_rank_users(view, false);
+    const struct usage_user **users = usage_view_rank_users(view);
     json_array(json, "users");
     for (size_t i = 0; i < view->user_count; i++) {
         json_object(json, NULL);
         json_text(json, "user", buffer_view(&users[i]->name));
-        for (enum user_figure figure = 0; figure < USER_FIGURES; figure++)
-            json_number(json, user_figure_name(figure), (int64_t)users[i]->figures[figure]);
-        write_estimate(json, "calls_per_second", users[i]->calls_per_s, view->knows_rates);
-        write_estimate(json, "usec_per_second", users[i]->usec_per_s, view->knows_rates);
+        for (enum user_figure figure = 0; figure < USER_FIGURES; figure++) {
+            char name[64];
+            bool is_known = figure < USER_REJECTED_CONNECTIONS || !view->lacks_wait;
+            write_estimate(json, user_figure_name(figure), (double)users[i]->figures[figure],
+                           is_known);
+            if (figure == USER_CONNECTIONS) continue;
+            snprintf(name, sizeof(name), "%s_per_second", user_figure_name(figure));
+            write_estimate(json, name, users[i]->rates[figure], is_known && view->knows_rates);
+        }
         json_end(json);
     }
     json_end(json);

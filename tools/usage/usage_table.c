@@ -5,10 +5,11 @@
 #include "server/base/mem.h"
 #include "server/base/minmax.h"
 #include "server/base/utf8.h"
+#include "server/base/words.h"
 #include "tools/client/human_size.h"
 #include "tools/usage/usage_view.h"
 
-enum { ROWS_MAX = 20, BAR_WIDTH = 10, CELL_SIZE = 32, NODE_WIDTH_MAX = 64 };
+enum { ROWS_MAX = 20, BAR_WIDTH = 10, CELL_SIZE = 32, NODE_WIDTH_MAX = 64, EXCEPT_SHOWN_MAX = 12 };
 
 struct table {
     const struct usage_view *view;
@@ -65,7 +66,7 @@ static void append_usage(const struct table *table, const struct pattern_usage *
     append_bar(table, usage->bytes, all_bytes);
     buffer_append_format(table->out, " %10.0f", usage->keys);
     append_percent(table, usage->bytes_without_ttl, usage->bytes, true);
-    append_percent(table, usage->bytes_idle, usage->bytes, view->knows_idle);
+    append_percent(table, usage->bytes_idle, usage->bytes, !isnan(usage->bytes_idle));
     if (view->node_count == 0) return;
     if (view->knows_growth) {
         append_size(table, usage->growth * 60, "+");
@@ -73,6 +74,47 @@ static void append_usage(const struct table *table, const struct pattern_usage *
         append_unknown(table, 9);
     }
     append_percent(table, usage->time, 1, view->knows_time);
+}
+
+/* Appends an argument for a shell. */
+static void append_shell_word(struct buffer *out, struct bytes word) {
+    buffer_append_u8(out, '\'');
+    for (size_t i = 0; i < word.len; i++) {
+        if (word.data[i] == '\'') buffer_append_text(out, "'\\'");
+        buffer_append_u8(out, word.data[i]);
+    }
+    buffer_append_u8(out, '\'');
+}
+
+static void append_except_option(struct buffer *out, struct bytes glob) {
+    struct buffer text = {0};
+    utf8_append_printable(&text, glob);
+    bool is_printable = bytes_equal(buffer_view(&text), glob) && glob.len > 0;
+    if (!is_printable) {
+        buffer_clear(&text);
+        words_append_quoted(&text, glob);
+    }
+    buffer_append_text(out, is_printable ? " --except " : " --quoted-except ");
+    append_shell_word(out, buffer_view(&text));
+    buffer_deinit(&text);
+}
+
+/* The list is complete or absent, since a part of it would be copied into a command all the same. */
+static void draw_except(const struct table *table, const struct pattern *pattern) {
+    if (pattern->except_count == 0) return;
+    begin_row(table);
+    buffer_append_format(table->out, "%*s", BAR_WIDTH + 1, "");
+    if (pattern->except_count > EXCEPT_SHOWN_MAX) {
+        buffer_append_format(
+            table->out,
+            "^ also matches the keys of %u other rows; --json lists the globs to exclude\n",
+            pattern->except_count);
+        return;
+    }
+    buffer_append_text(table->out, "^ also matches the keys of other rows; exclude them with");
+    for (uint32_t i = 0; i < pattern->except_count; i++)
+        append_except_option(table->out, table->view->patterns.items[pattern->except[i]].glob);
+    buffer_append_u8(table->out, '\n');
 }
 
 static void draw_parts(const struct table *table, double all_bytes) {
@@ -120,6 +162,7 @@ static void draw_patterns(const struct table *table) {
         append_usage(table, &pattern->usage, all_bytes);
         buffer_append_format(table->out, " %3u", pattern->db);
         end_row(table, pattern->glob);
+        draw_except(table, pattern);
     }
     if (rest_count > 0) {
         append_usage(table, &rest, all_bytes);
@@ -154,23 +197,38 @@ static void draw_keys(const struct table *table) {
 /* -- users -- */
 
 static double time_of(const struct table *table, const struct usage_user *user) {
-    bool is_by_rate = table->look->sorts_by_rate && table->view->knows_rates;
-    return is_by_rate ? user->usec_per_s : (double)user->figures[USER_USEC];
+    return table->view->knows_rates ? user->rates[USER_USEC] : (double)user->figures[USER_USEC];
+}
+
+static void append_rates(const struct table *table, const double *rates) {
+    static const enum user_figure columns[] = {USER_CALLS, USER_BYTES_IN, USER_BYTES_OUT,
+                                               USER_REFUSALS};
+    for (size_t i = 0; i < ARRAY_COUNT(columns); i++) {
+        if (!table->view->knows_rates) {
+            append_unknown(table, 9);
+        } else if (columns[i] == USER_BYTES_IN || columns[i] == USER_BYTES_OUT) {
+            append_size(table, rates[columns[i]], "");
+        } else {
+            buffer_append_format(table->out, " %9.0f", rates[columns[i]]);
+        }
+    }
 }
 
 static void draw_user(const struct table *table, const struct usage_user *user, double all_time) {
+    const struct usage_view *view = table->view;
     const uint64_t *figures = user->figures;
     begin_row(table);
-    buffer_append_format(table->out, " %9.2fs", (double)figures[USER_USEC] / 1e6);
+    append_percent(table, user->rates[USER_USEC], 1e6, view->knows_rates);
     append_bar(table, time_of(table, user), all_time);
-    append_percent(table, user->usec_per_s, 1e6, table->view->knows_rates);
-    if (table->view->knows_rates) {
-        buffer_append_format(table->out, " %8.0f", user->calls_per_s);
+    if (view->knows_rates && !view->lacks_wait) {
+        buffer_append_format(table->out, " %7.2fs", user->rates[USER_WAIT_USEC] / 1e6);
     } else {
         append_unknown(table, 8);
     }
-    buffer_append_format(table->out, " %11llu %6llu", (unsigned long long)figures[USER_CALLS],
-                         (unsigned long long)figures[USER_CONNECTIONS]);
+    append_rates(table, user->rates);
+    buffer_append_format(table->out, " %6llu %9.2fs %11llu",
+                         (unsigned long long)figures[USER_CONNECTIONS],
+                         (double)figures[USER_USEC] / 1e6, (unsigned long long)figures[USER_CALLS]);
     append_size(table, (double)figures[USER_BYTES_IN], "");
     append_size(table, (double)figures[USER_BYTES_OUT], "");
     buffer_append_format(table->out, " %7llu %7llu", (unsigned long long)figures[USER_ERRORS],
@@ -180,17 +238,17 @@ static void draw_user(const struct table *table, const struct usage_user *user, 
 
 static void draw_users(const struct table *table) {
     const struct usage_view *view = table->view;
-    const struct usage_user **users = usage_view_rank_users(view, table->look->sorts_by_rate);
+    const struct usage_user **users = usage_view_rank_users(view);
     double all_time = 0;
     for (size_t i = 0; i < view->user_count; i++)
         all_time += time_of(table, users[i]);
     begin_row(table);
-    buffer_append_format(table->out, " %10s %6s %*s %6s %8s %11s %6s %9s %9s %7s %7s  USER\n",
-                         "TIME", "SHARE", BAR_WIDTH, "", "CPU", "CALLS/s", "CALLS", "CONNS", "IN",
-                         "OUT", "ERRORS", "REFUSED");
+    buffer_append_format(table->out, " %6s %6s %*s %8s %9s %9s %9s %9s", "CPU", "SHARE", BAR_WIDTH,
+                         "", "WAIT/s", "CALLS/s", "IN/s", "OUT/s", "REFUSED/s");
+    buffer_append_format(table->out, " %6s %10s %11s %9s %9s %7s %7s  USER\n", "CONNS", "TIME",
+                         "CALLS", "IN", "OUT", "ERRORS", "REFUSED");
     for (size_t i = 0; i < view->user_count; i++) {
-        // A user that is busy now is shown however little it has used before.
-        if (i < ROWS_MAX || users[i]->usec_per_s >= 1e4) draw_user(table, users[i], all_time);
+        if (i < ROWS_MAX || users[i]->rates[USER_USEC] >= 1e4) draw_user(table, users[i], all_time);
     }
     if (view->user_count > ROWS_MAX)
         buffer_append_format(table->out, "There are %zu users; --json lists them all.\n",

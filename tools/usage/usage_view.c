@@ -6,6 +6,8 @@
 #include "server/base/mem.h"
 #include "server/base/minmax.h"
 
+enum { ACTIVE_USEC_PER_S = 10000, ACTIVE_BYTES_PER_S = 1 << 20 };
+
 static const char *const by_names[] = {
     [USAGE_BY_PATTERN] = "pattern", [USAGE_BY_KEY] = "key", [USAGE_BY_USER] = "user"};
 
@@ -23,8 +25,9 @@ const char *usage_by_name(enum usage_by by) {
 }
 
 const char *user_figure_name(enum user_figure figure) {
-    static const char *const names[USER_FIGURES] = {"connections", "calls",  "usec",    "bytes_in",
-                                                    "bytes_out",   "errors", "refusals"};
+    static const char *const names[USER_FIGURES] = {
+        "connections",          "calls",    "usec", "bytes_in", "bytes_out", "errors", "refusals",
+        "rejected_connections", "wait_usec"};
     return names[figure];
 }
 
@@ -145,8 +148,13 @@ void usage_view_set_rates(struct usage_view *view, const struct usage_view *earl
         struct usage_user *user = &view->users[i];
         const struct usage_user *old =
             bsearch(user, earlier->users, earlier->user_count, sizeof(*user), compare_user_names);
-        user->calls_per_s = rate_of(user, old, USER_CALLS, seconds);
-        user->usec_per_s = rate_of(user, old, USER_USEC, seconds);
+        for (enum user_figure figure = 0; figure < USER_FIGURES; figure++)
+            user->rates[figure] = rate_of(user, old, figure, seconds);
+        // Each measurement is itself one short call on each node.
+        user->is_active =
+            rate_of(user, old, USER_CALLS, 1) > view->node_count ||
+            user->rates[USER_REFUSALS] > 0 || user->rates[USER_USEC] >= ACTIVE_USEC_PER_S ||
+            user->rates[USER_BYTES_IN] + user->rates[USER_BYTES_OUT] >= ACTIVE_BYTES_PER_S;
     }
 }
 
@@ -158,19 +166,27 @@ static int compare_totals(const void *a, const void *b) {
     return left->figures[USER_USEC] > right->figures[USER_USEC] ? -1 : 1;
 }
 
-static int compare_rates(const void *a, const void *b) {
-    const struct usage_user *left = *(const struct usage_user *const *)a;
-    const struct usage_user *right = *(const struct usage_user *const *)b;
-    if (left->usec_per_s == right->usec_per_s) return compare_totals(a, b);
-    return left->usec_per_s > right->usec_per_s ? -1 : 1;
+/* In microseconds a second. Command time includes neither the transfer of large values nor refused
+ * requests, so they count with a rough cost: a nanosecond for a byte, a microsecond for a refusal. */
+static double load_of(const struct usage_user *user) {
+    const double *rates = user->rates;
+    return rates[USER_USEC] + (rates[USER_BYTES_IN] + rates[USER_BYTES_OUT]) / 1000 +
+           rates[USER_REFUSALS];
 }
 
-const struct usage_user **usage_view_rank_users(const struct usage_view *view, bool is_by_rate) {
+static int compare_loads(const void *a, const void *b) {
+    const struct usage_user *left = *(const struct usage_user *const *)a;
+    const struct usage_user *right = *(const struct usage_user *const *)b;
+    if (left->is_active != right->is_active) return left->is_active ? -1 : 1;
+    if (!left->is_active || load_of(left) == load_of(right)) return compare_totals(a, b);
+    return load_of(left) > load_of(right) ? -1 : 1;
+}
+
+const struct usage_user **usage_view_rank_users(const struct usage_view *view) {
     const struct usage_user **ranked =
         mem_alloc((view->user_count + 1) * sizeof(const struct usage_user *));
     for (size_t i = 0; i < view->user_count; i++)
         ranked[i] = &view->users[i];
-    qsort(ranked, view->user_count, sizeof(const struct usage_user *),
-          is_by_rate ? compare_rates : compare_totals);
+    qsort(ranked, view->user_count, sizeof(const struct usage_user *), compare_loads);
     return ranked;
 }

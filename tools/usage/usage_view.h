@@ -39,6 +39,8 @@ enum user_figure {
     USER_BYTES_OUT,
     USER_ERRORS,
     USER_REFUSALS,
+    USER_REJECTED_CONNECTIONS, /* Release 0.7 lacks this one and those that follow. */
+    USER_WAIT_USEC,
     USER_FIGURES,
 };
 /* As INFO userstats has it. */
@@ -47,8 +49,8 @@ const char *user_figure_name(enum user_figure figure);
 struct usage_user {
     struct buffer name;
     uint64_t figures[USER_FIGURES];
-    double calls_per_s;
-    double usec_per_s;
+    double rates[USER_FIGURES]; /* Per second. */
+    bool is_active;             /* It has done more than ask for these figures. */
 };
 
 /* All zero, with `by` set: empty. It owns all that it points to. */
@@ -58,8 +60,7 @@ struct usage_view {
     uint32_t missing_count; /* Nodes that have not. */
     uint64_t skipped_slots;
 
-    struct pattern_list patterns; /* Finished; their `time` is a share of all command time. */
-    bool knows_idle;
+    struct pattern_list patterns; /* With overlaps; their `time` is a share of all command time. */
     bool knows_growth;
     bool knows_time;
     uint64_t used_bytes; /* All memory of the nodes; 0 for a dump. */
@@ -72,6 +73,7 @@ struct usage_view {
     struct usage_user *users;
     size_t user_count;
     bool knows_rates;
+    bool lacks_wait; /* A node is too old to report the last figures. */
 };
 
 void usage_view_deinit(struct usage_view *view);
@@ -93,7 +95,6 @@ void usage_view_set_rates(struct usage_view *view, const struct usage_view *earl
 
 struct usage_look {
     const char *line_prefix;
-    bool sorts_by_rate; /* Users: by their present time instead of their total. */
 };
 
 /* Names read \xNN where they are not printable. */
@@ -108,5 +109,6 @@ void usage_view_append_patterns_json(const struct usage_view *view, struct buffe
 /* -- for the files of this folder -- */
 
 double usage_view_pattern_bytes(const struct usage_view *view);
-/* The users, busiest first. The caller frees the array. */
-const struct usage_user **usage_view_rank_users(const struct usage_view *view, bool is_by_rate);
+/* The active users by their current load, then the others by their total time. The caller frees the
+ * array. */
+const struct usage_user **usage_view_rank_users(const struct usage_view *view);

@@ -2,6 +2,7 @@
 
 #include "server/base/clock.h"
 #include "server/base/mem.h"
+#include "server/dispatch/stats/unseen_reads.h"
 #include "server/dispatch/worker_internal.h"
 
 void slot_costs_begin(struct dispatch_worker *worker) {
@@ -53,7 +54,9 @@ void slot_costs_forget(struct dispatcher *dispatcher, uint16_t slot) {
 }
 
 void slot_costs_note_replicas(struct dispatcher *dispatcher, uint32_t count) {
-    atomic_store(&dispatcher->replica_count, count);
+    // The reads that a replica has served leave with it.
+    if (atomic_exchange(&dispatcher->replica_count, count) > count)
+        unseen_reads_note_gap(dispatcher);
 }
 
 void slot_costs_add(struct dispatch_worker *worker, const struct session *session,

@@ -1,3 +1,4 @@
+#include "server/dispatch/stats/unseen_reads.h"
 #include "server/types/generic/generic_internal.h"
 
 static void delete_keys(struct command_context *context, bool is_lazy) {
@@ -26,7 +27,10 @@ void generic_exists(struct command_context *context) {
     int64_t found = 0;
     for (uint32_t i = 0; i < context->key_count; i++) {
         struct key key = context_key(context, i);
-        if (context_look_up(context, &key)) found++;
+        const struct record *record = context_look_up(context, &key);
+        if (record == NULL) continue;
+        unseen_reads_add(context, &key, record);
+        found++;
     }
     reply_integer(context->reply, found);
 }

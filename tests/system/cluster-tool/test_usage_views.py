@@ -1,10 +1,12 @@
 """--cluster info --by, the same views in --cluster top, and the patterns of dunlin-check-rdb."""
 import json
 import re
+import shlex
+import subprocess
 
 import pytest
 
-from harness import DUNLIN_CLI, built, run
+from harness import DUNLIN_CLI, built, run, wait_for
 from json_lines import read_lines
 from pages import Terminal, parse_block, read_blocks
 from resp import ClusterClient
@@ -72,6 +74,45 @@ def test_users_are_summed_over_all_nodes(lab):
     busiest = view(cluster.nodes[0], 'user')['users'][0]
     assert (busiest['user'], busiest['connections'], busiest['calls'], busiest['calls_per_second']) == ('team:a', 3, 6, 0)
     assert tool('info', cluster.nodes[0], '--by', 'user').splitlines()[1].endswith('  team:a')
+
+
+def test_users_are_sorted_by_current_load_and_have_rates(lab):
+    node = lab.node()
+    for user, rule in (('earlier', '+@all'), ('reader', '+get'), ('refused', '-get')):
+        node.call('ACL', 'SETUSER', user, 'on', 'nopass', '~*', rule)
+    node.connect().call_all([('AUTH', 'earlier', ''), ('SET', 'large', 'x' * 100_000), ('EVAL', 'for i = 1, 30000000 do end', 0)])
+    loads = [subprocess.Popen([DUNLIN_CLI, '-p', str(node.port), '--user', user, '--pass', 'x', '--no-auth-warning', '-r', '-1',
+                               '-i', '0.01', 'GET', 'large'], stdout=subprocess.DEVNULL) for user in ('reader', 'refused')]
+
+    def shows_the_load():
+        users = view(node, 'user')['users']
+        leaders = [max(users, key=lambda user: user[rate])['user'] for rate in ('bytes_out_per_second', 'refusals_per_second')]
+        return leaders == ['reader', 'refused'] and {user['user'] for user in users[:2]} == set(leaders)
+
+    try:
+        wait_for(shows_the_load, 'a measurement in which both were active', 60)
+    finally:
+        for load in loads:
+            load.kill()
+            load.wait(20)
+
+
+def test_idle_memory_needs_the_replicas_and_globs_have_exceptions(lab):
+    cluster = lab.cluster(3, 1)
+    client, node = ClusterClient(cluster.ports), cluster.nodes[0]
+    client.call('SET', 'model', 'x' * 100)
+    payload = client.call('DUMP', 'model')
+    client.call_all([('RESTORE', name % i, 0, payload, 'IDLETIME', 7200)
+                     for name in ('user:%d', "user:%d:it's") for i in range(200)])
+    for primary in cluster.primaries():
+        replica = cluster.replica_of(primary)
+        primary.wait_replicated(replica)
+        replica.connect().call_all([('READONLY',), *(('GET', name) for name in primary.call('KEYS', "*it's"))])
+    rows = {each['pattern']: each for each in view(node, 'pattern')['patterns']}
+    assert rows['user:*']['bytes_idle'] == rows['user:*']['bytes'] and rows["user:*:it's"]['bytes_idle'] is None
+    assert (rows['user:*']['except'], rows["user:*:it's"]['except']) == (["user:*:it's"], [])
+    options, = re.findall(r'  user:\*\n .* exclude them with (.*)', tool('info', node, '--by', 'pattern'))
+    assert shlex.split(options) == ['--except', "user:*:it's"]
 
 
 def test_a_node_that_cannot_answer_is_an_error(lab):

@@ -119,7 +119,7 @@ def test_large_keys_are_found_without_visiting_every_key(lab):
     for server in (node, replica):
         server.call('CONFIG', 'SET', 'metrics-key-patterns', 100)
         wait_for(lambda: exported(server), 'a survey in the background', timeout=60)
-        assert names <= set(exported(server))
+        assert exported(server)['*'] > len(names) * 1_000_000  # Each of these names is that of one key only.
         assert set(top(server, 'COUNT', len(names))) == {name.encode() for name in names}
         entry = patterns(server)[b'key:*']
         assert 0 < entry['bytes_error'] < entry['bytes'] / 10 and entry['keys'] == pytest.approx(MANY, rel=0.05)
@@ -194,8 +194,8 @@ def test_names_need_an_administrator_with_access_to_the_keys(lab):
 
 def test_patterns_are_exported_only_with_the_option(lab):
     node = lab.node()
-    write(node, b'say "hi"\n:%d', 20, 100)
-    write(node, b'small:%d', 20, 1)
+    write(node, b'say "hi"\n:%d', 200, 100)
+    write(node, b'small:%d', 200, 1)
     patterns(node)
     assert exported(node) == {}
     node.call('CONFIG', 'SET', 'metrics-key-patterns', 1)

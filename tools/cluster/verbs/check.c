@@ -74,7 +74,7 @@ static int show_usage(struct executor *executor, const struct address *address) 
         return CLUSTER_FAILED;
     executor_load_usage(executor, &view, &errors);
     if (view.by == USAGE_BY_USER && errors.len == 0) measure_rates(executor, &view, &errors);
-    executor_show_usage(executor, &view, buffer_view(&errors), false);
+    executor_show_usage(executor, &view, buffer_view(&errors));
     int status = errors.len == 0 ? CLUSTER_DONE : CLUSTER_FAILED;
     buffer_deinit(&errors);
     usage_view_deinit(&view);

@@ -206,8 +206,7 @@ static void take_usage(struct top *top, enum usage_by by) {
 static void draw_usage(const struct top *top, struct buffer *out) {
     utf8_append_printable_lines(out, buffer_view(&top->usage_errors));
     if (top->usage.node_count > 0)
-        usage_view_draw(&top->usage, &(struct usage_look){.line_prefix = "", .sorts_by_rate = true},
-                        out);
+        usage_view_draw(&top->usage, &(struct usage_look){.line_prefix = ""}, out);
 }
 
 /* ---- showing ---- */
@@ -255,7 +254,7 @@ static unsigned columns_of(FILE *out) {
 
 static void write_table(struct top *top, struct executor *speaker) {
     if (top->page == PAGE_USAGE) {
-        executor_show_usage(speaker, &top->usage, buffer_view(&top->usage_errors), true);
+        executor_show_usage(speaker, &top->usage, buffer_view(&top->usage_errors));
         report_plain(&speaker->report, "\n");
         executor_flush(speaker);
         return;

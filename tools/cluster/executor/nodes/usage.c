@@ -114,28 +114,89 @@ static void ask_node(void *context, size_t i) {
     }
 }
 
+/* A primary can't know which of its idle keys are read on its replicas. */
+static bool needs_replicas(const struct answer *answer) {
+    for (size_t i = 0; answer->list != NULL && i < answer->list->count; i++) {
+        const struct reply *map = &answer->list->items[i];
+        if (isnan(number_of(map, "bytes_idle")) && number_of(map, "bytes_idle_on_node") > 0)
+            return true;
+    }
+    return false;
+}
+
+static bool is_replica_of(const struct cluster_node *node, const struct cluster_node *primary) {
+    return node->is_replica && strcmp(node->primary_id, primary->id) == 0;
+}
+
+/* A replica that does not answer is no error: it leaves the idle memory of its shard unknown. */
+static void ask_replica(void *context, size_t i) {
+    const struct asking *asking = context;
+    const struct executor *executor = asking->executor;
+    const struct member *member = &executor->members[i];
+    if (!member->node->is_replica || member->client == NULL || !member->node->is_reachable) return;
+    bool is_needed = false;
+    for (size_t k = 0; k < executor->nodes.count; k++) {
+        if (is_replica_of(member->node, executor->nodes.items[k]) &&
+            needs_replicas(&asking->answers[k]))
+            is_needed = true;
+    }
+    struct reply *list;
+    if (is_needed && query_list(member->client, "MEMORY PATTERNS", &list, NULL) == QUERY_OK)
+        asking->answers[i].list = list;
+}
+
 /* -- reading -- */
 
+/* Whether a replica's report shows that it has served no read of the pattern for an hour. */
+static bool is_idle_on_replica(const struct reply *list, const struct reply *pattern) {
+    for (const struct reply *map = list->items; map < list->items + list->count; map++) {
+        if (bytes_equal(member_of(map, "pattern")->text, member_of(pattern, "pattern")->text) &&
+            number_of(map, "database") == number_of(pattern, "database"))
+            return number_of(map, "replicas") == 0 && number_of(map, "skipped_slots") == 0 &&
+                   number_of(map, "bytes_idle_on_node") == number_of(map, "bytes");
+    }
+    return false;
+}
+
+/* The idle bytes of a pattern of the primary `index`, or NAN. */
+static double read_idle(const struct asking *asking, size_t index, const struct reply *pattern) {
+    const struct node_list *nodes = &asking->executor->nodes;
+    // An older server reports what only its own clocks show.
+    if (member_of(pattern, "replicas") == NULL) return NAN;
+    double idle = number_of(pattern, "bytes_idle");
+    if (!isnan(idle)) return idle;
+    uint32_t count = 0;
+    for (size_t i = 0; i < nodes->count; i++) {
+        if (!is_replica_of(nodes->items[i], nodes->items[index]) || nodes->items[i]->is_failed)
+            continue;
+        const struct reply *list = asking->answers[i].list;
+        if (list == NULL || !is_well_formed(list, "pattern") || !is_idle_on_replica(list, pattern))
+            return NAN;
+        count++;
+    }
+    bool are_all = count > 0 && count == number_of(pattern, "replicas");
+    return are_all ? number_of(pattern, "bytes_idle_on_node") : NAN;
+}
+
 /* Returns the node's recent command time, in the unit of the patterns' time. */
-static double read_patterns(const struct reply *list, struct usage_view *view,
+static double read_patterns(const struct asking *asking, size_t index, struct usage_view *view,
                             struct pattern_list *out) {
+    const struct reply *list = asking->answers[index].list;
     double share = 0;
     double time = 0;
     for (const struct reply *map = list->items; map < list->items + list->count; map++) {
-        double idle = number_of(map, "bytes_idle");
         double growth = number_of(map, "growth_bytes_per_second");
         const struct pattern_usage usage = {
             .keys = or_zero(number_of(map, "keys")),
             .bytes = number_of(map, "bytes"),
             .variance = pattern_variance_of_error(or_zero(number_of(map, "bytes_error"))),
             .bytes_without_ttl = or_zero(number_of(map, "bytes_without_ttl")),
-            .bytes_idle = or_zero(idle),
+            .bytes_idle = read_idle(asking, index, map),
             .growth = or_zero(growth),
             .time = or_zero(number_of(map, "recent_usec")),
         };
         pattern_list_add(out, (uint32_t)number_of(map, "database"), member_of(map, "pattern")->text,
                          &usage);
-        view->knows_idle &= !isnan(idle);
         view->knows_growth &= !isnan(growth);
         share += or_zero(number_of(map, "time_share"));
         time += usage.time;
@@ -220,12 +281,16 @@ static void read_users(struct bytes info, struct usage_view *view) {
         struct usage_user *user = usage_view_add_user(view);
         append_user_name(bytes_part(line, strlen(prefix), end - strlen(prefix)), &user->name);
         read_user_figures(bytes_from(line, end + 1), user);
+        view->lacks_wait |=
+            memmem(line.data, line.len, ",wait_usec=", strlen(",wait_usec=")) == NULL;
     }
 }
 
 /* Adds a node's answer to the view, but its patterns to `out_patterns`. Returns as read_patterns. */
-static double read_answer(const struct answer *answer, const struct cluster_node *node,
-                          struct usage_view *view, struct pattern_list *out_patterns) {
+static double read_answer(const struct asking *asking, size_t index, struct usage_view *view,
+                          struct pattern_list *out_patterns) {
+    const struct answer *answer = &asking->answers[index];
+    const struct cluster_node *node = asking->executor->nodes.items[index];
     view->node_count++;
     if (view->by == USAGE_BY_USER) {
         read_users(answer->info->text, view);
@@ -240,7 +305,7 @@ static double read_answer(const struct answer *answer, const struct cluster_node
         return 0;
     }
     read_parts(answer->info->text, view);
-    return read_patterns(answer->list, view, out_patterns);
+    return read_patterns(asking, index, view, out_patterns);
 }
 
 void executor_load_usage(const struct executor *executor, struct usage_view *view,
@@ -249,8 +314,10 @@ void executor_load_usage(const struct executor *executor, struct usage_view *vie
     struct answer *answers = mem_alloc_zero((count + 1) * sizeof(*answers));
     struct pattern_list *lists = mem_alloc_zero((count + 1) * sizeof(*lists));
     double all_time = 0;
-    parallel_for(count, ask_node, &(struct asking){executor, view->by, answers});
-    view->knows_idle = view->knows_growth = true;
+    struct asking asking = {executor, view->by, answers};
+    parallel_for(count, ask_node, &asking);
+    if (view->by == USAGE_BY_PATTERN) parallel_for(count, ask_replica, &asking);
+    view->knows_growth = true;
     for (size_t i = 0; i < count; i++) {
         const struct cluster_node *node = executor->nodes.items[i];
         if (answers[i].why.len > 0) {
@@ -259,27 +326,29 @@ void executor_load_usage(const struct executor *executor, struct usage_view *vie
                                  node->host, node->port,
                                  BYTES_PRINTED(buffer_view(&answers[i].why)));
         } else if (answers[i].is_wanted) {
-            all_time += read_answer(&answers[i], node, view, &lists[i]);
+            all_time += read_answer(&asking, i, view, &lists[i]);
         }
-        reply_destroy(answers[i].list);
-        reply_destroy(answers[i].info);
-        buffer_deinit(&answers[i].why);
     }
     if (view->node_count + view->missing_count == 0)
         buffer_append_text(errors, "[ERR] No primary is reachable\n");
     pattern_lists_merge(lists, (uint32_t)count, &view->patterns);
+    pattern_list_find_overlaps(&view->patterns);
     view->knows_time = all_time > 0;
     for (uint32_t i = 0; view->knows_time && i < view->patterns.count; i++)
         view->patterns.items[i].usage.time /= all_time;
     usage_view_finish(view, KEYS_MAX);
-    for (size_t i = 0; i < count; i++)
+    for (size_t i = 0; i < count; i++) {
         pattern_list_deinit(&lists[i]);
+        reply_destroy(answers[i].list);
+        reply_destroy(answers[i].info);
+        buffer_deinit(&answers[i].why);
+    }
     mem_free(lists);
     mem_free(answers);
 }
 
 void executor_show_usage(struct executor *executor, const struct usage_view *view,
-                         struct bytes errors, bool sorts_by_rate) {
+                         struct bytes errors) {
     struct text_splitter splitter = {.syntax = TEXT_PLAIN};
     struct bytes line;
     while (errors.len > 0 && text_take_line(&splitter, &errors, true, &line))
@@ -289,7 +358,7 @@ void executor_show_usage(struct executor *executor, const struct usage_view *vie
         usage_view_write_json(view, json);
         executor_event_end(executor);
     } else if (view->node_count > 0) {
-        usage_view_draw(view, &(struct usage_look){"", sorts_by_rate}, &executor->report.text);
+        usage_view_draw(view, &(struct usage_look){""}, &executor->report.text);
     }
     executor_flush(executor);
 }

@@ -14,4 +14,4 @@ void executor_load_usage(const struct executor *executor, struct usage_view *vie
 
 /* Prints the errors, and the view unless no node has answered: as a table, or as a JSON object. */
 void executor_show_usage(struct executor *executor, const struct usage_view *view,
-                         struct bytes errors, bool sorts_by_rate);
+                         struct bytes errors);
