@@ -288,6 +288,16 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} holds over 30% more data than the average shard."
           runbook: docs/operations/alerts.md#uneven-memory
+      - alert: DunlinBudgetNearlyFull
+        # An evict budget may be exceeded by design. Replicas repeat their primaries' figures.
+        expr: |
+          dunlin_memory_budget_bytes{action="refuse"} / (dunlin_memory_budget_limit_bytes > 0) > 0.8
+          and on (namespace, job, instance) dunlin_role_info{value="master"}
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          summary: "The keys {{ $labels.pattern }} use over 80% of their budget on {{ $labels.instance }}."
+          runbook: docs/operations/runbooks.md#a-full-budget
       - alert: DunlinIndexOutOfMemory
         expr: dunlin_search_indexes_out_of_memory > 0
         for: 2m

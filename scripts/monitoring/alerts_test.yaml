@@ -710,3 +710,25 @@ tests:
             exp_annotations:
               summary: "The last restorable moment of bad is more than a minute old."
               runbook: docs/operations/alerts.md#the-archive-falls-behind
+  - interval: 1m
+    input_series:
+      - {series: 'dunlin_memory_budget_bytes{job="bad",instance="a",pattern="q:*",action="refuse"}', values: 85x20}
+      - {series: 'dunlin_memory_budget_limit_bytes{job="bad",instance="a",pattern="q:*",action="refuse"}', values: 100x20}
+      - {series: 'dunlin_role_info{job="bad",instance="a",value="master"}', values: 1x20}
+      - {series: 'dunlin_memory_budget_bytes{job="good",instance="a",pattern="q:*",action="refuse"}', values: 75x20}
+      - {series: 'dunlin_memory_budget_limit_bytes{job="good",instance="a",pattern="q:*",action="refuse"}', values: 100x20}
+      - {series: 'dunlin_role_info{job="good",instance="a",value="master"}', values: 1x20}
+      - {series: 'dunlin_memory_budget_bytes{job="cache",instance="a",pattern="q:*",action="evict"}', values: 150x20}
+      - {series: 'dunlin_memory_budget_limit_bytes{job="cache",instance="a",pattern="q:*",action="evict"}', values: 100x20}
+      - {series: 'dunlin_role_info{job="cache",instance="a",value="master"}', values: 1x20}
+      - {series: 'dunlin_memory_budget_bytes{job="replica",instance="a",pattern="q:*",action="refuse"}', values: 85x20}
+      - {series: 'dunlin_memory_budget_limit_bytes{job="replica",instance="a",pattern="q:*",action="refuse"}', values: 100x20}
+      - {series: 'dunlin_role_info{job="replica",instance="a",value="slave"}', values: 1x20}
+    alert_rule_test:
+      - alertname: DunlinBudgetNearlyFull
+        eval_time: 18m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: bad, instance: a, pattern: "q:*", action: refuse}
+            exp_annotations:
+              summary: "The keys q:* use over 80% of their budget on a."
+              runbook: docs/operations/runbooks.md#a-full-budget

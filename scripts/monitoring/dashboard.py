@@ -114,10 +114,16 @@ def usage_panels() -> list[Panel]:
     def by_user(title: str, description: str, unit: str, expression: str) -> Panel:
         return Panel(title, description, unit, {'{{user}}': f'topk(10, sum by (user) ({expression}))'})
 
+    budget_use = f'{gauge("memory_budget_bytes")} / {gauge("memory_budget_limit_bytes")}'
     return [
         by_pattern('Memory by pattern', 'The ten largest key patterns.', 'bytes', 'sum', 'memory_bytes'),
         by_pattern('Growth by pattern', 'The ten that grow fastest.', 'Bps', 'sum', 'growth_bytes_per_second'),
         by_pattern('Time by pattern', 'Share of the command time, where it is highest.', 'percentunit', 'max', 'time_ratio'),
+        Panel('Use of memory budgets', 'On the fullest primary. Above 100%, a refuse budget rejects writes.', 'percentunit',
+              {'{{pattern}} ({{action}})': f'max by (pattern, action) ({of_primaries(budget_use)})'}),
+        Panel('Refusals and evictions by budget', 'Empty without memory-budgets.', 'ops',
+              {f'{{{{pattern}}}} {name}': f'sum by (pattern) ({rate(f"memory_budget_{name}_total")})'
+               for name in ('refusals', 'evictions')}),
         by_user('Time by user', 'Cores that the commands of a user keep busy.', 'none', rate('user_seconds_total')),
         by_user('Commands by user', 'Forwarded commands count once.', 'ops', rate('user_calls_total')),
         by_user('Traffic by user', 'Bytes received and sent.', 'Bps',

@@ -55,8 +55,10 @@ FORWARDING_COST = 'test_a_forwarded_get_costs'
 UNPACKED = ROOT / 'build-monitoring'
 MONITORING_PATH = f'{UNPACKED}/usr/bin:{os.environ["PATH"]}'
 JOB_QUEUES = 'tests/system/cluster/test_job_queues.py'
+SHARED_CLUSTER = 'tests/system/cluster/test_shared_cluster.py'
 PLANNED_LOAD = 'tests/system/cluster/test_planned_load.py'
-OWN_STAGES = ('--ignore', FAULT_ROUNDS, '--ignore', MONITORING, '--ignore', JOB_QUEUES, '--ignore', PLANNED_LOAD)
+OWN_STAGES = ('--ignore', FAULT_ROUNDS, '--ignore', MONITORING, '--ignore', JOB_QUEUES, '--ignore', PLANNED_LOAD,
+              '--ignore', SHARED_CLUSTER)
 PEERS = ('VALKEY_SERVER', 'REDIS8_SERVER', 'REDIS88_SERVER')  # Variables that name their programs.
 NEWEST_COMMANDS = 'xackdel,xdelex,xnack,xcfgset,xidmprecord,xtrim,xadd,delex,increx,bitop,zunionstore,zinterstore'
 LIMIT_S = 4 * 3600
@@ -269,7 +271,7 @@ def forwarding(stage: Stage) -> None:
         stage.pytest(PLAIN, [*tests, '-k', FORWARDING_COST, '-s'])  # Alone, since it measures.
         bullmq = ('npm', 'ci', '--prefix', 'tests/system/programs/queues', '--ignore-scripts', '--no-audit', '--no-fund')
         if stage.prepare('scripts/setup', 'queues') and stage.prepare(*bullmq):
-            stage.pytest(PLAIN, [JOB_QUEUES], CORES)
+            stage.pytest(PLAIN, [JOB_QUEUES, SHARED_CLUSTER], CORES)
             stage.pytest(PLAIN, [PLANNED_LOAD, '-s'])
 
 

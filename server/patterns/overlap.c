@@ -88,8 +88,8 @@ void pattern_list_find_overlaps(struct pattern_list *list) {
             if (!intersect(&own, &other) || covers(&other, &own)) continue;
             uint32_t count = pattern->except_count++;
             if ((count & (count - 1)) == 0)
-                pattern->except =
-                    mem_realloc(pattern->except, max_u64(1, 2 * (uint64_t)count) * sizeof(uint32_t));
+                pattern->except = mem_realloc(pattern->except,
+                                              max_u64(1, 2 * (uint64_t)count) * sizeof(uint32_t));
             pattern->except[count] = i;
         }
     }

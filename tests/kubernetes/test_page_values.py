@@ -33,7 +33,7 @@ def test_the_values_of_a_deployment_give_its_configuration(tmp_path):
     """The chart has ports, a folder and secrets of its own, and computes maxmemory from the pod's limit."""
     own = re.compile('dir|port|requirepass|masterauth|cluster-secret|cluster-forwarding-port|maxmemory')
     blocks = read_blocks('docs/guides/deployment.md')
-    assert [block.language for block in blocks] == 3 * ['conf', 'yaml']
+    assert [block.language for block in blocks] == 4 * ['conf', 'yaml']
     for conf, values in zip(blocks[::2], blocks[1::2]):
         (tmp_path / 'values.yaml').write_text(values.text)
         text = run('helm', 'template', 'dunlin', CHART, '-f', tmp_path / 'values.yaml', '-s', 'templates/configmap.yaml')

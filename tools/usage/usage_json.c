@@ -100,6 +100,7 @@ void usage_view_write_json(const struct usage_view *view, struct json *json) {
     case USAGE_BY_PATTERN:
         write_patterns(view, json, "patterns");
         write_memory(view, json);
+        budget_view_write_json(&view->budgets, json);
         break;
     case USAGE_BY_KEY:
         write_keys(view, json);

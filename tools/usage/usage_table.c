@@ -196,8 +196,9 @@ static void draw_keys(const struct table *table) {
 
 /* -- users -- */
 
-static double time_of(const struct table *table, const struct usage_user *user) {
-    return table->view->knows_rates ? user->rates[USER_USEC] : (double)user->figures[USER_USEC];
+/* While no user is active, the current time is only that of this tool's own queries. */
+static double time_of(const struct usage_user *user, bool is_any_active) {
+    return is_any_active ? user->rates[USER_USEC] : (double)user->figures[USER_USEC];
 }
 
 static void append_rates(const struct table *table, const double *rates) {
@@ -214,12 +215,13 @@ static void append_rates(const struct table *table, const double *rates) {
     }
 }
 
-static void draw_user(const struct table *table, const struct usage_user *user, double all_time) {
+static void draw_user(const struct table *table, const struct usage_user *user, double time,
+                      double all_time) {
     const struct usage_view *view = table->view;
     const uint64_t *figures = user->figures;
     begin_row(table);
     append_percent(table, user->rates[USER_USEC], 1e6, view->knows_rates);
-    append_bar(table, time_of(table, user), all_time);
+    append_bar(table, time, all_time);
     if (view->knows_rates && !view->lacks_wait) {
         buffer_append_format(table->out, " %7.2fs", user->rates[USER_WAIT_USEC] / 1e6);
     } else {
@@ -239,16 +241,18 @@ static void draw_user(const struct table *table, const struct usage_user *user, 
 static void draw_users(const struct table *table) {
     const struct usage_view *view = table->view;
     const struct usage_user **users = usage_view_rank_users(view);
+    bool is_any_active = view->user_count > 0 && users[0]->is_active;
     double all_time = 0;
     for (size_t i = 0; i < view->user_count; i++)
-        all_time += time_of(table, users[i]);
+        all_time += time_of(users[i], is_any_active);
     begin_row(table);
     buffer_append_format(table->out, " %6s %6s %*s %8s %9s %9s %9s %9s", "CPU", "SHARE", BAR_WIDTH,
                          "", "WAIT/s", "CALLS/s", "IN/s", "OUT/s", "REFUSED/s");
     buffer_append_format(table->out, " %6s %10s %11s %9s %9s %7s %7s  USER\n", "CONNS", "TIME",
                          "CALLS", "IN", "OUT", "ERRORS", "REFUSED");
     for (size_t i = 0; i < view->user_count; i++) {
-        if (i < ROWS_MAX || users[i]->rates[USER_USEC] >= 1e4) draw_user(table, users[i], all_time);
+        if (i < ROWS_MAX || users[i]->rates[USER_USEC] >= 1e4)
+            draw_user(table, users[i], time_of(users[i], is_any_active), all_time);
     }
     if (view->user_count > ROWS_MAX)
         buffer_append_format(table->out, "There are %zu users; --json lists them all.\n",
@@ -262,6 +266,7 @@ void usage_view_draw(const struct usage_view *view, const struct usage_look *loo
     switch (view->by) {
     case USAGE_BY_PATTERN:
         draw_patterns(&table);
+        budget_view_draw(&view->budgets, out);
         break;
     case USAGE_BY_KEY:
         draw_keys(&table);

@@ -39,6 +39,7 @@ static void key_deinit(struct usage_key *key) {
 
 void usage_view_deinit(struct usage_view *view) {
     pattern_list_deinit(&view->patterns);
+    budget_view_deinit(&view->budgets);
     for (size_t i = 0; i < view->part_count; i++)
         buffer_deinit(&view->parts[i].name);
     for (size_t i = 0; i < view->key_count; i++)

@@ -7,6 +7,7 @@
 
 #include "server/base/buffer.h"
 #include "server/patterns/patterns.h"
+#include "tools/usage/budget_view.h"
 
 struct json;
 
@@ -66,6 +67,7 @@ struct usage_view {
     uint64_t used_bytes; /* All memory of the nodes; 0 for a dump. */
     struct usage_part *parts;
     size_t part_count;
+    struct budget_view budgets;
 
     struct usage_key *keys;
     size_t key_count;

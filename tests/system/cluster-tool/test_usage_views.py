@@ -6,6 +6,7 @@ import subprocess
 
 import pytest
 
+from forwarding import error_of
 from harness import DUNLIN_CLI, built, run, wait_for
 from json_lines import read_lines
 from pages import Terminal, parse_block, read_blocks
@@ -113,6 +114,37 @@ def test_idle_memory_needs_the_replicas_and_globs_have_exceptions(lab):
     assert (rows['user:*']['except'], rows["user:*:it's"]['except']) == (["user:*:it's"], [])
     options, = re.findall(r'  user:\*\n .* exclude them with (.*)', tool('info', node, '--by', 'pattern'))
     assert shlex.split(options) == ['--except', "user:*:it's"]
+
+
+def test_budgets_are_shown_and_compared(lab):
+    cluster = lab.cluster(3, 1, {'maxmemory': '100mb'})
+    node = cluster.nodes[0]
+    assert 'budget' not in tool('info', node, '--by', 'pattern') + tool('check', node)
+    assert 'budget' not in tool('top', node, '--cluster-top-count', 1)
+    for each in cluster.nodes:
+        each.call('CONFIG', 'SET', 'memory-budgets', 'queue:* 1mb refuse db=0 page:* 10% evict')
+    owner = cluster.owner_of(node.call('CLUSTER', 'KEYSLOT', 'queue:mail'))
+    owner.call('RPUSH', 'queue:mail', 'x' * 2_000_000)
+    assert str(error_of(owner.connect(), 'RPUSH', 'queue:mail', 'x')).startswith('OOM')
+    wait_for(lambda: not any(each['counting'] for each in view(node, 'pattern')['budgets']), 'the budgets are counted')
+    queue, page = view(node, 'pattern')['budgets']
+    assert (queue['limit_bytes'], queue['keys'], queue['refusals'], queue['fullest_node']) == (3 << 20, 1, 1, owner.address)
+    assert queue['fullest_share'] > 1.9 and (page['db'], page['action'], page['nodes']) == (0, 'evict', 3)
+    assert read_lines(tool('top', node, '--cluster-top-count', 1, '--json'))[0]['budgets'] == [queue, page]
+    for text in (tool('info', node, '--by', 'pattern'), tool('top', node, '--cluster-top-count', 1)):
+        assert re.search(rf' 3\.00M +\d\d\d\.\d%  {owner.address} +1 +1 +0  refuse  queue:\*\n.* evict   db=0 page:\*\n', text)
+
+    respelled, larger, other, lacking = cluster.nodes[2:]
+    respelled.call('CONFIG', 'SET', 'memory-budgets', 'queue:* 1024kb refuse db=0 page:* 10% evict')
+    larger.call('CONFIG', 'SET', 'maxmemory', '200mb')
+    assert 'budget' not in tool('check', node)
+    other.call('CONFIG', 'SET', 'memory-budgets', 'queue:* 2mb refuse')
+    lacking.call('CONFIG', 'SET', 'memory-budgets', '')
+    assert dict(re.findall(r'Node (\S+) differs in memory-budgets: (.*), but 4 of 6', tool('check', node))) == {
+        other.address: "'queue:* 2mb refuse'", lacking.address: 'none'}
+    owner.call('ACL', 'SETUSER', 'default', '-memory|budgets')
+    assert 'Memory budgets are unknown for 1 of 3' in tool('info', node, '--by', 'pattern')
+    assert f'{owner.address} differs in memory-budgets: unknown' in tool('check', node)
 
 
 def test_a_node_that_cannot_answer_is_an_error(lab):

@@ -60,6 +60,9 @@ class Application:
     def catch_up(self):
         self.enqueue(20)
         assert str(self.count - 1) in self.jobs('acknowledged')
+        self.drain()
+
+    def drain(self):
         wait_for(lambda: self.jobs('acknowledged') <= self.jobs('done'), 'all acknowledged jobs are done', 120)
 
 

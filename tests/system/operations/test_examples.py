@@ -90,9 +90,10 @@ def configuration(reader):
 
 @scene('docs/guides/deployment.md')
 def deployment(reader):
-    """Each cluster takes writes through the page's port, and the two that promise it keep them through a crash."""
+    """Each cluster takes writes through the page's port, and those that promise it keep them through a crash."""
     reader.environment['DUNLINCLI_AUTH'] = 'your-password'
-    for first, count, client, is_durable in (1, 6, '-c', False), (11, 6, '-n 1', True), (21, 9, '-c', True):
+    clusters = (1, 6, '-c', False), (11, 6, '-n 1', True), (21, 9, '-c', True), (31, 6, '-n 1', True)
+    for first, count, client, is_durable in clusters:
         lines, machines = reader.take(), range(first, first + count)
         reader.paste('mkdir -p ' + ' '.join(f'/var/lib/dunlin/{machine}' for machine in machines))
         nodes = {machine: reader.start(machine, lines.replace('/dunlin', f'/dunlin/{machine}')) for machine in machines}

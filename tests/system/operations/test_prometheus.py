@@ -91,7 +91,7 @@ def test_the_examples_of_the_manual(lab):
 def cluster(lab):
     ports = [lab.ports.take() for _ in range(6)]
     nodes = [lab.cluster_node({'metrics-port': port, 'maxmemory': '100mb', 'appendonly': 'yes', 'metrics-key-patterns': 10,
-                               'cluster-forwarding-port': lab.ports.take()}) for port in ports]
+                               'cluster-forwarding-port': lab.ports.take(), 'memory-budgets': '* 50% refuse'}) for port in ports]
     made = Cluster(nodes).create(1)
     run(DUNLIN_CLI, '--cluster', 'backup', nodes[0].address, lab.folder)
     made.metrics_ports = ports

@@ -131,6 +131,19 @@ def test_out_of_memory(lab, terminal, choice):
     terminal.watch(verify)
 
 
+@pytest.mark.parametrize('choice', range(2), ids=['remove', 'raise'])
+def test_a_full_budget(lab, terminal, choice):
+    symptom, look, remove, raise_limit, verify = RUNBOOKS['A full budget']
+    cluster, nodes = start_cluster(lab, terminal, replicas=0)
+    ClusterClient(cluster.ports).call_all([('SET', f'session:{i}', 'x' * 10_000) for i in range(150)])
+    for node in cluster.nodes:
+        node.call('CONFIG', 'SET', 'memory-budgets', 'session:* 100kb refuse * 1gb refuse')
+    terminal.watch(symptom + look)
+    terminal.run((remove, raise_limit)[choice])
+    terminal.watch(verify)
+    assert_keys_kept(nodes[1])
+
+
 def test_high_cpu(lab, terminal):
     look, remedy, verify = RUNBOOKS['High CPU']
     node = lab.node(OPTIONS)

@@ -2,7 +2,7 @@ cluster_executor_lib = static_library(
   'cluster_executor',
   'executor.c',
   # Reaches nodes and loads their views.
-  'nodes/connect.c', 'nodes/connection.c', 'nodes/databases.c', 'nodes/entry.c', 'nodes/facts.c', 'nodes/gather.c',
+  'nodes/budgets.c', 'nodes/connect.c', 'nodes/connection.c', 'nodes/databases.c', 'nodes/entry.c', 'nodes/facts.c', 'nodes/gather.c',
   'nodes/load.c', 'nodes/query.c', 'nodes/readiness.c', 'nodes/shared_state.c', 'nodes/slot_loads.c', 'nodes/slot_stats.c',
   'nodes/standby_state.c', 'nodes/usage.c',
   # Prints and asks.

@@ -73,6 +73,7 @@ static bool is_housekeeping(struct bytes name) {
     static const char *const commands[] = {"auth",     "client", "cluster", "command", "config",
                                            "hello",    "info",   "latency", "ping",    "psync",
                                            "replconf", "role",   "select",  "slowlog", "sync"};
+    if (bytes_start_with(name, "memory|budgets:")) return true;
     size_t len = 0;
     while (len < name.len && name.data[len] != ':' && name.data[len] != '|')
         len++;

@@ -13,6 +13,7 @@
 #include "tools/client/interrupt.h"
 #include "tools/client/screen.h"
 #include "tools/cluster/executor/executor.h"
+#include "tools/cluster/executor/nodes/budgets.h"
 #include "tools/cluster/executor/nodes/connection.h"
 #include "tools/cluster/executor/nodes/entry.h"
 #include "tools/cluster/executor/nodes/facts.h"
@@ -31,6 +32,7 @@
     5000u /* The default where each refresh makes the nodes survey their keys. */
 #define ANSWER_TIMEOUT_MS 2000u
 #define RELOAD_EVERY_MS 5000u /* The members of the cluster and their slots. */
+#define BUDGETS_RETRY_MS 60000u
 #define BUSIEST_SHOWN 10u
 #define PICTURE_COLUMNS 64u
 #define BRIEF_SHARDS 15u
@@ -52,6 +54,8 @@ struct top {
     struct slot_stats *stats; /* Of the slots now, and the time before. */
     struct slot_stats *stats_before;
     bool has_stats_before;
+    struct budget_view budgets;
+    uint64_t next_budgets_ms;
     struct usage_view usage;
     struct buffer usage_errors;
     uint64_t usage_us; /* When it was loaded. */
@@ -93,6 +97,15 @@ static void find_name(struct top_node *node, const struct top_sample *before,
     }
 }
 
+/* Servers count and log each refusal, so the question is not repeated soon if all have refused. */
+static void take_budgets(struct top *top) {
+    if (clock_monotonic_ms() < top->next_budgets_ms) return;
+    bool had_budgets = top->budgets.count > 0;
+    budget_view_deinit(&top->budgets);
+    if (!executor_load_budgets(top->executor, &top->budgets) && !had_budgets)
+        top->next_budgets_ms = clock_monotonic_ms() + BUDGETS_RETRY_MS;
+}
+
 /* All nodes are asked before the first answer is read. */
 static void take_sample(struct top *top) {
     struct executor *executor = top->executor;
@@ -117,6 +130,7 @@ static void take_sample(struct top *top) {
     if (top->single_server == NULL) executor_load_log(executor, &top->sample.log);
     top_sample_finish(&top->sample, &before);
     top_sample_deinit(&before);
+    take_budgets(top);
 }
 
 /* ---- slots ---- */
@@ -224,6 +238,7 @@ static void draw(struct top *top, unsigned columns, struct buffer *out) {
         draw_usage(top, out);
     } else {
         top_sample_draw(&top->sample, &look, out);
+        if (top->budgets.count > 0) budget_view_draw(&top->budgets, out);
     }
 }
 
@@ -262,6 +277,7 @@ static void write_table(struct top *top, struct executor *speaker) {
     struct json *json = executor_event(speaker, "top");
     if (json != NULL) {
         top_sample_write_json(&top->sample, json);
+        budget_view_write_json(&top->budgets, json);
         executor_event_end(speaker);
         return;
     }
@@ -376,6 +392,7 @@ int executor_top(struct executor *executor, size_t count, const struct bytes *wo
     top_sample_deinit(&top.sample);
     mem_free(top.stats);
     mem_free(top.stats_before);
+    budget_view_deinit(&top.budgets);
     usage_view_deinit(&top.usage);
     buffer_deinit(&top.usage_errors);
     node_list_deinit(&top.known);

@@ -6,6 +6,7 @@ const { Queue, Worker } = require('bullmq');
 const url = new URL(process.env.REDIS_URL);
 const connection = { host: url.hostname, port: Number(url.port), db: Number(url.pathname.slice(1)) };
 const queueName = url.searchParams.get('queue') ?? 'jobs';
+const retention = url.searchParams.has('keep') ? { removeOnComplete: { count: Number(url.searchParams.get('keep')) } } : {};
 
 async function produce() {
   const queue = new Queue(queueName, { connection }).on('error', console.error);
@@ -16,7 +17,8 @@ async function produce() {
 }
 
 if (process.argv[2] === 'work') {
-  new Worker(queueName, async job => fs.writeFileSync(`done/${job.name}`, ''), { connection }).on('error', console.error);
+  new Worker(queueName, async job => fs.writeFileSync(`done/${job.name}`, ''), { connection, ...retention })
+    .on('error', console.error);
 } else {
   produce();
 }

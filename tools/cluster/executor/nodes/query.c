@@ -117,3 +117,10 @@ enum query_status query_options(struct client *client, struct buffer *out, struc
     reply_destroy(reply);
     return status;
 }
+
+const struct reply *query_member(const struct reply *map, const char *name) {
+    for (size_t i = 0; i + 1 < map->count; i += 2) {
+        if (bytes_equal_text(map->items[i].text, name)) return &map->items[i + 1];
+    }
+    return NULL;
+}

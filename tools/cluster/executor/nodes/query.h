@@ -33,6 +33,9 @@ MUST_USE enum query_status query_text(struct client *client, const char *command
 MUST_USE enum query_status query_list(struct client *client, const char *command,
                                       struct reply **out, struct buffer *why);
 
+/* The value in a map, which RESP2 sends as an array. NULL if it has no such member. */
+const struct reply *query_member(const struct reply *map, const char *name);
+
 /* A command that replies with a count, like DBSIZE. */
 MUST_USE enum query_status query_count(struct client *client, const char *command, uint64_t *out,
                                        struct buffer *why);

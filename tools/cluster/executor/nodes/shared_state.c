@@ -1,10 +1,12 @@
 #include "tools/cluster/executor/nodes/shared_state.h"
 
 #include "server/base/utf8.h"
+#include "tools/cluster/executor/nodes/budgets.h"
 #include "tools/cluster/executor/nodes/connection.h"
 #include "tools/cluster/executor/output/event.h"
 
-static void show(struct executor *executor, const struct cluster_node *node, struct bytes text) {
+void executor_show_difference(struct executor *executor, const struct cluster_node *node,
+                              struct bytes text) {
     struct json *json = executor_event(executor, "difference");
     if (json != NULL) {
         executor_write_node(json, "node", node);
@@ -25,9 +27,9 @@ static size_t show_node(struct executor *executor, const struct member *member) 
     bool is_known = lines != NULL && lines->kind == REPLY_ARRAY;
     size_t count = is_known ? lines->count : 1;
     for (size_t i = 0; i < count; i++)
-        show(executor, member->node,
-             is_known ? lines->items[i].text
-                      : BYTES_LITERAL("does not answer CLUSTER CONFIG DIFF"));
+        executor_show_difference(executor, member->node,
+                                 is_known ? lines->items[i].text
+                                          : BYTES_LITERAL("does not answer CLUSTER CONFIG DIFF"));
     reply_destroy(lines);
     return count;
 }
@@ -46,5 +48,6 @@ void executor_show_differences(struct executor *executor) {
     }
     if (is_shared && count == 0)
         report_ok(&executor->report, "[OK] No node differs from the shared state.\n");
+    executor_compare_budgets(executor);
     executor_flush(executor);
 }

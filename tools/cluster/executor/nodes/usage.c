@@ -8,6 +8,7 @@
 #include "server/base/text.h"
 #include "server/base/utf8.h"
 #include "tools/client/parallel.h"
+#include "tools/cluster/executor/nodes/budgets.h"
 #include "tools/cluster/executor/nodes/query.h"
 #include "tools/cluster/executor/output/event.h"
 #include "tools/cluster/plan/info_text.h"
@@ -37,17 +38,9 @@ struct asking {
     struct answer *answers; /* One for each node. */
 };
 
-/* NULL if the map has no such member. */
-static const struct reply *member_of(const struct reply *map, const char *name) {
-    for (size_t i = 0; i + 1 < map->count; i += 2) {
-        if (bytes_equal_text(map->items[i].text, name)) return &map->items[i + 1];
-    }
-    return NULL;
-}
-
 /* NAN if the member is missing or null. */
 static double number_of(const struct reply *map, const char *name) {
-    const struct reply *member = member_of(map, name);
+    const struct reply *member = query_member(map, name);
     double number;
     if (member != NULL && member->kind == REPLY_INTEGER) return (double)member->integer;
     if (member == NULL || member->text.len == 0 || !number_parse_double(member->text, &number))
@@ -62,7 +55,7 @@ static double or_zero(double number) {
 static bool is_well_formed(const struct reply *list, const char *name) {
     for (const struct reply *map = list->items; map < list->items + list->count; map++) {
         double db = number_of(map, "database");
-        if (member_of(map, name) == NULL || !(number_of(map, "bytes") >= 0) ||
+        if (query_member(map, name) == NULL || !(number_of(map, "bytes") >= 0) ||
             !(db >= 0 && db <= UINT32_MAX))
             return false;
     }
@@ -150,7 +143,8 @@ static void ask_replica(void *context, size_t i) {
 /* Whether a replica's report shows that it has served no read of the pattern for an hour. */
 static bool is_idle_on_replica(const struct reply *list, const struct reply *pattern) {
     for (const struct reply *map = list->items; map < list->items + list->count; map++) {
-        if (bytes_equal(member_of(map, "pattern")->text, member_of(pattern, "pattern")->text) &&
+        if (bytes_equal(query_member(map, "pattern")->text,
+                        query_member(pattern, "pattern")->text) &&
             number_of(map, "database") == number_of(pattern, "database"))
             return number_of(map, "replicas") == 0 && number_of(map, "skipped_slots") == 0 &&
                    number_of(map, "bytes_idle_on_node") == number_of(map, "bytes");
@@ -162,7 +156,7 @@ static bool is_idle_on_replica(const struct reply *list, const struct reply *pat
 static double read_idle(const struct asking *asking, size_t index, const struct reply *pattern) {
     const struct node_list *nodes = &asking->executor->nodes;
     // An older server reports what only its own clocks show.
-    if (member_of(pattern, "replicas") == NULL) return NAN;
+    if (query_member(pattern, "replicas") == NULL) return NAN;
     double idle = number_of(pattern, "bytes_idle");
     if (!isnan(idle)) return idle;
     uint32_t count = 0;
@@ -195,8 +189,8 @@ static double read_patterns(const struct asking *asking, size_t index, struct us
             .growth = or_zero(growth),
             .time = or_zero(number_of(map, "recent_usec")),
         };
-        pattern_list_add(out, (uint32_t)number_of(map, "database"), member_of(map, "pattern")->text,
-                         &usage);
+        pattern_list_add(out, (uint32_t)number_of(map, "database"),
+                         query_member(map, "pattern")->text, &usage);
         view->knows_growth &= !isnan(growth);
         share += or_zero(number_of(map, "time_share"));
         time += usage.time;
@@ -231,8 +225,8 @@ static void read_keys(const struct reply *list, const struct cluster_node *node,
                       struct usage_view *view) {
     for (const struct reply *map = list->items; map < list->items + list->count; map++) {
         struct usage_key *key = usage_view_add_key(view);
-        const struct reply *type = member_of(map, "type");
-        buffer_append_bytes(&key->name, member_of(map, "key")->text);
+        const struct reply *type = query_member(map, "type");
+        buffer_append_bytes(&key->name, query_member(map, "key")->text);
         utf8_append_printable(&key->type, type == NULL ? BYTES_LITERAL("?") : type->text);
         utf8_append_printable(&key->node, bytes_of_text(node->host));
         buffer_append_format(&key->node, ":%d", node->port);
@@ -316,7 +310,10 @@ void executor_load_usage(const struct executor *executor, struct usage_view *vie
     double all_time = 0;
     struct asking asking = {executor, view->by, answers};
     parallel_for(count, ask_node, &asking);
-    if (view->by == USAGE_BY_PATTERN) parallel_for(count, ask_replica, &asking);
+    if (view->by == USAGE_BY_PATTERN) {
+        parallel_for(count, ask_replica, &asking);
+        executor_load_budgets(executor, &view->budgets);
+    }
     view->knows_growth = true;
     for (size_t i = 0; i < count; i++) {
         const struct cluster_node *node = executor->nodes.items[i];
