@@ -67,7 +67,7 @@ def threads_by_server(parent):
 
 
 def await_stops(threads):
-    """Waits until each thread has stopped or ended. Returns those that have stopped, each with the signal that it was about to get."""
+    """Waits until each thread has stopped or ended. Returns the stopped ones, each with its pending signal."""
     stopped, running = {}, set(threads)
     deadline = time.monotonic() + STOP_TIMEOUT_S
     while running:
