@@ -293,9 +293,18 @@ void hll_merge_dense(uint8_t *value, const uint8_t max[HLL_REGISTERS]) {
 }
 
 /* A sparse value is raised register by register: its runs, which clients can GET, depend on that. */
+static inline bool is_zero_word(const uint8_t *at) {
+    uint64_t word;
+    memcpy(&word, at, sizeof(word));
+    return word == 0;
+}
+
 void hll_merge(struct buffer *value, const uint8_t max[HLL_REGISTERS], uint64_t sparse_max) {
     struct run_start start = first_run;
     for (unsigned i = 0; i < HLL_REGISTERS && !hll_is_dense(buffer_view(value)); i++) {
+        // Most registers are 0, so they are skipped a word at a time.
+        while (i + sizeof(uint64_t) < HLL_REGISTERS && is_zero_word(max + i))
+            i += sizeof(uint64_t);
         while (i < HLL_REGISTERS - 1 && max[i] == 0)
             i++;
         if (max[i] > 0) (void)sparse_raise(value, i, max[i], sparse_max, &start);
