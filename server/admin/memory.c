@@ -13,7 +13,7 @@
 #include "server/script/script.h"
 
 void admin_memory_usage(struct command_context *context) {
-    int64_t samples = KEY_SIZE_SAMPLES;
+    int64_t samples = 0;
     for (uint32_t i = 3; i < context->argc; i += 2) {
         bool is_samples = context_argument_is(context, i, "SAMPLES") && i + 1 < context->argc;
         if (is_samples && !context_integer(context, i + 1, &samples, NULL)) return;
@@ -28,7 +28,7 @@ void admin_memory_usage(struct command_context *context) {
         reply_null(context->reply);
         return;
     }
-    size_t bytes = key_memory_used(context->databases, record, (size_t)samples);
+    size_t bytes = key_memory_used(context->databases, record);
     reply_integer(context->reply, (int64_t)bytes);
 }
 

@@ -190,7 +190,7 @@ static void count_key(void *arg, struct record *record) {
     step->key_count++;
     mark_slot(databases->budgets, index, step->slot, record);
     if (index != BUDGET_NONE && (step->entries >> index & 1) != 0)
-        budgets_add(step->keyspace, index, (int64_t)key_memory_used(databases, record, 0), 1);
+        budgets_add(step->keyspace, index, (int64_t)key_memory_used(databases, record), 1);
 }
 
 uint32_t budgets_count_step(struct databases *databases, unsigned db, uint16_t slot) {
@@ -360,7 +360,7 @@ struct recount {
 static void recount_key(void *arg, const struct key *key, const struct record *record) {
     struct recount *recount = arg;
     uint32_t index = budget_list_match(budgets_list(recount->databases), recount->db, key->name);
-    recount->bytes[index] += key_memory_used(recount->databases, record, 0);
+    recount->bytes[index] += key_memory_used(recount->databases, record);
     recount->keys[index]++;
     bool is_volatile = index == BUDGET_NONE && record_has_deadline(record);
     recount->unmarked_keys +=

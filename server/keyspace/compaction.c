@@ -49,7 +49,7 @@ static bool move_or_recode(const struct slot_walk *slot_walk, struct record **in
 static bool step_in_value(const struct slot_walk *slot_walk, struct record **inout_record,
                           struct save_walk *walk) {
     if (slot_walk->databases->budgets == NULL) return move_or_recode(slot_walk, inout_record, walk);
-    size_t old_bytes = key_memory_used(slot_walk->databases, *inout_record, 0);
+    size_t old_bytes = key_memory_used(slot_walk->databases, *inout_record);
     bool is_done = move_or_recode(slot_walk, inout_record, walk);
     budgets_after_compaction(slot_walk->keyspace, slot_walk->slot, *inout_record, old_bytes);
     return is_done;

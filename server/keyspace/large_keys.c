@@ -81,7 +81,7 @@ void large_keys_rename(struct databases *databases, const struct key *from, cons
 
 void large_keys_note(struct databases *databases, const struct key *key,
                      const struct record *record) {
-    size_t bytes = key_memory_used(databases, record, KEY_SIZE_SAMPLES);
+    size_t bytes = key_memory_used(databases, record);
     if (bytes >= LARGE_KEY_MIN_BYTES)
         large_keys_offer(databases, large_keys_locator(key->slot, key->order), bytes);
 }

@@ -38,8 +38,7 @@ void large_keys_copy(struct databases *to, const struct databases *from);
 uint32_t large_keys_list(const struct databases *databases, uint64_t out[LARGE_KEYS_MAX]);
 
 /* The bytes of a key and its value, as MEMORY USAGE reports them. O(1) */
-enum { KEY_SIZE_SAMPLES = 5 };
-static inline size_t key_memory_used(const struct databases *databases, const struct record *record,
-                                     size_t samples UNUSED) {
+static inline size_t key_memory_used(const struct databases *databases,
+                                     const struct record *record) {
     return record_memory_used(record) + databases_type(databases, record)->memory_used(record);
 }

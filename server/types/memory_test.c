@@ -124,7 +124,7 @@ static size_t check_and_delete(const char *name, bool moves) {
     struct table_entry entry = keyspace_find_entry(keyspace, &key);
     size_t bytes = 0;
     if (entry.record != NULL) {
-        bytes = key_memory_used(node.databases, entry.record, 0);
+        bytes = key_memory_used(node.databases, entry.record);
         struct record *record = keyspace_detach(keyspace, &key, &entry);
         int64_t before = mem_thread_bytes();
         keyspace_destroy_record(node.databases, record, false);

@@ -208,7 +208,7 @@ static enum key_use use_of(const struct survey *survey, const struct record *rec
 
 static void visit_key(void *arg, struct record *record) {
     struct survey *survey = arg;
-    uint64_t bytes = key_memory_used(survey->databases, record, KEY_SIZE_SAMPLES);
+    uint64_t bytes = key_memory_used(survey->databases, record);
     if (!counts_here(survey, record, bytes)) return;
     survey->largest_bytes = max_u64(survey->largest_bytes, bytes);
     const struct offered_key key = {
@@ -445,7 +445,7 @@ static void add_time(void *arg, const struct key_time_sample *sample) {
         const struct record *record =
             table == NULL ? NULL : table_find(table, key.name, place.order);
         if (record != NULL) {
-            key.bytes = key_memory_used(survey->databases, record, KEY_SIZE_SAMPLES);
+            key.bytes = key_memory_used(survey->databases, record);
             key.has_ttl = record_has_deadline(record);
         }
         slot_lock_release(lock);

@@ -15,7 +15,6 @@ enum {
     HALVINGS_MAX = 10, /* Older samples are dropped. */
     KEYS_MAX = 64,     /* Of a command with more keys, one of the first is drawn. */
     HELD_MAX = 8,
-    HELD_SIZE_SAMPLES = 32,
 };
 
 /* The name follows, padded to the alignment of the header. */
@@ -205,7 +204,7 @@ static bool measure_held(struct databases *databases, uint32_t db, const struct 
         .has_ttl = record_has_deadline(record),
         .type = type->name,
         .locator = large_keys_locator(key->slot, key->order),
-        .bytes = key_memory_used(databases, record, HELD_SIZE_SAMPLES),
+        .bytes = key_memory_used(databases, record),
         .elements = type->element_count(record),
         .name_len = key->name.len,
     };
