@@ -24,6 +24,14 @@ bool run_queue_admits(struct run_queue *queue, uint16_t share) {
     return true;
 }
 
+static bool is_behind(const struct run_queue *queue, uint16_t share) {
+    return fair_shares_lag(&queue->shares, share) > queue->slice;
+}
+
+bool run_queue_admits_retry(const struct run_queue *queue, uint16_t share) {
+    return queue->spent < queue->slice || is_behind(queue, share);
+}
+
 void run_queue_add(struct run_queue *queue, struct run_node *node, uint16_t share) {
     ASSERT(node->next == NULL && share < FAIR_SHARE_COUNT);
     struct run_node *first = queue->first[share];
@@ -81,7 +89,7 @@ static uint16_t least_served(const struct run_queue *queue) {
 struct run_node *run_queue_next(struct run_queue *queue) {
     if (queue->count == 0 || queue->turns_left == 0) return NULL;
     uint16_t share = least_served(queue);
-    bool is_light = fair_shares_lag(&queue->shares, share) > queue->slice;
+    bool is_light = is_behind(queue, share);
     // The replies to light users are sent before a heavy user's turn.
     if (queue->has_served_light && !is_light) return NULL;
     if (queue->spent >= (is_light ? queue->slice : queue->budget)) return NULL;

@@ -38,6 +38,10 @@ void run_queue_init(struct run_queue *queue, uint64_t slice); /* `queue` is all 
 /* Whether a client of this share may take a turn without being queued. */
 bool run_queue_admits(struct run_queue *queue, uint16_t share);
 
+/* The same for a client that has waited for something else. It passes the queue while the iteration has
+ * time left, and at any time if its user is behind the others. */
+bool run_queue_admits_retry(const struct run_queue *queue, uint16_t share);
+
 void run_queue_add(struct run_queue *queue, struct run_node *node, uint16_t share);
 void run_queue_remove(struct run_queue *queue, struct run_node *node);
 

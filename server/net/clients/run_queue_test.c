@@ -155,6 +155,17 @@ Test(run_queue, the_clients_of_a_user_keep_their_order_when_one_leaves) {
     cr_expect(run_queue_next(queue) == NULL, "each client has one turn in a round");
 }
 
+Test(run_queue, retries_of_a_flood_are_queued_once_the_slice_is_used) {
+    struct run_queue *queue = &model->queue;
+    run_queue_charge(queue, 0, 3 * (uint64_t)SLICE);
+    run_queue_end_iteration(queue);
+    cr_assert(run_queue_admits(queue, 0));
+    cr_expect(run_queue_admits_retry(queue, 0));
+    run_queue_charge(queue, 0, SLICE);
+    cr_expect(!run_queue_admits_retry(queue, 0));
+    cr_expect(run_queue_admits_retry(queue, 1));
+}
+
 Test(run_queue, nobody_is_queued_until_an_iteration_has_used_its_slice) {
     struct run_queue *queue = &model->queue;
     run_queue_charge(queue, 0, SLICE - 1);

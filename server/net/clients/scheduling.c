@@ -141,11 +141,14 @@ void scheduling_review_sharing(struct worker *worker) {
     loop_set_eager(worker->loop, false);
 }
 
-/* The request has had its turn before, and the code that wakes it expects an attempt at once. A wait for
- * forwarded commands is different, because a deep pipeline has one after every few requests. */
-static bool is_retried(const struct client *client) {
-    return (client->last_wait != WAIT_NONE && client->last_wait != WAIT_OWNER) ||
-           client->room.is_waiting;
+/* A deferred request has had its turn before, and the code that wakes it expects an attempt at once. But a
+ * whole flood may have waited for one slot, and a deep pipeline waits for owners after every few requests. */
+static bool may_pass_queue(struct client *client, uint16_t share) {
+    struct run_queue *queue = &client->worker->run_queue;
+    if (client->room.is_waiting) return true;
+    if (client->last_wait == WAIT_SLOT) return run_queue_admits_retry(queue, share);
+    if (client->last_wait != WAIT_NONE && client->last_wait != WAIT_OWNER) return true;
+    return run_queue_admits(queue, share);
 }
 
 NOINLINE bool scheduling_ask_for_turn(struct client *client) {
@@ -157,8 +160,8 @@ NOINLINE bool scheduling_ask_for_turn(struct client *client) {
         return true;
     if (turns->timed != NULL) scheduling_end_turn(worker, 0); // It has changed its user.
     if (turns->last_share != share && turns->last_share != NO_SHARE) note_change_of_user(client);
-    if (turns->is_shared && turns->chosen != client && !is_retried(client) &&
-        !exclusive_is_mine() && !run_queue_admits(&worker->run_queue, share)) {
+    if (turns->is_shared && turns->chosen != client && !exclusive_is_mine() &&
+        !may_pass_queue(client, share)) {
         enqueue(client);
         return false;
     }
