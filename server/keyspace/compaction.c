@@ -37,7 +37,10 @@ static bool move_or_recode(const struct slot_walk *slot_walk, struct record **in
                            struct save_walk *walk) {
     struct compaction *compaction = slot_walk->compaction;
     const struct data_type *type = databases_type(slot_walk->databases, *inout_record);
-    if (type->readers(*inout_record) != NULL) return true; // A snapshot points into it.
+    if (type->readers(*inout_record) != NULL) { // A snapshot points into it.
+        compaction->has_skipped = true;
+        return true;
+    }
     if (compaction->recoder == NULL) return type->compact(*inout_record, walk, &compaction->mover);
     compaction->mover.left--;
     if (type->recode == NULL) return true;

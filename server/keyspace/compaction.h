@@ -17,6 +17,7 @@ struct compaction {
     struct recoder *recoder;              /* NULL: values are moved. */
     uint64_t moved_keys;                  /* Values of which a part has been moved; */
     uint64_t stayed_keys;                 /* 0: none. */
+    bool has_skipped;                     /* Something was in use. The caller clears it. */
     uint64_t place;                       /* The slot in work: where to continue in its table, */
     uint64_t large[COMPACTION_LARGE_MAX]; /* after the values of the keys with these orders. */
     uint32_t large_count;

@@ -29,7 +29,7 @@ struct defrag {
     struct defrag_setup setup;
     struct defrag_options options; /* Those in force. */
     bool is_automatic;
-    uint64_t immovable_bytes; /* The waste after a walk that moved almost nothing. */
+    uint64_t immovable_bytes; /* The waste that a complete walk could not remove. */
     struct databases *databases;
     struct compaction compaction;
     bool can_tell; /* Which blocks are worth moving. */
@@ -39,6 +39,7 @@ struct defrag {
     bool is_in_slot;
     uint64_t moved_before; /* The walk. */
     uint64_t stayed_before;
+    uint64_t wasted_before_bytes;
     uint64_t look_us;      /* When to look again how much is wasted. Monotonic. */
     uint64_t owed_us;      /* Rest that timers were too coarse for. */
     uint64_t commands;     /* Run by clients up to the last round. */
@@ -86,6 +87,12 @@ bool defrag_is_possible(const struct defrag *defrag) {
 }
 
 /* -- how much is wasted -- */
+
+static uint64_t wasted_bytes(void) {
+    struct mem_stats memory;
+    mem_stats_read(&memory);
+    return sub_or_zero(memory.active_bytes, memory.allocated_bytes);
+}
 
 /* Which share of a processor it is worth, in percent; 0: none. */
 static uint32_t worthy_percent(struct defrag *defrag) {
@@ -149,6 +156,8 @@ static void begin_walk(struct defrag *defrag) {
     defrag->slot = 0;
     defrag->moved_before = defrag->compaction.mover.moved;
     defrag->stayed_before = defrag->compaction.mover.stayed;
+    defrag->wasted_before_bytes = wasted_bytes();
+    defrag->compaction.has_skipped = false;
 }
 
 /* The next walk begins when enough memory is wasted. Blocks that can't move, or belong to no key,
@@ -163,9 +172,9 @@ static void end_walk(struct defrag *defrag, uint64_t now_us) {
     if (moved > seen / VAIN_SHARE) return;
     set_active(defrag, 0, now_us);
     defrag->look_us = now_us + VAIN_REST_US;
-    struct mem_stats memory;
-    mem_stats_read(&memory);
-    defrag->immovable_bytes = sub_or_zero(memory.active_bytes, memory.allocated_bytes);
+    // The walk proves nothing about keys that it skipped, or about gaps that appeared behind it.
+    if (!defrag->compaction.has_skipped)
+        defrag->immovable_bytes = min_u64(defrag->wasted_before_bytes, wasted_bytes());
     pressure_expect_gaps(false);
 }
 
@@ -189,9 +198,10 @@ static bool step(struct defrag *defrag, struct dispatch_worker *worker) {
         defrag->is_in_slot = true;
     }
     uint16_t slot = (uint16_t)defrag->slot;
-    struct keyspace *keyspace = dispatch_lock_slot_unless_long(worker, slot)
-                                    ? databases_keyspace_if_any(databases, defrag->db, slot)
-                                    : NULL;
+    bool is_locked = dispatch_lock_slot_unless_long(worker, slot);
+    if (!is_locked) defrag->compaction.has_skipped = true;
+    struct keyspace *keyspace =
+        is_locked ? databases_keyspace_if_any(databases, defrag->db, slot) : NULL;
     bool is_over =
         keyspace == NULL || compaction_step(&defrag->compaction, databases, keyspace, slot);
     dispatch_unlock_slots(worker);

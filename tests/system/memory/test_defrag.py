@@ -78,6 +78,28 @@ def test_collections_that_grew_are_compacted_by_default(lab):
     assert figures(node)['active_defrag_hits'] == '0' and ratio(node) > 1.5
 
 
+def test_gaps_in_a_slot_that_was_busy_are_closed_later(lab):
+    thin_out = """for i = 1, ARGV[1] do if i % 4 > 0 then redis.call('HDEL', KEYS[1], i) end end
+                  repeat for _ = 1, 1e6 do end until redis.call('PUBSUB', 'NUMSUB', 'hold')[2] == 0"""
+    node = lab.node({'enable-debug-command': 'yes', 'compress-values': 'no', 'busy-reply-threshold': 600000})
+    node.call('SET', 'other', 1)
+    node.call('EVAL', "for i = 1, 20000 do redis.call('HSET', KEYS[1], i, ARGV[1]) end", 1, 'hash', 'x' * 1000)
+
+    def has_walked():
+        seen = node.info('all')
+        return int(seen['active_defrag_key_hits']) + int(seen['active_defrag_key_misses']) > 0 and seen['active_defrag_running'] == '0'
+
+    with node.connect() as connection:
+        connection.call('EVAL', thin_out, 1, 'hash', 0)  # Shows that the script is slow, so that its next run is offloaded.
+        with node.connect() as holder:
+            holder.call('SUBSCRIBE', 'hold')
+            connection.send('EVAL', thin_out, 1, 'hash', 20000)
+            wait_for(has_walked, 'a walk has skipped the hash', timeout=60.0)
+        assert connection.read() is None
+    node.call('DEBUG', 'MOVE-VALUES', 0)  # Ends the pause after a walk that moved nothing.
+    wait_for(lambda: int(figures(node)['active_defrag_hits']) > 1000, 'the fields are moved', timeout=60.0)
+
+
 def write(node, seed, rounds):
     for i in range(rounds):
         values.change(node, seed * 1000 + i, count=300)
