@@ -5,6 +5,7 @@
 #include "server/base/pressure/pressure.h"
 #include "server/dispatch/execution/cost.h"
 #include "server/keyspace/string_view.h"
+#include "server/rdb/rdb_format.h"
 
 /* -- values -- */
 
@@ -127,6 +128,9 @@ uint64_t cost_of_first_key(const struct cost_query *query) {
 uint64_t cost_of_cloning(const struct cost_query *query) {
     const struct record *record = cost_record(query, 0);
     if (record == NULL) return 0;
+    // The copy of a module's value may be propagated as a RESTORE, which encodes every element.
+    if (query->context->is_journaled && type_of(query, record)->rdb_type(record) == RDB_TYPE_MODULE)
+        return cost_of_first_key(query);
     return cost_product(type_of(query, record)->free_effort(record), query->command->cost.unit_ns) +
            cost_of_copying(type_of(query, record)->memory_used(record));
 }

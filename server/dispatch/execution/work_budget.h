@@ -11,6 +11,7 @@
  */
 #pragma once
 
+#include "server/base/minmax.h"
 #include "server/dispatch/context.h"
 
 struct work_budget {
@@ -26,6 +27,12 @@ struct work_budget work_budget_begin(struct command_context *context);
 
 /* Gives up the rest of the budget, because the request can't end early. False: the attempt is abandoned. */
 MUST_USE bool work_budget_exhaust(struct work_budget *budget);
+
+/* The units for looking up a member of `len` bytes in `count` collections, each of which hashes it. */
+static inline uint64_t work_budget_look_ups(uint32_t count, size_t len) {
+    enum { UNIT_BYTES = 256 };
+    return min_u64((uint64_t)count * (1 + len / UNIT_BYTES), UINT32_MAX);
+}
 
 /* Charges `units`, fewer than 2^32, before they are done. False: the attempt is abandoned. */
 MUST_USE static inline bool work_budget_charge(struct work_budget *budget, uint64_t units) {

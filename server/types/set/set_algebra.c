@@ -52,9 +52,11 @@ struct output {
 };
 
 /* False: the walk ends before the member that would need these look-ups. */
-static inline bool charge(struct output *output, uint32_t look_ups) {
+static inline bool charge(struct output *output, const struct listpack_value *member,
+                          uint32_t look_ups) {
     if (output->budget != NULL && !output->is_done)
-        output->is_done = !work_budget_charge(output->budget, look_ups);
+        output->is_done =
+            !work_budget_charge(output->budget, work_budget_look_ups(look_ups, member->text.len));
     return !output->is_done;
 }
 
@@ -105,7 +107,7 @@ static void keep_if_everywhere(void *arg, const struct listpack_value *member) {
     const struct intersection *intersection = arg;
     struct output *output = intersection->output;
     const struct sources *sources = intersection->sources;
-    if (!charge(output, sources->count)) return;
+    if (!charge(output, member, sources->count)) return;
     for (uint32_t i = 1; i < sources->count; i++) {
         if (sources->items[i] != sources->items[0] &&
             !set_contains_element(sources->items[i], member))
@@ -141,7 +143,7 @@ static void unite(struct sources *sources, struct output *output) {
 static void keep_if_nowhere_else(void *arg, const struct listpack_value *member) {
     const struct intersection *difference = arg;
     const struct sources *sources = difference->sources;
-    if (!charge(difference->output, sources->count)) return;
+    if (!charge(difference->output, member, sources->count)) return;
     for (uint32_t i = 1; i < sources->count; i++) {
         if (sources->items[i] != NULL && set_contains_element(sources->items[i], member)) return;
     }
@@ -277,7 +279,7 @@ void set_sdiffstore(struct command_context *context) {
 
 static void add_until_limit(void *arg, const struct listpack_value *member) {
     struct output *output = arg;
-    if (!charge(output, 1)) return;
+    if (!charge(output, member, 1)) return;
     add_member(output, member);
     output->is_done = output->count == output->limit;
 }

@@ -112,7 +112,8 @@ static void add_if_everywhere(void *arg, struct bytes member, double score) {
     struct work *work = arg;
     const struct request *request = work->request;
     if (request->limit > 0 && !work->is_done)
-        work->is_done = !work_budget_charge(&work->budget, request->count);
+        work->is_done =
+            !work_budget_charge(&work->budget, work_budget_look_ups(request->count, member.len));
     if (work->is_done) return;
     double value = weighted(request, work->source, score);
     for (uint32_t i = 1; i < request->count; i++) {

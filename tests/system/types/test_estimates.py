@@ -180,9 +180,26 @@ def test_requests_that_come_one_at_a_time_share_a_pool_thread(lab):
     assert sum('pool' in name for name in names) == 1
 
 
+def test_long_members_use_up_the_budget(node):
+    for i in range(8):
+        node.call('SADD', 'wide', str(i) * 100000)
+        node.call('SADD', 'wider', str(i) * 100001)
+    lines = ['SINTERCARD 2 wide wider LIMIT 1', 'SDIFFCARD 2 wide wider LIMIT 8', 'ZINTERCARD 2 wide wider LIMIT 1',
+             'SUNIONCARD 2 wide wider LIMIT 16', 'SUNIONCARD 9' + ' wide' * 9 + ' LIMIT 8']
+    assert [line for line in lines if not is_offloaded(node, line)] == []
+
+
 def test_a_copy_is_estimated_by_its_allocations(node):
     node.call('RPUSH', 'packed', *range(5000))
     assert not is_offloaded(node, 'COPY packed spare REPLACE')
+
+
+def test_a_copy_that_is_logged_as_a_payload_is_estimated_by_its_elements(lab):
+    node = lab.node({'offload-threshold': THRESHOLD_US, 'appendonly': 'yes'})
+    node.call('TS.CREATE', 'series')
+    with node.connect() as connection:
+        connection.call_all(batches(['TS.MADD'], COUNT, lambda i: ['series', i + 1, 1]))
+    assert is_offloaded(node, 'COPY series spare')
 
 
 def test_a_streamed_reply_is_long_only_in_a_transaction(node):
