@@ -14,15 +14,19 @@
 /* Users beyond this number have a share in common with an earlier user. */
 enum { FAIR_SHARE_COUNT = 1024 };
 
-/* All zero except `credit`: no share has used any time. */
+struct fair_share {
+    uint64_t used;    /* Includes the credit that it has lost while it was idle. */
+    uint64_t charged; /* The sum of its charges. */
+};
+
+/* The owner provides the accounts, which begin as zero. A share without an account has used no time,
+ * and must get one before it is charged. */
 struct fair_shares {
     uint64_t credit;
     uint64_t floor;
     uint64_t total; /* The sum of all charges. */
-    struct fair_share {
-        uint64_t used;    /* Includes the credit that it has lost while it was idle. */
-        uint64_t charged; /* The sum of its charges. */
-    } shares[FAIR_SHARE_COUNT];
+    struct fair_share *accounts;
+    uint32_t account_count;
 };
 
 /* The share with the smallest result is served first. */

@@ -61,6 +61,7 @@ struct pool {
     _Atomic bool is_stopping;
     _Atomic uint32_t started_count;
     struct fair_shares shares;
+    struct fair_share accounts[FAIR_SHARE_COUNT]; /* Other threads read them, so they never move. */
     struct pool_thread threads[];
 };
 
@@ -73,7 +74,8 @@ struct pool *pool_create(struct exclusive *exclusive, uint32_t worker_count) {
     struct pool *pool = mem_alloc_zero(sizeof(*pool) + most_threads * sizeof(struct pool_thread));
     pool->worker_count = worker_count;
     pool->last_link = &pool->first;
-    pool->shares.credit = CREDIT_US;
+    pool->shares = (struct fair_shares){
+        .credit = CREDIT_US, .accounts = pool->accounts, .account_count = FAIR_SHARE_COUNT};
     cpu_budget_init(&pool->budget, "");
     mutex_init(&pool->mutex, LOCK_LEAF);
     pthread_cond_init(&pool->woken, NULL);

@@ -191,6 +191,7 @@ void network_destroy(struct network *network) {
         dispatch_worker_destroy(worker->dispatch);
         loop_destroy(worker->loop);
         command_batch_deinit(&worker->batch);
+        run_queue_deinit(&worker->run_queue);
         for (uint32_t k = 0; k < worker->spare_count; k++)
             buffer_deinit(&worker->spares[k]);
         mem_free(worker->read_buffer);

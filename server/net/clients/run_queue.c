@@ -3,6 +3,7 @@
 #include <stddef.h>
 
 #include "server/base/check.h"
+#include "server/base/mem.h"
 #include "server/base/minmax.h"
 
 enum {
@@ -11,11 +12,35 @@ enum {
      * light user behind a flood. */
     CHARGE_SLICES_MAX = CREDIT_SLICES / 2,
     SHORTEST_ROUNDS_PER_SLICE = 8,
+    FIRST_ACCOUNT_COUNT = 16,
 };
+
+static void reserve_account(struct run_queue *queue, uint16_t share) {
+    struct fair_shares *shares = &queue->shares;
+    if (share < shares->account_count) return;
+    ASSERT(share < FAIR_SHARE_COUNT);
+    uint32_t count = FIRST_ACCOUNT_COUNT;
+    while (count <= share)
+        count *= 2;
+    shares->accounts = mem_realloc(shares->accounts, count * sizeof(struct fair_share));
+    queue->waiting = mem_realloc(queue->waiting, count * sizeof(uint16_t));
+    queue->first = mem_realloc(queue->first, count * sizeof(struct run_node *));
+    for (; shares->account_count < count; shares->account_count++) {
+        shares->accounts[shares->account_count] = (struct fair_share){0};
+        queue->first[shares->account_count] = NULL;
+    }
+}
 
 void run_queue_init(struct run_queue *queue, uint64_t slice) {
     queue->slice = queue->budget = slice;
     queue->shares.credit = CREDIT_SLICES * slice;
+    reserve_account(queue, 0);
+}
+
+void run_queue_deinit(struct run_queue *queue) {
+    mem_free(queue->shares.accounts);
+    mem_free(queue->waiting);
+    mem_free(queue->first);
 }
 
 bool run_queue_admits(struct run_queue *queue, uint16_t share) {
@@ -33,7 +58,8 @@ bool run_queue_admits_retry(const struct run_queue *queue, uint16_t share) {
 }
 
 void run_queue_add(struct run_queue *queue, struct run_node *node, uint16_t share) {
-    ASSERT(node->next == NULL && share < FAIR_SHARE_COUNT);
+    ASSERT(node->next == NULL);
+    reserve_account(queue, share);
     struct run_node *first = queue->first[share];
     queue->count++;
     if (first == NULL) {
@@ -101,5 +127,6 @@ struct run_node *run_queue_next(struct run_queue *queue) {
 
 void run_queue_charge(struct run_queue *queue, uint16_t share, uint64_t time) {
     queue->spent += time;
+    reserve_account(queue, share);
     fair_shares_charge(&queue->shares, share, min_u64(time, CHARGE_SLICES_MAX * queue->slice));
 }

@@ -29,11 +29,13 @@ struct run_queue {
     uint64_t budget; /* Of this round: at most `slice`. */
     uint64_t spent;  /* In this iteration. */
     struct fair_shares shares;
-    uint16_t waiting[FAIR_SHARE_COUNT]; /* The shares that have nodes. */
-    struct run_node *first[FAIR_SHARE_COUNT];
+    /* These arrays grow with the accounts, since most servers have few users. */
+    uint16_t *waiting;       /* The shares that have nodes. */
+    struct run_node **first; /* By share. */
 };
 
 void run_queue_init(struct run_queue *queue, uint64_t slice); /* `queue` is all zero. */
+void run_queue_deinit(struct run_queue *queue);
 
 /* Whether a client of this share may take a turn without being queued. */
 bool run_queue_admits(struct run_queue *queue, uint16_t share);

@@ -32,6 +32,7 @@ static void set_up(void) {
 }
 
 static void tear_down(void) {
+    run_queue_deinit(&model->queue);
     free(model);
 }
 
@@ -176,4 +177,19 @@ Test(run_queue, nobody_is_queued_until_an_iteration_has_used_its_slice) {
     cr_expect(run_queue_admits(queue, 0));
     cr_expect(fair_shares_of_others(&queue->shares, 0) == 1);
     cr_expect(fair_shares_of_others(&queue->shares, 1) == SLICE - 1);
+}
+
+Test(run_queue, accounts_and_waiting_clients_survive_the_arrival_of_many_users) {
+    struct run_queue *queue = &model->queue;
+    struct run_node early = {0};
+    struct run_node late = {0};
+    run_queue_charge(queue, 1, SLICE);
+    run_queue_add(queue, &early, 1);
+    cr_assert_eq(fair_shares_of_others(&queue->shares, FAIR_SHARE_COUNT - 1), SLICE);
+    run_queue_add(queue, &late, FAIR_SHARE_COUNT - 1);
+    run_queue_begin_round(queue);
+    cr_assert_eq(run_queue_next(queue), &late);
+    run_queue_remove(queue, &late);
+    cr_assert_eq(run_queue_next(queue), &early);
+    cr_assert_eq(fair_shares_used(&queue->shares, 1), SLICE);
 }
