@@ -89,7 +89,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size) {
     struct record *record = load(type, data[0], bytes_of(data + 2, size - 2), &options, false);
     if (record == NULL) return 0;
     (void)type->encoding_name(record);
-    (void)type->memory_used(record, 0);
+    (void)type->memory_used(record);
     (void)type->free_effort(record);
     struct record *copy = type->copy(record, BYTES_LITERAL("copy"));
     expect_same(type, record, copy);

@@ -32,6 +32,8 @@ VALUES = {
     'proc-title-template': ['{title}'],
     'notify-keyspace-events': ['KEA', 'Ex', 'KEAnm', ''],
     'hash-seed': ['seed'],
+    'user-maxclients': ['', '* 10000'],
+    'memory-budgets': ['', '*[0-4] 60% refuse'],
     'audit-log-file': ['audit.log'],
     'save': ['', '1 1', '3600 1'],
     'dbfilename': ['other name.rdb'],
