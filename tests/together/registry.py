@@ -33,6 +33,8 @@ VALUES = {
     'notify-keyspace-events': ['KEA', 'Ex', 'KEAnm', ''],
     'hash-seed': ['seed'],
     'user-maxclients': ['', '* 10000'],
+    'active-defrag-ignore-bytes': [1, '100kb', '6mb', '100mb', '800mb'],
+    'active-defrag-cycle-min': [1, 2, 5, 8],
     'memory-budgets': ['', '*[0-4] 60% refuse'],
     'audit-log-file': ['audit.log'],
     'save': ['', '1 1', '3600 1'],
