@@ -106,6 +106,7 @@ struct migrate_job {
     bool is_replace;
     bool has_begun; /* On the current connection. */
     bool has_retried;
+    bool announces_node; /* See retry_as_node. */
     /* All replies have arrived; the keys are deleted as soon as writes are not paused. */
     bool is_deleting;
     struct buffer login; /* AUTH, if the command contains it. */
@@ -354,26 +355,29 @@ static void write_more(struct migrate_job *job) {
     }
 }
 
+static bool retry_as_node(struct migrate_job *job, const struct reply *reply);
+
 /* The answer to AUTH or SELECT. Values wait for it: after a refusal they would arrive in another
  * database, and might replace keys there. */
 static void on_prepared(void *arg, const struct reply *reply) {
     struct migrate_job *job = arg;
+    if (retry_as_node(job, reply)) return;
     job->preparing--;
     if (reply->kind == REPLY_ERROR) job->next_key = job->count; // No value is sent.
     write_more(job);
     on_reply(job, reply);
 }
 
-/* An error means a server without in-sync sets, or a user without the command. */
-static void on_durability_set(void *arg, const struct reply *reply) {
+/* For the requests whose errors are expected. */
+static void on_optional_reply(void *arg, const struct reply *reply) {
     struct migrate_job *job = arg;
-    (void)reply;
+    if (retry_as_node(job, reply)) return;
     job->replies++;
     if (is_answered(job)) end(job);
 }
 
 /* A key that was confirmed here is deleted only when the target has confirmed it, whatever the
- * target's options say. */
+ * target's options say. An error means a server without in-sync sets, or a user without the command. */
 static void ask_for_confirmation(struct migrate_job *job) {
     const struct command_modules *modules = job->worker->migrator->modules;
     if (job->target->confirms || modules->cluster == NULL ||
@@ -381,8 +385,16 @@ static void ask_for_confirmation(struct migrate_job *job) {
         return;
     const struct bytes words[] = {BYTES_LITERAL("CLIENT"), BYTES_LITERAL("DURABILITY"),
                                   BYTES_LITERAL("IN-SYNC")};
-    resp_client_send(job->target->client, words, ARRAY_COUNT(words), on_durability_set, job);
+    resp_client_send(job->target->client, words, ARRAY_COUNT(words), on_optional_reply, job);
     job->target->confirms = true;
+}
+
+/* Only nodes send RESTORE-ASKING. This one needs the same rights as the job's values, and stores nothing
+ * because its time to live is invalid. */
+static void announce_node(struct migrate_job *job) {
+    const struct bytes words[] = {BYTES_LITERAL("RESTORE-ASKING"), name_at(job, 0),
+                                  BYTES_LITERAL("-1"), BYTES_LITERAL("")};
+    resp_client_send(job->target->client, words, ARRAY_COUNT(words), on_optional_reply, job);
 }
 
 /* -- life of a job -- */
@@ -641,6 +653,7 @@ static void begin(struct migrate_job *job) {
         job->preparing++;
     }
     ask_for_confirmation(job);
+    if (job->announces_node) announce_node(job);
     write_more(job);
     resp_client_set_timeout(target->client, job->timeout_ms);
 }
@@ -709,6 +722,26 @@ static bool connect_target(struct migrate_job *job, bool wants_fresh) {
     if (!worker->is_timer_on) {
         worker->is_timer_on = true;
         loop_timer_start(worker->timer, 1000, 1000);
+    }
+    return true;
+}
+
+/* The target exempts a connection from user-maxclients if a node's request arrives with the login, but the
+ * values are sent only after its reply. So a refused job starts again on a new connection, and announces
+ * itself there. Nothing has run on the refused connection. False: `reply` is no such refusal. */
+static bool retry_as_node(struct migrate_job *job, const struct reply *reply) {
+    const struct bytes suffix = BYTES_LITERAL("(user-maxclients)");
+    if (reply->kind != REPLY_ERROR || job->announces_node ||
+        job->worker->migrator->modules->cluster == NULL || reply->text.len < suffix.len ||
+        !bytes_equal(bytes_from(reply->text, reply->text.len - suffix.len), suffix))
+        return false;
+    job->announces_node = true;
+    give_back(job, false);
+    if (connect_target(job, true)) {
+        begin(job);
+    } else {
+        set_error(job, "IOERR error or timeout connecting to the client");
+        conclude(job);
     }
     return true;
 }
