@@ -12,6 +12,7 @@
 enum request_kind {
     KIND_LOGIN,       /* It needs no login: AUTH, HELLO, RESET or QUIT. */
     KIND_PREPARATION, /* MIGRATE sends it between its login and its first key. */
+    KIND_LIBRARY,     /* Client libraries send it when they connect, and ignore its errors. */
     KIND_PING,
     KIND_OF_NODE,
     KIND_OF_SENTINEL,
@@ -30,14 +31,15 @@ static enum request_kind kind_of(const struct command *row, const struct request
     if ((row->flags & (COMMAND_SYSTEM | COMMAND_PROTECTED)) == COMMAND_SYSTEM) return KIND_OF_NODE;
     if (strcmp(row->name, "select") == 0 || strcmp(row->name, "durability") == 0)
         return KIND_PREPARATION;
+    if (strcmp(row->name, "setinfo") == 0 || strcmp(row->name, "maint_notifications") == 0)
+        return KIND_LIBRARY;
     if (row->container == NULL && strcmp(row->name, "ping") == 0) return KIND_PING;
     bool names_sentinel = strcmp(row->name, "setname") == 0 && request->argc == 3 &&
                           bytes_start_with(request->argv[2], "sentinel-");
     return names_sentinel ? KIND_OF_SENTINEL : KIND_ORDINARY;
 }
 
-static struct peeked peek(struct client *client, struct bytes input) {
-    const struct request_limits limits = client_request_limits(client);
+static struct peeked peek(struct client *client, struct bytes input, struct request_limits limits) {
     struct request *request = &client->worker->batch.requests[0];
     struct peeked peeked = {.kind = KIND_ORDINARY, .request = request};
     const struct command_entry *container = NULL;
@@ -53,11 +55,17 @@ static struct peeked peek(struct client *client, struct bytes input) {
     return peeked;
 }
 
+/* These requests run after the login, so they may have more arguments than a client may send before it.
+ * Only their beginning is parsed, which bounds the work for an unauthenticated client. */
 static bool announces_node(struct client *client, struct bytes rest) {
-    struct peeked next = peek(client, rest);
+    enum { LOOKAHEAD_BYTES = 512 };
+    struct request_limits limits = client_request_limits(client);
+    limits.is_authenticated = true;
+    rest.len = min_u64(rest.len, LOOKAHEAD_BYTES);
+    struct peeked next = peek(client, rest, limits);
     for (int i = 2; i < GREETING_REQUESTS && next.kind == KIND_PREPARATION; i++) {
         rest = bytes_from(rest, next.len);
-        next = peek(client, rest);
+        next = peek(client, rest, limits);
     }
     return next.kind == KIND_OF_NODE || next.kind == KIND_OF_SENTINEL;
 }
@@ -103,7 +111,7 @@ enum greeting_verdict greeting_screen(struct client *client, struct bytes input,
     if (session->usage.standing == CONNECTION_OF_NODE) return GREETING_IS_OVER;
     if (session->usage.standing == CONNECTION_ANNOUNCED)
         session->usage.standing = CONNECTION_UNCOUNTED;
-    const struct peeked first = peek(client, input);
+    const struct peeked first = peek(client, input, client_request_limits(client));
     if (first.len == 0) return GREETING_IS_OVER;
     if (is_of_node(client, &first)) {
         user_connections_release(session, CONNECTION_OF_NODE);
@@ -119,8 +127,10 @@ enum greeting_verdict greeting_screen(struct client *client, struct bytes input,
     }
     if (session->usage.standing == CONNECTION_UNCOUNTED && session->access != SESSION_ACCESS_NONE &&
         !user_connections_try_count(client->worker->network->modules->acl, session)) {
-        refuse(client, &first);
         *out_len = first.len;
+        // The library would report a lost connection instead of the error, and retry at once.
+        if (first.kind == KIND_LIBRARY && is_early) return GREETING_IS_OVER;
+        refuse(client, &first);
         return GREETING_IS_REFUSED;
     }
     if (first.kind != KIND_PING || session->commands_run > 0) return GREETING_IS_OVER;
@@ -129,12 +139,17 @@ enum greeting_verdict greeting_screen(struct client *client, struct bytes input,
 }
 
 void greeting_count_silent(struct client *client, uint64_t now_ms) {
-    enum { SILENT_MS = 1000 };
+    enum { SILENT_MS = 1000, IDLE_BEYOND_LIMIT_MS = 10000 };
     struct session *session = &client->session;
     if (session->usage.standing != CONNECTION_UNCOUNTED || session->access == SESSION_ACCESS_NONE ||
         now_ms < session->created_ms + SILENT_MS)
         return;
-    // Beyond the limit it stays open, since it may still log in as another user.
-    bool is_counted UNUSED =
-        user_connections_try_count(client->worker->network->modules->acl, session);
+    if (user_connections_try_count(client->worker->network->modules->acl, session)) return;
+    // It may still log in as another user. But leaked connections must not fill maxclients.
+    if (now_ms < session->active_ms + IDLE_BEYOND_LIMIT_MS || !client_may_run(client) ||
+        transport_has_input(&client->transport))
+        return;
+    client_take_output_buffer(client);
+    refuse(client, &(struct peeked){.kind = KIND_ORDINARY});
+    client_want_write(client);
 }

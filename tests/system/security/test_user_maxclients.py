@@ -4,7 +4,7 @@ import redis
 
 from forwarding import error_of, forwarding_node, join, keys_in, pipeline, plain
 from harness import StartFailed, wait_for
-from resp import Closed, ReplyError
+from resp import Closed, ReplyError, slot_of
 from test_audit_log import AUDITED, address_of, expect
 from test_sentinel import add_sentinel, watch
 from test_shared_state import SHARED, form
@@ -113,6 +113,30 @@ def test_a_connection_that_sends_nothing_counts_after_a_while(lab):
     assert silent.call('PING') == b'PONG'
 
 
+def test_the_error_is_for_a_command_whose_reply_the_application_sees(lab):
+    node = lab.node()
+    holder = fill_limit(node, None)
+    wait_for(lambda: users(holder)['default']['connections'] == 1, 'the probes of the start are closed')
+    late = node.connect()
+    for attribute in ('LIB-NAME', 'LIB-VER'):
+        assert late.call('CLIENT', 'SETINFO', attribute, '1') == b'OK'
+    assert error_of(late, 'GET', 'key') == at_limit('default', 1)
+    assert_closed(late)
+    assert users(holder)['default']['rejected_connections'] == 1
+
+
+def test_idle_connections_beyond_the_limit_are_closed(lab):
+    node = lab.node()
+    holder = fill_limit(node, None)
+    leaked = [node.connect(timeout=60) for _ in range(3)]
+    leaked[1].call('HELLO', 2)
+    leaked[2].call('CLIENT', 'SETINFO', 'LIB-NAME', 'leak')
+    for connection in leaked:
+        assert str(connection.read()) == at_limit('default', 1)
+        assert_closed(connection)
+    assert holder.call('PING') == b'PONG'
+
+
 def test_a_login_by_certificate_counts(lab):
     node = secure_node(lab, **{'tls-auth-clients-user': 'CN', 'user-maxclients': '* 1 default 0'})
     with Encrypted(node.tls_port) as probe:
@@ -181,6 +205,16 @@ def test_replicas_and_sentinels_connect_although_their_user_is_at_its_limit(lab,
     wait_for(lambda: second.call('AUTH', password) if password else second.call('ECHO', 'x'), 'one more fits')
 
 
+def test_the_second_connection_of_a_full_synchronisation_is_not_refused(lab):
+    primary = lab.node({'repl-diskless-sync-delay': 0, 'requirepass': 'secret'})
+    holder, replica = fill_limit(primary, 'secret'), lab.node({'masterauth': 'secret'})
+    holder.call('SET', 'key', 1)
+    replica.call('REPLICAOF', '127.0.0.1', primary.port)
+    wait_for(lambda: replica.call('GET', 'key') == b'1', 'the replica has the key')
+    assert 'the snapshot comes over a second connection' in replica.log_text()
+    assert users(holder)['default']['rejected_connections'] == 0
+
+
 def test_a_client_can_not_pose_as_a_node(lab):
     node = lab.node({'user': 'web on >secret ~* +@all -@admin', 'user-maxclients': 'web 1'})
     first = log_in(node.connect(), 'web')
@@ -209,6 +243,22 @@ def test_forwarding_and_slot_moves_need_no_connection_of_a_user(lab):
     holders[1].call('CLUSTER', 'SETSLOT', slot, 'IMPORTING', source_id)
     holders[0].call('CLUSTER', 'SETSLOT', slot, 'MIGRATING', target_id)
     assert holders[0].call('MIGRATE', '127.0.0.1', target.port, migrated, 0, 30000) == b'OK'
+
+
+@pytest.mark.parametrize('login, db', [((), 1), (('AUTH2', 'web', 'secret'), 0), (('AUTH2', 'web', 'secret'), 1)])
+def test_migrate_with_a_login_or_a_database_needs_no_connection_of_a_user(lab, login, db):
+    options = {**USERS, 'cluster-node-timeout': 60000, 'cluster-ping-interval': 300, 'cluster-databases': 2}
+    source, target = (lab.cluster_node(options) for _ in range(2))
+    join([source, target], [(0, 8191), (8192, 16383)])
+    keys, sender = ['{b}1', '{b}2'], source.connect()
+    pipeline(sender, [('SELECT', db), *(('SET', key, key) for key in keys)])
+    source.call('CLUSTER', 'SETSLOT', slot_of('b'), 'MIGRATING', target.id)
+    target.call('CLUSTER', 'SETSLOT', slot_of('b'), 'IMPORTING', source.id)
+    web, holder = log_in(target.connect(), 'web'), fill_limit(target, None)
+    for key in keys:
+        assert sender.call('MIGRATE', '127.0.0.1', target.port, key, db, 30000, *login) == b'OK'
+        assert pipeline(web, [('SELECT', db), ('ASKING',), ('GET', key)])[-1] == key.encode()
+    assert holder.call('PING') == b'PONG'
 
 
 def test_the_limit_can_be_a_shared_option(lab):
