@@ -17,6 +17,7 @@ struct parser {
     struct buffer *error;
     struct buffer *notes;
     enum cli_parse result;
+    bool repeats_pattern; /* The last --pattern has replaced an earlier one. */
 };
 
 enum row_kind {
@@ -221,6 +222,7 @@ static bool read_weight(struct parser *parser, const char *value) {
 
 static bool read_pattern(struct parser *parser, const char *value) {
     struct word_list *pattern = &parser->options->scan.pattern;
+    parser->repeats_pattern |= pattern->count > 0;
     word_list_deinit(pattern);
     word_list_append(pattern, bytes_of_text(value));
     return true;
@@ -228,6 +230,7 @@ static bool read_pattern(struct parser *parser, const char *value) {
 
 static bool read_quoted_pattern(struct parser *parser, const char *value) {
     struct word_list *pattern = &parser->options->scan.pattern;
+    parser->repeats_pattern |= pattern->count > 0;
     word_list_deinit(pattern);
     if (word_list_append_line(pattern, bytes_of_text(value)) && pattern->count == 1) return true;
     return fail(parser, "Invalid quoted string specified for --quoted-pattern.");
@@ -742,6 +745,8 @@ static bool check_removal(struct parser *parser) {
         return fail(parser, "Options --unlink and --expire are mutually exclusive.");
     if (scan->cursor != NULL)
         return fail(parser, "Options --unlink and --expire cover all keys, and take no --cursor.");
+    if (parser->repeats_pattern)
+        return fail(parser, "Options --unlink and --expire take only one --pattern.");
     // Options after such a word would be ignored, among them --except.
     if (parser->options->words.count > 0)
         return fail(parser, "Unexpected argument '%s'. Give a glob with --pattern, in quotes.",

@@ -189,7 +189,8 @@ static bool set_up_db(struct session *session) {
     bool is_done = set_up(session, what, 2, argv);
     if (is_done) return true;
     bool has_prompt = session->settings.is_interactive && isatty(STDIN_FILENO);
-    if (profile_is_own(session->settings.options->profile) && !has_prompt) {
+    if (session->settings.requires_db ||
+        (profile_is_own(session->settings.options->profile) && !has_prompt)) {
         fprintf(stderr, "Can't select database %d, so no command is sent.\n", session->state.db);
         return false;
     }

@@ -23,6 +23,7 @@ struct session_settings {
     /* Interactive: follows redirections, and reconnects after a lost connection. */
     bool is_interactive;
     bool waits_for_input;   /* Subscriptions return to the caller, which also waits for keys. */
+    bool requires_db;       /* A refused SELECT fails the connection under every tool's name. */
     uint32_t io_timeout_ms; /* Maximum silence while a reply is due; 0: no limit. */
 };
 

@@ -50,6 +50,7 @@ struct sweep {
     struct cli_options options; /* A copy with a time limit; its texts are borrowed. */
     struct session *session;    /* Makes the connections. */
     bool is_cluster;
+    bool lacks_hello;    /* The server has refused HELLO. */
     struct node **nodes; /* The first is the server of the command line. */
     size_t node_count;
     struct node_list view;
@@ -169,6 +170,7 @@ static enum sweep_status ask_hello(struct sweep *sweep, const char *field, const
     enum sweep_status status = ask(sweep, sweep->nodes[0], "HELLO", &reply);
     if (status != SWEEP_OK) return status;
     *out_is = false;
+    sweep->lacks_hello = reply->kind == REPLY_ERROR;
     for (size_t i = 0; i + 1 < reply->count; i += 2)
         *out_is |= bytes_equal_text(reply->items[i].text, field) &&
                    bytes_equal_text(reply->items[i + 1].text, value);
@@ -477,6 +479,9 @@ static enum sweep_status begin(struct sweep *sweep) {
     bool has_all =
         status == SWEEP_OK && slot_set_count(&node_list_find_myself(&view)->slots) == CLUSTER_SLOTS;
     node_list_deinit(&view);
+    // Without HELLO, as before Redis 6, only CLUSTER NODES identifies a cluster node.
+    if (sweep->lacks_hello && status == SWEEP_RETRY) return SWEEP_FAILED;
+    if (sweep->lacks_hello) sweep->is_cluster = status == SWEEP_OK;
     if (sweep->is_cluster && status == SWEEP_FAILED) return status;
     if (!sweep->is_cluster || sweep->options.follows_redirects) return SWEEP_OK;
     sweep->is_cluster = false;
@@ -551,8 +556,8 @@ struct sweep *sweep_create(const struct sweep_settings *settings) {
     sweep->options = *settings->options;
     if (sweep->options.connect_timeout_seconds < 0)
         sweep->options.connect_timeout_seconds = CONNECT_SECONDS;
-    sweep->session = session_create(
-        &(struct session_settings){.options = &sweep->options, .io_timeout_ms = SILENCE_MS});
+    sweep->session = session_create(&(struct session_settings){
+        .options = &sweep->options, .requires_db = true, .io_timeout_ms = SILENCE_MS});
     sweep->pinged_ms = clock_monotonic_ms();
     set_address(add_node(sweep), sweep->options.host, sweep->options.port);
     return sweep;

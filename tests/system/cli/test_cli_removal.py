@@ -72,11 +72,29 @@ def test_mistakes_are_refused(lab):
     node.call('SET', 'key', 1)
     for words in (['--unlink'], ['--scan'], ['--scan', '--unlink', '--expire', '5'], ['--scan', '--expire', '0'],
                   ['--scan', '--unlink', '--rate', '0'], ['--scan', '--unlink', '--except', ''],
-                  ['--scan', '--unlink', '--bigkeys'],
+                  ['--scan', '--unlink', '--bigkeys'], ['--scan', '--unlink', '--pattern', 'other', '--pattern', '*'],
                   ['--scan', '--unlink', '--cursor', '5'], ['--scan', '--unlink', '--pattern', '*', 'word', '--except', 'key'],
                   ['--scan', '--unlink', '-n', '99999'], ['--scan', '--unlink', '--user', 'nobody', '--pass', 'x']):
         assert scan(node, '--yes', *words)[0] == 1, words
     assert names(node) == {b'key'}
+
+
+@pytest.mark.parametrize('name', ['redis-cli', 'valkey-cli'])
+def test_a_refused_select_deletes_nothing_under_another_name(lab, tmp_path, name):
+    node = lab.node()
+    node.call('SET', 'key', 1)
+    os.symlink(os.path.abspath(DUNLIN_CLI), tmp_path / name)
+    status, _, err = scan(node, '-n', '99', '--scan', '--unlink', '--yes', binary=tmp_path / name)
+    assert status == 1 and "Can't select database 99" in err and names(node) == {b'key'}
+
+
+def test_a_cluster_without_hello_is_covered(lab):
+    cluster = filled_cluster(lab, 0, options={'rename-command': 'HELLO ""', 'cluster-node-timeout': 60000,
+                                              'cluster-ping-interval': 200})
+    status, _, err = scan(cluster.nodes[0], *USERS, '--unlink', '--yes')
+    assert status == 1 and 'add -c' in err
+    assert scan(cluster.nodes[0], '-c', *USERS, '--unlink', '--yes')[:2] == (0, b'Deleted 601 keys.\n')
+    assert names(*cluster.nodes) == KEPT
 
 
 def test_a_refusal_is_an_error(lab):
