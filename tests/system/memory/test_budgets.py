@@ -6,7 +6,8 @@ import urllib.request
 
 import pytest
 
-from forwarding import error_of, move_slots, pipeline, wait_blocked
+import tls_mode
+from forwarding import error_of, forwarding_node, join, move_slots, pipeline, plain, wait_blocked
 from harness import StartFailed, wait_for
 from resp import ReplyError, slot_of
 
@@ -327,6 +328,21 @@ def test_the_count_follows_defragmentation_that_shrinks_a_value(lab):
     node.call('DEBUG', 'MOVE-VALUES', 1)
     wait_for(lambda: budgets(node)[0]['bytes'] < before * 0.8, 'the fields have moved together')
     verify_sums(node)
+
+
+def test_the_count_follows_a_script_that_is_undone(lab):
+    options = {'memory-budgets': '"a:* 1gb refuse c:* 1gb evict"', 'enable-debug-command': 'yes', 'cluster-node-timeout': 60000,
+               'cluster-ping-interval': 200, **tls_mode.PLAIN}
+    node, _ = join([forwarding_node(lab, options) for _ in range(2)], [(0, 8191), (8192, 16383)]).nodes
+    keys = ['a:{b}hash', 'a:{b}set', 'a:{b}new', 'c:{b}renamed']
+    node.call('HSET', keys[0], *range(2000))
+    node.call('SADD', keys[1], *range(700))
+    script = """redis.call('HSET', KEYS[1], 'field', ARGV[1]) redis.call('RPUSH', KEYS[3], ARGV[1])
+                redis.call('RENAME', KEYS[2], KEYS[4]) return redis.call('INCR', ARGV[2])"""
+    with plain(node) as connection:
+        assert 'non local key' in error_of(connection, 'EVAL', script, len(keys), *keys, VALUE, 'a:{a}')
+    assert [entry['keys'] for entry in budgets(node)] == [2, 0] and node.call('HLEN', keys[0]) == 1000
+    assert_exact(node)
 
 
 def test_replicas_and_loads_count_but_do_not_refuse(lab):
