@@ -6,6 +6,7 @@ import contextlib
 import select
 import signal
 import subprocess
+import sys
 
 import pytest
 from test_job_queues import PROGRAMS, QUEUES, Application, unsharded_url
@@ -15,16 +16,18 @@ from forwarding import forwarding_cluster
 from harness import DUNLIN_CLI, DYING_WITH_PARENT, run
 from pages import read_blocks
 
-GLOBS = {'bullmq': 'bull:*', 'sidekiq': 'queue:*', 'celery': 'celery'}  # As in the guide's table.
+# As in the guide's table.
+BUDGETS = {'bullmq': 'bull:* 20%', 'sidekiq': 'queue:* 20%', 'celery': 'celery 20%', 'rq': 'rq:queue:* 4kb'}
+RQ = [sys.executable, '-m', 'rq_jobs'], [sys.executable, '-m', 'rq_jobs', 'work']
 OWN_OPTIONS = ('dir', 'port', 'requirepass', 'masterauth', 'metrics-port', 'cluster-forwarding-port')
 RUNAWAY_FIRST = 1_000_000
 RUNAWAY_STEP = 1000  # Values of 10 KB. Six steps are more than the three shards can hold.
 
 
-def guide_options(queue_glob):
+def guide_options(queue_budget):
     text, = (block.text for block in read_blocks('docs/guides/deployment.md')
              if (block.section, block.language) == ('A shared cluster', 'conf'))
-    options = dict(line.replace('"', '').replace('bull:*', queue_glob).split(' ', 1) for line in text.splitlines())
+    options = dict(line.replace('"', '').replace('bull:* 20%', queue_budget).split(' ', 1) for line in text.splitlines())
     return {**{name: value for name, value in options.items() if name not in OWN_OPTIONS}, **tls_mode.PLAIN,
             'maxmemory': '16mb', 'cluster-node-timeout': 60000, 'cluster-ping-interval': 300}
 
@@ -58,19 +61,19 @@ def started(*words):
 
 
 def total(cluster, field):
-    """By the index of the budget: the queue, the sessions, the cache and the rest."""
+    """By the index of the budget: the queue, its bookkeeping, the sessions, the cache and the rest."""
     nodes = [[dict(zip(entry[::2], entry[1::2]))[field] for entry in node.call('MEMORY', 'BUDGETS')]
              for node in cluster.primaries()]
     return [sum(figures) for figures in zip(*nodes)]
 
 
 @pytest.mark.deep
-@pytest.mark.parametrize('name', GLOBS)
+@pytest.mark.parametrize('name', BUDGETS)
 def test_no_application_harms_the_others(lab, tmp_path, name):
-    cluster = forwarding_cluster(lab, 3, 1, guide_options(GLOBS[name]))
+    cluster = forwarding_cluster(lab, 3, 1, guide_options(BUDGETS[name]))
     entry = cluster.nodes[0]
     url = unsharded_url(entry) + ('?keep=100' if name == 'bullmq' else '')
-    with Application(tmp_path, QUEUES[name], [url, url]) as queue, \
+    with Application(tmp_path, {**QUEUES, 'rq': RQ}[name], [url, url]) as queue, \
             started('php', PROGRAMS + '/php_sessions.php', entry.forwarding_port) as sessions, \
             started('ruby', PROGRAMS + '/rails_cache.rb', entry.forwarding_port) as cache:
         queue.catch_up()
@@ -78,15 +81,15 @@ def test_no_application_harms_the_others(lab, tmp_path, name):
             assert cache.call('write', RUNAWAY_FIRST + step * RUNAWAY_STEP, RUNAWAY_STEP) == RUNAWAY_STEP
             queue.catch_up()
             sessions.catch_up()
-        assert [count > 0 for count in total(cluster, b'evictions')] == [False, False, True, False]
-        assert total(cluster, b'refusals') == [0, 0, 0, 0]
+        assert [count > 0 for count in total(cluster, b'evictions')] == [False, False, False, True, False]
+        assert total(cluster, b'refusals') == [0, 0, 0, 0, 0]
         run(DUNLIN_CLI, '-c', '-p', entry.port, '--scan', '--pattern', 'cache:*', '--unlink', '--yes')
 
         for step in range(6):
             written = sessions.call('write', RUNAWAY_FIRST + step * RUNAWAY_STEP, RUNAWAY_STEP)
             queue.catch_up()
             cache.catch_up()
-        assert written == 0 and [count > 0 for count in total(cluster, b'refusals')] == [False, True, False, False]
+        assert written == 0 and [count > 0 for count in total(cluster, b'refusals')] == [False, False, True, False, False]
         run(DUNLIN_CLI, '-c', '-p', entry.port, '--scan', '--pattern', 'session:visitor100????', '--unlink', '--yes')
 
         queue.worker.send_signal(signal.SIGSTOP)
