@@ -59,11 +59,14 @@ static bool is_often_late(const struct bus *bus, const struct shard_peer *peer, 
            (bus->now_ms - acks->late_ms < RECENTLY_MS && lateness_score_ms(bus, acks) >= score_ms);
 }
 
+static bool has_missed_goal(const struct bus *bus, const struct shard_peer *peer) {
+    uint64_t limit_ms = bus->config.node_timeout_ms + (bus->facts.confirms_some ? 0 : UNASKED_MS);
+    return peer->goal_ms != 0 && watched_ms(bus, peer->goal_ms) > limit_ms;
+}
+
 bool peer_is_lagging(const struct bus *bus, const struct shard_peer *peer) {
-    uint64_t timeout_ms = bus->config.node_timeout_ms;
-    uint64_t limit_ms = timeout_ms + (bus->facts.confirms_some ? 0 : UNASKED_MS);
-    return is_unlinked(bus, peer) || is_often_late(bus, peer, timeout_ms * 3 / 4) ||
-           (peer->goal_ms != 0 && watched_ms(bus, peer->goal_ms) > limit_ms);
+    return is_unlinked(bus, peer) || has_missed_goal(bus, peer) ||
+           is_often_late(bus, peer, bus->config.node_timeout_ms * 3 / 4);
 }
 
 bool peer_delays_confirmations(const struct bus *bus, const struct shard_peer *peer) {
@@ -135,6 +138,17 @@ static bool ask_witnesses(struct bus *bus, uint64_t since_ms) {
     return witnesses_suffice(bus, &prompt);
 }
 
+/* Whether the replica still acknowledges in time, and most other voters are late as well. Otherwise a
+ * slow network would leave every shard without a successor. */
+static bool shares_lateness(const struct bus *bus, const struct shard_peer *peer) {
+    if (peer->conduct.reason != REMOVAL_LAGGING || has_missed_goal(bus, peer)) return false;
+    struct witnesses others = witnesses_choose(bus, node_find(bus, &peer->id));
+    uint32_t late_count = 0;
+    for (uint32_t i = 0; i < others.count; i++)
+        late_count += node_was_late_within(bus, others.nodes[i], PROMPT_MS);
+    return late_count * 2 > others.count;
+}
+
 void removal_watch(struct bus *bus, struct shard_peer *peer) {
     struct node *node = node_find(bus, &peer->id);
     if (node == NULL) return;
@@ -182,9 +196,10 @@ bool removal_decide(struct bus *bus, struct shard_peer *peer, bool is_needed) {
     }
     conduct->reason = reason;
     if (conduct->reason_ms == 0) conduct->reason_ms = bus->now_ms;
+    bool has_waited =
+        bus->now_ms - conduct->reason_ms > bus->config.node_timeout_ms * WITNESS_TIMEOUTS;
     if (reason < REMOVAL_UNREACHABLE || peer->standing != TOPOLOGY_IN_SYNC ||
-        !my_shard(bus)->is_confirming ||
-        bus->now_ms - conduct->reason_ms > bus->config.node_timeout_ms * WITNESS_TIMEOUTS ||
+        !my_shard(bus)->is_confirming || (has_waited && !shares_lateness(bus, peer)) ||
         ask_witnesses(bus, conduct->reason_ms))
         return true;
     bus->agreement->in_sync.awaits_witnesses = true;
