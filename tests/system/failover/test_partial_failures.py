@@ -131,6 +131,19 @@ def test_a_slow_replica_leaves_the_in_sync_set_and_is_named(lab):
     wait_for(lambda: standings(primary)[replica.port] == 'in-sync', 'the replica returns', PATIENCE_S)
 
 
+def test_check_names_a_failed_node_that_still_accepts_connections(lab):
+    cluster = lab.cluster(3, 1, OPTIONS)
+    entry = cluster.owner_of(0)
+    replica = cluster.replica_of(entry)
+    flagged = re.compile(r'^%s \S+ slave,fail ' % replica.id, re.M)
+    warning = 'Node %s is marked as failed, but accepts connections' % replica.address
+    replica.pause()
+    wait_for(lambda: flagged.search(entry.call('CLUSTER', 'NODES').decode()), 'the replica fails', PATIENCE_S)
+    assert warning in run(DUNLIN_CLI, '--cluster', 'check', entry.address, check=False).stdout
+    replica.kill()
+    assert warning not in run(DUNLIN_CLI, '--cluster', 'check', entry.address, check=False).stdout
+
+
 def test_check_names_a_process_that_runs_from_a_copied_directory(lab):
     cluster = lab.cluster(3, 1, OPTIONS)
     primary = cluster.owner_of(0)

@@ -143,6 +143,7 @@ struct errand {
     struct cluster_node *node; /* NULL: it could not be loaded. */
     struct client *client;
     struct contact contact;
+    bool runs_despite_fail; /* It is marked as failed, but has accepted a connection. */
 };
 
 struct errands {
@@ -161,12 +162,27 @@ static void fetch_node(void *context, size_t i) {
         /* It is not asked anything. The attempt only tells the user why it is gone. */
         struct address address = {.port = known->port};
         snprintf(address.host, sizeof(address.host), "%s", known->host);
-        client_destroy(executor_try_connect(errands->executor, &address, &errand->contact.error));
+        struct client *client =
+            executor_try_connect(errands->executor, &address, &errand->contact.error);
+        errand->runs_despite_fail = client != NULL && !known->has_no_address;
+        client_destroy(client);
         return;
     }
     errand->client = executor_try_connect_node(errands->executor, known, &errand->contact);
     if (errand->client != NULL) errand->node = describe_self(&errand->contact.view, known->host);
     if (errands->known->count > VIEWS_KEPT_MAX) node_list_deinit(&errand->contact.view);
+}
+
+/* Such a node causes no connection error and is not listed, so the text would never mention it.
+ * JSON has the finding `unreachable` instead. */
+static void warn_about_running_node(struct executor *executor, const struct cluster_node *node) {
+    if (strcmp(executor->op, "check") != 0 || executor->context->is_json ||
+        !profile_is_own(executor->report.profile))
+        return;
+    report_warning(&executor->report,
+                   "*** WARNING: Node %s:%d is marked as failed, but accepts connections: it "
+                   "hangs, or the other nodes can't reach its cluster bus.\n",
+                   node->host, node->port);
 }
 
 /* Adds the fetched data to the model. Nodes that did not answer stay in it as unreachable. */
@@ -181,6 +197,7 @@ static void add_fetched(struct executor *executor, const struct cluster_node *kn
         fprintf(executor->context->err, "%.*s", BYTES_PRINTED(buffer_view(&contact->error)));
     }
     buffer_deinit(&contact->error);
+    if (errand->runs_despite_fail) warn_about_running_node(executor, known);
     if (node == NULL) {
         node = cluster_node_copy(known);
         node->is_reachable = false;
