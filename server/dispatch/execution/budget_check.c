@@ -134,6 +134,19 @@ static uint64_t script_hash(const struct command_context *outer, uint32_t index)
     return hasher->order(hasher->state, outer->argv[1]) << 2 | (declared >> index & 1) << 1 | 1;
 }
 
+/* For a script that has called write commands without effect. Refusing it leaves nothing half done. */
+static bool refuses_repeated_overrun(const struct command_context *outer, uint64_t budgets,
+                                     char text[BUDGET_ERROR_SIZE]) {
+    for (; budgets != 0; budgets &= budgets - 1) {
+        uint32_t index = (uint32_t)__builtin_ctzll(budgets);
+        if (!budgets_is_exceeded(outer->databases, index)) continue;
+        if (budgets_has_overrun(outer->databases, index, script_hash(outer, index)))
+            return refuse(outer->databases, index, text);
+        budgets_note_overrun(outer->databases, index, script_hash(outer, index));
+    }
+    return false;
+}
+
 bool budget_refuses_call(struct script_budgets *script, const struct command_context *outer,
                          const struct command_context *call, char text[BUDGET_ERROR_SIZE]) {
     struct databases *databases = outer->databases;
@@ -141,6 +154,11 @@ bool budget_refuses_call(struct script_budgets *script, const struct command_con
     if (gate == NULL || !adds_data(call->command) || is_exempt(outer)) return false;
     uint64_t near_limit = atomic_load_explicit(&gate->near_limit, memory_order_relaxed);
     if (outer->session->has_written) {
+        if (UNLIKELY(near_limit != 0) && !script->has_changed && !outer->in_transaction &&
+            refuses_repeated_overrun(
+                outer, near_limit & written_budgets(databases, call->request, call->session->db),
+                text))
+            return true;
         if (LIKELY((script->exceeded & near_limit) == 0)) return false;
         uint64_t overrun =
             script->exceeded & written_budgets(databases, call->request, call->session->db);

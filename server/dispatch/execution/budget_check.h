@@ -20,10 +20,12 @@ void dispatcher_follow_budgets(struct dispatcher *dispatcher);
 bool budget_refuses_request(const struct command_context *context, char text[BUDGET_ERROR_SIZE]);
 
 /* A script that has written is finished, so it could exceed a budget again and again by writing another key
- * first. A budget therefore remembers such a script, and refuses the first write of its later runs. */
+ * first. A budget therefore remembers such a script, and refuses the first write of its later runs.
+ * The same applies to a script whose earlier writes have changed nothing, such as DEL of a missing key. */
 struct script_budgets {
     uint64_t
         exceeded; /* A bit for each budget that was exceeded when the script began to add data. */
+    bool has_changed; /* A command of the script has changed data. */
 };
 
 /* The same for a command of the script that `outer` runs. */

@@ -546,6 +546,7 @@ const char *scripted_call(struct scripted *scripted, const struct bytes *argv, u
     worker->script_client_id = outer->session->id;
     invoke_inner(&context);
     worker->script_client_id = 0;
+    scripted->budgets.has_changed |= context.changes > 0;
     worker->room.script_read_bytes += scripted->out.len;
     dispatch_note_inner_need(&context, outer->session);
     if (UNLIKELY(outer->session->tracking != NULL))

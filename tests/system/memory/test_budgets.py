@@ -110,6 +110,9 @@ RUNAWAYS = {
     'a script that first writes another key':
         lambda i: ('EVAL', 'redis.call("INCR", KEYS[1]) return redis.call("RPUSH", KEYS[2], ARGV[1])',
                    2, 'count', 'a:list', VALUE),
+    'a script that first removes nothing':
+        lambda i: ('EVAL', 'redis.call("ZREMRANGEBYSCORE", KEYS[1], 0, 1) return redis.call("ZADD", KEYS[1], 2, ARGV[1])',
+                   1, 'a:%d' % i, VALUE),
 }
 
 
@@ -144,6 +147,11 @@ def exceeded(lab):
     node.call('SADD', 'a:set', 'member')
     node.call('CONFIG', 'SET', 'memory-budgets', 'a:* 10kb refuse db=1 * 10kb refuse')
     return node
+
+
+def test_a_script_that_has_removed_data_is_always_finished(exceeded):
+    script = 'redis.call("DEL", KEYS[1]) redis.call("LPOP", KEYS[2]) return redis.call("INCR", KEYS[3])'
+    assert [exceeded.call('EVAL', script, 3, 'a:missing', 'a:jobs', 'a:done') for _ in range(3)] == [1, 2, 3]
 
 
 def test_only_commands_that_add_to_its_keys_are_refused(exceeded):
