@@ -3,7 +3,6 @@
 #include "server/base/mem.h"
 #include "server/command/command_words.h"
 #include "server/dispatch/modules.h"
-#include "server/resp/reply_lent.h"
 
 /* First, last and step: what clients knew before key specifications. */
 struct legacy_range {
@@ -169,18 +168,13 @@ static const struct buffer *keep_all(_Atomic(struct buffer *) *place,
     return kept;
 }
 
-/* The cached reply is sent without a copy. It stays until the workers have stopped. */
-static void keep_cached_reply(void *owner) {
-    (void)owner;
-}
-
 static void reply_all(struct command_context *context) {
     const struct command_modules *modules = context_modules(context);
     _Atomic(struct buffer *) *place =
         &modules->settings.admin->command_replies[reply_is_resp3(context->reply)];
     const struct buffer *encoded = atomic_load(place);
     if (encoded == NULL) encoded = keep_all(place, modules->commands, context->reply->resp);
-    reply_raw_take(context->reply, buffer_view(encoded), keep_cached_reply, NULL);
+    reply_raw(context->reply, buffer_view(encoded));
 }
 
 void admin_command_info(struct command_context *context) {
