@@ -26,6 +26,8 @@ ROUND_S = 0.004
 CLOSE_RATIO = 0.9
 CLOSE_ROUNDS = 15
 REQUESTS_MAX = 1000
+PAGE_BYTES = 4096
+SHIFT_BYTES = 832
 REPLY_BYTES_MAX = 1 << 18  # Of a pipeline. More would measure how a server grows its output buffer.
 OTHER_KEYS = 30000  # So that no table of keys is empty.
 TRIAL_REQUESTS = 3
@@ -238,7 +240,9 @@ class Sweep:
                 if not count <= wanted < 2 * count or '{new' in row.request:  # Making requests takes longer than serving them.
                     count = wanted
                     turns = list(zip(servers, self.pipelines(row, arguments, count, servers)))
-                spent = {server.product.name: self.run(server, row, arguments, pipeline)[0]
+                # A long copy is several times slower at some offsets within a page, so each round shifts the replies.
+                shift = encode(['ECHO', 'x' * (done * SHIFT_BYTES % PAGE_BYTES)]) if reply_bytes > PAGE_BYTES else b''
+                spent = {server.product.name: self.run(server, row, arguments, shift + pipeline)[0]
                          for server, pipeline in turns[::-1 if done % 2 else 1]}
                 if min(spent.values()) > 0:  # The clock of a process that is still running may not have advanced yet.
                     for name, seconds in spent.items():
