@@ -155,6 +155,8 @@ static bool parse_short_decimal(struct bytes text, double *out) {
 }
 
 bool number_parse_long_double(struct bytes text, long double *out) {
+    // The only word that is a number is "inf".
+    if (text.len > 0 && text.data[0] > '9' && ascii_lower((char)text.data[0]) != 'i') return false;
     struct decimal decimal;
     // Both numbers are exact, so the quotient is rounded once.
     if (LDBL_MANT_DIG >= 64 && split_short_decimal(text, &decimal)) {
@@ -162,8 +164,6 @@ bool number_parse_long_double(struct bytes text, long double *out) {
         *out = decimal.is_negative ? -size : size;
         return true;
     }
-    // The only word that is a number is "inf".
-    if (text.len > 0 && text.data[0] > '9' && ascii_lower((char)text.data[0]) != 'i') return false;
     char buffer[NUMBER_DOUBLE_TEXT_MAX];
     char *end = NULL;
     if (!copy_text(text, buffer)) return false;
