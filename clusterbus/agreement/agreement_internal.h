@@ -140,6 +140,7 @@ struct conduct {
     uint32_t removal_count; /* Of those that led to a probation. */
     bool is_on_probation;
     uint64_t faulty_ms; /* On probation: when it last misbehaved. */
+    uint64_t judged_ms; /* The latest lateness that the probation has considered. */
     uint64_t entered_ms;
 };
 

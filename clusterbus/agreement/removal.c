@@ -86,6 +86,14 @@ static void measure_acks(struct bus *bus, struct shard_peer *peer, const struct 
         lateness_add(bus, &peer->conduct.acks, since_ms);
 }
 
+static bool are_most_others_late(const struct bus *bus, const struct node *node) {
+    struct witnesses others = witnesses_choose(bus, node);
+    uint32_t late_count = 0;
+    for (uint32_t i = 0; i < others.count; i++)
+        late_count += node_was_late_within(bus, others.nodes[i], PROMPT_MS);
+    return late_count * 2 > others.count;
+}
+
 /* ---- Probation ---- */
 
 static uint64_t probation_ms(const struct bus *bus, const struct conduct *conduct) {
@@ -109,9 +117,11 @@ static void watch_probation(struct bus *bus, struct shard_peer *peer, struct nod
     struct conduct *conduct = &peer->conduct;
     uint64_t late_ms = later_of(conduct->acks.late_ms, node_lateness(bus, node).late_ms);
     if (peer->link != 0) node_watch(bus, node);
-    conduct->faulty_ms = peer->link == 0 || peer_is_unavailable(bus, peer)
-                             ? bus->now_ms
-                             : later_of(conduct->faulty_ms, late_ms);
+    /* On a slow network, lateness says nothing about this replica. */
+    if (late_ms > conduct->judged_ms && !are_most_others_late(bus, node))
+        conduct->faulty_ms = later_of(conduct->faulty_ms, late_ms);
+    conduct->judged_ms = late_ms;
+    if (peer->link == 0 || peer_is_unavailable(bus, peer)) conduct->faulty_ms = bus->now_ms;
     if (bus->now_ms - conduct->faulty_ms < probation_ms(bus, conduct) &&
         node != bus->elections->manual.replica && bus->facts.confirms_some)
         return;
@@ -142,11 +152,7 @@ static bool ask_witnesses(struct bus *bus, uint64_t since_ms) {
  * slow network would leave every shard without a successor. */
 static bool shares_lateness(const struct bus *bus, const struct shard_peer *peer) {
     if (peer->conduct.reason != REMOVAL_LAGGING || has_missed_goal(bus, peer)) return false;
-    struct witnesses others = witnesses_choose(bus, node_find(bus, &peer->id));
-    uint32_t late_count = 0;
-    for (uint32_t i = 0; i < others.count; i++)
-        late_count += node_was_late_within(bus, others.nodes[i], PROMPT_MS);
-    return late_count * 2 > others.count;
+    return are_most_others_late(bus, node_find(bus, &peer->id));
 }
 
 void removal_watch(struct bus *bus, struct shard_peer *peer) {

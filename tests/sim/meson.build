@@ -55,7 +55,8 @@ foreach scenario : [
     'log-shrinking', 'log-forgotten-primary', 'log-restore',
     'log-lost-file', 'log-third-node', 'log-returning-zone', 'log-cut-link',
     'log-cut-primaries', 'log-backed-primary', 'log-backed-primary-returns', 'log-unreached-backer',
-    'log-irreplaceable-primary', 'log-needed-replica', 'log-slow-replica', 'log-all-slow', 'slow-primary', 'large-packets',
+    'log-irreplaceable-primary', 'log-needed-replica', 'log-slow-replica', 'log-all-slow', 'log-all-slow-return',
+    'slow-primary', 'large-packets',
     'hand-over', 'log-hand-over', 'failed-replica', 'log-failed-replica', 'log-failed-replica-dump']
   test('scenario-' + scenario, scenario_exe, args: files(scenario + '.scenario'), suite: 'sim')
 endforeach
