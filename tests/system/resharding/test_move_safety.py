@@ -32,6 +32,7 @@ def test_a_primary_that_waits_for_its_replica_hands_nothing_on(lab):
         source.call('MIGRATE', '127.0.0.1', target.port, KEY, 0, 30000)
     with pytest.raises(ReplyError, match='NOMASTERLINK'):
         source.call('PSYNC', '?', -1)
+    wait_for(lambda: outside.cluster_info()['cluster_state'] == 'ok', 'the target of the import is up')
     reshard = ('reshard', source.address, '--cluster-from', source.id, '--cluster-to', target.id, '--cluster-slots', 10)
     for words in (reshard, (*reshard, '--cluster-legacy-slot-migration'),
                   ('rebalance', source.address, '--cluster-weight', source.id + '=0'),

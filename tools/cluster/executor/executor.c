@@ -22,7 +22,7 @@ static void raise_file_limit(void) {
 
 void executor_init(struct executor *executor, const struct cluster_context *context) {
     raise_file_limit();
-    *executor = (struct executor){.context = context};
+    *executor = (struct executor){.context = context, .op = ""};
     executor->report.profile = context->profile;
     executor->report.has_color = context->has_color;
     executor->report.is_json = context->is_json;

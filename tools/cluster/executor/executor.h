@@ -41,7 +41,7 @@ struct executor {
     struct node_list bound;
     struct address_map address_map;
     struct zone_map zone_map;
-    const char *op;             /* The sub-command's name. */
+    const char *op;             /* The sub-command's name; empty for a source cluster. */
     struct json event;          /* The object that is being written. */
     bool has_result;            /* The last object of --json is out. */
     struct progress progress;   /* Of the slots that move now. */
