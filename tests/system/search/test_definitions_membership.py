@@ -26,18 +26,27 @@ def test_a_replica_takes_changes_and_every_node_logs_their_origin(lab):
         assert f'{command} from client 127.0.0.1:' in replica.log_text()
 
 
-def test_a_replica_answers_queries_while_it_waits_for_its_copy(lab):
-    cluster = make_cluster(lab, 1, 1, CALM)
-    primary, replica = cluster.nodes
-    call_all(cluster, ITEMS)
-    primary.call(*CREATE)
+def delay_synchronisation(primary, absent):
+    """A primary skips the delay when all replicas of its shard are connected, so one of them stays away."""
+    absent.call('CONFIG', 'SET', 'masteruser', 'nobody', 'masterauth', 'wrong')
+    absent.call('CLIENT', 'KILL', 'TYPE', 'master')
+    wait_for(lambda: primary.info('replication')['connected_slaves'] == '1', 'one replica is left')
     primary.call('CONFIG', 'SET', 'repl-diskless-sync', 'yes', 'repl-diskless-sync-delay', 3600)
     primary.call('CONFIG', 'SET', 'repl-diskless-sync-max-replicas', 0)
+
+
+def test_a_replica_answers_queries_while_it_waits_for_its_copy(lab):
+    cluster = make_cluster(lab, 1, 2, CALM)
+    primary, replica, absent = cluster.nodes
+    call_all(cluster, ITEMS)
+    primary.call(*CREATE)
+    delay_synchronisation(primary, absent)
     replica.stop()
     pathlib.Path(replica.folder, 'dump.rdb').unlink(missing_ok=True)
     replica.start()
     query = 'FT.SEARCH', 'goods', 'sofa', 'LIMIT', 0, 0
     wait_for(lambda: replica.cluster_info()['cluster_state'] == 'ok', 'it has found its cluster')
+    wait_for(lambda: primary.info('replication')['connected_slaves'] == '1', 'it has asked for its copy')
     assert replica.call(*query) == [len(ITEMS)] and replica.call('DBSIZE') == 0
     assert replica.call('FT.INFO', 'goods')[:2] == [b'index_name', b'goods']
     assert outcome(replica, 'FT.AGGREGATE', 'goods', '*', 'WITHCURSOR', 'COUNT', 1).startswith('TRYAGAIN')
@@ -47,13 +56,12 @@ def test_a_replica_answers_queries_while_it_waits_for_its_copy(lab):
 
 def test_a_replica_without_a_link_opens_cursors_while_other_indexes_change(lab):
     """After a planned failover, the old primary is in this state for a moment."""
-    cluster = make_cluster(lab, 1, 1, CALM)
-    primary, replica = cluster.nodes
+    cluster = make_cluster(lab, 1, 2, CALM)
+    primary, replica, absent = cluster.nodes
     call_all(cluster, ITEMS)
     primary.call(*CREATE)
     wait_same(cluster)
-    primary.call('CONFIG', 'SET', 'repl-diskless-sync', 'yes', 'repl-diskless-sync-delay', 3600)
-    primary.call('CONFIG', 'SET', 'repl-diskless-sync-max-replicas', 0)
+    delay_synchronisation(primary, absent)
     primary.call('CONFIG', 'SET', 'repl-backlog-size', 16384)
     with primary.connect() as client:  # The write overflows the backlog, so the replica waits for a full synchronisation.
         replies = client.call_all([('MULTI',), ('CLIENT', 'KILL', 'TYPE', 'replica'), ('SET', 'gap', 'x' * 2 ** 22), ('EXEC',)])
