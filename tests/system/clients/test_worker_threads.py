@@ -51,6 +51,7 @@ def test_a_rewritten_file_moves_to_another_machine(lab):
         assert '-threads 3\n' in conf.read()
 
 
+@pytest.mark.real_deadline('it counts wake-ups during a fixed time, and a stall is a wake-up')
 def test_eight_that_rest(lab):
     """Idle workers sleep. scripts/benchmarks/bench_worst_cases.py measures the processor time."""
     node = lab.node(PLAIN, workers=8)
