@@ -80,7 +80,10 @@ def cost_us(bench: Bench, product: Product, case: Case, count: int) -> float:
                 raise Failure(f'{product.name} refuses {case.measured}')
             exchange(connection, b'')  # The other clients have their messages by then.
             costs.append(server.own_cpu_seconds() - before)
-    return (sum(costs) / ROUNDS if case.is_uneven else min(costs)) * 1e6
+    advanced = [cost for cost in costs if cost > 0]  # The clock of a process that is still running may not have advanced yet.
+    if not advanced:
+        raise Failure(f'{product.name} shows no CPU time for {case.measured}')
+    return (sum(costs) / ROUNDS if case.is_uneven else min(advanced)) * 1e6
 
 
 def measure(bench: Bench, tables: Tables) -> list[str]:

@@ -216,7 +216,9 @@ class Sweep:
         if error := ERROR.search(results[servers[-1]][1]):
             self.failures.append(f'{row.request}: {error[1]!r}')
             return [], 0, 1
-        knowing = [server for server in servers if not ERROR.search(results[server][1])]
+        # A server without search accepts a write to an indexed key, but has no index to update.
+        knowing = [server for server in servers if not ERROR.search(results[server][1]) and
+                   (row.data != 'indexed' or server.knows('FT._LIST'))]
         reply_bytes = 1 + len(results[servers[-1]][1]) // TRIAL_REQUESTS
         *theirs, ours = (sorted(results[server][1].split(b'\r\n')) for server in knowing)
         if theirs and ours not in theirs and row.data not in KEYSPACE_FIXTURES and not UNEQUAL.search(row.request):

@@ -1,6 +1,6 @@
 """`scripts/bench --only workloads`: six kinds of traffic, after published statistics of production systems.
 
-docs/performance.md describes them and names the sources. dunlin-benchmark makes the load, and checks each value that it reads.
+README.md here describes them and names the sources. dunlin-benchmark makes the load, and checks each value that it reads.
 """
 import dataclasses
 import hashlib

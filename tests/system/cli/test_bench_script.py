@@ -23,6 +23,23 @@ def test_a_workload_is_measured_on_each_server():
     assert len(report['figures']['p99 ms']['application']) == 2 and not report['failures']
 
 
+def evaluate(*words):
+    return run(sys.executable, os.path.join(ROOT, 'scripts', 'bench'), '--evaluate', '--server', DUNLIN_SERVER,
+               '--against', REDIS_SERVER, '--port', Ports().first, *words, timeout=300, check=False)
+
+
+def test_the_evaluation_names_a_part_that_has_failed():
+    done = evaluate('--only', 'budgets', '--option', 'no-such-option 1')
+    assert 'scripts/bench --only budgets --repeats 1 --keys ' in done.stdout
+    assert done.returncode == 1 and 'these parts have failed: budgets' in done.stderr
+
+
+@pytest.mark.parametrize('words, complaint', [(('--keys', 10), 'takes no --keys'), (('--only', 'json'), 'has the parts')])
+def test_the_evaluation_refuses_other_settings(words, complaint):
+    done = evaluate(*words)
+    assert done.returncode == 2 and complaint in done.stderr
+
+
 def test_a_server_that_loses_keys_fails_the_run():
     done = bench('--only', 'memory', '--keys', 20000, '--option', 'maxmemory 1', '--option', 'maxmemory-policy allkeys-lru',
                  check=False)
