@@ -5,6 +5,7 @@ import pytest
 
 from harness import wait_for
 from resp import ReplyError, encode
+from test_forwarding_clients import cpu_seconds
 
 INVALIDATE = b'invalidate'
 CHANNEL = b'__redis__:invalidate'
@@ -256,6 +257,7 @@ def hear_until_everything(connection):
         count += len(keys)
 
 
+@pytest.mark.real_deadline('the writes must end before the long command does')
 @pytest.mark.deep_with_tls
 @pytest.mark.deep_variants('redirected')
 @pytest.mark.parametrize('is_redirected', [False, True], ids=['itself', 'redirected'])
@@ -271,7 +273,9 @@ def test_what_a_busy_thread_is_told_has_a_bound(lab, is_redirected):
             writer.call('HELLO', 3)
             writer.call('CLIENT', 'TRACKING', 'ON', 'BCAST', 'REDIRECT', busy.call('CLIENT', 'ID'))
         busy.socket.settimeout(600)  # Under ThreadSanitizer the LCS takes minutes.
+        idle_s = cpu_seconds(node)
         busy.send('LCS', 'a', 'b', 'LEN')
+        wait_for(lambda: cpu_seconds(node) > idle_s + 0.02, 'the LCS is running', every=0.005)
         for _ in range(200):
             writer.send_raw(change)
         assert [writer.read() for _ in range(200)] == [b'OK'] * 200

@@ -153,6 +153,9 @@ def test_fields_with_a_time_do_not_hide_the_keys_that_may_go(lab, policy):
         for i in range(30):
             connection.call('SET', 'large:%d' % i, 'v' * 5000, 'EX', 1000)
         connection.call('CONFIG', 'SET', 'maxmemory', counted(node))
-        node.fill(50, VALUE)
+        for first in range(0, 5000, 50):  # The connection's buffers may shrink meanwhile, which makes room.
+            node.fill(50, VALUE, first=first)
+            if info(node, 'stats', 'evicted_keys') > 0:
+                break
         assert info(node, 'stats', 'evicted_keys') > 0
         assert connection.call('EXISTS', *['hash:%d' % i for i in range(8000)]) == 8000

@@ -20,10 +20,10 @@ function run(body) {
   });
 }
 
-// Resolves when `claim()` is true.
+// Resolves when `claim()` is true, or resolves to true.
 async function waitFor(claim, what) {
   const deadline = Date.now() + 60000;
-  while (!claim()) {
+  while (!await claim()) {
     if (Date.now() > deadline) throw new Error(`not so after 60 seconds: ${what}`);
     await new Promise((resolve) => setTimeout(resolve, 10));
   }

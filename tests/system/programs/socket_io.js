@@ -40,7 +40,8 @@ async function share(makeAdapter) {
     return sockets[1].heard.includes('room');
   }, 'a room reaches the other server');
   assert(!sockets[0].heard.includes('room'));
-  assert.strictEqual((await first.server.fetchSockets()).length, 2);
+  // With the stream adapter, a server that has missed the other's first heartbeat learns of it only by the next one.
+  await waitFor(async () => (await first.server.fetchSockets()).length === 2, 'a server lists the sockets of both');
   sockets.forEach((socket) => socket.close());
 }
 
