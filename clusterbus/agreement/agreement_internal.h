@@ -306,8 +306,9 @@ static inline const struct topology_shard *my_shard(const struct bus *bus) {
 
 /* The log names this process as its shard's primary, and it acts as that. */
 static inline bool i_am_committed_primary(const struct bus *bus) {
-    const struct topology_shard *shard = is_current(bus) ? my_shard(bus) : NULL;
-    return shard != NULL && shard->term == bus->agreement->led_term &&
+    if (!is_current(bus)) return false;
+    const struct topology_shard *shard = my_shard(bus);
+    return shard->term == bus->agreement->led_term &&
            node_id_equal(&shard->primary, &bus->myself->id);
 }
 

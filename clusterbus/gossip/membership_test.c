@@ -259,7 +259,8 @@ Test(membership, gossip_adds_no_more_nodes_than_a_cluster_can_have) {
     }
     fixture_header(&f, 'b', WIRE_PING, &header);
     header.gossip_count = ENTRIES;
-    fixture_receive(&f, fixture_accept(&f), &header, bytes_of(payload, ENTRIES * WIRE_GOSSIP_SIZE));
+    fixture_receive(&f, fixture_accept(&f), &header,
+                    bytes_of(payload, (size_t)ENTRIES * WIRE_GOSSIP_SIZE));
     cr_assert_eq(bus_node_count(f.bus), BUS_NODES_MAX);
     free(payload);
     fixture_end(&f);
@@ -635,7 +636,8 @@ Test(membership, the_list_of_forgotten_nodes_keeps_the_latest) {
     }
     fixture_header(&f, 'b', WIRE_PING, &header);
     header.gossip_count = ENTRIES;
-    fixture_receive(&f, fixture_accept(&f), &header, bytes_of(payload, ENTRIES * WIRE_GOSSIP_SIZE));
+    fixture_receive(&f, fixture_accept(&f), &header,
+                    bytes_of(payload, (size_t)ENTRIES * WIRE_GOSSIP_SIZE));
     for (unsigned i = 0; i < ENTRIES; i++) {
         struct node_id id = numbered_id(i + 1);
         f.now.mono_ms++;

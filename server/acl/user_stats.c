@@ -24,6 +24,7 @@ struct user_counters {
 } CACHE_ALIGNED;
 
 /* Only one thread writes the counter, while others may read it. */
+// NOLINTNEXTLINE(readability-non-const-parameter): the check does not see the builtin's store.
 static inline void add(uint64_t *counter, uint64_t amount) {
     __atomic_store_n(counter, *counter + amount, __ATOMIC_RELAXED);
 }

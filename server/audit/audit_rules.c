@@ -56,7 +56,8 @@ static bool is_user(const struct listing *listing, uint32_t index) {
 
 /* Also if it stands in the place of the name, which the client has then forgotten. */
 static bool is_password_rule(struct bytes word) {
-    return word.len > 0 && memchr("><#!", word.data[0], 4) != NULL;
+    static const char marks[] = {'>', '<', '#', '!'};
+    return word.len > 0 && memchr(marks, word.data[0], sizeof(marks)) != NULL;
 }
 
 static void list_user_rules(const struct listing *listing) {

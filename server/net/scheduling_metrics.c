@@ -26,7 +26,7 @@ void worker_sample_utilization(struct worker *worker) {
 static double utilization_of(const struct worker *worker) {
     uint64_t sampled_ms = worker->utilization.sampled_ms;
     bool is_stuck =
-        sampled_ms != 0 && clock_monotonic_ms() > sampled_ms + 3 * UTILIZATION_PERIOD_MS;
+        sampled_ms != 0 && clock_monotonic_ms() > sampled_ms + UINT64_C(3) * UTILIZATION_PERIOD_MS;
     return is_stuck ? 1 : worker->utilization.ratio;
 }
 

@@ -2,7 +2,10 @@
 
 #include "server/rdb/compression_pace.h"
 
-enum { MB = 1000000, PIECE_BYTES = MB / 10, PROOF_BYTES = 16 * MB, TOTAL_BYTES = 1000 * MB };
+#define MB UINT64_C(1000000)
+#define PIECE_BYTES (MB / 10)
+#define PROOF_BYTES (16 * MB)
+#define TOTAL_BYTES (1000 * MB)
 
 /* A sender that compresses 100 MB a second to half the size, or copies 1,000 MB a second. Of its unsent
  * bytes, 5 MB fit in the sockets and 4 MB in its own queue. Rates are in bytes per microsecond. */

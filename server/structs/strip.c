@@ -257,6 +257,7 @@ size_t strip_from_listpack(uint8_t *block, size_t count, bool has_scores) {
     const uint8_t *next = begin;
     for (bool is_score = false; count > 0; count--, is_score ^= has_scores) {
         struct listpack_value value;
+        ASSERT(next != NULL);
         next = listpack_entry_read(next, &value);
         if (value.text.data == NULL) {
             struct strip_entry entry;

@@ -43,7 +43,7 @@ struct baseline history_choose(const struct history *history, struct data_versio
                          now_ms >= newer->taken_ms + BASELINE_AGE_MS ||
                          (!data_version_equal(newer->version, version) &&
                           (older->kind == BASELINE_EMPTY_START ||
-                           now_ms >= older->valid_until_ms + 2 * SURVEY_PERIOD_MS));
+                           now_ms >= older->valid_until_ms + UINT64_C(2) * SURVEY_PERIOD_MS));
     struct baseline chosen = prefers_newer ? *newer : *older;
     report_ref(chosen.report);
     return chosen;

@@ -301,7 +301,8 @@ static void visit_stretch(struct survey *survey, struct stretch stretch) {
     uint32_t count = survey->postponed_count;
     if (count == POSTPONED_MAX) return note_skipped(survey, stretch.slot);
     if ((count & (count - 1)) == 0)
-        survey->postponed = mem_realloc(survey->postponed, max_u64(1, 2 * count) * sizeof(stretch));
+        survey->postponed =
+            mem_realloc(survey->postponed, max_u64(1, 2 * (uint64_t)count) * sizeof(stretch));
     survey->postponed[survey->postponed_count++] = survey->at;
 }
 
@@ -456,7 +457,8 @@ static void add_time(void *arg, const struct key_time_sample *sample) {
 /* -- the whole -- */
 
 static uint32_t choose_sample_cap(bool is_thorough) {
-    uint64_t wanted = (is_thorough ? SAMPLE_THOROUGH : SAMPLE_BRIEF) * KEY_SAMPLE_BYTES_PER_KEY;
+    uint64_t wanted =
+        (uint64_t)(is_thorough ? SAMPLE_THOROUGH : SAMPLE_BRIEF) * KEY_SAMPLE_BYTES_PER_KEY;
     uint64_t bytes = min_u64(pressure_cap(LEDGER_CLIENTS, 4 * wanted) / 4,
                              pressure_headroom(PRESSURE_WORK, 2 * wanted) / 2);
     return (uint32_t)max_u64(min_u64(bytes, wanted) / KEY_SAMPLE_BYTES_PER_KEY, SAMPLE_BRIEF);

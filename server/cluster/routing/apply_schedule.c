@@ -23,7 +23,9 @@ static struct apply_plan make_plan(struct cluster *cluster) {
     if (!cluster_can_apply(cluster)) return plan;
     if (cluster_apply_awaits_stream(cluster)) {
         plan.awaits_slots = true;
-    } else if (cluster_apply_needs_world(cluster)) {
+        return plan;
+    }
+    if (cluster_apply_needs_world(cluster)) {
         plan.needs_world = true;
     } else if (suspension_delays_slots(cluster->made_of.modules->dispatcher,
                                        &cluster->pending.changed_slots)) {

@@ -7,7 +7,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size) {
     // The fuzzer finds the digest 0 at once.
     struct recent_tables recent = {.count = 1};
     struct definitions *base = &recent.items[0].table;
-    for (uint8_t name = 'a'; name <= 'z'; name++)
+    for (uint8_t name = 'a'; name <= (uint8_t)'z'; name++)
         definitions_drop(base, 0, bytes_of(&name, 1), name);
     const uint64_t digest = definitions_summarize(base).digest;
 

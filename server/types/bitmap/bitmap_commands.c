@@ -154,7 +154,7 @@ static int64_t find_bit(struct bytes value, uint64_t from, bool bit, struct work
     enum { STEP_KB = 64 };
     int64_t found = -1;
     for (size_t end = from / 8; found < 0 && end < value.len; from = end * 8) {
-        end = min_u64(end + STEP_KB * 1024, value.len);
+        end = min_u64(end + (size_t)STEP_KB * 1024, value.len);
         found = bits_find(bytes_of(value.data, end), from, bit);
         if (found < 0 && end < value.len && !work_budget_charge(budget, STEP_KB)) break;
     }

@@ -209,7 +209,7 @@ Test(json_edit, leaves_of_floats_are_split_and_joined) {
                              count < 2000 ? count : below(&run, count), detach_values(&run));
             if (count % 97 == 0) check(run.editor.root);
             if (other_percent == 0 && count >= 400 && count < 2000)
-                cr_assert_lt(json_trees_memory(json_bytes(run.editor.root)), 5 * count);
+                cr_assert_lt(json_trees_memory(json_bytes(run.editor.root)), 5 * (size_t)count);
         }
         while (json_count(run.editor.root) > 0) {
             shrink(&run, (struct json_address){0}, 40);

@@ -21,6 +21,7 @@ struct sources {
  * nothing to release. */
 static bool find_sources(struct command_context *context, uint32_t first, struct sources *out) {
     uint32_t count = context->key_count - first;
+    ASSERT(count > 0);
     out->count = count;
     out->items = count <= SOURCES_ON_STACK ? out->on_stack : mem_alloc(count * sizeof(*out->items));
     for (uint32_t i = 0; i < count; i++) {
