@@ -94,6 +94,8 @@ def test_ordinary_operation_saves_nothing(lab, log):
     replicas[1].call('CLUSTER', 'REPLICATE', primaries[0].id)
     wait_keys(replicas[1], b'b', b'f')
     cluster.wait_ok()
+    # The source's replica saves its keys if it loses its link before it has learned of the move. The delay keeps that link up.
+    primaries[1].call('CONFIG', 'SET', 'repl-diskless-sync-delay', 3)
     primaries[2].call('CLUSTER', 'MIGRATESLOTS', 'SLOTSRANGE', 10923, 16383, 'NODE', primaries[1].id)
     for node in (primaries[2], replicas[2]):
         wait_keys(node, b'a', b'c')

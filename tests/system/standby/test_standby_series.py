@@ -2,7 +2,7 @@
 import pytest
 
 from forwarding import forwarding_cluster, keys_in, plain
-from harness import DUNLIN_CLI, Cluster, run
+from harness import DUNLIN_CLI, Cluster, run, wait_for
 from resp import slot_of
 from standby_pair import Pair, make_cluster
 from test_compare import compare
@@ -50,6 +50,8 @@ def test_rules_across_slots_follow_or_the_tools_warn(lab, unsharded):
         add_untagged_rule('new')
         send(server, 'TS.MADD old 1 1 old 11 1 new 1 1 new 11 1')
         pair.wait_current()
+        if not unsharded:  # Another thread of the follower prints the warning.
+            wait_for(lambda: "first one of 'new'" in pair.log.read_text(), 'the warning')
         for key in 'old', 'new':
             assert (f"first one of '{key}'" in pair.log.read_text()) == (not unsharded)
         assert bool(compare(node, server)[0]) == (not unsharded)

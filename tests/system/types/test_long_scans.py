@@ -151,6 +151,8 @@ def test_keys_lists_a_new_key_that_a_running_script_prolongs(slow, lab):
             wait_for(lambda: node.info('stats')['offloaded_requests_waiting'] == '1' and lister.is_silent(0.1), 'KEYS gives way')
         wait_for(lambda: 'cmd=keys' in node.log_text(), 'KEYS waits for that slot')
         prolonger.call('SET', 'b', 1, 'PX', 150)
+        for connection in prolonger, lister:  # The script needs seconds of CPU time, however busy the machine is.
+            connection.socket.settimeout(300)
         prolonger.send('EVAL', prolong, 1, 'b', 3 * 10 ** 8)
         time.sleep(0.2)
         holder.call('UNSUBSCRIBE')
