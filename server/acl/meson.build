@@ -12,6 +12,7 @@ if criterion_dep.found()
 endif
 
 if get_option('fuzzers')
-  executable(
-    'acl_fuzz', 'acl_fuzz.c', dependencies: acl_dep, c_args: ['-fsanitize=fuzzer'], link_args: ['-fsanitize=fuzzer'])
+  foreach name : ['acl_fuzz', 'user_connections_fuzz']
+    executable(name, name + '.c', dependencies: acl_dep, c_args: ['-fsanitize=fuzzer'], link_args: ['-fsanitize=fuzzer'])
+  endforeach
 endif
