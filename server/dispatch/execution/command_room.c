@@ -377,12 +377,19 @@ bool command_room_for_deletion(struct dispatch_worker *worker, size_t name_len, 
     return false;
 }
 
-bool command_room_expects_memory(void) {
+static bool expects_memory_by_last_review(void) {
     struct ledger_totals totals;
     ledger_read(&totals);
     return !pressure_fits(PRESSURE_BUFFER, 0) ||
            pressure_get(GAUGE_RESULT_BYTES) + pressure_get(GAUGE_OVERDRAWN_BYTES) > 0 ||
            totals.bytes[LEDGER_FREEING] + totals.reserved_bytes >= pressure_share(SHARE_UNASKED);
+}
+
+/* The clients' bound shrinks as the data grows, and the last review may precede a large write. */
+bool command_room_expects_memory(void) {
+    if (expects_memory_by_last_review()) return true;
+    pressure_review(true);
+    return expects_memory_by_last_review();
 }
 
 /* A command that runs by itself can be taken back like a read, so its worker need not wait with it. */
@@ -415,7 +422,7 @@ static bool loses_turn(const struct command_context *context, size_t bytes) {
 
 static bool require(const struct command_context *context, size_t bytes) {
     if (loses_turn(context, bytes + commit_bytes(context))) return defer(context);
-    bool may_wait = command_room_expects_memory(); // Memory may come back just after the answer.
+    bool may_wait = expects_memory_by_last_review(); // Memory may come back just after the answer.
     if (make_room(context, bytes)) return true;
     return may_wait || command_room_expects_memory() ? defer(context) : refuse(context);
 }
