@@ -157,7 +157,7 @@ bool aggregate_run(struct search_request *request, struct search_shard *shard,
     const struct aggregate *aggregate = request->plan;
     const struct steps *steps = &aggregate->steps;
     const struct plan_stage *stage = &steps->plan.stages[0];
-    // A coordinator of version 0.5 sends no paging, and can't read runs.
+    // PAGING_ALL also stands for paging that this node does not understand, so it gets plain rows.
     bool has_runs = aggregate_has_runs(aggregate) && request->paging.mode != PAGING_ALL;
     struct row_disk *disk = has_runs ? cursors_disk(search_cursors(request->search)) : NULL;
     struct shard_run run = {
