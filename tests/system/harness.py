@@ -418,6 +418,12 @@ class Cluster:
             return True
         wait_for(up, 'replicas are linked to their primaries', timeout, 0.1)
 
+    def wait_bus_links(self):
+        """Every node has a link to and from each other node. Until then, published messages can be lost.
+        A link that was opened before its receiver knew the sender counts only from its next ping."""
+        wait_for(lambda: all(len(node.call('CLUSTER', 'LINKS')) == 2 * (len(self.nodes) - 1) for node in self.nodes),
+                 'the nodes are linked on the bus')
+
     def primaries(self):
         return [node for node in self.running() if node.role() == 'master' and serves_slots(node)]
 

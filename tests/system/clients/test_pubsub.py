@@ -104,7 +104,7 @@ def test_replicas_pass_messages_on(lab, workers, primary, replica):
 def test_a_mixed_cluster_carries_messages(lab, workers):
     nodes = [lab.cluster_node(workers=workers), lab.redis(CLUSTER), lab.cluster_node(workers=workers)]
     cluster = Cluster(nodes).create(0)
-    cluster.wait_ok()
+    cluster.wait_bus_links()
     listeners = [listen(node, 'SUBSCRIBE', 'news') for node in nodes]
     for number, node in enumerate(nodes):
         assert node.call('PUBLISH', 'news', 'from %d' % number) == 1

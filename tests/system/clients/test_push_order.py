@@ -136,12 +136,8 @@ def test_numbered_messages_arrive_in_order_here_and_on_other_nodes(lab, other):
     else:
         nodes = [lab.cluster_node(workers=3) for _ in range(3)]
         cluster = Cluster(nodes).create(0)
-        cluster.wait_ok()
+        cluster.wait_bus_links()
         source = cluster.owner_of(nodes[0].call('CLUSTER', 'KEYSLOT', 'number'))
-        # A node can know another's slots before it has its own link to it, and a message goes only over that link.
-        wait_for(lambda: source.call('PUBLISH', 'probe', '') == 0 and all(
-            int(node.cluster_info()['cluster_stats_messages_publish_received']) for node in nodes if node is not source),
-            'a message has reached each node')
     subscribers = [connect_apart(node, 1)[0] for node in nodes]
     for subscriber in subscribers:
         subscriber.call('PSUBSCRIBE', 'news*')

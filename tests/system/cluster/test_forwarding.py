@@ -23,7 +23,7 @@ def nodes():
     try:
         made = [forwarding_node(lab, OPTIONS, workers=2), lab.cluster_node(OPTIONS, workers=2),
                 forwarding_node(lab, OPTIONS, workers=2)]
-        join(made, [LOW, HIGH])
+        join(made, [LOW, HIGH]).wait_bus_links()
         yield made
         assert [node.stop() for node in made] == [0, 0, 0]
     finally:

@@ -23,6 +23,7 @@ def cluster():
     lab = Lab(Ports(), 'forwarding-whole')
     try:
         made = join([forwarding_node(lab, OPTIONS, workers=2) for _ in RANGES], RANGES)
+        made.wait_bus_links()
         yield made
         assert [node.stop() for node in made.nodes] == [0, 0, 0]
     finally:

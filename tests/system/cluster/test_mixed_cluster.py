@@ -149,7 +149,7 @@ def test_published_messages_cross_the_bus(lab, workers, publisher, subscriber):
     commands = {word[0] for word in nodes['dunlin'].call('COMMAND')}
     if b'subscribe' not in commands:
         pytest.skip('the server has no SUBSCRIBE')
-    Cluster([*nodes.values(), third]).create(0)
+    Cluster([*nodes.values(), third]).create(0).wait_bus_links()
     with nodes[subscriber].connect() as listener:
         assert listener.call('SUBSCRIBE', 'news') == [b'subscribe', b'news', 1]
         for i in range(20):
