@@ -112,7 +112,7 @@ enum { SPIN_US = 60000 };
 
 /* A job that never calls the budget while it runs. */
 static void *spin(void *budget) {
-    struct cpu_meter meter = {0};
+    struct cpu_meter meter = {.budget = NULL};
     cpu_budget_begin(budget, &meter);
     for (uint64_t end_us = clock_thread_us() + SPIN_US; clock_thread_us() < end_us;) {
     }
