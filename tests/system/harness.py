@@ -238,6 +238,12 @@ class Node:
             rows = [line.split() for line in table]
         return sum(int(row[4].split(':')[0], 16) for row in rows if row[1].endswith(':%04X' % self.port))
 
+    def unread_bytes(self):
+        """In the kernel's receive queues of its clients and replicas."""
+        with open('/proc/net/tcp') as table:
+            rows = [line.split() for line in table]
+        return sum(int(row[4].split(':')[1], 16) for row in rows if row[2].endswith(':%04X' % self.port))
+
     def pause(self):
         """Returns when every thread of it stands still: the signal alone is only on its way."""
         self.process.send_signal(signal.SIGSTOP)

@@ -31,6 +31,7 @@ SOURCE = r'''
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/file.h>
 #include <sys/stat.h>
 #include <sys/syscall.h>
 #include <sys/uio.h>
@@ -43,6 +44,19 @@ static int trace = -1;
 __attribute__((constructor)) static void attach(void) {
     root = getenv("POWER_CUT_ROOT");
     trace = syscall(SYS_openat, AT_FDCWD, getenv("POWER_CUT_TRACE"), O_WRONLY | O_APPEND | O_CLOEXEC, 0);
+}
+
+/* The test locks the trace before it kills the process, so that no operation is done and left unrecorded. */
+static void begin_operation(void) {
+    pthread_mutex_lock(&lock);
+    while (flock(trace, LOCK_SH) != 0 && errno == EINTR) {}
+}
+
+static void end_operation(void) {
+    int error = errno;
+    flock(trace, LOCK_UN);
+    pthread_mutex_unlock(&lock);
+    errno = error;
 }
 
 static void note(char kind, uint64_t inode, uint64_t number, const void *data, size_t len) {
@@ -94,12 +108,12 @@ int openat(int folder, const char *name, int flags, ...) {
     int mode = va_arg(rest, int);
     va_end(rest);
     if (!(flags & (O_CREAT | O_TRUNC)) || !resolve(folder, name, path)) return syscall(SYS_openat, folder, name, flags, mode);
-    pthread_mutex_lock(&lock);
+    begin_operation();
     int existed = access(path, F_OK) == 0;
     int fd = syscall(SYS_openat, folder, name, flags, mode);
     if (fd >= 0 && !existed) note_name('c', path);
     if (fd >= 0 && existed && flags & O_TRUNC) note('t', inode_of(fd), 0, "", 0);
-    pthread_mutex_unlock(&lock);
+    end_operation();
     return fd;
 }
 int openat64(int folder, const char *name, int flags, ...) __attribute__((alias("openat")));
@@ -116,38 +130,38 @@ int open64(const char *name, int flags, ...) __attribute__((alias("open")));
 int mkostemp64(char *name, int flags) {
     char path[PATH_MAX];
     int (*real)(char *, int) = dlsym(RTLD_NEXT, "mkostemp64");
-    pthread_mutex_lock(&lock);
+    begin_operation();
     int fd = real(name, flags);
     if (fd >= 0 && resolve(AT_FDCWD, name, path)) note_name('c', path);
-    pthread_mutex_unlock(&lock);
+    end_operation();
     return fd;
 }
 
 ssize_t write(int fd, const void *data, size_t len) {
     uint64_t inode = inode_of(fd);
     if (inode == 0) return syscall(SYS_write, fd, data, len);
-    pthread_mutex_lock(&lock);
+    begin_operation();
     ssize_t done = syscall(SYS_write, fd, data, len);
     if (done > 0) note('w', inode, lseek(fd, 0, SEEK_CUR) - done, data, done);
-    pthread_mutex_unlock(&lock);
+    end_operation();
     return done;
 }
 
 ssize_t pwrite64(int fd, const void *data, size_t len, off64_t offset) {
     uint64_t inode = inode_of(fd);
-    pthread_mutex_lock(&lock);
+    begin_operation();
     ssize_t done = syscall(SYS_pwrite64, fd, data, len, offset);
     if (done > 0 && inode != 0) note('w', inode, offset, data, done);
-    pthread_mutex_unlock(&lock);
+    end_operation();
     return done;
 }
 
 int ftruncate64(int fd, off64_t len) {
     uint64_t inode = inode_of(fd);
-    pthread_mutex_lock(&lock);
+    begin_operation();
     int result = syscall(SYS_ftruncate, fd, len);
     if (result == 0 && inode != 0) note('t', inode, len, "", 0);
-    pthread_mutex_unlock(&lock);
+    end_operation();
     return result;
 }
 
@@ -155,9 +169,9 @@ int ftruncate64(int fd, off64_t len) {
 int fsync(int fd) {
     uint64_t inode = inode_of(fd);
     if (inode == 0) return syscall(SYS_fsync, fd);
-    pthread_mutex_lock(&lock);
+    begin_operation();
     note('b', inode, gettid(), "", 0);
-    pthread_mutex_unlock(&lock);
+    end_operation();
     usleep(3000);
     note('e', inode, gettid(), "", 0);
     return 0;
@@ -169,10 +183,10 @@ static int change_name(char kind, int from_folder, const char *from, int to_fold
     int is_noted = resolve(from_folder, from, paths);
     size_t len = strlen(paths) + 1;
     is_noted &= resolve(to_folder, to, paths + len);
-    pthread_mutex_lock(&lock);
+    begin_operation();
     int result = syscall(kind == 'r' ? SYS_renameat2 : SYS_linkat, from_folder, from, to_folder, to, flags);
     if (result == 0 && is_noted) note(kind, 0, 0, paths, len + strlen(paths + len));
-    pthread_mutex_unlock(&lock);
+    end_operation();
     return result;
 }
 int renameat(int a, const char *from, int b, const char *to) { return change_name('r', a, from, b, to, 0); }
@@ -182,10 +196,10 @@ int linkat(int a, const char *from, int b, const char *to, int flags) { return c
 static int change_entry(char kind, long call, int folder, const char *name, int argument) {
     char path[PATH_MAX];
     int is_noted = resolve(folder, name, path);
-    pthread_mutex_lock(&lock);
+    begin_operation();
     int result = syscall(call, folder, name, argument);
     if (result == 0 && is_noted) note_name(kind, path);
-    pthread_mutex_unlock(&lock);
+    end_operation();
     return result;
 }
 int unlinkat(int folder, const char *name, int flags) { return change_entry('u', SYS_unlinkat, folder, name, flags); }

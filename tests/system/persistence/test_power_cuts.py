@@ -6,6 +6,7 @@ leave. Some of those starts are recorded too, and cut again. So are starts after
 DUNLIN_SEED selects the sample. The deep variant checks every directory of the first cut.
 """
 import contextlib
+import fcntl
 import fnmatch
 import os
 import random
@@ -72,7 +73,9 @@ class Scenario:
         try:
             action()
         finally:
-            self.stop()
+            with open(self.trace) as trace:
+                wait_for(lambda: fcntl.flock(trace, fcntl.LOCK_EX | fcntl.LOCK_NB) is None, 'no operation is in progress')
+                self.stop()
             self.environment = None
         return replay.moments(power_cuts.read_trace(self.trace), is_left_out)
 

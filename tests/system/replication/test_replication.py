@@ -316,6 +316,7 @@ def test_a_snapshot_that_has_arrived_outlives_its_primary(lab, workers, way):
     replica.call('REPLICAOF', '127.0.0.1', primary.port)
     wait_for(lambda: replica.info('persistence')['loading'] == '1', 'the replica loads', every=0.01)
     wait_for(lambda: 'state=online' in primary.info('replication')['slave0'], 'the snapshot has been sent', every=0.01)
+    wait_for(lambda: primary.queued_bytes() == 0 and primary.unread_bytes() == 0, 'the replica has read it', every=0.01)
     primary.kill()
     wait_for(lambda: replica.info('persistence')['loading'] == '0', 'the replica has loaded')
     assert replica.call('DBSIZE') == 8000
