@@ -78,7 +78,8 @@ bool pattern_covers(struct bytes general, struct bytes specific) {
 void pattern_list_find_overlaps(struct pattern_list *list) {
     struct symbols own;
     struct symbols other;
-    for (struct pattern *pattern = list->items; pattern < list->items + list->count; pattern++) {
+    for (uint32_t index = 0; index < list->count; index++) {
+        struct pattern *pattern = &list->items[index];
         ASSERT(pattern->except == NULL);
         read_symbols(pattern->glob, &own);
         for (uint32_t i = 0; own.has_star && i < list->count; i++) {

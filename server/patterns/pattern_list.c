@@ -184,7 +184,8 @@ void pattern_list_set_growth(struct pattern_list *list, const struct pattern_lis
                       ? earlier->items[i].usage.bytes
                       : before[successor - list->items].bytes - successor->usage.bytes;
     }
-    for (const struct pattern *at = list->items; at < list->items + list->count; at++) {
+    for (size_t index = 0; index < list->count; index++) {
+        const struct pattern *at = &list->items[index];
         if (pattern_list_find(earlier, at->db, at->glob) == NULL)
             explain_new_pattern(at, list, earlier, lost, before);
     }

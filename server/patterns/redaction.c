@@ -71,8 +71,8 @@ static size_t public_len(const struct pattern_list *list, const struct pattern *
 
 void pattern_list_redact(const struct pattern_list *list, struct pattern_list *out) {
     struct buffer glob = {0};
-    for (const struct pattern *pattern = list->items; pattern < list->items + list->count;
-         pattern++) {
+    for (size_t index = 0; index < list->count; index++) {
+        const struct pattern *pattern = &list->items[index];
         size_t len = public_len(list, pattern);
         buffer_clear(&glob);
         buffer_append(&glob, pattern->glob.data, len);

@@ -53,7 +53,8 @@ static double or_zero(double number) {
 }
 
 static bool is_well_formed(const struct reply *list, const char *name) {
-    for (const struct reply *map = list->items; map < list->items + list->count; map++) {
+    for (size_t item = 0; item < list->count; item++) {
+        const struct reply *map = &list->items[item];
         double db = number_of(map, "database");
         if (query_member(map, name) == NULL || !(number_of(map, "bytes") >= 0) ||
             !(db >= 0 && db <= UINT32_MAX))
@@ -142,7 +143,8 @@ static void ask_replica(void *context, size_t i) {
 
 /* Whether a replica's report shows that it has served no read of the pattern for an hour. */
 static bool is_idle_on_replica(const struct reply *list, const struct reply *pattern) {
-    for (const struct reply *map = list->items; map < list->items + list->count; map++) {
+    for (size_t item = 0; item < list->count; item++) {
+        const struct reply *map = &list->items[item];
         if (bytes_equal(query_member(map, "pattern")->text,
                         query_member(pattern, "pattern")->text) &&
             number_of(map, "database") == number_of(pattern, "database"))
@@ -178,7 +180,8 @@ static double read_patterns(const struct asking *asking, size_t index, struct us
     const struct reply *list = asking->answers[index].list;
     double share = 0;
     double time = 0;
-    for (const struct reply *map = list->items; map < list->items + list->count; map++) {
+    for (size_t item = 0; item < list->count; item++) {
+        const struct reply *map = &list->items[item];
         double growth = number_of(map, "growth_bytes_per_second");
         const struct pattern_usage usage = {
             .keys = or_zero(number_of(map, "keys")),
@@ -223,7 +226,8 @@ static void read_parts(struct bytes info, struct usage_view *view) {
 
 static void read_keys(const struct reply *list, const struct cluster_node *node,
                       struct usage_view *view) {
-    for (const struct reply *map = list->items; map < list->items + list->count; map++) {
+    for (size_t item = 0; item < list->count; item++) {
+        const struct reply *map = &list->items[item];
         struct usage_key *key = usage_view_add_key(view);
         const struct reply *type = query_member(map, "type");
         buffer_append_bytes(&key->name, query_member(map, "key")->text);
