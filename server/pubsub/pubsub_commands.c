@@ -128,7 +128,10 @@ static uint64_t send_from_here(struct command_context *context, struct bytes cha
     uint64_t receivers = pubsub_enqueue(pubsub, &batch, channel, message, is_shard,
                                         is_shard ? MESSAGE_ORIGINAL : MESSAGE_EVERYWHERE);
     if (cluster == NULL) {
-        context_propagate_to_replicas(context, context->argv, context->argc);
+        // For a held message, the context's own arguments are those of the script.
+        const struct bytes argv[] = {
+            is_shard ? BYTES_LITERAL("SPUBLISH") : BYTES_LITERAL("PUBLISH"), channel, message};
+        context_propagate_to_replicas(context, argv, ARRAY_COUNT(argv));
         if (is_forwarded) context_commit(context);
     } else if (is_forwarded) {
         scripted_note_push(context_modules(context)->dispatcher);

@@ -68,6 +68,19 @@ def test_a_script_that_gives_way_reports_a_miss_once(slow, lab):
         assert listener.read()[2] == b'keymiss' and listener.is_silent(0.05)
 
 
+@pytest.mark.parametrize('subscribe, publish', [('SUBSCRIBE', 'PUBLISH'), ('SSUBSCRIBE', 'SPUBLISH')])
+def test_a_script_that_publishes_beside_a_slow_command_reaches_a_replica_once(slow, lab, subscribe, publish):
+    primary, replica = lab.node({**OPTIONS, 'repl-diskless-sync-delay': 0}), lab.node()
+    replica.follow(primary)
+    with replica.connect() as listener, slow.read(primary, 'held'):
+        listener.call(subscribe, 'news')
+        primary.call('EVAL', f"redis.call('{publish}', 'news', redis.call('INCR', KEYS[1]))", 1, 'runs')
+        primary.call('EVAL', f"redis.call('{publish}', 'news', 'without a write')", 0)
+        assert [listener.read()[2] for _ in range(2)] == [b'1', b'without a write']
+    assert replica.call('GET', 'runs') == b'1'
+    assert 'cmdstat_eval' not in replica.info('commandstats')
+
+
 def test_a_chain_of_blocked_moves_through_a_held_slot_holds_up_nobody_else(slow, lab):
     node = lab.node(OPTIONS)
     with contextlib.ExitStack() as stack:
