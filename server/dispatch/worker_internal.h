@@ -301,7 +301,7 @@ struct dispatcher {
     uint32_t budget_checks;                /* ADMISSION_MEMORY while there is a gate, else 0. */
     const struct budget_gate *budget_gate; /* NULL: no memory budget refuses writes. */
     _Atomic uint64_t short_request_bytes;  /* See offload_may_apply. */
-    const void *home_route;                /* See dispatcher_set_home. */
+    const void *_Atomic home_route;        /* See dispatcher_set_home. */
     const _Atomic uint64_t *home_until_ms;
     _Atomic uint64_t users_until_ms; /* See dispatcher_users_lease. */
     _Atomic uint32_t monitor_count;
@@ -354,6 +354,19 @@ struct dispatcher {
 /* dispatcher_admission on the way of every command. */
 static inline uint32_t admission_now(const struct dispatcher *dispatcher) {
     return atomic_load_explicit(&dispatcher->admission, memory_order_relaxed);
+}
+
+/* A partial stop may change it while a detached handler reads it. */
+static inline const void *dispatcher_home_route(const struct dispatcher *dispatcher) {
+    return atomic_load_explicit(&dispatcher->home_route, memory_order_relaxed);
+}
+
+/* Whether this node is certain to serve the slots of this route, and they are not open. */
+static inline bool worker_serves_route(const struct dispatch_worker *worker, const void *route) {
+    const struct dispatcher *dispatcher = worker->dispatcher;
+    return route != NULL && route == dispatcher_home_route(dispatcher) &&
+           worker->clock.monotonic_ms <=
+               atomic_load_explicit(dispatcher->home_until_ms, memory_order_relaxed);
 }
 
 static inline bool has_monitors(const struct dispatcher *dispatcher) {

@@ -222,10 +222,7 @@ static inline bool is_at_home(const struct dispatch_worker *worker, const struct
     const struct dispatcher *dispatcher = worker->dispatcher;
     const void *route = databases_slot(dispatcher->databases, plan->keys[0].slot)->route;
     return (plan->lock_count == 1 || worker->guard.slot_count == 1) &&
-           (plan->flags & COMMAND_ASKING) == 0 && route != NULL &&
-           route == dispatcher->home_route &&
-           worker->clock.monotonic_ms <=
-               atomic_load_explicit(dispatcher->home_until_ms, memory_order_relaxed);
+           (plan->flags & COMMAND_ASKING) == 0 && worker_serves_route(worker, route);
 }
 
 /* Whether the command works only while one node has all its slots. */

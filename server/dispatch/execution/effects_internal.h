@@ -25,7 +25,7 @@ static inline void dispatch_touch(const struct command_context *context, const s
     const struct keyspace *keyspace = context->keyspace;
     struct slot *slot = databases_slot(worker->dispatcher->databases, key->slot);
     // MIGRATE out of a slot that stays here deletes the key.
-    bool is_move = slot->route != worker->dispatcher->home_route &&
+    bool is_move = slot->route != dispatcher_home_route(worker->dispatcher) &&
                    dispatch_is_copy(context, key, event_class);
     if (UNLIKELY(slot_listeners(slot).watchers != NULL))
         watches_touch(worker->dispatcher->databases, keyspace, key, is_move);

@@ -76,6 +76,14 @@ static bool reserve_reply(const struct reply_writer *reply, size_t len) {
     return true;
 }
 
+/* The slot is locked, and the cluster has admitted the script to it. */
+static void set_own_slot(struct scripted *scripted, uint16_t slot) {
+    const void *route = databases_slot(scripted->outer->databases, slot)->route;
+    scripted->has_slot = true;
+    scripted->slot = slot;
+    scripted->served_route = worker_serves_route(scripted->outer->worker, route) ? route : NULL;
+}
+
 void scripted_begin(struct scripted *scripted, struct command_context *outer,
                     const struct script_rights *rights, bool (*gives_up)(void *arg), void *arg) {
     scripted->outer = outer;
@@ -109,8 +117,7 @@ void scripted_begin(struct scripted *scripted, struct command_context *outer,
     // The slow log names the client that sent the script.
     memcpy(scripted->session.peer, outer->session->peer, sizeof(scripted->session.peer));
     scripted->session.name = outer->session->name;
-    scripted->has_slot = outer->key_count > 0;
-    if (scripted->has_slot) scripted->slot = outer->keys[0].slot;
+    if (outer->key_count > 0) set_own_slot(scripted, outer->keys[0].slot);
 }
 
 void scripted_show(const struct command_context *outer) {
@@ -291,6 +298,14 @@ static const char *refuse_second_slot(struct scripted *scripted,
     return NULL;
 }
 
+static bool are_in_own_slot(const struct scripted *scripted, const struct key *keys,
+                            uint32_t count) {
+    bool are_own = scripted->has_slot;
+    for (uint32_t i = 0; are_own && i < count; i++)
+        are_own = keys[i].slot == scripted->slot;
+    return are_own;
+}
+
 /* A cluster's say: the keys must be this node's, and those of one slot. */
 static const char *refuse_keys(struct scripted *scripted, struct command_context *context,
                                uint32_t count) {
@@ -298,16 +313,22 @@ static const char *refuse_keys(struct scripted *scripted, struct command_context
     struct dispatcher *dispatcher = worker->dispatcher;
     const struct key *keys = context->keys;
     bool is_write = (context->command->flags & COMMAND_WRITE) != 0;
+    // A hand-over can begin and the cluster can fail in the middle of a script. Neither may end it
+    // half done, so its own slot stays admitted. The hand-over waits until the slot is released.
+    bool are_own = are_in_own_slot(scripted, keys, count);
+    bool are_served =
+        are_own && scripted->served_route != NULL &&
+        scripted->served_route == databases_slot(context->databases, keys[0].slot)->route;
     // A script that has begun is not refused just to slow a slot's writers down.
-    if (UNLIKELY((admission_now(dispatcher) & ADMISSION_SLOTS_LEAVE) != 0) &&
+    if (UNLIKELY((admission_now(dispatcher) & ADMISSION_SLOTS_LEAVE) != 0) && !are_own &&
         dispatcher->hooks.is_leaving(context_modules(context)->cluster, keys, count, 0))
         return "ERR Script attempted to access a key of a slot that is on its way to another node";
     // The script has waited for the held keys of its own slot only.
     if (UNLIKELY((admission_now(dispatcher) & ADMISSION_HOLD) != 0) && is_write &&
         holds_block(&dispatcher->holds, scripted->session.db, keys, count, NULL))
         return "ERR Script attempted to write a key that is on its way to another node";
-    if (dispatcher->hooks.redirect(context_modules(context)->cluster, context,
-                                   context->command->flags, keys, count)) {
+    if (!are_served && dispatcher->hooks.redirect(context_modules(context)->cluster, context,
+                                                  context->command->flags, keys, count)) {
         bool is_down = has_word(&scripted->out, "-CLUSTERDOWN The cluster is down");
         bool may_read = is_down && has_word(&scripted->out, "only accepts read");
         buffer_clear(&scripted->out);
@@ -318,10 +339,7 @@ static const char *refuse_keys(struct scripted *scripted, struct command_context
         return is_down ? "ERR Script attempted to execute a command while the cluster is down"
                        : "ERR Script attempted to access a non local key in a cluster node";
     }
-    if (!scripted->has_slot) {
-        scripted->has_slot = true;
-        scripted->slot = keys[0].slot;
-    }
+    if (!scripted->has_slot) set_own_slot(scripted, keys[0].slot);
     for (uint32_t i = 0; scripted->rights.slot_rule == SLOT_RULE_SHEBANG && i < count; i++) {
         if (keys[i].slot != scripted->slot) return OTHER_SLOT;
     }

@@ -118,7 +118,8 @@ struct scripted {
     bool is_busy_for_all; /* whatever their slots. */
     bool has_slot;        /* Slot of the first key that was declared or touched. */
     uint16_t slot;
-    uint64_t first_hits; /* The worker's counters at its start. */
+    const void *served_route; /* That slot's route if this node served it then, or else NULL. */
+    uint64_t first_hits;      /* The worker's counters at its start. */
     uint64_t first_misses;
     char denial[ACCESS_TEXT_MAX]; /* The last error of the ACL rules or of a memory budget. */
 };

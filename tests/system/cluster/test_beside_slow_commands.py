@@ -6,7 +6,7 @@ import pytest
 
 from forwarding import error_of, join, keys_in, move_slots
 from harness import is_stand_in, wait_for
-from resp import slot_of
+from resp import ReplyError, slot_of
 
 pytestmark = pytest.mark.skipif(is_stand_in(), reason='a real server has no thread pool')
 
@@ -90,6 +90,44 @@ def test_slow_reads_of_the_moving_slot_without_a_pause_do_not_prevent_an_atomic_
     with slow.unending_reads((source, '{f}held'), (source, '{f}held'), (target, '{a}held')):
         move_slots(cluster, source, target, MOVING, MOVING)
     assert target.call('CLUSTER', 'COUNTKEYSINSLOT', MOVING) == 101
+
+
+def test_the_pause_of_a_hand_over_ends_no_script_half_done(lab):
+    cluster, source, target = two_shards(lab)
+    script = "for _ = 1, 3000 do redis.call('INCR', KEYS[1]) end"
+    count = 0
+    for giver, taker in [(source, target), (target, source)] * 4:
+        giver.call('CONFIG', 'SET', 'offload-threshold', -1)  # The pause waits for offloaded scripts.
+        with giver.connect() as first, giver.connect() as second:  # One for each worker.
+            first.call('CLUSTER', 'MIGRATESLOTS', 'SLOTSRANGE', MOVING, MOVING, 'NODE', taker.id)
+            end, errors = time.monotonic() + 60, []
+            while not errors:
+                assert time.monotonic() < end
+                for client in [first, second] * 4:
+                    client.send('EVAL', script, 1, '{f}count')
+                replies = [client.read() for client in [first, second] * 4]
+                errors = [reply for reply in replies if isinstance(reply, ReplyError)]
+                count += 3000 * (len(replies) - len(errors))
+        assert all(error.code == 'MOVED' for error in errors), errors
+        wait_for(lambda each=taker: cluster.owner_of(MOVING) is each, 'the slot has moved')
+        cluster.wait_ok()
+        assert int(taker.call('GET', '{f}count') or 0) == count
+
+
+def test_a_failure_of_the_cluster_ends_no_script_half_done(lab):
+    cluster = lab.cluster(3, 0, {**OPTIONS, 'offload-threshold': 0}, workers=2)
+    node, other = cluster.owner_of(MOVING), cluster.owner_of(16383)
+    script = """redis.call('INCR', KEYS[1])
+        repeat for _ = 1, 1e5 do end until redis.call('PUBSUB', 'NUMSUB', 'hold')[2] == 0
+        return redis.call('INCR', KEYS[1])"""
+    with node.connect() as client:
+        with node.connect() as holder:
+            holder.call('SUBSCRIBE', 'hold')
+            client.send('EVAL', script, 1, '{f}count')
+            wait_for(lambda: 'still running' in node.log_text(), 'the script is logged')
+            other.kill()
+            wait_for(lambda: node.cluster_info()['cluster_state'] == 'fail', 'the cluster has failed', timeout=60)
+        assert client.read() == 2
 
 
 def test_a_slot_that_another_node_takes_is_fenced_and_the_others_are_served(slow, lab):
