@@ -45,7 +45,13 @@ def cluster(shared, request):
               'masteruser', '', 'min-replicas-to-ack-timeout', 10000)
     cluster.wait_ok()
     cluster.wait_links()
-    wait_in_sync(cluster)
+    try:
+        wait_in_sync(cluster, timeout=10)
+    except AssertionError:
+        # A primary that was replaced as impaired stays outside for two node timeouts, but only while writes are confirmed.
+        configure(cluster, 'confirm-writes', 'no')
+        wait_in_sync(cluster)
+        configure(cluster, 'confirm-writes', 'yes')
     configure(cluster, 'appendonly', 'no')  # Refused while a replica loads.
     for node in cluster.primaries():
         node.call('FLUSHALL')

@@ -82,6 +82,13 @@ def sees_replica(sentinel):
     return bool(replicas) and replicas[0]['master-link-status'] == 'ok'
 
 
+def hasten_reconnects(sentinels):
+    """After a switch, Redis reconnects only once in a ping period, and at DOWN_MS may find the new primary down first."""
+    for sentinel in sentinels:
+        if sentinel.binary == REDIS_SERVER:
+            sentinel.ask('DEBUG', 'ping-period', DOWN_MS // 4)
+
+
 def wait_switched(sentinels, old):
     """All sentinels name the same primary, another one than before. Returns its port."""
     def agreed():
@@ -134,6 +141,7 @@ def as_list(description):
 def test_a_primary_that_dies_is_replaced(lab, binaries):
     """18.2a, 18.3a, 18.7a"""
     primary, replicas, sentinels = start_fleet(lab, binaries)
+    hasten_reconnects(sentinels)
     client = redis.sentinel.Sentinel([('127.0.0.1', each.port) for each in sentinels], socket_timeout=30)
     writer = client.master_for(NAME, socket_timeout=30)
     writer.set('before', 1)
@@ -497,6 +505,7 @@ def test_everything_speaks_tls(lab):
     replica = lab.node(encrypted(replicaof='127.0.0.1 %d' % port))
     lines = ['monitor %s 127.0.0.1 %d 2' % (NAME, port), 'down-after-milliseconds %s %d' % (NAME, DOWN_MS)]
     sentinels = [add_sentinel(lab, lines, binary, **encrypted()).start() for binary in (DUNLIN_SERVER, REDIS_SERVER, DUNLIN_SERVER)]
+    hasten_reconnects(sentinels)
     for sentinel in sentinels:
         wait_for(lambda each=sentinel: each.ask('CKQUORUM', NAME).startswith(b'OK 3') and sees_replica(each), 'it knows all', 30)
     assert {each['port'] for each in sentinels[0].describe('SENTINELS', NAME)} == {
