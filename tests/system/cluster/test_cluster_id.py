@@ -87,6 +87,7 @@ def test_other_servers_ignore_the_id(lab):
     cluster.wait_ok()
 
     name = nodes[0].id
+    nodes[0].call('CLUSTER', 'SAVECONFIG')
     nodes[0].kill()
     heir = lab.redis({**OPTIONS, 'cluster-config-file': '%s/nodes.conf' % nodes[0].folder}, port=nodes[0].port)
     assert heir.id == name

@@ -74,6 +74,7 @@ def test_a_cluster_lives_on_ipv6_alone(lab):
     assert run(DUNLIN_CLI, '-c', '-h', '::1', '-p', other.port, 'SET', KEY, 'v').stdout.split()[-1] == 'OK'
     wait_for(lambda: call(replica, 'DBSIZE') == 1, 'the replica has the write')
 
+    call(primary, 'CLUSTER', 'SAVECONFIG')
     primary.kill()
     assert wait_for(lambda: call(replica, 'GET', KEY), 'the replica takes over') == b'v'
     assert addresses(pathlib.Path(primary.folder, 'nodes.conf').read_text()) == expected

@@ -183,7 +183,8 @@ def test_a_log_of_another_shard_does_not_count(lab):
     mover.call('CONFIG', 'SET', 'rdb-key-save-delay', 500000)  # So its old log, without keys, stays in force.
     mover.call('CLUSTER', 'REPLICATE', primary.id)
     conf = pathlib.Path(mover.folder, 'nodes.conf')
-    wait_for(lambda: mover.call('DBSIZE') == 21 and 'dataOrigin' not in conf.read_text(), 'it has synchronised')
+    wait_for(lambda: mover.call('DBSIZE') == 21 and mover.call('CLUSTER', 'SAVECONFIG') and 'dataOrigin' not in conf.read_text(),
+             'it has synchronised')
     mover.kill()
     replica.pause()
     primary.kill()

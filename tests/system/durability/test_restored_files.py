@@ -98,6 +98,7 @@ def test_the_folder_of_a_running_primary_wins_unless_a_replica_has_taken_over(la
     _, primary, replica = start_shard(lab, mode)
     write(primary, replica, 'restored')
     back_up(primary)
+    primary.call('CLUSTER', 'SAVECONFIG')  # After a slow write, nodes.conf can be seconds old.
     folder = Path(primary.folder)
     backup = {name: (folder / name).read_bytes() for name in ('dump.rdb', 'nodes.conf')}
     write(primary, replica, 'mistake')

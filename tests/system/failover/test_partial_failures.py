@@ -149,6 +149,7 @@ def test_check_names_a_process_that_runs_from_a_copied_directory(lab):
     primary = cluster.owner_of(0)
     original = cluster.replica_of(primary)
     copy = lab.cluster_node(OPTIONS, start=False)
+    original.call('CLUSTER', 'SAVECONFIG')
     shutil.copy(os.path.join(original.folder, 'nodes.conf'), copy.folder)
     copy.start()
 
@@ -165,6 +166,7 @@ def test_check_fails_until_the_copy_that_has_ended_the_log_is_stopped(lab):
     original = cluster.replica_of(primary)
     original_id = original.id
     copy = lab.cluster_node({'cluster-node-timeout': 60000, 'cluster-metadata-log': 'no'}, start=False)
+    original.call('CLUSTER', 'SAVECONFIG')
     shutil.copy(os.path.join(original.folder, 'nodes.conf'), copy.folder)
     copy.start()
     wait_for(lambda: 'The metadata log has ended' in entry.log_text(), 'the copy ends the log', PATIENCE_S)
