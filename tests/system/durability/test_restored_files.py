@@ -18,11 +18,18 @@ all_modes = pytest.mark.parametrize('mode', [GOSSIP, LOG, CONFIRMED], ids=['goss
 both_modes = pytest.mark.parametrize('mode', [GOSSIP, LOG], ids=['gossip', 'log'])
 
 
+def is_rewriting(node):
+    info = node.info('persistence')
+    return '1' in (info['aof_rewrite_scheduled'], info['aof_rewrite_in_progress'])
+
+
 def start_shard(lab, options):
     # No node is replaced for being away.
     cluster = lab.cluster(3, 1, {'cluster-node-timeout': 120000, 'cluster-ping-interval': 100, 'save': '3600 1', **options})
     if options['cluster-metadata-log'] == 'yes':
         wait_in_sync(cluster)
+    for node in cluster.nodes:  # A replica refuses SHUTDOWN while it writes its first base.
+        wait_for(lambda each=node: not is_rewriting(each), 'the first base is written')
     primary = cluster.owner_of(SLOT)
     return cluster, primary, cluster.replica_of(primary)
 
