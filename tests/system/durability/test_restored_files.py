@@ -170,6 +170,9 @@ def test_the_wait_for_a_dead_replica_shows_and_ends(lab, mode):
     replica.kill()
     primary.kill()
     primary.start()
+    wait_for(lambda: b'master,fail ' in other.call('CLUSTER', 'NODES'), 'another node shows the waiting primary as failed')
+    # If the replica was late once before it died, the other node expects it to take over for a node timeout.
+    other.call('CONFIG', 'SET', 'cluster-node-timeout', 2000)
     wait_for(lambda: b'cluster_state:fail' in other.call('CLUSTER', 'INFO'), 'another node shows the outage')
     primary.call('CONFIG', 'SET', 'cluster-node-timeout', 2000)
     wait_value(primary, None)

@@ -54,7 +54,8 @@ def stopped_thread(node, name):
     thread, = [int(path.parent.name) for path in pathlib.Path('/proc/%d/task' % node.process.pid).glob('*/comm')
                if path.read_text().strip() == name]
     ptrace = ctypes.CDLL(None).ptrace
-    assert ptrace(PTRACE_SEIZE, thread, None, None) == 0 and ptrace(PTRACE_INTERRUPT, thread, None, None) == 0
+    wait_for(lambda: ptrace(PTRACE_SEIZE, thread, None, None) == 0, 'no random stall holds the thread')
+    assert ptrace(PTRACE_INTERRUPT, thread, None, None) == 0
     os.waitpid(thread, WAIT_ALL)
     try:
         yield

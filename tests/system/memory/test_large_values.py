@@ -11,10 +11,16 @@ from test_memory_accounts import MB, pipeline
 TEXT = random.Random(1).randbytes(5 * MB)
 
 
+def is_idle(node: Node) -> bool:
+    states = pathlib.Path(f'/proc/{node.process.pid}/task').glob('*/stat')
+    return all(path.read_text(encoding='ascii').rsplit(')', 1)[1].split()[0] == 'S' for path in states)
+
+
 def measured_node(lab: Lab, options: dict[str, str | int] | None = None, workers: int = 2) -> Node:
     node = lab.node(options or {}, workers=workers)
     if mmap.PAGESIZE != 4096 or b'Page size: 4096' not in node.call('MEMORY', 'MALLOC-STATS'):
         pytest.skip('the figures are those of jemalloc with pages of 4 KB')
+    wait_for(lambda: is_idle(node), 'all threads have started, so that their memory is part of the baseline')
     return node
 
 
