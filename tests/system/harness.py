@@ -291,9 +291,14 @@ class Node:
     def wait_replicated(self, *replicas, timeout=15.0):
         """Returns when the replicas have applied everything that was written here, by whomever."""
         offset = int(self.info('replication')['master_repl_offset'])
+
+        def has_caught_up(replica):
+            info = replica.info('replication')
+            # The offset stays 0 until the first replica asks for a synchronization, whatever has been written.
+            return int(info['master_repl_offset']) >= offset if offset else info['master_link_status'] == 'up'
+
         for replica in replicas:
-            wait_for(lambda each=replica: int(each.info('replication')['master_repl_offset']) >= offset,
-                     '%s has what %s had' % (replica.name, self.name), timeout)
+            wait_for(lambda each=replica: has_caught_up(each), '%s has what %s had' % (replica.name, self.name), timeout)
 
     def client(self, **kwargs):
         kwargs.setdefault('socket_timeout', 30)

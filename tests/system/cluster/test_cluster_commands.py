@@ -183,10 +183,11 @@ def with_one_slot(lab, options=None):
     cluster = Cluster(nodes)
     cluster.wait_ok()
     assert replica.call('CLUSTER', 'REPLICATE', source.id) == b'OK'
-    for words in ('SET', tag_of(source), 'v'), ('DEL', tag_of(source)):
-        source.call(*words)
     source.wait_replicated(replica)
-    wait_for(lambda: 'state=online' in source.info('replication')['slave0'], 'the replica is synchronised')
+    with source.connect() as client:  # SETSLOT waits only for a replica that has sent an acknowledgement.
+        client.call('SET', tag_of(source), 'v')
+        client.call('DEL', tag_of(source))
+        assert client.call('WAIT', 1, 15000) == 1
     return nodes
 
 
