@@ -63,7 +63,7 @@ def as_redis(tmp_path_factory):
 
 def test_reports_are_those_of_redis_cli(lab, as_redis):
     """Line by line; only the order of the types differs from run to run there."""
-    node, _ = filled_redis(lab, {'maxmemory-policy': 'allkeys-lfu'})
+    node, _ = filled_redis(lab, {'maxmemory-policy': 'allkeys-lfu', 'lfu-decay-time': 0})
     for words in (['--bigkeys'], ['--memkeys'], ['--memkeys-samples', '0'], ['--hotkeys'],
                   ['--bigkeys', '--pattern', 'l:*'], ['--bigkeys', '--pattern', 'nothing'],
                   ['--hotkeys', '--quoted-pattern', r'"a\x00*"'], ['-n', '3', '--bigkeys'], ['--memkeys', '--bigkeys']):
@@ -117,7 +117,7 @@ def test_hot_keys_need_no_policy(lab, as_redis):
     assert re.search(rb'\n 90\.0% +0\.0 +[1-9]\S*  "often used"\n 10\.0% .*"once"  \(database 2\)\n$', out), out
     assert out.count(b'"') == 4 and scan(node, '--hotkeys-count', '1')[1].count(b'"') == 2
     assert 'LFU' in scan(node, '--hotkeys', binary=as_redis)[2], 'as redis-cli'
-    node.call('CONFIG', 'SET', 'maxmemory-policy', 'allkeys-lfu')
+    node.call('CONFIG', 'SET', 'maxmemory-policy', 'allkeys-lfu', 'lfu-decay-time', 0)
     assert b'Sampled 1 keys' in scan(node, '--hotkeys')[1]
 
 
@@ -207,7 +207,7 @@ def in_terminal(node, *words):
 
 
 def test_a_terminal_has_a_live_view(lab):
-    node = lab.node({'maxmemory-policy': 'allkeys-lfu'})
+    node = lab.node({'maxmemory-policy': 'allkeys-lfu', 'lfu-decay-time': 0})
     count = fill(node)
     bar = r'\r\x1b\[J100\.00%% \x1b\[32m\|{60}\x1b\[39m\nKeys sampled: %d\n' % count
     for words, wanted in ((['--bigkeys'], r'\n-------- summary -------\n\nTotal key length'),
@@ -306,7 +306,7 @@ def test_odd_answers_about_a_key_are_no_answers():
 def cluster(lab):
     if is_stand_in():
         pytest.skip('redis-server 7.0 has one database in a cluster')
-    return lab.cluster(3, 1, {'cluster-databases': 4, 'maxmemory-policy': 'allkeys-lfu'})
+    return lab.cluster(3, 1, {'cluster-databases': 4, 'maxmemory-policy': 'allkeys-lfu', 'lfu-decay-time': 0})
 
 
 def fill_cluster(cluster):
@@ -352,7 +352,7 @@ def test_a_replica_stands_in_for_its_primary(cluster):
 @pytest.mark.parametrize('report', ['--bigkeys', '--memkeys', '--hotkeys'])
 def test_a_scan_waits_for_a_failover(lab, report):
     """Meanwhile a node says that the cluster is down."""
-    cluster = lab.cluster(3, 0, {'cluster-databases': 4, 'maxmemory-policy': 'allkeys-lfu'})
+    cluster = lab.cluster(3, 0, {'cluster-databases': 4, 'maxmemory-policy': 'allkeys-lfu', 'lfu-decay-time': 0})
     fill_cluster(cluster)
     node = cluster.owner_of(0)
     node.call('CLUSTER', 'DELSLOTS', 0)

@@ -51,7 +51,7 @@ def test_writes_go_on_within_the_limit(lab, workers, policy):
 def test_keys_in_use_stay(lab):
     """The clock of LRU counts seconds: what is old is made so before what is used is used."""
     for policy in ('allkeys-lru', 'allkeys-lfu'):
-        node = lab.node({'maxmemory': LIMIT, 'maxmemory-policy': policy, 'maxmemory-samples': 10})
+        node = lab.node({'maxmemory': LIMIT, 'maxmemory-policy': policy, 'maxmemory-samples': 10, 'lfu-decay-time': 0})
         with node.connect() as connection:
             node.fill(30000, VALUE)
             time.sleep(1.1)
