@@ -84,12 +84,21 @@ def owns(owner, slot, seen_by):
     return str(slot) in line.split()[8:]
 
 
+def wait_acknowledged(primary):
+    """SETSLOT waits only for a replica that has sent an acknowledgement."""
+    with primary.connect() as client:
+        client.call('SET', tag_of(primary), 'v')
+        client.call('DEL', tag_of(primary))
+        assert client.call('WAIT', 1, 15000) == 1
+
+
 def test_replicas_know_of_a_new_slot_before_its_owner_answers(lab):
     """Only without the metadata log: a replica that is elected in it has all earlier entries."""
     cluster = lab.cluster(3, 1, {'cluster-metadata-log': 'no'})
     source, target = cluster.primaries()[:2]
     replica = cluster.replica_of(target)
     slot = slot_of(tag_of(source))
+    wait_acknowledged(target)
     assert target.call('CLUSTER', 'SETSLOT', slot, 'IMPORTING', source.id) == b'OK'
     assert target.call('CLUSTER', 'SETSLOT', slot, 'NODE', target.id, 'TIMEOUT', 5000) == b'OK'
     assert owns(target, slot, replica) and open_slots(replica) == []
@@ -102,6 +111,7 @@ def test_a_node_takes_no_slot_while_a_replica_is_silent(lab, log):
     source, target = cluster.primaries()[:2]
     replicas = [cluster.replica_of(node) for node in (source, target)]
     slot = slot_of(tag_of(source))
+    wait_acknowledged(target)
     for replica in replicas:
         replica.pause()
     try:
@@ -133,6 +143,7 @@ def test_a_slot_is_taken_also_when_who_asked_for_it_has_left(lab, log):
     source, target = cluster.primaries()[:2]
     replica = cluster.replica_of(target)
     slot = slot_of(tag_of(source))
+    wait_acknowledged(target)
     assert target.call('CLUSTER', 'SETSLOT', slot, 'IMPORTING', source.id) == b'OK'
     replica.pause()
     try:
@@ -160,6 +171,7 @@ def test_a_replica_that_the_cluster_holds_for_failed_is_not_waited_for(lab):
         lines = target.call('CLUSTER', 'NODES').decode().splitlines()
         return 'fail' in next(line for line in lines if line.startswith(replica_id)).split()[2].split(',')
 
+    wait_acknowledged(target)
     replica.pause()
     try:
         wait_for(is_failed, 'the replica has failed')
@@ -184,10 +196,7 @@ def with_one_slot(lab, options=None):
     cluster.wait_ok()
     assert replica.call('CLUSTER', 'REPLICATE', source.id) == b'OK'
     source.wait_replicated(replica)
-    with source.connect() as client:  # SETSLOT waits only for a replica that has sent an acknowledgement.
-        client.call('SET', tag_of(source), 'v')
-        client.call('DEL', tag_of(source))
-        assert client.call('WAIT', 1, 15000) == 1
+    wait_acknowledged(source)
     return nodes
 
 

@@ -249,7 +249,7 @@ def test_blocked_clients_share_the_links(client, entry, high):
     for connection in waiting:
         connection.send_raw(encode('BLPOP', B, B2, 0) + encode('INCR', A))
     wait_blocked(high, 30)
-    assert int(high.info('clients')['connected_clients']) <= before + 1  # A link for each of two workers.
+    wait_for(lambda: int(high.info('clients')['connected_clients']) <= before + 1, 'each of two workers has at most one link')
     assert client.call('GET', A) is None and client.call('BLPOP', B, 0.01) is None
     for connection in waiting[20:]:
         connection.close()

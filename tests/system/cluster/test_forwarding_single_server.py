@@ -244,7 +244,7 @@ def test_every_port_shows_a_primary_without_replicas(lab):
     replica.kill()
     replica.options['key-load-delay'] = 50000
     replica.write_conf()
-    replica.start()
-    wait_for(lambda: replica.info('persistence')['loading'] == '1', 'the replica loads')
+    replica.spawn(replica.conf_path)  # It may begin to load before it has answered a PING.
+    wait_for(lambda: replica.info()['master_sync_in_progress'] == replica.info()['loading'] == '1', 'the replica loads')
     check(replica)
     replica.kill()

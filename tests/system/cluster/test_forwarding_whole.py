@@ -462,8 +462,11 @@ def test_pubsub_counts_the_subscribers_of_all_ports_once(client, nodes, connect)
 
 
 def test_a_shard_message_counts_the_subscribers_of_a_replica(lab, connect):
-    primary, replica = own_pair(lab).nodes
+    cluster = own_pair(lab)
+    primary, replica = cluster.nodes
     wait_for(lambda: replica.call('CLUSTER', 'REPLICATE', primary.id), 'it is a replica')
+    cluster.wait_ok()  # The primary sends shard messages only to the replicas that it knows.
+    cluster.wait_bus_links()
     client = connect(replica)
     connect(replica, 'SSUBSCRIBE news')
     with primary.connect() as first, replica.connect() as second:
@@ -558,8 +561,10 @@ def test_events_and_shard_messages_come_once_and_follow_their_slot(cluster, clie
 
 
 def test_a_replica_repeats_nothing_and_a_gap_is_not_silent(lab, connect):
-    primary, replica = own_pair(lab).nodes
+    cluster = own_pair(lab)
+    primary, replica = cluster.nodes
     wait_for(lambda: replica.call('CLUSTER', 'REPLICATE', primary.id), 'it is a replica')
+    cluster.wait_links()  # Loading the snapshot invalidates all keys.
     client = connect(replica, 'CONFIG SET notify-keyspace-events EA')
     events = connect(replica, 'SUBSCRIBE __keyevent@0__:set')
     cache = connect(replica, 'HELLO 3', 'CLIENT TRACKING ON BCAST')

@@ -9,6 +9,7 @@ import socket
 import pytest
 
 from harness import DUNLIN_CLI, REDIS_SERVER, WITH_LOG, Cluster, StartFailed, run, wait_for
+from in_sync import wait_in_sync
 from resp import ReplyError, encode
 
 KEY = '3560'  # Its slot is 0.
@@ -177,6 +178,7 @@ def test_a_full_disk_takes_only_the_vote(lab):
 def test_two_of_three_primaries_that_die_together_are_replaced(lab):
     cluster = lab.cluster(3, 1, CONFIRMED)
     wait_for_voters(cluster, 6)
+    wait_in_sync(cluster)
     dying = [cluster.owner_of(0), cluster.owner_of(16383)]
     replicas = [cluster.replica_of(node) for node in dying]
     dying[0].call('SET', KEY, 'kept')
@@ -217,6 +219,7 @@ def test_a_primary_that_cannot_remove_its_dead_replicas_says_so(lab):
 
 def test_one_shard_of_three_nodes_fails_over(lab):
     primary, *replicas = one_shard_of_three(lab)
+    wait_in_sync(Cluster([primary, *replicas]))
     primary.call('SET', KEY, 'kept')
     primary.kill()
     winner, = wait_for(lambda: [node for node in replicas if node.role() == 'master'], 'a replica takes over', timeout=40)

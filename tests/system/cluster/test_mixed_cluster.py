@@ -104,6 +104,7 @@ def test_a_redis_replica_takes_over_from_a_primary_that_lost_its_data(lab):
     cluster.nodes.append(replica)
     cluster.wait_ok()
     wait_for(lambda: replica.call('CLUSTER', 'REPLICATE', primary.id) == b'OK', 'the replica knows its primary')
+    cluster.wait_ok()  # A restarted primary waits only for the replicas that it knows.
     cluster.wait_links()
     key = next('k%d' % i for i in range(1000) if slot_of('k%d' % i) < 5461)
     with primary.connect() as connection:
