@@ -265,6 +265,7 @@ def test_replicas_hear_of_what_expired_while_their_primary_was_away(clock, lab, 
         primary.wait_replicated(replica)
         assert primary.stop() == 0
         clock.advance(0.41)
+    wait_for(lambda: replica.info('replication')['master_link_status'] == 'down', 'the replica has noticed the end')
     primary.start()
     wait_for(lambda: replica.info('replication')['master_link_status'] == 'up', 'the link is up again')
     assert primary.info('stats')['sync_partial_ok'] == '1'

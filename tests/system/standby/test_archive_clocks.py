@@ -122,12 +122,18 @@ def test_a_step_of_all_clocks_removes_no_kept_moment(lab, step):
     assert value_at(archive, lab.node(), '--at', at)[0] == b'kept'
 
 
+def heartbeat_count(node):
+    return int(node.info('commandstats')['cmdstat_standby|archive'].split(',')[0].removeprefix('calls='))
+
+
 def test_latest_and_history_name_the_writes_after_the_end_of_a_shard(lab):
     source = make_cluster(lab, 2, 0, {'cluster-node-timeout': 60000})
     lost, kept, target = source.owner_of(0), source.owner_of(16383), lab.node()
     with Archive(lab, kept) as archive:
         kept.call('SET', 'a', 'old')
-        time.sleep(0.5)
+        count = heartbeat_count(lost)
+        # The first may be in the write's millisecond. The third shows that the second was answered.
+        wait_for(lambda: heartbeat_count(lost) >= count + 3, 'the archiver has a later time of the other shard')
         lost.kill()
         kept.call('SET', 'a', 'new')
     for text in archive.restore(target, '--at', 'latest'), archive.verb('history', archive.folder):
