@@ -186,10 +186,13 @@ def test_a_hand_over_goes_by_no_failover_and_priority(lab):
     standby, second, first = sorted(replicas, key=lambda node: node.id)
     for replica in replicas:
         write(primary, replica, 'linked')
-    second.call('CONFIG', 'SET', 'cluster-replica-priority', 2)
-    first.call('CONFIG', 'SET', 'cluster-replica-priority', 1)
-    standby.call('CONFIG', 'SET', 'cluster-replica-no-failover', 'yes')
-    wait_for(lambda: b'nofailover' in primary.call('CLUSTER', 'NODES'), 'the primary knows')
+    # The primary shows no priorities, so the flag tells when they have arrived.
+    for priority, replica in enumerate((standby, first, second)):
+        replica.call('CONFIG', 'SET', 'cluster-replica-priority', priority, 'cluster-replica-no-failover', 'yes')
+    wait_for(lambda: primary.call('CLUSTER', 'NODES').count(b'nofailover') == 3, 'the primary knows the priorities')
+    for replica in (first, second):
+        replica.call('CONFIG', 'SET', 'cluster-replica-no-failover', 'no')
+    wait_for(lambda: primary.call('CLUSTER', 'NODES').count(b'nofailover') == 1, 'only the standby has the flag')
     primary.stop()
     wait_for(lambda: first.call('ROLE')[0] == b'master', 'the preferred replica has taken over')
 

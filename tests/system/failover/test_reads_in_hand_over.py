@@ -48,7 +48,8 @@ def test_a_hand_over_at_shutdown_fails_no_read(lab):
     _, old, new = confirming_cluster(lab)
     with reading(old.connect, LOCAL_READS + QUERIES) as readers:
         assert old.stop() == 0
-    assert new.role() == 'master'
+    assert 'A replica has taken over the slots of this node' in old.log_text()
+    wait_for(lambda: new.role() == 'master', 'the successor has stored its role')
     # The connections end with the process.
     assert [reader.failure for reader in readers if isinstance(reader.failure, ReplyError)] == []
 

@@ -36,7 +36,7 @@ def test_without_replicas_writes_are_refused_and_reads_are_answered(lab, workers
 
 
 def test_replies_wait_for_the_replica_in_order_while_others_are_served(lab, workers):
-    primary, replica = make_pair(lab, workers)
+    primary, replica = make_pair(lab, workers, {**OPTIONS, 'min-replicas-to-ack-timeout': 0, 'min-replicas-max-lag': 600})
     writer, reader, careless = (primary.connect() for _ in range(3))
     careless.call('CLIENT', 'DURABILITY', 0)
     replica.pause()

@@ -187,6 +187,8 @@ def test_replicas_that_lag_have_what_their_primary_has(clock, lab, workers):
     primary, replica, chained = [lab.node(options, workers=workers) for _ in range(3)]
     for node, upper in ((replica, primary), (chained, replica)):
         node.follow(upper)
+    for node in (replica, chained):
+        wait_for(lambda each=node: each.info('persistence')['aof_rewrite_in_progress'] == '0', 'the first base is written')
     replica.pause()
     with primary.connect() as connection:
         with clock.stopped():

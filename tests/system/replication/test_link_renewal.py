@@ -19,6 +19,7 @@ def wait_swapped(old, new):
 def test_failover_right_after_a_change(lab, side):
     primary, replica = lab.node(ON, workers=2), lab.node(ON, workers=2)
     replica.follow(primary)
+    wait_for(lambda: 'state=online' in primary.info('replication')['slave0'], 'the replica is online')
     with primary.connect() as client:
         client.call('SET', 'a', 1)
         (primary if side == 'primary' else replica).call('CONFIG', 'SET', 'repl-compression', 'no')

@@ -4,7 +4,7 @@ import os
 import re
 
 from harness import REDIS_CLI, ROOT, run, wait_for
-from test_sentinel import AT_ONCE, NAME, add_sentinel
+from test_sentinel import AT_ONCE, NAME, add_sentinel, read
 
 
 def cli(sentinel, *words):
@@ -51,10 +51,8 @@ def test_a_chart_writes_the_file_with_names(lab):
     primary.kill()
     wait_for(lambda: cli(sentinel, 'SENTINEL', 'get-master-addr-by-name', NAME).split() == ['localhost', str(replica.port)],
              'the new one is named')
-    with open(sentinel.conf_path) as file:
-        text = file.read()
-    assert 'sentinel monitor %s localhost %d 1\n' % (NAME, replica.port) in text
-    assert text.count('known-replica') == 1
+    wait_for(lambda: 'sentinel monitor %s localhost %d 1\n' % (NAME, replica.port) in read(sentinel.conf_path), 'it is saved')
+    assert read(sentinel.conf_path).count('known-replica') == 1
     sentinel.stop()
     sentinel.start()
     assert cli(sentinel, 'SENTINEL', 'get-master-addr-by-name', NAME).split() == ['localhost', str(replica.port)]

@@ -43,6 +43,7 @@ def start_one(lab, *lines, **options):
     sentinel = add_sentinel(lab, watch(primary, 1) + list(lines), **options).start()
     sentinel.ask('DEBUG', 'tilt-trigger', 60000)  # Tests pause it, and TILT mode would keep it from acting.
     wait_for(lambda: sentinel.describe('MASTER', NAME)['num-slaves'] == '1', 'the replica is found')
+    wait_for(lambda: replica.info('replication')['master_link_status'] == 'up', 'the replica is linked')
     return primary, replica, sentinel
 
 
