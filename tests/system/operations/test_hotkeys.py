@@ -237,12 +237,9 @@ def test_top_needs_no_session(lab, workers):
     long = 'long' * 1000
     with node.connect() as connection, node.connect() as other:
         assert top(connection) == []
-        connection.call('SET', long, 1)
-        for _ in range(30):
-            connection.call('GET', 'read')
-            other.call('GET', 'read')
-        for _ in range(39):
-            other.call('INCR', 'written')
+        # The shares are exact only in the first second. After it, each worker divides its counts by its own time.
+        connection.call_all([('SET', long, 1)] + [('GET', 'read')] * 30)
+        other.call_all([('GET', 'read')] * 30 + [('INCR', 'written')] * 39)
         first, second, third = top(connection)
         assert [entry[b'key'] for entry in (first, second, third)] == [b'read', b'written', long.encode()]
         assert first[b'percent'] == 60 and second[b'percent'] == 39 and third[b'percent'] == 1

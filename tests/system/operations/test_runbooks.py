@@ -439,6 +439,7 @@ def test_a_lost_volume_and_no_replica_with_the_data(lab, terminal):
     _, _, _, look, remedy, verify = RUNBOOKS['A lost volume']
     cluster, nodes = start_cluster(lab, terminal)
     key = next(iter(nodes[1].keys()))
+    nodes[1].call('CLUSTER', 'SAVECONFIG')  # It waits only for a replica that is in its file.
     nodes[4].kill()
     nodes[1].restart()
     terminal.watch(look)

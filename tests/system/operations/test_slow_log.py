@@ -33,7 +33,8 @@ def test_commands_of_a_transaction_are_kept_by_themselves(lab):
 
 
 def test_large_requests_and_replies_are_kept(lab, workers):
-    node = lab.node({'commandlog-request-larger-than': 1000, 'commandlog-reply-larger-than': 1000}, workers=workers)
+    node = lab.node({'commandlog-request-larger-than': 1000, 'commandlog-reply-larger-than': 1000,
+                     'slowlog-log-slower-than': 60_000_000}, workers=workers)
     with node.connect() as connection:
         connection.call('SET', 'big', 'x' * 2000)
         connection.call('SET', 'small', 'x')

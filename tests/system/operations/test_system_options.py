@@ -98,6 +98,7 @@ def test_small_writes_to_replicas_are_gathered(lab, gathers):
     primary = lab.node({**QUICK, 'repl-disable-tcp-nodelay': gathers})
     replica = lab.node({'replicaof': '127.0.0.1 %d' % primary.port})
     wait_for(lambda: replica.info('replication')['master_link_status'] == 'up', 'the replica is linked')
+    wait_for(lambda: len(sockets_of(primary)) == 2, 'only the listener and the main link are left')
     delays = [each.getsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY) == 0 for each in sockets_of(primary)
               if each.getsockopt(socket.SOL_SOCKET, socket.SO_ACCEPTCONN) == 0]
     assert delays == [gathers == 'yes']

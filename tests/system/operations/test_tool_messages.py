@@ -142,6 +142,8 @@ def test_ensure_says_what_differs_from_the_wish(lab):
 def test_a_read_that_waited_in_vain_is_not_told_that_it_wrote(lab):
     primary, replica = lab.node({'repl-diskless-sync-delay': 0}), lab.node()
     replica.follow(primary)
+    with primary.connect(timeout=60) as connection:  # A replica counts only after its first acknowledgement.
+        assert connection.call_all([('SET', 'first', 1), ('WAIT', 1, 30000)]) == [b'OK', 1]
     primary.call('CONFIG', 'SET', 'min-replicas-to-ack', 1, 'min-replicas-to-ack-timeout', 100)
     replica.pause()
     for words in ('SET', 'key', 1), ('GET', 'key'):

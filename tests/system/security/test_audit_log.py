@@ -308,7 +308,8 @@ def test_a_stuck_disk_stalls_nothing(stuck_disk, lab):
     lost = int(metric(node, 'lost_lines'))
     assert lost > 0 and metric(node, 'last_write_status') == 'err'
     stuck_disk.release()
-    assert expect(node, event='lost')['count'] == lost
+    # A report that was queued while lines were still being lost covers only a part of them.
+    wait_for(lambda: sum(line['count'] for line in lines_of(node, event='lost')) == lost, 'all losses are reported')
     assert len(lines_of(node, event='user')) + lost == 1200
     wait_for(lambda: int(metric(node, 'written_lines')) == len(lines_of(node)), 'the written lines are counted')
 
