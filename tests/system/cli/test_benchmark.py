@@ -299,7 +299,8 @@ def test_files_are_what_they_are_called(lab):
     assert root.tag.endswith('svg') and len(root.findall('{*}g')) == 2
     with open(series) as text:
         rows = list(csv.DictReader(text))
-    assert {row['test'] for row in rows} == {'SET', 'GET'} and float(rows[0]['p50_ms']) > 0
+    answered = [row for row in rows if float(row['rps']) > 0]  # An interval without a reply has no latency.
+    assert {row['test'] for row in rows} == {'SET', 'GET'} and float(answered[0]['p50_ms']) > 0
     table = list(csv.DictReader(io.StringIO(bench(node, '--csv', '-n', 100, '-t', 'set').stdout)))
     assert table[0]['test'] == 'SET' and float(table[0]['rps']) > 0
 

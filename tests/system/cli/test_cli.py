@@ -351,7 +351,9 @@ def test_a_conversation_at_the_terminal(cli_server, tmp_path):
         terminal.type(b'ing\r', b'Reading messages...')
         assert b'1) "pong"' in terminal.seen
         terminal.type(b'\x03', prompt + b'[3]> ')
-        terminal.type(b'debug sleep 0.6\r', b'(0.6')
+        began = time.monotonic()
+        terminal.type(b'debug sleep 0.6\r', b's)\r\n')
+        assert 0.6 <= float(re.search(rb'\(([\d.]+)s\)', terminal.seen)[1]) <= round(time.monotonic() - began, 2)
         terminal.type(b'quit\r', b'quit')
         assert terminal.end() == 0
     lines = history.read_text().split('\n')

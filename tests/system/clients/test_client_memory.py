@@ -17,14 +17,19 @@ def send_part(node, size):
     return connection
 
 
-def is_open(connection):
-    connection.socket.settimeout(0.2)
+def is_open(connection, seconds=0.2):
+    connection.socket.settimeout(seconds)
     try:
         return connection.socket.recv(1) != b''
     except socket.timeout:
         return True
     except OSError:
         return False
+
+
+def gets_closed(connection):
+    """An eviction is counted before the client's own worker closes the socket."""
+    return not is_open(connection, 20)
 
 
 def evicted(node):
@@ -50,11 +55,11 @@ def test_the_heaviest_go_first(lab, workers):
     assert evicted(node) == 0 and all(map(is_open, small + heavy))
     heavy.append(send_part(node, 14 * MB))
     wait_for(lambda: evicted(node) == 1, 'a client is evicted')
-    assert not is_open(heavy[2]) and all(map(is_open, small + heavy[:2]))
+    assert gets_closed(heavy[2]) and all(map(is_open, small + heavy[:2]))
     assert 'Evicting client: id=' in node.log_text()
     node.call('CONFIG', 'SET', 'maxmemory-clients', small_memory + MB)
     wait_for(lambda: evicted(node) == 3, 'the others of the heavy ones go')
-    assert not any(map(is_open, heavy)) and all(map(is_open, small))
+    assert all(map(gets_closed, heavy)) and all(map(is_open, small))
 
 
 def test_some_are_spared(lab, workers):
@@ -70,7 +75,7 @@ def test_some_are_spared(lab, workers):
     wait_for(lambda: len(admin.call('CLIENT', 'LIST').splitlines()) == 3, 'nobody else is connected')
     admin.call('CONFIG', 'SET', 'maxmemory-clients', '2mb')
     wait_for(lambda: b'evicted_clients:1' in admin.call('INFO', 'stats'), 'the other one goes')
-    assert is_open(spared) and not is_open(other)
+    assert is_open(spared) and gets_closed(other)
     assert admin.call('PING') == b'PONG', 'over the limit, with nobody left to close'
     admin.call('CONFIG', 'SET', 'maxmemory-clients', '50%')
     with node.connect() as late:

@@ -157,13 +157,13 @@ def test_a_queued_request_obeys_what_happens_to_its_client(lab, ending):
     node.call('ACL', 'SETUSER', 'careless', 'on', '>secret', '~*', '+@all')
     with node.connect() as queued, node.connect() as operator:
         queued.call('AUTH', 'careless', 'secret')
-        client_id = queued.call('CLIENT', 'ID')
+        client_id, operator_id = queued.call('CLIENT', 'ID'), operator.call('CLIENT', 'ID')
         with long_command(node):
             queued.send('MSET', *['held'] * COUNT)
             wait_for(lambda: stat(node, 'offloaded_requests_waiting') == 1, 'it is in the queue')
             operator.send(*{'kill': ('CLIENT', 'KILL', 'ID', client_id), 'delete user': ('ACL', 'DELUSER', 'careless'),
                             'revoke': ('ACL', 'SETUSER', 'careless', '-mset')}[ending])
-            operator.is_silent(0.2)
+            wait_for(lambda: not operator.is_silent(0.01) or 'wait' in client_line(node, operator_id), 'it has run or waits')
         assert operator.read() in (1, b'OK')
         if ending == 'revoke':
             assert queued.read().code == 'NOPERM'

@@ -243,6 +243,7 @@ def test_a_few_large_values_are_found_among_many_small_keys(lab):
     wait_counted(node)
     leave_room(node, MB)
     write(node, 'page:new:', 20, value='x' * MB)
+    node.call('CONFIG', 'SET', 'maxmemory', '1gb')  # No more evictions.
     page = budgets(node)[0]
     assert page['evictions'] >= 18 and node.call('DBSIZE') == 200_000 + page['keys']
 

@@ -40,6 +40,7 @@ def test_collections_make_room_for_large_strings(lab, is_lazy):
         for i in range(30):
             connection.call('SET', 'page:%d' % i, 'v' * 200000)
             assert limit * 0.9 < data_bytes(node) < limit * 1.05
+    wait_for(lambda: node.info('memory')['lazyfree_pending_objects'] == '0', 'everything is freed')
     assert (int(node.info('memory')['lazyfreed_objects']) > freed_before) == (is_lazy == 'yes')
 
 

@@ -117,4 +117,5 @@ def test_a_snapshot_keeps_flushed_keys_only_if_they_fit_beside_new_data(containe
         wait_for(lambda: int(node.info('memory')['mem_account_freeing']) < MB, 'the flushed keys are freed')
         assert 'snapshot is cancelled' in node.log_text()
         assert connection.call('SET', 'key', 'value') == b'OK'
-        assert node.info('persistence')['rdb_last_bgsave_status'] == ('err' if command == 'BGSAVE' else 'ok')
+        status = 'err' if command == 'BGSAVE' else 'ok'
+        wait_for(lambda: node.info('persistence')['rdb_last_bgsave_status'] == status, 'the outcome is noted')
