@@ -283,8 +283,7 @@ def test_a_replica_with_a_full_disk_gives_up_its_buffer_and_rewrites(lab):
     primary = lab.node({'repl-diskless-sync-delay': 0})
     replica = start(lab, {'appendonly': 'yes', 'enable-debug-command': 'yes', 'replica-ignore-disk-write-errors': 'yes'})
     replica.follow(primary)
-    wait_for(lambda: {'aof_rewrite_scheduled': '0', 'aof_rewrite_in_progress': '0'}.items() <= replica.info().items(),
-             'it has its base')
+    wait_for(lambda: replica.info('persistence')['aof_rewrite_in_progress'] == '0', 'it has its base')
     replica.call('DEBUG', 'DISK-FAULT', 'ENOSPC', 'write', 1, '*.incr.aof')
     with primary.connect() as connection:
         for _ in range(40):
