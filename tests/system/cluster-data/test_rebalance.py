@@ -505,12 +505,10 @@ def test_replicas_leave_the_zone_of_their_primary_when_asked_to(lab, binary):
     status, out, _ = cluster_command(DUNLIN_CLI, *words, '--plan')
     assert status == 0 and out.count('its primary is on the same host') == 3 and primaries() == before, out
 
-    tool = start_tool(lab.folder, *words)
-    while 'becomes a replica' not in tool.stdout.readline():
-        assert tool.poll() is None
-    tool.send_signal(signal.SIGINT)
-    tool.communicate(timeout=30)
-    assert tool.returncode == 128 + signal.SIGINT
+    with Gate(cluster.nodes, re.compile(rb'REPLICATE')) as gate:
+        gate.before_step = lambda: gate.steps or gate.tool.send_signal(signal.SIGINT)
+        status, out, err = gate.run([DUNLIN_CLI, '--cluster', *words, '--cluster-state-dir', os.path.join(lab.folder, 'state')])
+    assert status == 128 + signal.SIGINT and 'becomes a replica' in out, out + err
     cluster.wait_ok()
     cluster.wait_links()
     status, out, err = cluster_command(DUNLIN_CLI, *words, '--json')

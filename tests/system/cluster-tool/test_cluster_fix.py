@@ -133,9 +133,9 @@ BREAKAGES = [move_begun, move_half_done, move_nearly_done, only_migrating, only_
 def keys_outside_their_owner(breaker):
     keys, slot = breaker.fill()
     breaker.a.call('CLUSTER', 'DELSLOTS', slot)
-    breaker.b.call('CLUSTER', 'DELSLOTS', slot)
-    breaker.b.call('CLUSTER', 'ADDSLOTS', slot)
-    breaker.b.call('CLUSTER', 'BUMPEPOCH')
+    with breaker.b.connect() as connection:  # Between the commands, a late packet could give the slot back to the first node.
+        for command in 'MULTI', f'CLUSTER DELSLOTS {slot}', f'CLUSTER ADDSLOTS {slot}', 'CLUSTER BUMPEPOCH', 'EXEC':
+            connection.call(*command.split())
     wait_for(lambda: breaker.cluster.owner_of(slot) is breaker.b, 'the first node knows the new owner')
     assert breaker.a.call('CLUSTER', 'COUNTKEYSINSLOT', slot) == len(keys)
     return keys

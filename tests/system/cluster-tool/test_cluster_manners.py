@@ -1,5 +1,6 @@
 """A node's behaviour towards others in unusual states: while it loads, with invalid numbers, when others have
 forgotten it."""
+import pathlib
 import time
 
 import pytest
@@ -199,6 +200,7 @@ def test_clients_are_told_a_port_of_their_own(lab):
         assert shard[3][0][2:6] == [b'port', 7777, b'tls-port', 7443]
     with pytest.raises(ReplyError, match=r'^MOVED \d+ 10\.1\.2\.3:7777$'):
         nodes[1].call('GET', 'key')
+    wait_for(lambda: 'client-tcp-port=7777' in pathlib.Path(nodes[1].folder, 'nodes.conf').read_text(), 'the port is saved')
     nodes[1].restart()
     assert told(nodes[1])[1] == 7777
     nodes[0].call('CONFIG', 'SET', 'cluster-announce-client-port', 0)

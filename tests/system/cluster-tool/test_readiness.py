@@ -77,6 +77,9 @@ def test_a_ready_replica_is_the_successor(lab, way):
             return int(indexing.cluster_info()['cluster_stats_messages_ping_sent'])
         before = packets()
         wait_for(lambda: packets() > before, 'its bus has had a tick, in which it tells the primary')
+        # A published message follows that packet on the same link.
+        wait_for(lambda: indexing.call('PUBLISH', 'channel', 'x') == 0
+                 and int(primary.cluster_info()['cluster_stats_messages_publish_received']), 'the primary has read it')
         primary.stop()
     wait_for(lambda: ready.role() == 'master', 'the ready replica takes over')
     assert indexing.role() == 'slave'

@@ -102,8 +102,8 @@ def test_one_import_at_a_time(lab):
     assert cancelled['state'] == 'canceled' and cancelled['end_time'] > 0
     source.resume()
     time.sleep(0.5)  # What was asked for before must not begin now.
+    wait_for(lambda: all(row['state'] in ('failed', 'canceled') for row in tasks(source)), 'the target has refused a late offer')
     assert serves_slots(source) and keys_in(source) == 100 and keys_in(target) == 0
-    assert all(row['state'] in ('failed', 'canceled') for row in tasks(source))
     wait_for_import(target, start_import(target))
     assert keys_in(target) == 100
 

@@ -159,8 +159,10 @@ def test_a_target_that_dies_leaves_the_slots_where_they_were(lab):
     cluster = lab.cluster(3, 0, {'cluster-node-timeout': 30000, 'appendonly': 'yes'})
     source, target, keys = stalled_move(cluster)
     target.kill()
-    state = wait_for(lambda: moves(source)[0]['state'].decode() in ('failed', 'success') and moves(source)[0]['state'], 'it ends')
+    # A source that has granted the slots must wait for the target's return.
+    wait_for(lambda: moves(source)[0]['state'] in (b'failed', b'success', b'failover-granted'), 'it stops')
     target.start()
+    state = wait_for(lambda: moves(source)[0]['state'].decode() in ('failed', 'success') and moves(source)[0]['state'], 'it ends')
     cluster.wait_ok()
     owner = source if state == b'failed' else target
     assert keys_in(owner) == len(keys)
