@@ -275,6 +275,10 @@ def test_a_function_runs_while_its_replica_is_filled(lab):
     slow = "local began, n = os.clock(), 0 repeat n = n + 1 local t = {n .. 'x'} redis.call('TIME') until os.clock() > began + 1 return 1"
     replica.call('FUNCTION', 'LOAD', "#!lua name=old\nredis.register_function('f', function() %s end)" % slow)
     with replica.connect(timeout=60) as connection:
+        primary.pause()  # The function must begin before the load.
         replica.call('REPLICAOF', '127.0.0.1', primary.port)
-        assert answer(connection, 'FCALL', 'f', 0) == 1 or replica.info('replication')['master_link_status'] == 'up'
+        connection.send('FCALL', 'f', 0)
+        wait_for(lambda: 'Slow script detected' in replica.log_text(), 'the function runs', every=0.005)
+        primary.resume()
+        assert connection.read() == 1
     wait_for(lambda: answer(replica, 'FCALL', 'g', 0) == 2, 'the libraries of the primary are there')

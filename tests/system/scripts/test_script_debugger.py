@@ -141,14 +141,24 @@ def test_the_debugger_has_bounds(lab):
     node = lab.node({'busy-reply-threshold': 60000})
     with node.connect(timeout=60) as connection:
         begin(connection, 'YES', "local s = string.rep('x', 2^24)\nfor i = 1, 9 do redis.debug(s) end\nreturn 1")
+        copy, = (name for name in os.listdir('/proc') if name.isdigit() and parent_of(name) == node.process.pid)
         say(connection, 'm 0')
         assert say(connection, 'c')[-2:] == [b'<hint> Lines were left out here.', b'<endsession>']
+    wait_for(lambda: has_ended(copy), 'the first copy no longer counts')
     connections = [node.connect() for _ in range(17)]
     for connection in connections[:16]:
         begin(connection, 'YES', 'return 1')
     assert 'Too many scripts' in str(begin(connections[16], 'YES', 'return 1'))
     for connection in connections:
         connection.close()
+
+
+def has_ended(pid):
+    try:
+        with open('/proc/%s/stat' % pid) as file:
+            return file.read().rsplit(')', 1)[1].split()[0] == 'Z'
+    except OSError:
+        return True
 
 
 def parent_of(pid):

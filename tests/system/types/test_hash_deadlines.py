@@ -7,6 +7,7 @@ from harness import wait_for
 
 OPTIONS = {'repl-diskless-sync-delay': 0, 'enable-debug-command': 'yes', 'notify-keyspace-events': 'EA'}
 LAST = 2**63 - 1
+FAR_S = 4000000000
 
 
 @pytest.fixture
@@ -88,16 +89,17 @@ def test_many_fields_and_many_hashes_go(node):
     assert node.call('HGETALL', 'large') == [b'stays', b'1']
 
 
-@pytest.mark.parametrize('command, answer, ttl', [
-    (['HSET', 'h', 'f', 2], 0, -1), (['HINCRBY', 'h', 'f', 2], 3, 100), (['HINCRBYFLOAT', 'h', 'f', '0.5'], b'1.5', 100),
-    (['HSETNX', 'h', 'f', 2], 0, 100), (['HSETEX', 'h', 'KEEPTTL', 'FIELDS', 1, 'f', 2], 1, 100), (['HSETEX', 'h', 'FIELDS', 1, 'f', 2], 1, -1),
-    (['HGETEX', 'h', 'FIELDS', 1, 'f'], [b'1'], 100), (['HGETEX', 'h', 'PERSIST', 'FIELDS', 1, 'f'], [b'1'], -1),
+@pytest.mark.parametrize('command, answer, deadline', [
+    (['HSET', 'h', 'f', 2], 0, -1), (['HINCRBY', 'h', 'f', 2], 3, FAR_S), (['HINCRBYFLOAT', 'h', 'f', '0.5'], b'1.5', FAR_S),
+    (['HSETNX', 'h', 'f', 2], 0, FAR_S), (['HSETEX', 'h', 'KEEPTTL', 'FIELDS', 1, 'f', 2], 1, FAR_S),
+    (['HSETEX', 'h', 'FIELDS', 1, 'f', 2], 1, -1),
+    (['HGETEX', 'h', 'FIELDS', 1, 'f'], [b'1'], FAR_S), (['HGETEX', 'h', 'PERSIST', 'FIELDS', 1, 'f'], [b'1'], -1),
     (['HGETDEL', 'h', 'FIELDS', 1, 'f'], [b'1'], -2)], ids=lambda value: value[0] if isinstance(value, list) else '')
-def test_what_a_write_does_to_the_time(node, command, answer, ttl):
+def test_what_a_write_does_to_the_time(node, command, answer, deadline):
     node.call('HSET', 'h', 'f', 1, 'other', 1)
-    node.call('HEXPIRE', 'h', 100, 'FIELDS', 1, 'f')
+    node.call('HEXPIREAT', 'h', FAR_S, 'FIELDS', 1, 'f')
     assert node.call(*command) == answer
-    assert node.call('HTTL', 'h', 'FIELDS', 1, 'f') == [ttl]
+    assert node.call('HEXPIRETIME', 'h', 'FIELDS', 1, 'f') == [deadline]
 
 
 def test_a_copy_and_a_new_name_keep_the_times(node):

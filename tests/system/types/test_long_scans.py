@@ -102,6 +102,8 @@ def test_keys_sees_whole_commands_transactions_and_scripts(lab, on_replica):
                    (node.connect(), groups('exec', by_transaction)), (node.connect(), groups('eval', by_script))):
         wait_for(lambda: reader.call('KEYS', 'w:exec:*') and reader.call('KEYS', 'w:eval:*'), 'the first groups')
         seen = list(listings(reader, 'w:*'))
+        wait_for(lambda: sorted(key.decode() for key in reader.call('KEYS', 'w:*')) != seen[0], 'the writers go on')
+        seen += listings(reader, 'w:*')
     for keys in seen:
         assert sum(key.startswith('w:token:') for key in keys) == 1
         assert group_sizes(keys, 'mset') in ([], [GROUP])
