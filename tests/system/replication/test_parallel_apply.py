@@ -35,7 +35,8 @@ def test_readers_files_and_further_replicas_see_the_order_of_the_primary(lab, ki
 
         def has_all():
             first, second, *balances = (int(value or 0) for value in reader.call('MGET', 'first', 'second', *ACCOUNTS))
-            assert sum(balances) == 0 and first - second in (0, 1)
+            if sum(balances) != 0 or first - second not in (0, 1):  # wait_for would ignore a failed assertion.
+                pytest.fail(f'a read saw writes out of order: {first}, {second}, {balances}')
             return second == 3000
 
         wait_for(has_all, 'the replica has all writes', timeout=60, every=0)
