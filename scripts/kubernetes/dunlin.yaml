@@ -982,7 +982,7 @@ data:
   settings: "db51c728"
   has-cluster-secret: "true"
   persistence: "10737418240 "
-  revision: "6a19de315298"
+  revision: "333a4a4ab02d"
 
 ---
 # Source: dunlin/templates/backup.yaml
@@ -1142,7 +1142,7 @@ spec:
             matchLabels: {app: dunlin}
       initContainers:
         - name: configure
-          image: localhost/dunlin:0.8.0
+          image: localhost/dunlin:0.9.0
           imagePullPolicy: IfNotPresent
           securityContext:
             allowPrivilegeEscalation: false
@@ -1153,7 +1153,7 @@ spec:
           command: [sh, /etc/dunlin/configure]
           workingDir: /data
           env:
-            - {name: REVISION, value: "6a19de315298"}
+            - {name: REVISION, value: "333a4a4ab02d"}
             - {name: PLACEMENT, value: "75b2a0de"}
             - {name: RUNTIME, value: "668d94ec"}
             - {name: SERVICE, value: dunlin}
@@ -1178,7 +1178,7 @@ spec:
             - {name: api, mountPath: /var/run/secrets/api, readOnly: true}
       containers:
         - name: dunlin
-          image: localhost/dunlin:0.8.0
+          image: localhost/dunlin:0.9.0
           imagePullPolicy: IfNotPresent
           securityContext:
             allowPrivilegeEscalation: false
@@ -1217,7 +1217,7 @@ spec:
             - {name: run, mountPath: /run/dunlin}
             - {name: data, mountPath: /data}
         - name: access
-          image: localhost/dunlin:0.8.0
+          image: localhost/dunlin:0.9.0
           imagePullPolicy: IfNotPresent
           securityContext:
             allowPrivilegeEscalation: false
@@ -1230,7 +1230,7 @@ spec:
             preStop:
               exec: {command: [sh, -c, flock /run/dunlin/leave.lock sh /etc/dunlin/leave >/proc/1/fd/1 2>&1]}
           env:
-            - {name: REVISION, value: "6a19de315298"}
+            - {name: REVISION, value: "333a4a4ab02d"}
             - {name: PLACEMENT, value: "75b2a0de"}
             - {name: RUNTIME, value: "668d94ec"}
             - {name: SERVICE, value: dunlin}
@@ -1280,7 +1280,7 @@ apiVersion: batch/v1
 kind: Job
 metadata:
   # A Job can't be changed, so another content needs another name.
-  name: dunlin-backup-volume-7a8d0943
+  name: dunlin-backup-volume-5030e9d0
   labels:
     app.kubernetes.io/instance: dunlin
     app.kubernetes.io/name: dunlin
@@ -1306,7 +1306,7 @@ spec:
           type: RuntimeDefault
       containers:
         - name: check
-          image: localhost/dunlin:0.8.0
+          image: localhost/dunlin:0.9.0
           imagePullPolicy: IfNotPresent
           securityContext:
             allowPrivilegeEscalation: false
@@ -1384,7 +1384,7 @@ spec:
               type: RuntimeDefault
           containers:
             - name: backup
-              image: localhost/dunlin:0.8.0
+              image: localhost/dunlin:0.9.0
               imagePullPolicy: IfNotPresent
               securityContext:
                 allowPrivilegeEscalation: false
@@ -1512,7 +1512,7 @@ spec:
               type: RuntimeDefault
           containers:
             - name: restore
-              image: localhost/dunlin:0.8.0
+              image: localhost/dunlin:0.9.0
               imagePullPolicy: IfNotPresent
               securityContext:
                 allowPrivilegeEscalation: false
@@ -1704,7 +1704,7 @@ spec:
               type: RuntimeDefault
           containers:
             - name: spread
-              image: localhost/dunlin:0.8.0
+              image: localhost/dunlin:0.9.0
               imagePullPolicy: IfNotPresent
               securityContext:
                 allowPrivilegeEscalation: false
@@ -1818,4 +1818,4 @@ spec:
               configMap: {name: dunlin, defaultMode: 0555}
             - name: auth
               secret: {secretName: "dunlin", defaultMode: 0440, optional: false}
-# sha256 c2aef67fc44ca49629245672be1ca865f8c7eb948efd77059f3e87dfce7a29d5
+# sha256 44d7c614b2cc7ef9126955d8dbfa4bfcadd4024f609ff21f75879de90caaaaf9
