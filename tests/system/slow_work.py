@@ -15,6 +15,7 @@ from resp import Closed, ReplyError, encode
 BURDENS = ('slow read', 'slow script', 'hanging disk')
 CHANGES = ('failover', 'slot move')
 COINCIDENCES = [f'{change} beside a {burden}' for change, burden in itertools.product(CHANGES, BURDENS)]
+HEAD_START_S = 0.05
 SCRIPT = "redis.call('INCR', KEYS[1]) for _ = 1, ARGV[1] * 2e6 do end return redis.call('INCR', KEYS[1])"
 
 
@@ -40,10 +41,13 @@ class SlowClient:
         self.is_ending, has_sent = threading.Event(), threading.Event()
         connection.call('MSET', tag + 'a', 'abc' * 700, tag + 'b', 'acbd' * 500)
         # These runs also show the server that the script is slow. The fastest one had the least competition for a processor.
-        self.steps = max(1, round(seconds / min(self.time_step() for _ in range(3))))
+        step_s = min(self.time_step() for _ in range(3))
+        self.steps = max(1, round(seconds / step_s))
         self.thread = threading.Thread(target=self.repeat, args=[has_sent], daemon=True)
         self.thread.start()
         assert has_sent.wait(patience_s)
+        # A failover that is requested at once would overtake the request on its way to the thread pool.
+        time.sleep(min(self.steps * step_s / 3, HEAD_START_S))
 
     def request(self, steps):
         if self.burden == 'slow script':
