@@ -92,7 +92,6 @@ def one_node_cluster(lab):
 READERS = {
     'dbsize': lambda c: c.call('DBSIZE'),
     'keys': lambda c: len(c.call('KEYS', '*')),
-    'scan': lambda c: len(c.call('SCAN', 0, 'COUNT', 1000)[1]),
     'randomkey': lambda c: int((c.call('RANDOMKEY') or b'').startswith(b'job:')),
     'info': lambda c: len(re.findall(rb'db0:keys=1,expires=0,', c.call('INFO'))),
     'info keyspace': lambda c: len(re.findall(rb'db0:keys=1,expires=0,', c.call('INFO', 'keyspace'))),
@@ -113,7 +112,10 @@ def test_readers_of_all_keys_see_whole_commands(lab, on_replica):
         wait_for(lambda: node.call('EXISTS', 'job:new'), 'the replica has the key')
     with apart(primary, 2) as (writer, _), apart(node, WORKERS) as readers, repeating(writer, changes()):
         wrong = {name for name, read in READERS.items() for i in range(ROUNDS) if read(readers[i % WORKERS]) != 1}
-    assert not wrong
+        # Beside a script that has run for a millisecond, SCAN is offloaded. It then locks one slot at a time, and is no snapshot.
+        node.call('CONFIG', 'SET', 'offload-threshold', -1)
+        pages = [readers[i % WORKERS].call('SCAN', 0, 'COUNT', 1000)[1] for i in range(ROUNDS)]
+    assert not wrong and {len(page) for page in pages} == {1}
 
 
 def test_readers_of_a_slot_see_whole_commands(lab):
