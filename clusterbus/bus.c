@@ -16,6 +16,7 @@ void bus_config_init(struct bus_config *config) {
         .require_full_coverage = true,
         .allow_replica_migration = true,
         .fast_if_confirmed = true,
+        .hands_over_when_late = true,
         .speaks_log = true,
         .speaks_lists = true,
     };

@@ -20,7 +20,8 @@
  *
  * Order of effects: at most one PERSIST in a step, and it is the first effect. So whatever must be
  * durable (a vote, an epoch, a slot) is on disk before a packet or a reply reveals it. An adapter
- * that cannot persist must stop the process and carry out none of the others.
+ * that cannot persist must stop the process and carry out none of the others. outbox.h says which
+ * packets need not wait for a slow disk.
  *
  * Comments in this folder cite sections of spec/cluster-bus.md as *specification* and a
  * number.
@@ -103,6 +104,7 @@ struct bus_config {
     bool replica_no_failover;     /* false */
     bool fast_failover;           /* false; true: a node that refuses connections has died. */
     bool fast_if_confirmed;       /* true; the same in a shard that confirms all its writes. */
+    bool hands_over_when_late;    /* true */
     bool speaks_log;              /* true; cluster-metadata-log is yes or auto. */
     bool speaks_lists;            /* true; false imitates another server (specification 4.7). */
     bool log_is_auto;             /* false; true: a log is founded only where it is needed. */
@@ -171,6 +173,8 @@ struct bus_facts {
     uint64_t follow_number;
     enum bus_primary_link primary_link;
     uint64_t stream_number; /* Grows from 0 whenever a primary's stream begins. */
+    /* Changes while a replica receives or applies that stream, also within one large command. */
+    uint64_t stream_progress;
     /* A stream has come from some primary since the start, the last of it at this time. Without one
      * the age of the data is unknown. */
     bool has_received_stream;
@@ -187,6 +191,8 @@ struct bus_facts {
     uint64_t stopping_mono_ms; /* Since when the server writes its last files; 0: it does not. */
     bool shares_state;         /* cluster-shared-state is on, or is to come on. */
     bool lacks_indexes;        /* The search indexes of the loaded data are not complete yet. */
+    bool refuses_writes;       /* As a primary it would, because of its disk. */
+    bool is_syncing;           /* A PERSIST with must_fsync is not durable yet. */
 };
 
 /* Questions about the keyspace, without side effects. Called within bus_step only. */
@@ -308,6 +314,14 @@ struct bus_position {
 };
 #define BUS_OFFSET_OF_SERVER UINT64_MAX /* Writes come in: the server knows the offset of each. */
 
+/* What the server has used since its start. */
+struct bus_usage {
+    uint64_t cpu_us;
+    uint64_t sent_bytes, received_bytes; /* On all connections but those of the bus. */
+    uint32_t cpu_quota_permille;         /* Of one core; 0: there is no quota. */
+    bool was_stalled;                    /* The server's own work has delayed this tick. */
+};
+
 enum bus_command_type {
     BUS_COMMAND_MEET,             /* ip, port, bus_port */
     BUS_COMMAND_FORGET,           /* node */
@@ -367,8 +381,7 @@ struct bus_command {
 struct bus_input {
     enum bus_input_type type;
     uint64_t link;                   /* LINK_*, PACKET */
-    bool was_stalled;                /* TICK: the server's own work has delayed it. */
-    uint64_t cpu_ms;                 /* TICK: the process's processor time so far; 0: not given. */
+    struct bus_usage usage;          /* TICK */
     bool is_received;                /* LINK_PROGRESS */
     bool is_refused;                 /* LINK_CLOSED */
     bool was_accepted;               /* LINK_CLOSED: the TCP connection had been established. */
@@ -492,14 +505,16 @@ struct bus_packet {
     uint32_t len;
     /* A published message. Other packets may overtake it, and it may be lost. */
     bool is_message;
+    bool awaits_disk;     /* It must not leave before all earlier PERSIST effects are durable. */
+    bool passes_barriers; /* It reveals nothing that nodes.conf records. */
     uint8_t data[];
 };
 struct bus_packet *bus_packet_ref(struct bus_packet *packet);
 void bus_packet_unref(struct bus_packet *packet); /* NULL is fine. */
 
 enum bus_effect_type {
-    /* must_fsync. Always first. Write the text of nodes_conf_write. Without must_fsync the write
-     * may be combined with later ones, but must never leave a torn file. */
+    /* must_fsync, is_barrier. Always first. Write the text of nodes_conf_write. Without must_fsync
+     * the write may be combined with later ones, but must never leave a torn file. */
     BUS_EFFECT_PERSIST,
     BUS_EFFECT_SEND,    /* link, packet: append it to the link's queue. Ref it to keep it. */
     BUS_EFFECT_CONNECT, /* link, ip, port: connect; then give LINK_CONNECTED or LINK_CLOSED. */
@@ -551,7 +566,10 @@ struct bus_effect {
             bool tls;                  /* CONNECT */
             enum bus_result result;    /* MET */
         };
-        bool must_fsync;
+        struct {
+            bool must_fsync;
+            bool is_barrier; /* Later packets and WRITE_LOG wait: see outbox.h. */
+        };
         bool is_chosen; /* BECOME_PRIMARY: a restarted primary has yielded to this node. */
         bool is_ok;
         uint64_t until_mono_ms;
@@ -601,7 +619,7 @@ struct bus_effects {
     size_t cap;
     struct bus_arena_block *arena;
     bool has_routes, has_dropped_channels, has_deleted_keys;
-    bool has_persist, must_fsync;
+    bool has_persist, must_fsync, is_barrier;
     bool wants_debug; /* Set by the caller: also give LOG effects of level debug and verbose. */
 };
 

@@ -17,13 +17,16 @@ static void check_step(const struct bus *bus, const struct step_start *start) {
     bool was_hard_reset = !node_id_equal(&start->id, &end.id);
     INVARIANT(1, was_hard_reset || end.epochs.current >= start->epochs.current);
     INVARIANT(1, was_hard_reset || end.epochs.last_vote >= start->epochs.last_vote);
-    bool must_fsync = end.epochs.current != start->epochs.current ||
+    bool needs_barrier = end.epochs.mine != start->epochs.mine ||
+                         end.epochs.is_primary != start->epochs.is_primary ||
+                         end.generation != start->generation;
+    bool must_fsync = needs_barrier || end.epochs.current != start->epochs.current ||
                       end.epochs.last_vote != start->epochs.last_vote ||
-                      end.epochs.mine != start->epochs.mine ||
-                      end.votes_sent != start->votes_sent || end.generation != start->generation;
+                      end.votes_sent != start->votes_sent;
     const struct bus_effect *first = bus->out->count > 0 ? &bus->out->list[0] : NULL;
     INVARIANT(2, !must_fsync ||
                      (first != NULL && first->type == BUS_EFFECT_PERSIST && first->must_fsync));
+    INVARIANT(2, !needs_barrier || first->is_barrier);
     INVARIANT(13, end.generation != start->generation || end.applied_index >= start->applied_index);
 }
 
@@ -32,7 +35,7 @@ static void check_state_machines(const struct bus *bus) {
     const struct election *election = &bus->elections->current;
     INVARIANT(5, election->state == ELECTION_IDLE || (!i_am_primary(bus) && !bus_has_log(bus)));
     INVARIANT(5, election->state != ELECTION_CANDIDATE ||
-                     election->epoch <= bus->gossip->current_epoch);
+                     election->rounds[0].epoch <= bus->gossip->current_epoch);
 
     const struct manual_failover *manual = &bus->elections->manual;
     INVARIANT(6, bus->election.runs_manual_failover == (manual->state != MANUAL_NONE));
@@ -43,7 +46,9 @@ static void check_state_machines(const struct bus *bus) {
 
     INVARIANT(14, bus->election.doubts_primary ==
                       (bus->elections->impairment.state != IMPAIRMENT_NONE));
-    INVARIANT(14, !manual->is_automatic || bus->elections->impairment.state > IMPAIRMENT_INQUIRING);
+    INVARIANT(14,
+              !manual->is_automatic || bus->elections->impairment.state == IMPAIRMENT_HANDING_OVER);
+    INVARIANT(15, !manual->is_automatic || manual->state != MANUAL_FORCED);
 
     INVARIANT(7, bus->election.is_undecided == (bus->elections->restart.state != RESTART_NONE));
     INVARIANT(7, !bus->election.is_undecided || i_am_primary(bus));

@@ -5,8 +5,8 @@ bus_sources = files(
   'wire/wire.c',
   'core/effects.c', 'core/result.c', 'core/slot_map.c',
   'gossip/table_cache.c', 'gossip/transport.c', 'gossip/cluster_id.c', 'gossip/data_status.c', 'gossip/detector.c', 'gossip/diagnosis.c', 'gossip/failure_lists.c', 'gossip/gossip.c',
-  'gossip/handshake.c', 'gossip/health.c', 'gossip/lateness.c', 'gossip/links.c', 'gossip/message.c', 'gossip/myself.c', 'gossip/node_table.c',
-  'gossip/open_runs.c', 'gossip/pings.c', 'gossip/reports.c', 'gossip/seeds.c', 'gossip/witnesses.c',
+  'gossip/handshake.c', 'gossip/health.c', 'gossip/lateness.c', 'gossip/links.c', 'gossip/load.c', 'gossip/message.c', 'gossip/myself.c',
+  'gossip/node_table.c', 'gossip/open_runs.c', 'gossip/pings.c', 'gossip/reports.c', 'gossip/seeds.c', 'gossip/witnesses.c',
   'slots/crossing.c', 'slots/epochs.c', 'slots/open_slots.c', 'slots/owners.c', 'slots/strays.c',
   'election/candidate.c', 'election/eligibility.c', 'election/failover.c', 'election/impairment.c', 'election/manual_failover.c',
   'election/replica_migration.c', 'election/restart.c', 'election/restart_rule.c', 'election/roles.c', 'election/voter.c',
@@ -18,7 +18,7 @@ bus_sources = files(
   'agreement/lease.c', 'agreement/log.c', 'agreement/membership.c', 'agreement/position.c', 'agreement/projection.c',
   'agreement/request_entries.c', 'agreement/requests.c', 'agreement/sharing.c', 'agreement/view.c',
   'agreement/last_copy.c', 'agreement/voting.c',
-  'bus.c', 'consensus.c', 'invariants.c', 'nodes_conf.c', 'receive.c', 'view.c')
+  'bus.c', 'consensus.c', 'invariants.c', 'nodes_conf.c', 'outbox.c', 'receive.c', 'view.c')
 clusterbus_sources = raft_sources + topology_sources + bus_sources
 clusterbus_lib = static_library('clusterbus', bus_sources, c_args: warm_args, dependencies: [raft_dep, topology_dep])
 clusterbus_dep = declare_dependency(link_with: clusterbus_lib, dependencies: base_dep)
@@ -31,7 +31,7 @@ bus_fixture_dep = declare_dependency(
 if criterion_dep.found()
   foreach path : ['wire/wire', 'core/slot_map', 'gossip/cluster_id', 'gossip/failure', 'gossip/membership', 'gossip/seeds',
     'slots/open_slots', 'election/data_origin', 'election/failover', 'election/manual_failover', 'claims/claims',
-    'election/concurrent', 'agreement/candidacy', 'agreement/in_sync', 'agreement/requests', 'header', 'nodes_conf', 'view',
+    'election/concurrent', 'agreement/candidacy', 'agreement/in_sync', 'agreement/requests', 'header', 'nodes_conf', 'outbox', 'view',
     'gossip/extensions', 'gossip/transport', 'commands/command', 'agreement/sharing', 'agreement/joining', 'bootstrap/bootstrap']
     name = path.split('/')[-1]
     unit = executable(

@@ -13,7 +13,6 @@ static void on_header(struct bus *bus, struct link *link, struct node *sender,
     epoch_note_header(bus, sender, header);
     consensus_of(bus)->receive(bus, STAGE_HEADER, link, sender, message);
     gossip_note_sender_state(bus, sender, message);
-    manual_failover_on_header(bus, sender, header);
     election_on_header(bus, sender, header);
 }
 
@@ -138,6 +137,7 @@ static void on_heartbeat(struct bus *bus, struct link *link, struct node *sender
         epoch_note_pong(link->node, header);
     }
     if (sender == NULL || sender == bus->myself) return;
+    manual_failover_on_heartbeat(bus, sender, header);
     agreement_note_status(bus, sender, link, message);
     consensus_of(bus)->receive(bus, STAGE_CLAIMS, link, sender, message);
     gossip_apply(bus, sender, message);

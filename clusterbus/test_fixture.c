@@ -285,6 +285,13 @@ void fixture_link_primary(struct fixture *fixture) {
     fixture->facts.stream_received_mono_ms = fixture->now.mono_ms;
 }
 
+void fixture_receive_pause(struct fixture *fixture, struct wire_header header) {
+    header.message_flags[0] |= WIRE_PAUSED;
+    fixture_receive(fixture, BUS_LINK_NONE, &header, bytes_of(NULL, 0));
+    header.type = WIRE_PONG;
+    fixture_receive(fixture, BUS_LINK_NONE, &header, bytes_of(NULL, 0));
+}
+
 uint64_t fixture_wait_for_request(struct fixture *fixture, uint64_t limit_ms) {
     for (uint64_t ms = 0; ms <= limit_ms; ms += BUS_TICK_MS) {
         /* An election that is due begins in any step, not only in a tick. */

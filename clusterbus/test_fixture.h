@@ -87,6 +87,8 @@ void fixture_live(struct fixture *fixture, uint64_t ms, const char *silent);
 void fixture_receive_fail(struct fixture *fixture, char sender, char about);
 /* From now on the server is linked to its primary, and receives from it at this moment. */
 void fixture_link_primary(struct fixture *fixture);
+/* My primary has paused for my request: this header comes as its answer, and again for my next ping. */
+void fixture_receive_pause(struct fixture *fixture, struct wire_header header);
 /* Ticks until a vote request is sent, while c and d answer. Returns how long that took, UINT64_MAX:
  * there was none. */
 uint64_t fixture_wait_for_request(struct fixture *fixture, uint64_t limit_ms);

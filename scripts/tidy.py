@@ -50,7 +50,7 @@ BUS_FLOORS = {
     'clusterbus/agreement': 9,
     'clusterbus': 10,
 }
-BUS_PUBLIC = ('clusterbus/bus.h', 'clusterbus/node_id.h', 'clusterbus/sharing.h')
+BUS_PUBLIC = ('clusterbus/bus.h', 'clusterbus/node_id.h', 'clusterbus/outbox.h', 'clusterbus/sharing.h')
 # What else of the bus the server may know: formats and plain data.
 BUS_FORMATS = ('clusterbus/nodes_conf.h', 'clusterbus/wire/wire.h', 'clusterbus/core/slot_map.h', 'clusterbus/core/conf_words.h',
                'clusterbus/raft/codec.h', 'clusterbus/topology/shared_state.h')
@@ -194,6 +194,8 @@ WRITABLE = {
     ('base', 'quiet_until_ms'): 'limits the lines about missing threads, which the whole process runs out of',
     ('base', 'failure'): 'the condition that failed, for the report on the signal that follows',
     ('base', 'fault_stack'): 'a second stack for each thread, which goes with it',
+    ('net', 'traffic_totals'): 'the bytes of all connections: the process has one network link',
+    ('net', 'traffic_of_thread'): 'what the calling thread has yet to add to those',
     ('dispatch', 'running'): 'the command of the calling thread: a crash report has no argument to find it by',
     ('compressed', 'shared'): 'dictionaries: like the allocator, they outlive every keyspace (adr/0111)',
     ('compressed', 'reader'): 'the values that the calling thread has decompressed last',

@@ -141,6 +141,9 @@ void agreement_receive(struct bus *bus, struct node *sender, struct bytes messag
     case LOG_MESSAGE_LEASE_RETURN:
         lease_on_return(bus, sender, body);
         break;
+    case LOG_MESSAGE_PROGRESS:
+        in_sync_on_progress(bus, sender);
+        break;
     case LOG_MESSAGE_NOTE: {
         struct bus_effect *effect = effects_add(bus->out, BUS_EFFECT_NOTE);
         effect->sender = sender->id;
@@ -290,6 +293,7 @@ void agreement_end_step(struct bus *bus) {
             in_sync_run(bus);
             request_abort_stray_moves(bus);
         } else {
+            in_sync_report_progress(bus);
             candidacy_run(bus);
         }
         membership_admit_others(bus);
@@ -298,8 +302,6 @@ void agreement_end_step(struct bus *bus) {
     demand_answer(bus);
     in_sync_publish(bus);
     bus->log.is_confirming = bus->agreement->in_sync.confirmation.is_confirming;
-    bus->log.has_all_writes = is_shown && bus->log.is_confirming && bus->facts.confirms_all &&
-                              member_of(bus, &bus->myself->id)->standing == TOPOLOGY_IN_SYNC;
     bus->wants_log_run = false;
     if (log_is_leader(bus) && is_current(bus)) voting_run(bus);
     if (bus->wants_log_run) bus_tick_at(bus, bus->now_ms + 1);

@@ -15,6 +15,7 @@ enum log_message {
     LOG_MESSAGE_LEASE_GRANT,  /* The same again, and the sender's incarnation. */
     LOG_MESSAGE_NOTE,         /* The server's own bytes: clusterbus/sharing.h. */
     LOG_MESSAGE_LEASE_RETURN, /* term: its primary serves no more reads. */
+    LOG_MESSAGE_PROGRESS,     /* Nothing: the sender has received or applied more of the stream. */
 };
 
 /* Each of these has at most one proposal under way. */
@@ -124,8 +125,7 @@ enum removal_reason {
     REMOVAL_STOPPING,
     REMOVAL_NEVER_CANDIDATE,
     REMOVAL_NEEDS_SNAPSHOT,
-    REMOVAL_IMPAIRED, /* This reason and the following ones lead to a probation. */
-    REMOVAL_FAILED,
+    REMOVAL_FAILED,      /* This reason and the following ones lead to a probation. */
     REMOVAL_UNREACHABLE, /* From here on the fault may be the primary's own. */
     REMOVAL_UNLINKED,
     REMOVAL_LAGGING,
@@ -133,14 +133,11 @@ enum removal_reason {
 
 /* How a replica has behaved towards this primary. */
 struct conduct {
-    struct lateness acks;
-    uint64_t progress_ms; /* When its acknowledged offset last grew. */
     enum removal_reason reason;
     uint64_t reason_ms;     /* Since when it has had a reason to leave. */
     uint32_t removal_count; /* Of those that led to a probation. */
     bool is_on_probation;
     uint64_t faulty_ms; /* On probation: when it last misbehaved. */
-    uint64_t judged_ms; /* The latest lateness that the probation has considered. */
     uint64_t entered_ms;
 };
 
@@ -154,7 +151,7 @@ struct shard_peer {
     uint64_t acked_offset, acked_ms;
     /* The primary's offset at that time, which the member is to reach; 0: there is no goal. */
     uint64_t goal_offset, goal_ms;
-    bool was_asked;           /* For an acknowledgement of the goal. */
+    uint64_t asked_ms;        /* For an acknowledgement of the goal; 0: not yet. */
     bool is_entering;         /* The primary waits for it, although it is not in the set yet. */
     uint64_t offered_version; /* The shard's version when its addition was proposed. */
     bool is_offered;
@@ -172,8 +169,9 @@ struct in_sync {
     uint64_t wanted_ms; /* Since when the shard should be confirming, and is not. */
     bool is_unmarking;  /* An entry that ends confirming has been proposed, */
     uint64_t unmarking_version;
-    bool awaits_witnesses; /* A removal does. */
-    bool is_open;          /* Writes may be confirmed. */
+    bool awaits_witnesses;      /* A removal does. */
+    bool is_open;               /* Writes may be confirmed. */
+    uint64_t reported_progress; /* On a replica: facts.stream_progress at its last report. */
     uint64_t *links;
     struct bus_confirmation confirmation;
 };
@@ -239,6 +237,7 @@ struct candidacy {
     uint64_t blocked_ms;        /* When this node last was ineligible, or the log had no leader. */
     uint64_t warned_ms;         /* When it last logged that it waits for confirmed writes. */
     bool needs_pause;           /* Its last ELECT relied on a primary that had paused writes. */
+    uint64_t proposed_ms;       /* When it last proposed that. */
 };
 
 struct agreement {
@@ -445,6 +444,8 @@ void membership_admit_others(struct bus *bus);
 void in_sync_list_peers(struct bus *bus); /* After a change of the view. */
 struct shard_peer *in_sync_find(const struct bus *bus, const struct node_id *id);
 bool peer_is_awaited(const struct shard_peer *peer);
+void in_sync_report_progress(struct bus *bus); /* On a replica. */
+void in_sync_on_progress(struct bus *bus, struct node *sender);
 void in_sync_run(struct bus *bus); /* On a node that leads. */
 /* Whether all replicas that are awaited or available have acknowledged this offset. */
 bool in_sync_have(const struct bus *bus, uint64_t offset);

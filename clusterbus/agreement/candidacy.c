@@ -34,32 +34,31 @@ static bool is_safe_successor(const struct bus *bus) {
     return my_shard(bus)->is_confirming && is_in_sync(bus);
 }
 
+/* cluster-fast-failover, where a wrong suspicion loses no confirmed write. It does not wait for FAIL. */
+static bool has_primary_exited(const struct bus *bus, const struct node *primary) {
+    if (!is_safe_successor(bus) || !bus->facts.confirms_all ||
+        !(bus->config.fast_failover || bus->config.fast_if_confirmed))
+        return false;
+    /* A refusal may be from before the primary's restart and election. */
+    bool is_refusal_new = node_packet_ms(primary) > primary->log.elected_ms ||
+                          bus->now_ms - primary->log.elected_ms > DIAL_MS;
+    return (node_shows(bus, primary, SIGN_REFUSAL) && is_refusal_new) ||
+           node_is_stopping(bus, primary);
+}
+
 static bool needs_primary(const struct bus *bus) {
-    const struct bus_config *config = &bus->config;
     if (node_id_is_zero(&my_shard(bus)->primary)) return true;
     const struct node *primary = node_find(bus, &my_shard(bus)->primary);
     if (primary == NULL || node_slot_count(bus, primary) == 0) return false;
-    uint64_t silence_ms = watched_ms(bus, node_packet_ms(primary));
-    /* The voters need time to see that a new primary serves. */
-    bool is_new = bus->now_ms - primary->log.elected_ms <= bus->config.node_timeout_ms;
-    bool refuses = node_shows(bus, primary, SIGN_REFUSAL);
-    /* A wrong suspicion loses no write here, so this node does not wait for FAIL. */
-    if (is_safe_successor(bus) && bus->facts.confirms_all) {
-        /* A refusal may be from before the primary's restart and election. */
-        bool is_refusal_new = node_packet_ms(primary) > primary->log.elected_ms ||
-                              bus->now_ms - primary->log.elected_ms > DIAL_MS;
-        bool has_exited = (refuses && is_refusal_new) || node_is_stopping(bus, primary);
-        if (has_exited && (config->fast_failover || config->fast_if_confirmed)) return true;
-        if (silence_ms > config->node_timeout_ms && !is_new &&
-            bus->now_ms - bus->agreement->lease.began_ms > config->node_timeout_ms)
-            return true;
-    }
-    /* Voters that can't reach each other may never declare FAIL, but they answer this replica. */
-    if (node_state(primary) == NODE_SUSPECTED && bus->elections->impairment.confirmed_ms != 0 &&
-        !is_new)
+    if (has_primary_exited(bus, primary)) return true;
+    /* Voters that can't reach each other may never declare FAIL, but they answer this replica. They
+     * need time to see that a new primary serves. */
+    if (node_state(primary) == NODE_SUSPECTED && bus->elections->impairment.is_primary_cut_off &&
+        bus->now_ms - primary->log.elected_ms > bus->config.node_timeout_ms)
         return true;
     return node_state(primary) == NODE_FAILED &&
-           (refuses || silence_ms > config->node_timeout_ms / 2 ||
+           (node_shows(bus, primary, SIGN_REFUSAL) ||
+            watched_ms(bus, node_packet_ms(primary)) > bus->config.node_timeout_ms / 2 ||
             watched_ms(bus, node_failed_ms(primary)) > FAIL_DELAY_MS);
 }
 
@@ -156,8 +155,7 @@ static bool has_living_in_sync_peer(const struct bus *bus) {
 /* The entry's flag overrides the in-sync set. It needs an operator's consent, and no living member. */
 static struct topology_entry election_entry(const struct bus *bus) {
     struct topology_entry entry = entry_of(bus, TOPOLOGY_ELECT);
-    const struct manual_failover *manual = &bus->elections->manual;
-    bool is_ordered = manual->state == MANUAL_FORCED && !manual->is_automatic;
+    bool is_ordered = bus->elections->manual.state == MANUAL_FORCED;
     entry.flag = (is_ordered || bus->config.allow_data_loss) && !has_living_in_sync_peer(bus);
     return entry;
 }
@@ -174,9 +172,18 @@ bool candidacy_is_eligible(const struct bus *bus) {
            has_fit_data(bus);
 }
 
+/* A confirming shard can't elect a node that has declined while the old primary is in sync. So there
+ * that primary must have shown that it is alive, which it does before it resumes writes. */
+static bool may_have_resumed_writes(const struct bus *bus) {
+    const struct candidacy *candidacy = &bus->agreement->candidacy;
+    const struct node *primary = bus->myself->primary;
+    if (!candidacy->needs_pause || manual_failover_is_electing(bus)) return false;
+    return !my_shard(bus)->is_confirming ||
+           (!node_is_down(bus, primary) && node_packet_ms(primary) > candidacy->proposed_ms);
+}
+
 /* A proposal can't be withdrawn, and may commit at any time. By then a full synchronisation may have
- * deleted the data, or a manual failover may have timed out and its primary resumed writes. In a
- * confirming shard this node has had to acknowledge those writes, so it has them. */
+ * deleted the data, or a manual failover may have timed out and its primary resumed writes. */
 bool candidacy_must_decline(const struct bus *bus) {
     const struct topology_member *me = member_of(bus, &bus->myself->id);
     if (me == NULL || i_am_primary(bus) || uses_own_topology(bus)) return false;
@@ -185,14 +192,18 @@ bool candidacy_must_decline(const struct bus *bus) {
         !node_id_equal(&shard->id, &bus->myself->shard_id))
         return false;
     return (bus->facts.data_are_incomplete && !accepts_any_data(bus)) ||
-           (bus->agreement->candidacy.needs_pause && !manual_failover_is_electing(bus) &&
-            !shard->is_confirming);
+           may_have_resumed_writes(bus);
 }
 
 /* ---- Rank among the shard's members ---- */
 
-/* At equal positions the former primary goes first. */
+/* At equal positions the former primary goes first. Where all writes are confirmed, every eligible
+ * replica has them, so one that could not serve goes last whatever its position is. */
 static bool is_better(const struct bus *bus, const struct node *rival) {
+    bool does_rival_refuse = (rival->data.flags & WIRE_DATA_REFUSES_WRITES) != 0;
+    if (is_safe_successor(bus) && bus->facts.confirms_all &&
+        does_rival_refuse != bus->facts.refuses_writes)
+        return !does_rival_refuse;
     int order = compare_positions(bus, rival);
     if (order != 0) return order > 0;
     /* Each node uses the role that the other reports, so that both come to the same result. */
@@ -303,7 +314,8 @@ static bool is_failure_confirmed(const struct bus *bus, const struct node *prima
         if (has_answered && !sees_it_serve) weight += voter->log.vote_weight;
         /* An objection holds until its next answer, unless that is late. */
         backers += sees_it_serve && node_can_back(bus, voter, primary) &&
-                   node_contact(bus, voter) == CONTACT_RESPONSIVE && !node_is_late(bus, voter);
+                   node_contact(bus, voter) == CONTACT_RESPONSIVE &&
+                   !node_has_late_ping(bus, voter);
     }
     return weight * 2 >= bus->log.total_weight &&
            (node_state(primary) == NODE_FAILED || !primary_keeps_role(bus, primary, backers));
@@ -357,9 +369,9 @@ static void explain_ineligible(struct bus *bus) {
 static void propose_election(struct bus *bus, bool needs_pause) {
     struct topology_entry entry = election_entry(bus);
     INVARIANT(12, !i_am_committed_primary(bus));
-    INVARIANT(14,
-              !bus->elections->manual.is_automatic || !entry.flag || bus->config.allow_data_loss);
+    INVARIANT(15, manual_failover_is_electing(bus) || needs_primary(bus));
     bus->agreement->candidacy.needs_pause = needs_pause;
+    bus->agreement->candidacy.proposed_ms = bus->now_ms;
     log_propose(bus, PROPOSER_ELECTION, &entry);
 }
 

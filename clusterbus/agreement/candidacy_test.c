@@ -16,10 +16,9 @@ static void start_manual_failover(struct fixture *f) {
     struct wire_header header;
     cr_assert_eq(fixture_command(f, (struct bus_command){.type = BUS_COMMAND_FAILOVER}), BUS_OK);
     fixture_header(f, 'd', WIRE_PING, &header);
-    header.message_flags[0] |= WIRE_PAUSED;
     header.message_flags[1] |= WIRE_SPEAKS_LOG;
     header.repl_offset = 100;
-    fixture_receive(f, BUS_LINK_NONE, &header, BYTES_LITERAL(""));
+    fixture_receive_pause(f, header);
     cr_assert(bus_is_taking_over(f->bus));
 }
 

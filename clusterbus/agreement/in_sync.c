@@ -85,7 +85,7 @@ static void read_link(struct bus *bus, struct shard_peer *peer) {
     if (link == NULL || link->incarnation != peer->incarnation ||
         peer->standing == TOPOLOGY_RESTARTED)
         return;
-    const struct node *node = node_find(bus, &peer->id);
+    struct node *node = node_find(bus, &peer->id);
     if (bus->facts.confirms_some && !has_reported_term(bus, peer, node)) {
         if (node == NULL || bus->now_ms != bus->agreement->ticked_ms) return;
         /* The replica takes the new term when its primary sends it something. */
@@ -95,23 +95,42 @@ static void read_link(struct bus *bus, struct shard_peer *peer) {
     }
     peer->link = link->id;
     peer->linked_ms = bus->now_ms;
-    if (link->ack_offset > peer->acked_offset) peer->conduct.progress_ms = bus->now_ms;
+    if (node != NULL && link->ack_offset > peer->acked_offset) lateness_note_progress(bus, node);
     peer->acked_offset = link->ack_offset;
     peer->acked_ms = link->ack_mono_ms + BUS_TIME_BASE;
+}
+
+/* ---- Progress ----
+ *
+ * An offset advances only by whole commands, and is acknowledged only on request. So a replica also
+ * reports at each tick that it has received or applied anything. */
+
+void in_sync_report_progress(struct bus *bus) {
+    struct in_sync *set = &bus->agreement->in_sync;
+    if (bus->now_ms != bus->agreement->ticked_ms || my_primary_link(bus) != BUS_PRIMARY_LINKED ||
+        set->reported_progress == bus->facts.stream_progress)
+        return;
+    set->reported_progress = bus->facts.stream_progress;
+    log_send(bus, bus->myself->primary, LOG_MESSAGE_PROGRESS, BYTES_LITERAL(""));
+}
+
+void in_sync_on_progress(struct bus *bus, struct node *sender) {
+    const struct shard_peer *peer = in_sync_find(bus, &sender->id);
+    if (i_am_primary(bus) && peer != NULL && peer->link != 0) lateness_note_progress(bus, sender);
 }
 
 /* ---- Goals: how far a replica lags ---- */
 
 static void ask_for_ack(struct bus *bus, struct shard_peer *peer) {
-    if (!bus->facts.confirms_some || peer->was_asked) return;
-    peer->was_asked = true;
+    if (!bus->facts.confirms_some || peer->asked_ms != 0) return;
+    peer->asked_ms = bus->now_ms;
     effects_add(bus->out, BUS_EFFECT_ASK_ACKS);
 }
 
 static void set_goal(const struct bus *bus, struct shard_peer *peer) {
     peer->goal_offset = bus->facts.full_offset;
     peer->goal_ms = bus->now_ms;
-    peer->was_asked = false;
+    peer->asked_ms = 0;
 }
 
 /* Whether the replica has reached its goal. */

@@ -56,10 +56,18 @@ void log_close(struct bus *bus) {
     held_elections_clear(bus);
 }
 
-void log_send(struct bus *bus, const struct node *to, enum log_message kind, struct bytes body) {
-    uint32_t len = to != NULL ? message_send_log(bus, to, (uint8_t)kind, body) : 0;
+/* A lost node gets only pings. If it is this node that can't receive, its other messages would keep
+ * the voters from finding it silent. */
+static void send_counted(struct bus *bus, const struct node *to, enum log_message kind,
+                         struct bytes body, bool passes_barriers) {
+    if (node_contact(bus, to) == CONTACT_LOST) return;
+    uint32_t len = message_send_log(bus, to, (uint8_t)kind, body, passes_barriers);
     bus->agreement->log.sent += len > 0;
     bus->agreement->log.sent_bytes += len;
+}
+
+void log_send(struct bus *bus, const struct node *to, enum log_message kind, struct bytes body) {
+    send_counted(bus, to, kind, body, false);
 }
 
 /* ---- Raft's effects ---- */
@@ -118,7 +126,9 @@ static void carry_out(struct bus *bus, const struct raft_effect *effect) {
     struct bytes bytes = buffer_view(&effect->bytes);
     switch (effect->type) {
     case RAFT_EFFECT_SEND:
-        log_send(bus, node_find(bus, &effect->node), LOG_MESSAGE_RAFT, bytes);
+        /* A leader that syncs its own promotion must still announce the commit, and stay the leader. */
+        send_counted(bus, node_find(bus, &effect->node), LOG_MESSAGE_RAFT, bytes,
+                     !effect->has_payload);
         break;
     case RAFT_EFFECT_APPEND_FILE:
     case RAFT_EFFECT_REPLACE_FILE: {

@@ -68,8 +68,8 @@ struct raft_voters voting_first_voters(const struct bus *bus) {
  * know who reaches whom. If it moved votes, it could cut off primaries that have a majority. */
 static bool is_partitioned_partly(const struct bus *bus) {
     FOR_EACH_OTHER_NODE (node, bus) {
-        if (node->log.vote_weight > 0 && node_is_late(bus, node) && node_vouched_ms(node) != 0 &&
-            watched_ms(bus, node_vouched_ms(node)) < RETURN_MS)
+        if (node->log.vote_weight > 0 && node_has_late_ping(bus, node) &&
+            node_vouched_ms(node) != 0 && watched_ms(bus, node_vouched_ms(node)) < RETURN_MS)
             return true;
     }
     return false;
@@ -244,7 +244,7 @@ bool voting_awaits(const struct bus *bus, const struct node *node) {
 static void ask_about_missing_voters(struct bus *bus) {
     bool is_any_missing = false;
     FOR_EACH_OTHER_NODE (node, bus)
-        is_any_missing |= node->log.vote_weight > 0 && node_is_late(bus, node);
+        is_any_missing |= node->log.vote_weight > 0 && node_has_late_ping(bus, node);
     if (!is_any_missing) return;
     struct witnesses witnesses = witnesses_choose(bus, NULL);
     for (uint32_t i = 0; i < witnesses.count; i++)

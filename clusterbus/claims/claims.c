@@ -88,7 +88,11 @@ static void take_slot(struct bus *bus, struct claim *claim, uint16_t slot) {
     bool is_new = owner == NULL && claim->node == bus->myself->primary;
     if (is_new) slots_note_linked_slot(bus, slot); /* It has no keys yet. */
     if (owner != NULL && node_slot_count(bus, owner) == 0) voter_note_replaced(owner);
-    bus_save_durably(bus);
+    /* The source of a slot move takes a pong as proof that this node has recorded the new owner. */
+    if (owner != NULL && owner != bus->myself && node_same_shard(owner, claim->node))
+        bus_save_without_barrier(bus);
+    else
+        bus_save_durably(bus);
 }
 
 /* True when no other node can have taken a slot that its source has given up. A node that has would
@@ -539,7 +543,7 @@ void claims_on_header(struct bus *bus, struct node *sender, const struct wire_he
     /* Voters assume that a candidate that knows its primary's epoch also knows its slots. */
     if (sender == bus->myself->primary && node_is_voting(bus, sender))
         apply_claim(bus, sender, header->config_epoch, header->slots);
-    bus_save_durably(bus);
+    bus_save_without_barrier(bus);
 }
 
 /* What a primary's claims mean depends on its shard, whereas a replica's shard is its primary's. */
@@ -569,7 +573,7 @@ void claims_on_update(struct bus *bus, const struct node *sender,
     }
     if (node_is(node, BUS_NODE_REPLICA)) sender_became_primary(bus, node);
     current_epoch_raise(bus, epoch);
-    bus_save_durably(bus);
+    bus_save_without_barrier(bus);
     apply_claim(bus, node, epoch, message->update.slots);
     /* Other nodes refused their votes because this node did not know the new epoch. */
     if (bus->elections->current.state == ELECTION_CANDIDATE) election_become_idle(bus);

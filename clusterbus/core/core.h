@@ -34,7 +34,6 @@ struct log_summary {
     uint64_t forgotten_index; /* The entry that removed this node from the log; 0: none. */
     bool may_lead;            /* As a primary, this node may serve and synchronise replicas. */
     bool is_confirming;       /* The log says that this node's shard confirms writes. */
-    bool has_all_writes;      /* That shard confirms every write, and this node is in sync. */
     bool is_needed;           /* This node has a reason of its own to have a log. */
     bool is_busy;             /* Commands are waiting for the log. */
 };
@@ -54,6 +53,7 @@ struct election_summary {
     bool doubts_primary;   /* This replica asks witnesses whether its primary is impaired. */
     bool is_undecided;     /* This primary has restarted, and a replica may have newer data. */
     struct node_id chosen; /* The replica that is to take over from it; zero: none. */
+    uint64_t keeps_role_until_ms; /* This primary does not hand over for lateness before then. */
 };
 
 struct slot_summary {
@@ -111,6 +111,7 @@ struct bus {
 /* ---- effects.c ---- */
 
 void effects_persist(struct bus_effects *out, bool must_fsync);
+void effects_persist_without_barrier(struct bus_effects *out);
 /* Takes a reference to the packet. */
 void effects_send(struct bus_effects *out, uint64_t link, struct bus_packet *packet);
 void effects_link(struct bus_effects *out, enum bus_effect_type type, uint64_t link);
@@ -136,6 +137,11 @@ static inline uint64_t digest_mix(uint64_t digest, uint64_t value) {
 
 static inline uint64_t later_of(uint64_t a, uint64_t b) {
     return a > b ? a : b;
+}
+
+/* For how long after its request a vote counts. */
+static inline uint64_t election_timeout_ms(uint64_t node_timeout_ms) {
+    return later_of(node_timeout_ms * 2, 2000);
 }
 
 static inline int compare_numbers(uint64_t a, uint64_t b) {
@@ -167,6 +173,12 @@ static inline void bus_save(struct bus *bus) {
 /* Has nodes.conf written and fsynced before any other effect of this step, even an earlier one. */
 static inline void bus_save_durably(struct bus *bus) {
     effects_persist(bus->out, true);
+}
+
+/* The same, but on a slow disk only packets with `awaits_disk` wait (outbox.h). Use it only if other
+ * nodes rely on nothing that a heartbeat reveals of the change, apart from the current epoch. */
+static inline void bus_save_without_barrier(struct bus *bus) {
+    effects_persist_without_barrier(bus->out);
 }
 
 /* Asks for a tick at this moment, unless a regular one comes first. */

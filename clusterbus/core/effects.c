@@ -38,7 +38,7 @@ void bus_effects_clear(struct bus_effects *effects) {
     arena_free(effects);
     effects->list = effects->storage + 1;
     effects->count = 0;
-    effects->has_persist = effects->must_fsync = false;
+    effects->has_persist = effects->must_fsync = effects->is_barrier = false;
     effects->has_routes = effects->has_dropped_channels = effects->has_deleted_keys = false;
 }
 
@@ -64,13 +64,19 @@ struct bus_effect *effects_add(struct bus_effects *out, enum bus_effect_type typ
 void effects_persist(struct bus_effects *out, bool must_fsync) {
     out->has_persist = true;
     out->must_fsync |= must_fsync;
+    out->is_barrier |= must_fsync;
+}
+
+void effects_persist_without_barrier(struct bus_effects *out) {
+    out->has_persist = out->must_fsync = true;
 }
 
 void effects_finish(struct bus_effects *out) {
     if (!out->has_persist) return;
     out->list = out->storage;
     out->count++;
-    out->list[0] = (struct bus_effect){.type = BUS_EFFECT_PERSIST, .must_fsync = out->must_fsync};
+    out->list[0] = (struct bus_effect){
+        .type = BUS_EFFECT_PERSIST, .must_fsync = out->must_fsync, .is_barrier = out->is_barrier};
 }
 
 void effects_send(struct bus_effects *out, uint64_t link, struct bus_packet *packet) {
@@ -146,7 +152,7 @@ struct bus_packet *packet_create(uint32_t len) {
     struct bus_packet *packet = ledger_alloc(LEDGER_CLIENTS, sizeof(*packet) + len);
     atomic_init(&packet->ref_count, 1);
     packet->len = len;
-    packet->is_message = false;
+    packet->is_message = packet->awaits_disk = packet->passes_barriers = false;
     return packet;
 }
 

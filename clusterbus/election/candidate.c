@@ -11,7 +11,13 @@
  * Any change of this node's role leads back to IDLE. So do a new failure of the primary and, for a
  * CANDIDATE, an UPDATE or another node's victory (election_on_header). A *rival* is a sibling that
  * may be elected too.
+ *
+ * Each request in a new epoch begins a *round*. A candidate can't tell a refused vote from one that
+ * waits for a slow disk. So a new round does not end the earlier ones: the votes of each are counted
+ * separately until it times out.
  */
+#include <string.h>
+
 #include "clusterbus/election/election.h"
 
 #define DELAY_MS 500u
@@ -24,12 +30,12 @@
 #define RESERVATION_MAX_MS 2000u
 
 static uint64_t timeout_ms(const struct bus *bus) {
-    return later_of(bus->config.node_timeout_ms * 2, 2000);
+    return election_timeout_ms(bus->config.node_timeout_ms);
 }
 
 /* When the present attempt began, or is to begin. */
 static uint64_t attempt_ms(const struct bus *bus) {
-    return later_of(bus->elections->current.due_ms, bus->elections->current.requested_ms);
+    return later_of(bus->elections->current.due_ms, bus->elections->current.rounds[0].requested_ms);
 }
 
 static bool has_timed_out(const struct bus *bus) {
@@ -45,8 +51,9 @@ static void send_vote_requests(struct bus *bus) {
     /* A voter that has missed the failure, or has cleared it since, would refuse its vote. */
     if (has_primary_failed_with(bus, SIGNS_OF_PROOF))
         message_broadcast_fail(bus, bus->myself->primary);
-    message_request_votes(bus, bus->elections->current.epoch,
-                          bus->elections->current.is_concurrent);
+    /* A handover that has not caught up may run beside the election, and must not force it. */
+    message_request_votes(bus, bus->elections->current.rounds[0].epoch,
+                          bus->elections->current.is_concurrent, manual_failover_is_electing(bus));
 }
 
 /* ---- Transitions ---- */
@@ -75,31 +82,39 @@ static void become_candidate(struct bus *bus, uint64_t epoch) {
     INVARIANT(5, !i_am_primary(bus) && !consensus_of(bus)->commits_topology);
     INVARIANT(5, epoch > 0 && epoch <= bus->gossip->current_epoch);
     election->state = ELECTION_CANDIDATE;
-    election->epoch = epoch;
-    election->requested_ms = bus->now_ms;
-    election->votes = 0;
-    election->quorum = primary_quorum(bus);
+    memmove(election->rounds + 1, election->rounds,
+            (ELECTION_ROUNDS_MAX - 1) * sizeof(*election->rounds));
+    election->rounds[0] = (struct election_round){
+        .epoch = epoch, .requested_ms = bus->now_ms, .quorum = primary_quorum(bus)};
+    election->is_request_held = true;
     election->is_concurrent =
-        table_cache_view(bus)->uses_lists && !bus->election.runs_manual_failover;
+        table_cache_view(bus)->uses_lists && !manual_failover_is_electing(bus);
     election->reservation = (struct reservation){0};
     bus_log(bus, LOG_LEVEL_NOTICE, "Starting a failover election for epoch %llu.",
             (unsigned long long)epoch);
-    bus_save_durably(bus);
+    bus_save_without_barrier(bus);
     send_vote_requests(bus);
 }
 
-static bool has_won(const struct bus *bus) {
+/* The latest round that has a majority; NULL: there is none. */
+static const struct election_round *find_won_round(const struct bus *bus) {
     const struct election *election = &bus->elections->current;
-    return election->state == ELECTION_CANDIDATE && election->votes >= election->quorum &&
-           election->votes >= primary_quorum(bus) && !has_timed_out(bus);
+    if (election->state != ELECTION_CANDIDATE) return NULL;
+    for (uint32_t i = 0; i < ELECTION_ROUNDS_MAX; i++) {
+        const struct election_round *round = &election->rounds[i];
+        bool is_open = i == 0 ? !has_timed_out(bus)
+                              : bus->now_ms <= round->requested_ms + timeout_ms(bus) &&
+                                    round->epoch > bus->myself->primary->config_epoch;
+        if (is_open && round->votes >= round->quorum && round->votes >= primary_quorum(bus))
+            return round;
+    }
+    return NULL;
 }
 
-static void win(struct bus *bus) {
-    const struct election *election = &bus->elections->current;
-    INVARIANT(4, election->votes * 2 > slot_map_owner_count(bus->slots));
+static void win(struct bus *bus, const struct election_round *round) {
+    INVARIANT(4, round->votes * 2 > slot_map_owner_count(bus->slots));
     bus_log(bus, LOG_LEVEL_NOTICE, "Failover election won: I'm the new primary.");
-    if (bus->myself->config_epoch < election->epoch)
-        node_set_epoch(bus, bus->myself, election->epoch);
+    if (bus->myself->config_epoch < round->epoch) node_set_epoch(bus, bus->myself, round->epoch);
     role_replace_primary(bus);
 }
 
@@ -245,17 +260,17 @@ void reservation_on_extensions(struct bus *bus, struct node *sender, struct byte
 /* Whether this candidate needs a new epoch, because voters can no longer grant its present one. The
  * first winners of a mass failure can't grant the others' epochs, but their votes are seldom needed. */
 static bool is_epoch_spent(const struct bus *bus) {
-    const struct election *election = &bus->elections->current;
-    uint32_t possible = election->votes;
+    const struct election_round *round = &bus->elections->current.rounds[0];
+    uint32_t possible = round->votes;
     bool has_refusal = false;
     FOR_EACH_OTHER_NODE (node, bus) {
-        if (!node_is_voting(bus, node) || node->vote_epoch == election->epoch) continue;
-        has_refusal |= node->spent_epoch == election->epoch;
+        if (!node_is_voting(bus, node) || node->vote_epoch == round->epoch) continue;
+        has_refusal |= node->spent_epoch == round->epoch;
         possible +=
-            node->spent_epoch != election->epoch && node_contact(bus, node) == CONTACT_RESPONSIVE;
+            node->spent_epoch != round->epoch && node_contact(bus, node) == CONTACT_RESPONSIVE;
     }
-    return has_refusal && (possible < election->quorum ||
-                           bus->now_ms - election->requested_ms > bus->config.node_timeout_ms / 4);
+    return has_refusal && (possible < round->quorum ||
+                           bus->now_ms - round->requested_ms > bus->config.node_timeout_ms / 4);
 }
 
 /* ---- Running ---- */
@@ -265,11 +280,12 @@ static bool is_epoch_spent(const struct bus *bus) {
  * concurrent election the voters report a spent epoch, so the request is repeated in the same epoch. */
 static void retry(struct bus *bus) {
     struct election *election = &bus->elections->current;
+    uint64_t waited_ms = bus->now_ms - election->rounds[0].requested_ms;
     if (!election->is_quick && !election->is_concurrent) return;
-    if (bus->now_ms < election->requested_ms + election->retry_ms) return;
+    if (waited_ms < election->retry_ms) return;
     if (election->is_concurrent && !is_epoch_spent(bus) &&
-        bus->now_ms - election->requested_ms < bus->config.node_timeout_ms) {
-        election->retry_ms = (bus->now_ms - election->requested_ms) * 2;
+        waited_ms < bus->config.node_timeout_ms) {
+        election->retry_ms = waited_ms * 2;
         send_vote_requests(bus);
     } else {
         become_delayed(bus, 0);
@@ -314,40 +330,67 @@ static void run_manual(struct bus *bus) {
     election->retry_ms *= 2;
 }
 
+/* A round's time counts from the moment when its request leaves. */
+static void wait_for_own_fsync(struct bus *bus) {
+    struct election *election = &bus->elections->current;
+    election->is_request_held &= bus->facts.is_syncing;
+    if (!election->is_request_held) return;
+    election->due_ms += bus->now_ms - election->rounds[0].requested_ms;
+    election->rounds[0].requested_ms = bus->now_ms;
+}
+
 void election_run(struct bus *bus) {
     bool is_manual = manual_failover_is_electing(bus);
     if (node_state(bus->myself->primary) != NODE_FAILED && !is_manual) return;
+    wait_for_own_fsync(bus);
+    const struct election_round *won = find_won_round(bus);
     if (!replica_is_eligible(bus))
         replica_explain_ineligible(bus);
-    else if (has_won(bus))
-        win(bus);
+    else if (won != NULL)
+        win(bus, won);
     else if (is_manual)
         run_manual(bus);
     else
         run_automatic(bus);
 }
 
+/* Other servers put their current epoch into a vote, which may be above the requested one. */
+static struct election_round *find_round(struct election *election, uint64_t epoch) {
+    if (election->rounds[0].epoch == 0 || epoch == 0) return NULL;
+    if (epoch >= election->rounds[0].epoch) return &election->rounds[0];
+    for (uint32_t i = 1; i < ELECTION_ROUNDS_MAX; i++)
+        if (election->rounds[i].epoch == epoch) return &election->rounds[i];
+    return NULL;
+}
+
 void election_on_vote(struct bus *bus, struct node *sender, uint64_t epoch) {
-    struct election *election = &bus->elections->current;
-    if (election->state != ELECTION_CANDIDATE || !node_is_voting(bus, sender)) return;
-    if (epoch < election->epoch) return;               /* It is from an earlier round. */
-    if (sender->vote_epoch == election->epoch) return; /* Each voter counts once. */
-    sender->vote_epoch = election->epoch;
-    election->votes++;
+    struct election_round *round = find_round(&bus->elections->current, epoch);
+    if (round == NULL || !node_is_voting(bus, sender)) return;
+    if (sender->vote_epoch >= round->epoch) return; /* Each voter counts once in a round. */
+    sender->vote_epoch = round->epoch;
+    round->votes++;
     bus->elections->wants_election_run = true;
+}
+
+/* The sender has won this epoch or a later one, so the round will get no more votes. Concurrent
+ * voters still grant it if the later winner is of another shard. */
+static bool is_round_lost(const struct bus *bus, const struct election_round *round,
+                          const struct node *sender, const struct wire_header *header) {
+    if (!header_is_primary(header) || header->config_epoch < round->epoch) return false;
+    return header->config_epoch == round->epoch || !bus->elections->current.is_concurrent ||
+           node_is_in_my_shard(bus, sender);
 }
 
 void election_on_header(struct bus *bus, const struct node *sender,
                         const struct wire_header *header) {
-    const struct election *election = &bus->elections->current;
+    struct election *election = &bus->elections->current;
     bus->elections->wants_election_run |= is_waiting(election); /* The rank may have changed. */
-    if (election->state != ELECTION_CANDIDATE || !header_is_primary(header) ||
-        header->config_epoch < election->epoch)
-        return;
-    /* The sender has won this epoch or a later one, so this round will get no more votes. Concurrent
-     * voters still grant it if the later winner is of another shard. */
-    if (election->is_concurrent && header->config_epoch > election->epoch &&
-        !node_is_in_my_shard(bus, sender))
+    if (election->rounds[0].epoch == 0) return;
+    for (uint32_t i = 1; i < ELECTION_ROUNDS_MAX; i++)
+        if (is_round_lost(bus, &election->rounds[i], sender, header))
+            election->rounds[i] = (struct election_round){0};
+    if (election->state != ELECTION_CANDIDATE ||
+        !is_round_lost(bus, &election->rounds[0], sender, header))
         return;
     election_become_idle(bus);
     bus->elections->wants_election_run = true;

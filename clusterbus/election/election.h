@@ -17,25 +17,33 @@ enum election_state {
     ELECTION_CANDIDATE, /* Votes have been requested. */
 };
 
+#define ELECTION_ROUNDS_MAX 8u
+
+/* The request for votes in one epoch. */
+struct election_round {
+    uint64_t epoch; /* 0: there is no such round. */
+    uint64_t requested_ms;
+    uint32_t votes;
+    uint32_t quorum; /* At the time of the request. Voters that lose their slots don't lower it. */
+};
+
 struct election {
     enum election_state state;
-    bool is_explained;     /* The log file says why this replica is not a candidate. */
-    bool is_quick;         /* The failure is evident, so FAIL needs little time to spread. */
-    uint64_t since_ms;     /* When the election was scheduled. */
-    uint64_t due_ms;       /* When votes are to be requested next. */
-    uint64_t requested_ms; /* When they were last requested in a new epoch. */
-    uint64_t rank_ms;      /* The part of the delay that lets other replicas go first. */
-    uint64_t spread_ms;    /* The part in which FAIL spreads and siblings report their offsets. */
-    uint64_t retry_ms;     /* How long to wait for votes before they are requested again. */
+    bool is_explained;  /* The log file says why this replica is not a candidate. */
+    bool is_quick;      /* The failure is evident, so FAIL needs little time to spread. */
+    uint64_t since_ms;  /* When the election was scheduled. */
+    uint64_t due_ms;    /* When votes are to be requested next. */
+    uint64_t rank_ms;   /* The part of the delay that lets other replicas go first. */
+    uint64_t spread_ms; /* The part in which FAIL spreads and siblings report their offsets. */
+    uint64_t retry_ms;  /* How long to wait for votes before they are requested again. */
     struct reservation {
         uint64_t asked_ms;
         uint64_t above; /* The current epoch at that time. */
         uint64_t epoch; /* 0: no answer yet. */
     } reservation;
-    uint64_t epoch;
-    uint32_t votes;
-    uint32_t quorum; /* At the time of the request. Voters that lose their slots don't lower it. */
-    bool is_concurrent; /* Specification 6.10. */
+    struct election_round rounds[ELECTION_ROUNDS_MAX]; /* The latest is the first. */
+    bool is_request_held; /* The latest request waits for this node's own fsync. */
+    bool is_concurrent;   /* Specification 6.10. */
 };
 
 /* See manual_failover.c. */
@@ -54,12 +62,13 @@ enum manual_state {
 
 struct manual_failover {
     enum manual_state state;
-    uint64_t end_ms;   /* When it times out. */
-    uint64_t asked_ms; /* When MFSTART was last sent, or MANUAL_AWAITING_RESULT began. */
+    uint64_t end_ms;       /* When it times out. */
+    uint64_t requested_ms; /* When MFSTART was first sent on the present link; 0: not yet. */
+    uint64_t asked_ms;     /* When MFSTART was last sent, or MANUAL_AWAITING_RESULT began. */
     uint64_t offset;
-    struct node *replica;     /* On the primary, the replica that asked; NULL otherwise. */
-    bool has_requested_votes; /* That replica has, so it may win. */
-    bool is_automatic;        /* No operator has ordered it: see impairment.c. */
+    struct node *replica; /* On the primary, the replica that asked; NULL otherwise. */
+    uint64_t epoch;       /* The current epoch when the primary paused. */
+    bool is_automatic;    /* No operator has ordered it: see impairment.c. */
 };
 
 /* See impairment.c. */
@@ -67,19 +76,15 @@ enum impairment_state {
     IMPAIRMENT_NONE,
     IMPAIRMENT_INQUIRING,    /* This replica asks witnesses about its primary. */
     IMPAIRMENT_HANDING_OVER, /* It has asked the primary to pause writes. */
-    IMPAIRMENT_FORCING,      /* It is a candidate without the primary's help. */
 };
 
 struct impairment {
     enum impairment_state state;
-    uint64_t confirmed_ms; /* Since when the witnesses have agreed; 0: they don't. */
-    bool is_severe;        /* They also agree that the primary hardly answers. */
+    uint64_t inquired_ms;    /* When the inquiry began. */
+    uint64_t confirmed_ms;   /* Since when the witnesses have agreed; 0: they don't. */
+    bool is_primary_cut_off; /* It is silent for this replica, and the witnesses agree. */
     uint64_t retry_at_ms;
-    uint64_t unpaused_ms; /* When the present handover last waited for the primary to pause. */
-    uint64_t silent_ms;   /* When the primary had last been silent for the node timeout. */
-    uint64_t failed_ms;   /* When a handover last timed out. */
-    uint32_t attempt_count;
-    struct node_id replaced; /* The primary of the last attempt. */
+    uint32_t attempt_count; /* Of handovers that were abandoned. */
 };
 
 /* See restart.c. */
@@ -169,12 +174,11 @@ void voter_reset(struct bus *bus);              /* CLUSTER RESET HARD. */
 /* ---- manual_failover.c ---- */
 
 enum bus_result manual_failover_start(struct bus *bus, enum bus_command_type type);
-/* `state` is MANUAL_AWAITING_LINK or MANUAL_FORCED. */
-void manual_failover_start_automatic(struct bus *bus, enum manual_state state);
+void manual_failover_start_automatic(struct bus *bus);
 void manual_failover_take_over(struct bus *bus); /* Promotes this replica without a vote. */
 void manual_failover_on_request(struct bus *bus, struct link *link, struct node *sender);
-void manual_failover_on_header(struct bus *bus, const struct node *sender,
-                               const struct wire_header *header);
+void manual_failover_on_heartbeat(struct bus *bus, const struct node *sender,
+                                  const struct wire_header *header);
 void manual_failover_run(struct bus *bus);
 void manual_failover_run_deferred(struct bus *bus);
 void manual_failover_expire(struct bus *bus);       /* At the start of each step. */
@@ -196,6 +200,7 @@ static inline bool manual_failover_is_electing(const struct bus *bus) {
 
 void impairment_run(struct bus *bus); /* At each tick of a replica with a known primary. */
 void impairment_become_none(struct bus *bus);
+void impairment_note_promotion(struct bus *bus);
 
 /* ---- restart.c ---- */
 

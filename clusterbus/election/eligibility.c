@@ -119,14 +119,18 @@ static uint64_t priority_of(const struct bus *bus, const struct node *node) {
     return node == bus->myself ? bus->config.replica_priority : node->data.priority;
 }
 
-static bool lacks_indexes(const struct bus *bus, const struct node *node) {
-    return node == bus->myself ? bus->gossip->data.lacks_indexes
-                               : (node->data.flags & WIRE_DATA_LACKS_INDEXES) != 0;
+/* The number is higher for a node that could serve less. */
+static uint64_t limitations_of(const struct bus *bus, const struct node *node) {
+    _Static_assert(WIRE_DATA_REFUSES_WRITES > WIRE_DATA_LACKS_INDEXES,
+                   "it is the worse of the two");
+    return node == bus->myself
+               ? bus->gossip->data.limitations
+               : node->data.flags & (WIRE_DATA_REFUSES_WRITES | WIRE_DATA_LACKS_INDEXES);
 }
 
 bool replica_is_preferred(const struct bus *bus, const struct node *a, const struct node *b) {
-    if (lacks_indexes(bus, a) != lacks_indexes(bus, b)) return lacks_indexes(bus, b);
-    int order = compare_numbers(priority_of(bus, a), priority_of(bus, b));
+    int order = compare_numbers(limitations_of(bus, a), limitations_of(bus, b));
+    if (order == 0) order = compare_numbers(priority_of(bus, a), priority_of(bus, b));
     return order != 0 ? order < 0 : node_id_compare(&a->id, &b->id) < 0;
 }
 

@@ -254,23 +254,39 @@ Test(failover, a_failed_election_is_retried_no_sooner_than_four_timeouts_later) 
 }
 
 /* When several shards fail together, the votes of an epoch may have gone to another one's replica. */
+static void request_in_two_epochs(struct fixture *f) {
+    fixture_start_fast(f, fixture_replica);
+    fixture_link_primary(f);
+    f->facts.repl_offset = 10;
+    fixture_tick(f);
+    f->facts.primary_link = BUS_PRIMARY_LOST;
+    fixture_die(f, 'b');
+    fixture_receive_fail(f, 'c', 'b');
+    cr_assert(fixture_sent(f, 'c', WIRE_VOTE_REQUEST, NULL));
+    cr_assert_leq(fixture_wait_for_request(f, 1000), 600u);
+}
+
 Test(failover, votes_that_do_not_come_are_soon_asked_for_again_when_the_failure_is_evident) {
     struct fixture f;
-    fixture_start_fast(&f, fixture_replica);
-    fixture_link_primary(&f);
-    f.facts.repl_offset = 10;
-    fixture_tick(&f);
-    f.facts.primary_link = BUS_PRIMARY_LOST;
-    fixture_die(&f, 'b');
-    fixture_receive_fail(&f, 'c', 'b');
-    cr_assert(fixture_sent(&f, 'c', WIRE_VOTE_REQUEST, NULL));
-    cr_assert_leq(fixture_wait_for_request(&f, 1000), 600u);
+    request_in_two_epochs(&f);
     fixture_vote(&f, 'c', 4);
-    fixture_vote(&f, 'd', 4);
-    cr_assert(!bus_epochs_view(f.bus).is_primary, "these are votes of the first epoch");
-    fixture_vote(&f, 'c', 5);
     fixture_vote(&f, 'd', 5);
+    cr_assert(!bus_epochs_view(f.bus).is_primary, "votes of different epochs do not add up");
+    fixture_vote(&f, 'c', 5);
     cr_assert(bus_epochs_view(f.bus).is_primary);
+    cr_assert_eq(bus_epochs_view(f.bus).mine, 5);
+    fixture_end(&f);
+}
+
+Test(failover, a_late_majority_wins_the_epoch_that_it_has_voted_in) {
+    struct fixture f;
+    request_in_two_epochs(&f);
+    fixture_vote(&f, 'c', 4);
+    fixture_vote(&f, 'c', 4);
+    cr_assert(!bus_epochs_view(f.bus).is_primary);
+    fixture_vote(&f, 'd', 4);
+    cr_assert(bus_epochs_view(f.bus).is_primary);
+    cr_assert_eq(bus_epochs_view(f.bus).mine, 4);
     fixture_end(&f);
 }
 
@@ -337,9 +353,8 @@ Test(failover, a_manual_failover_waits_for_the_offset_and_asks_with_force) {
     cr_assert(fixture_sent(&f, 'b', WIRE_MFSTART, NULL));
     struct wire_header header;
     fixture_header(&f, 'b', WIRE_PING, &header);
-    header.message_flags[0] |= WIRE_PAUSED;
     header.repl_offset = 100;
-    fixture_receive(&f, BUS_LINK_NONE, &header, nothing);
+    fixture_receive_pause(&f, header);
     fixture_tick(&f);
     cr_assert(!fixture_sent(&f, '*', WIRE_VOTE_REQUEST, NULL));
     f.facts.repl_offset = 100;
@@ -381,6 +396,8 @@ Test(failover, a_primary_pauses_writes_for_its_replica_and_resumes_when_it_takes
     fixture_live(&f, 5000, "");
     cr_assert_null(fixture_effect(&f, BUS_EFFECT_UNPAUSE_WRITES));
     fixture_live(&f, BUS_TICK_MS, "");
+    cr_assert(fixture_sent(&f, 'd', WIRE_PING, NULL), "it asks whether d has won");
+    fixture_pong(&f, 'd');
     cr_assert_not_null(fixture_effect(&f, BUS_EFFECT_UNPAUSE_WRITES));
     fixture_end(&f);
 }

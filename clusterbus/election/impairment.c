@@ -1,209 +1,148 @@
-/* Replaces an *impaired* primary: one that is alive, but answers late or reaches no majority
+/* Takes over from an *impaired* primary: one that is alive, but often late or without a majority
  * (specification 6.11). The failure detector may never declare such a node failed.
  *
- *           the primary                the witnesses               the primary does not 
- *           is often late              agree                       answer in time
- *     NONE --------------> INQUIRING ---------------> HANDING_OVER ------------------> FORCING
+ *           the primary                the witnesses agree, and
+ *           is doubtful                a handover can help
+ *     NONE --------------> INQUIRING ---------------------------> HANDING_OVER
  *
- * HANDING_OVER and FORCING run the manual failover's protocol, without and with FORCE. A handover
- * loses no write. Every state returns to NONE when its reason or its manual failover has ended.
+ * HANDING_OVER runs the protocol of CLUSTER FAILOVER, which loses no write. A handover that does not
+ * complete is abandoned. Both states return to NONE when their reason or the handover has ended.
  */
 #include "clusterbus/election/election.h"
 
-#define LONE_WITNESS_TIMEOUTS 4u /* One witness can be prompt by chance while all nodes are slow. */
-#define RECONNECT_TIMEOUTS 2u
-#define RETRY_DOUBLINGS_MAX 5u
-#define FORGET_ATTEMPTS_TIMEOUTS 100u
-
-static uint64_t score_ms(const struct bus *bus, const struct node *node) {
-    struct lateness lateness = node_lateness(bus, node);
-    return lateness_score_ms(bus, &lateness);
-}
-
-/* Whether the primary has shown a defect for this long. */
-static bool has_defect(const struct bus *bus, uint64_t span_ms) {
-    const struct node *primary = bus->myself->primary;
-    return node_seems_impaired(bus, primary, span_ms) ||
-           node_lacks_majority_ms(bus, primary) > span_ms / 2;
-}
-
 /* A replica that stalls itself would be no better, and can't trust its own measurements. */
-static bool may_inquire(const struct bus *bus) {
+static bool has_doubts(const struct bus *bus) {
     const struct node *primary = bus->myself->primary;
     return node_is_voting(bus, primary) && !bus->config.replica_no_failover &&
            bus->facts.stopping_mono_ms == 0 && !node_chooses_successor(bus, primary) &&
-           primary->dialect == DIALECT_LISTS &&
-           score_ms(bus, bus->myself) < bus->config.node_timeout_ms / 4;
+           primary->dialect == DIALECT_LISTS && node_grade(bus, bus->myself) < GRADE_DOUBTFUL &&
+           (node_grade(bus, primary) >= GRADE_DOUBTFUL || node_lacks_majority_ms(primary) > 0);
 }
 
-/* Returns whether enough witnesses report this flag about the primary. A witness counts only if it answers
- * promptly: otherwise the fault may be this replica's, or affect all nodes. */
+/* Returns whether enough witnesses report this flag about the primary. A witness counts only if it
+ * answers promptly: otherwise the fault may be this replica's, or affect all nodes. */
 static bool ask_witnesses(struct bus *bus, enum wire_data_flag flag) {
-    uint64_t timeout_ms = bus->config.node_timeout_ms;
     struct witnesses asked = witnesses_choose(bus, bus->myself->primary);
     struct witnesses agreeing = {0};
-    uint64_t prompt_ms = asked.count > 1 ? timeout_ms : timeout_ms * LONE_WITNESS_TIMEOUTS;
     for (uint32_t i = 0; i < asked.count; i++) {
         struct node *node = asked.nodes[i];
-        if (score_ms(bus, node) < timeout_ms) node_watch(bus, node); /* Adds nothing to overload. */
-        if (node->data.flags & flag && bus->now_ms - node_answered_ms(node) < RECENTLY_MS &&
-            !node_was_late_within(bus, node, prompt_ms))
+        node_watch(bus, node);
+        if (node->data.flags & flag &&
+            node_answered_ms(node) >= bus->elections->impairment.inquired_ms &&
+            node_grade(bus, node) == GRADE_PROMPT)
             agreeing.nodes[agreeing.count++] = node;
     }
     return witnesses_suffice(bus, &agreeing);
 }
 
-/* ---- What to do about an impaired primary ---- */
-
-/* When a partition heals, the primary's packets arrive before its answers do. It may have served
- * all along, so it gets time to reconnect, unless this replica has all of its writes. */
-static bool is_reconnecting(const struct bus *bus) {
-    return !bus->log.has_all_writes && bus->now_ms - bus->elections->impairment.silent_ms <
-                                           bus->config.node_timeout_ms * RECONNECT_TIMEOUTS;
+/* Such a primary serves no client, so neither its load nor the option matters. */
+static bool lacks_majority(const struct bus *bus) {
+    return node_lacks_majority_ms(bus->myself->primary) > bus->config.node_timeout_ms / 4;
 }
 
-/* Silence, which includes a single long pause, is left to the failure detector and the election. */
-static bool is_alive_but_impaired(const struct bus *bus) {
+static bool may_hand_over_for_lateness(const struct bus *bus) {
+    return bus->config.hands_over_when_late &&
+           bus->myself->primary->data.flags & WIRE_DATA_MAY_HAND_OVER;
+}
+
+/* The primary's writers wait during a handover, so it begins only if it is likely to complete. Silence
+ * is left to the failure detector. */
+static bool can_take_over(const struct bus *bus) {
     const struct node *primary = bus->myself->primary;
-    uint64_t timeout_ms = bus->config.node_timeout_ms;
-    if (bus->now_ms - node_packet_ms(primary) > timeout_ms ||
-        (node_state(primary) == NODE_FAILED &&
-         bus->now_ms - node_failed_ms(primary) < timeout_ms / 2))
-        return false;
-    if (node_lacks_majority_ms(bus, primary) > 0) return true;
-    return primary->data.flags & WIRE_DATA_HAS_SPARE_CAPACITY && node_is_late(bus, primary) &&
-           (node_lateness(bus, primary).wait_count > 1 || node_sends_without_answering(primary));
+    return bus->now_ms - node_packet_ms(primary) <= bus->config.node_timeout_ms &&
+           my_primary_link(bus) == BUS_PRIMARY_LINKED && replica_has_data(bus) &&
+           my_offset(bus) >= primary->repl_offset && !bus->facts.refuses_writes &&
+           bus->elections->manual.state == MANUAL_NONE;
 }
 
 /* Siblings see the same primary, so the better one gets time to act first. */
-static bool has_rank_delay_passed(const struct bus *bus, bool is_forced) {
+static bool has_rank_delay_passed(const struct bus *bus) {
     uint64_t rank = 0;
-    FOR_EACH_REPLICA (sibling, bus->myself->primary) {
-        if (sibling == bus->myself || node_is(sibling, BUS_NODE_NOFAILOVER) ||
-            node_is_down(bus, sibling))
-            continue;
-        rank += is_forced ? replica_is_outranked_by(bus, sibling)
-                          : replica_is_preferred(bus, sibling, bus->myself);
-    }
+    FOR_EACH_REPLICA (sibling, bus->myself->primary)
+        rank += sibling != bus->myself && !node_is(sibling, BUS_NODE_NOFAILOVER) &&
+                !node_is_down(bus, sibling) && replica_is_preferred(bus, sibling, bus->myself);
     return bus->now_ms - bus->elections->impairment.confirmed_ms >=
            rank * bus->config.node_timeout_ms;
-}
-
-/* Without the primary's help, the writes that this replica lacks are lost. That is accepted only if the
- * primary hardly answers the witnesses, and a ping or a handover has waited for the node timeout. */
-static bool may_force(const struct bus *bus) {
-    if (bus->log.has_all_writes) return true;
-    uint64_t timeout_ms = bus->config.node_timeout_ms;
-    if (is_reconnecting(bus)) return false;
-    return bus->elections->impairment.is_severe && !bus->facts.confirms_some &&
-           !bus->log.is_confirming && replica_has_recent_data(bus) &&
-           (node_lateness(bus, bus->myself->primary).longest_ms > timeout_ms ||
-            bus->now_ms - bus->elections->impairment.failed_ms < timeout_ms * 2);
 }
 
 /* ---- Transitions ---- */
 
 void impairment_become_none(struct bus *bus) {
-    struct impairment *impairment = &bus->elections->impairment;
-    impairment->state = IMPAIRMENT_NONE;
-    impairment->confirmed_ms = 0;
+    bus->elections->impairment.state = IMPAIRMENT_NONE;
+    bus->elections->impairment.is_primary_cut_off = false;
     bus->election.doubts_primary = false;
 }
 
 static void become_inquiring(struct bus *bus) {
-    bus->elections->impairment.state = IMPAIRMENT_INQUIRING;
+    struct impairment *impairment = &bus->elections->impairment;
+    impairment->state = IMPAIRMENT_INQUIRING;
+    impairment->inquired_ms = bus->now_ms;
+    impairment->confirmed_ms = 0;
     bus->election.doubts_primary = true;
 }
 
-/* The pause between attempts doubles, so that a fault which follows the role moves it ever less often. */
-static void begin_attempt(struct bus *bus) {
-    struct impairment *impairment = &bus->elections->impairment;
-    const struct node *primary = bus->myself->primary;
-    uint64_t timeout_ms = bus->config.node_timeout_ms;
-    if (bus->now_ms > impairment->retry_at_ms + timeout_ms * FORGET_ATTEMPTS_TIMEOUTS)
-        impairment->attempt_count = 0;
-    impairment->retry_at_ms = bus->now_ms + (timeout_ms << impairment->attempt_count);
-    impairment->attempt_count += impairment->attempt_count < RETRY_DOUBLINGS_MAX;
-    impairment->replaced = primary->id;
-    bus_log(bus, LOG_LEVEL_WARNING,
-            "Primary " ID_FORMAT " is impaired, and most voters agree: it %s. Taking over.",
-            primary->id.text,
-            node_lacks_majority_ms(bus, primary) > 0 ? "reaches no majority"
-                                                     : "is slow or loses packets");
-}
-
 static void become_handing_over(struct bus *bus) {
+    INVARIANT(16,
+              lacks_majority(bus) || bus->myself->primary->data.flags & WIRE_DATA_MAY_HAND_OVER);
+    INVARIANT(18, lacks_majority(bus) || bus->config.hands_over_when_late);
     bus->elections->impairment.state = IMPAIRMENT_HANDING_OVER;
-    bus->elections->impairment.unpaused_ms = bus->now_ms;
-    manual_failover_start_automatic(bus, MANUAL_AWAITING_LINK);
+    bus_log(bus, LOG_LEVEL_WARNING,
+            "Primary " ID_FORMAT
+            " is impaired, and most voters agree: it %s. Requesting a handover.",
+            bus->myself->primary->id.text,
+            lacks_majority(bus) ? "reaches no majority" : "is slow or loses packets");
+    manual_failover_start_automatic(bus);
 }
 
-static void become_forcing(struct bus *bus) {
-    bus->elections->impairment.state = IMPAIRMENT_FORCING;
-    bus_log(bus, LOG_LEVEL_NOTICE, "Not waiting for a handover: %s.",
-            bus->log.has_all_writes ? "this replica has all confirmed writes"
-                                    : "the primary does not answer in time");
-    manual_failover_start_automatic(bus, MANUAL_FORCED);
+/* Each attempt may have paused the primary's writes, so the time until the next one doubles. */
+static void abandon_handover(struct bus *bus) {
+    struct impairment *impairment = &bus->elections->impairment;
+    if (bus->now_ms > impairment->retry_at_ms + bus->config.node_timeout_ms * FORGIVE_TIMEOUTS)
+        impairment->attempt_count = 0;
+    impairment->retry_at_ms = bus->now_ms + lateness_back_off_ms(bus, impairment->attempt_count++);
+    impairment_become_none(bus);
 }
 
 static void run_inquiry(struct bus *bus) {
     struct impairment *impairment = &bus->elections->impairment;
-    if (impairment->confirmed_ms == 0 || bus->elections->manual.state != MANUAL_NONE ||
-        !is_alive_but_impaired(bus) || is_reconnecting(bus) || !replica_has_data(bus))
+    const struct node *primary = bus->myself->primary;
+    bool is_late = may_hand_over_for_lateness(bus) && node_grade(bus, primary) == GRADE_IMPAIRED;
+    impairment->is_primary_cut_off =
+        node_state(primary) == NODE_SUSPECTED && ask_witnesses(bus, WIRE_DATA_PRIMARY_IS_CUT_OFF);
+    if (!ask_witnesses(bus, WIRE_DATA_PRIMARY_IS_IMPAIRED) || !(is_late || lacks_majority(bus))) {
+        impairment->confirmed_ms = 0;
         return;
-    bool is_forced = may_force(bus);
-    bool is_due = bus->now_ms >= impairment->retry_at_ms;
-    if (!is_due || !has_rank_delay_passed(bus, is_forced && !bus->log.has_all_writes) ||
-        (!is_forced && my_primary_link(bus) != BUS_PRIMARY_LINKED))
-        return;
-    begin_attempt(bus);
-    if (is_forced)
-        become_forcing(bus);
-    else
+    }
+    if (impairment->confirmed_ms == 0) impairment->confirmed_ms = bus->now_ms;
+    /* A score outlasts its cause, so the primary must still be late. */
+    if ((node_has_late_ping(bus, primary) || lacks_majority(bus)) && can_take_over(bus) &&
+        bus->now_ms >= impairment->retry_at_ms && has_rank_delay_passed(bus))
         become_handing_over(bus);
 }
 
-static void run_handover(struct bus *bus) {
-    struct impairment *impairment = &bus->elections->impairment;
-    if (manual_failover_is_electing(bus)) return;
-    /* The paused primary has not delivered its last writes within the node timeout. */
-    if (bus->elections->manual.state != MANUAL_CATCHING_UP)
-        impairment->unpaused_ms = bus->now_ms;
-    else if (bus->now_ms - impairment->unpaused_ms > bus->config.node_timeout_ms)
-        impairment->failed_ms = bus->now_ms;
-    if (impairment->confirmed_ms != 0 && may_force(bus) && replica_has_data(bus))
-        become_forcing(bus);
+void impairment_run(struct bus *bus) {
+    const struct impairment *impairment = &bus->elections->impairment;
+    struct node *primary = bus->myself->primary;
+    if (impairment->state == IMPAIRMENT_HANDING_OVER) {
+        if (bus->elections->manual.is_automatic) return;
+        abandon_handover(bus);
+    }
+    if (primary->dialect == DIALECT_LISTS && node_grade(bus, primary) >= GRADE_LATE)
+        node_watch(bus, primary);
+    if (!has_doubts(bus)) {
+        impairment_become_none(bus);
+        return;
+    }
+    if (impairment->state == IMPAIRMENT_NONE) become_inquiring(bus);
+    run_inquiry(bus);
 }
 
-void impairment_run(struct bus *bus) {
-    struct impairment *impairment = &bus->elections->impairment;
-    struct node *primary = bus->myself->primary;
-    uint64_t timeout_ms = bus->config.node_timeout_ms;
-    bool is_attempting = impairment->state > IMPAIRMENT_INQUIRING;
-    if (is_attempting && !bus->elections->manual.is_automatic) {
-        impairment->failed_ms = bus->now_ms;
-        impairment_become_none(bus);
-    }
-    if (bus->now_ms - node_packet_ms(primary) > timeout_ms) impairment->silent_ms = bus->now_ms;
-    if (primary->has_data_status && !(primary->data.flags & WIRE_DATA_HAS_SPARE_CAPACITY) &&
-        !node_is_late(bus, primary))
-        node_forget_lateness(primary);
-    if (may_inquire(bus) && has_defect(bus, 0)) node_watch(bus, primary);
-    if (impairment->state <= IMPAIRMENT_INQUIRING) {
-        if (!may_inquire(bus) || !has_defect(bus, timeout_ms / 8)) {
-            impairment_become_none(bus);
-            return;
-        }
-        become_inquiring(bus);
-    }
-    if (!ask_witnesses(bus, WIRE_DATA_PRIMARY_IS_IMPAIRED) || !has_defect(bus, timeout_ms))
-        impairment->confirmed_ms = 0;
-    else if (impairment->confirmed_ms == 0)
-        impairment->confirmed_ms = bus->now_ms;
-    impairment->is_severe =
-        impairment->confirmed_ms != 0 && ask_witnesses(bus, WIRE_DATA_PRIMARY_HARDLY_ANSWERS);
-    if (impairment->state == IMPAIRMENT_INQUIRING)
-        run_inquiry(bus);
-    else if (impairment->state == IMPAIRMENT_HANDING_OVER)
-        run_handover(bus);
+/* The lateness may follow the role, for a reason that no primary can measure. So this node keeps the
+ * role, and judges the old primary anew as a replica. */
+void impairment_note_promotion(struct bus *bus) {
+    bool is_handover = bus->elections->impairment.state == IMPAIRMENT_HANDING_OVER;
+    bus->election.keeps_role_until_ms =
+        is_handover ? bus->now_ms + bus->config.node_timeout_ms * KEEP_ROLE_TIMEOUTS : 0;
+    if (bus->myself->primary != NULL) lateness_forget(bus->myself->primary);
+    impairment_become_none(bus);
 }

@@ -5,21 +5,19 @@
  *                 |                           v            |
  *     primary:    |                NONE --> PAUSED --------+
  *                 |                           |
- *                 |                           +-- the timeout, if the replica --> AWAITING_RESULT
- *                 |                               may have won
+ *                 |                           +-- the timeout --> AWAITING_RESULT
  *                 +--- FORCE or TAKEOVER --> FORCED --> election, or promotion without one
  *
  * Every state ends in NONE when the node's role changes, and otherwise at the timeout. The primary's
  * timeout begins later than the replica's, so the replica can't win after it. But the claim of a
  * replica that has won in time may be late, because of its disk or the network, and writes that the
  * primary accepted meanwhile would be lost. So in AWAITING_RESULT writes stay paused until the
- * replica answers, for a limited time.
+ * replica or the voters have answered, for a limited time.
  */
 #include "clusterbus/election/election.h"
 
 #define ASK_AGAIN_MS 1000u
 #define CATCH_UP_POLL_MS 10u
-#define STALL_MS 500u /* After so long without a tick, packets may be waiting unread. */
 
 static uint64_t result_wait_ms(const struct bus *bus) {
     return later_of(bus->config.node_timeout_ms, bus->config.manual_failover_timeout_ms);
@@ -45,7 +43,11 @@ static void begin(struct bus *bus, enum manual_state state) {
  * must be well after AWAITING_RESULT: the bus may be stalled, or a demotion may be waiting for its
  * fsync, and writes that the server accepted in that time would be lost. */
 static void become_paused(struct bus *bus, struct node *replica) {
+    /* A repeated request may arrive after the replica has asked for votes. */
+    uint64_t epoch = manual_failover_pauses_writes(bus) ? bus->elections->manual.epoch
+                                                        : bus->gossip->current_epoch;
     begin(bus, MANUAL_PAUSED);
+    bus->elections->manual.epoch = epoch;
     bus->elections->manual.replica = replica;
     bus->election.advertises_pause = true;
     effects_add(bus->out, BUS_EFFECT_PAUSE_WRITES)->until_mono_ms =
@@ -60,9 +62,9 @@ static void become_awaiting_result(struct bus *bus) {
     manual->asked_ms = bus->now_ms;
     manual->end_ms += result_wait_ms(bus);
     bus->election.advertises_pause = false;
-    bus_log(bus, LOG_LEVEL_WARNING,
-            "Replica " ID_FORMAT " may have won the manual failover. Writes stay paused until it "
-            "answers.",
+    bus_log(bus, LOG_LEVEL_NOTICE,
+            "Replica " ID_FORMAT " may have won the manual failover. Writes stay paused until the "
+            "result is known.",
             manual->replica->id.text);
 }
 
@@ -71,9 +73,16 @@ static void become_awaiting_link(struct bus *bus) {
     bus_log(bus, LOG_LEVEL_NOTICE, "Manual failover user request accepted.");
 }
 
+static bool is_on_request_link(const struct bus *bus) {
+    const struct link *link = bus->myself->primary->out_link;
+    return link != NULL && link->created_ms <= bus->elections->manual.requested_ms;
+}
+
 static void become_requested(struct bus *bus) {
-    bus->elections->manual.state = MANUAL_REQUESTED;
-    bus->elections->manual.asked_ms = bus->now_ms;
+    struct manual_failover *manual = &bus->elections->manual;
+    if (!is_on_request_link(bus)) manual->requested_ms = bus->now_ms;
+    manual->state = MANUAL_REQUESTED;
+    manual->asked_ms = bus->now_ms;
     message_send_mfstart(bus, bus->myself->primary);
 }
 
@@ -114,8 +123,7 @@ static void time_out(struct bus *bus) {
 void manual_failover_expire(struct bus *bus) {
     const struct manual_failover *manual = &bus->elections->manual;
     if (manual->state == MANUAL_NONE || bus->now_ms <= manual->end_ms) return;
-    bool may_have_won = manual->has_requested_votes || bus->now_ms - bus->ticked_ms > STALL_MS;
-    if (manual->state == MANUAL_PAUSED && may_have_won)
+    if (manual->state == MANUAL_PAUSED)
         become_awaiting_result(bus);
     else
         time_out(bus);
@@ -129,7 +137,7 @@ static void ask_primary(struct bus *bus) {
     const struct manual_failover *manual = &bus->elections->manual;
     if (my_primary_link(bus) != BUS_PRIMARY_LINKED || !node_is_connected(bus->myself->primary))
         return;
-    if (manual->state == MANUAL_AWAITING_LINK || bus->now_ms - manual->asked_ms >= ASK_AGAIN_MS)
+    if (!is_on_request_link(bus) || bus->now_ms - manual->asked_ms >= ASK_AGAIN_MS)
         become_requested(bus);
 }
 
@@ -172,12 +180,9 @@ enum bus_result manual_failover_start(struct bus *bus, enum bus_command_type typ
     return BUS_OK;
 }
 
-void manual_failover_start_automatic(struct bus *bus, enum manual_state state) {
+void manual_failover_start_automatic(struct bus *bus) {
     manual_failover_become_none(bus);
-    if (state == MANUAL_FORCED)
-        become_forced(bus);
-    else
-        begin(bus, state);
+    begin(bus, MANUAL_AWAITING_LINK);
     bus->elections->manual.is_automatic = true;
 }
 
@@ -191,13 +196,18 @@ void manual_failover_take_over(struct bus *bus) {
     role_replace_primary(bus);
 }
 
-void manual_failover_on_header(struct bus *bus, const struct node *sender,
-                               const struct wire_header *header) {
-    struct manual_failover *manual = &bus->elections->manual;
-    manual->has_requested_votes |= sender == manual->replica && header->type == WIRE_VOTE_REQUEST;
-    if (manual->state == MANUAL_REQUESTED && sender == bus->myself->primary &&
-        header->message_flags[0] & WIRE_PAUSED)
+/* A pause may be from an earlier request or a sibling's, and end before this failover's timeout. So it
+ * counts only in the answer to a ping that has followed the request on the same link. */
+void manual_failover_on_heartbeat(struct bus *bus, const struct node *sender,
+                                  const struct wire_header *header) {
+    const struct manual_failover *manual = &bus->elections->manual;
+    if (manual->state != MANUAL_REQUESTED || sender != bus->myself->primary ||
+        !(header->message_flags[0] & WIRE_PAUSED))
+        return;
+    if (bus->answered_ping_ms >= manual->requested_ms && is_on_request_link(bus))
         become_catching_up(bus, header->repl_offset);
+    else
+        message_ping_if_idle(bus, sender);
 }
 
 void manual_failover_run(struct bus *bus) {
@@ -225,6 +235,21 @@ void manual_failover_on_request(struct bus *bus, struct link *link, struct node 
     message_send_gossip(bus, link, WIRE_PING); /* Its header has WIRE_PAUSED and the offset. */
 }
 
+/* An election raises the voters' current epoch, and their answers would have raised this node's. */
+static bool ask_voters_whether_none_voted(struct bus *bus) {
+    const struct manual_failover *manual = &bus->elections->manual;
+    if (bus->gossip->current_epoch != manual->epoch) return false;
+    struct witnesses asked = witnesses_choose(bus, manual->replica);
+    struct witnesses answered = {0};
+    for (uint32_t i = 0; i < asked.count; i++) {
+        if (node_answered_ms(asked.nodes[i]) >= manual->asked_ms)
+            answered.nodes[answered.count++] = asked.nodes[i];
+        else
+            message_ping_if_idle(bus, asked.nodes[i]);
+    }
+    return witnesses_suffice(bus, &answered);
+}
+
 /* A replica that is still one when it answers a ping from after the timeout has lost. If it has won,
  * the demotion ends the pause. One whose process has ended will not answer. */
 void manual_failover_check_result(struct bus *bus) {
@@ -232,7 +257,8 @@ void manual_failover_check_result(struct bus *bus) {
     if (manual->state != MANUAL_AWAITING_RESULT) return;
     const struct node *replica = manual->replica;
     bool has_answered = node_answered_ms(replica) >= manual->asked_ms;
-    if ((has_answered && !replica->claims_primary) || node_shows(bus, replica, SIGN_REFUSAL))
+    if ((has_answered && !replica->claims_primary) || node_shows(bus, replica, SIGN_REFUSAL) ||
+        ask_voters_whether_none_voted(bus))
         time_out(bus);
     else if (!has_answered)
         message_ping_if_idle(bus, replica);

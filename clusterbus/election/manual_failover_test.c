@@ -16,9 +16,8 @@ static void order(struct fixture *f) {
 static void receive_paused(struct fixture *f, uint64_t offset) {
     struct wire_header header;
     fixture_header(f, 'b', WIRE_PING, &header);
-    header.message_flags[0] |= WIRE_PAUSED;
     header.repl_offset = offset;
-    fixture_receive(f, BUS_LINK_NONE, &header, nothing);
+    fixture_receive_pause(f, header);
 }
 
 Test(manual_failover, writes_are_not_stopped_before_the_replica_can_follow_to_the_end) {
@@ -44,6 +43,36 @@ Test(manual_failover, a_request_without_answer_is_repeated) {
     cr_assert(!fixture_sent(&f, 'b', WIRE_MFSTART, NULL));
     fixture_live(&f, 100, "");
     cr_assert(fixture_sent(&f, 'b', WIRE_MFSTART, NULL));
+    fixture_end(&f);
+}
+
+/* It may be left from an earlier request, and end before this one times out. */
+Test(manual_failover, a_pause_counts_only_in_the_answer_to_a_ping_after_the_request) {
+    struct fixture f;
+    struct wire_header header;
+    fixture_start(&f, fixture_replica);
+    fixture_link_primary(&f);
+    order(&f);
+    fixture_header(&f, 'b', WIRE_PING, &header);
+    header.message_flags[0] |= WIRE_PAUSED;
+    fixture_receive(&f, BUS_LINK_NONE, &header, nothing);
+    cr_assert(!fixture_sent(&f, '*', WIRE_VOTE_REQUEST, NULL));
+    cr_assert(fixture_sent(&f, 'b', WIRE_PING, NULL));
+    fixture_pong(&f, 'b');
+    cr_assert_eq(fixture_wait_for_request(&f, 500), UINT64_MAX, "the pause has ended");
+    fixture_end(&f);
+}
+
+Test(manual_failover, one_that_has_not_caught_up_does_not_force_the_election_after_a_failure) {
+    struct fixture f;
+    struct wire_message request;
+    fixture_start(&f, fixture_replica);
+    fixture_link_primary(&f);
+    order(&f);
+    fixture_receive_fail(&f, 'c', 'b');
+    cr_assert_neq(fixture_wait_for_request(&f, 2000), UINT64_MAX);
+    cr_assert(fixture_sent(&f, 'c', WIRE_VOTE_REQUEST, &request));
+    cr_assert_not(request.header.message_flags[0] & WIRE_FORCE_VOTE);
     fixture_end(&f);
 }
 
@@ -210,12 +239,49 @@ Test(manual_failover, the_wait_for_the_result_is_limited) {
     fixture_end(&f);
 }
 
+/* A path that loses packets may hide the vote request and the claim. */
+Test(manual_failover, without_a_vote_request_writes_resume_when_most_voters_show_no_election) {
+    struct fixture f;
+    fixture_start(&f, fixture_three_primaries);
+    receive_from_d(&f, WIRE_MFSTART);
+    assert_paused_for(&f, f.config.manual_failover_timeout_ms);
+    fixture_tick(&f);
+    cr_assert_not(resumes(&f));
+    fixture_pong(&f, 'b');
+    cr_assert(resumes(&f) && bus_epochs_view(f.bus).is_primary);
+    fixture_end(&f);
+}
+
+static void receive_epoch_of_b(struct fixture *f) {
+    struct wire_header header;
+    fixture_header(f, 'b', WIRE_PONG, &header);
+    header.current_epoch = 4;
+    fixture_receive(f, BUS_LINK_NONE, &header, nothing);
+    cr_assert_not(resumes(f));
+}
+
+Test(manual_failover, without_a_vote_request_writes_stay_paused_if_a_voter_has_a_new_epoch) {
+    struct fixture f;
+    fixture_start(&f, fixture_three_primaries);
+    receive_from_d(&f, WIRE_MFSTART);
+    assert_paused_for(&f, f.config.manual_failover_timeout_ms);
+    fixture_tick(&f);
+    receive_epoch_of_b(&f);
+    assert_paused_for(&f, 1000);
+    receive_claim_of_d(&f);
+    cr_assert(resumes(&f) && !bus_epochs_view(f.bus).is_primary);
+    fixture_end(&f);
+}
+
 /* It has read neither the vote request nor the claim. */
 Test(manual_failover, a_primary_that_was_suspended_past_the_timeout_awaits_the_result) {
     struct fixture f;
     fixture_start(&f, fixture_three_primaries);
     receive_from_d(&f, WIRE_MFSTART);
     f.now.mono_ms += f.config.manual_failover_timeout_ms + 1;
+    fixture_tick(&f);
+    cr_assert_not(resumes(&f));
+    receive_epoch_of_b(&f);
     assert_paused_for(&f, 1000);
     receive_claim_of_d(&f);
     cr_assert(resumes(&f) && !bus_epochs_view(f.bus).is_primary);

@@ -42,14 +42,12 @@ void role_become_primary(struct bus *bus) {
     struct node *me = bus->myself;
     if (i_am_primary(bus)) return;
     bool is_chosen = !node_id_is_zero(&bus->gossip->data.chooser);
+    impairment_note_promotion(bus);
     node_set_primary(me, NULL);
     node_drop_flags(me, BUS_NODE_REPLICA);
     node_add_flags(me, BUS_NODE_PRIMARY);
     node_changed(bus, me);
     election_become_idle(bus);
-    if (bus->elections->impairment.state <= IMPAIRMENT_INQUIRING)
-        bus->elections->impairment.replaced = (struct node_id){0};
-    impairment_become_none(bus);
     health_note_promotion(bus);
     data_set_out_of_sync(bus, false);
     data_set_origin(bus, DATA_OF_PRIMARY);

@@ -120,7 +120,7 @@ static void grant_vote(struct bus *bus, struct node *candidate, const struct wir
     /* A repeated vote does not extend the pause, or split votes would stay split. */
     if (!has_voted_recently(bus, primary)) primary->voted_ms = bus->now_ms;
     primary->voted_for = candidate->id;
-    bus_save_durably(bus); /* Invariant 2: the vote is on disk before the packet leaves. */
+    bus_save_without_barrier(bus); /* Invariant 2: the vote's packet awaits the disk. */
     message_send_vote(bus, candidate, request->current_epoch);
     bus_log(bus, LOG_LEVEL_NOTICE, "Failover auth granted to " ID_FORMAT " for epoch %llu",
             candidate->id.text, (unsigned long long)request->current_epoch);

@@ -95,14 +95,16 @@ static void note_history(struct bus *bus) {
     data->served = bus->facts.history;
     data->stored_offset = 0;
     if (data->given_up_offset > data->served.offset) data->given_up_offset = data->served.offset;
-    bus_save_durably(bus);
+    bus_save_without_barrier(bus); /* Replication reveals the history anyway. */
     if (i_am_primary(bus)) message_broadcast_pong(bus, true);
 }
 
 void data_end_step(struct bus *bus) {
     if (bus->has_loaded) note_history(bus);
-    if (bus->gossip->data.lacks_indexes == bus->facts.lacks_indexes) return;
-    bus->gossip->data.lacks_indexes = bus->facts.lacks_indexes;
+    uint64_t limitations = (bus->facts.lacks_indexes ? WIRE_DATA_LACKS_INDEXES : 0u) |
+                           (bus->facts.refuses_writes ? WIRE_DATA_REFUSES_WRITES : 0u);
+    if (bus->gossip->data.limitations == limitations) return;
+    bus->gossip->data.limitations = limitations;
     if (!i_am_primary(bus)) message_broadcast_pong(bus, false);
 }
 
@@ -131,18 +133,17 @@ static void describe_to_primary(const struct bus *bus, struct wire_data_status *
 static uint64_t impairment_flags(const struct bus *bus, const struct node *to) {
     const struct cluster_health *health = &bus->gossip->health;
     uint64_t flags = 0;
-    if (to->primary == bus->myself && i_have_spare_capacity(bus))
-        flags |= WIRE_DATA_HAS_SPARE_CAPACITY;
+    if (to->primary == bus->myself && bus->config.hands_over_when_late && !i_am_loaded(bus) &&
+        bus->now_ms >= bus->election.keeps_role_until_ms)
+        flags |= WIRE_DATA_MAY_HAND_OVER;
     if (node_is_voting(bus, bus->myself) && health->lacks_majority && health->has_served)
         flags |= WIRE_DATA_LACKS_MAJORITY;
     if (bus->gossip->full_size_ms != 0) flags |= WIRE_DATA_WANTS_FULL_SIZE;
     if (bus->election.doubts_primary && bus->now_ms < to->watched_until_ms)
         flags |= WIRE_DATA_DOUBTS_PRIMARY;
     if (to->data.flags & WIRE_DATA_DOUBTS_PRIMARY && to->primary != NULL &&
-        to->primary != bus->myself && witness_finds_impaired(bus, to->primary)) {
-        flags |= WIRE_DATA_PRIMARY_IS_IMPAIRED;
-        if (node_hardly_answers(bus, to->primary)) flags |= WIRE_DATA_PRIMARY_HARDLY_ANSWERS;
-    }
+        to->primary != bus->myself)
+        flags |= witness_report(bus, to->primary);
     return flags;
 }
 
@@ -154,7 +155,7 @@ bool data_status_for(const struct bus *bus, const struct node *to, struct wire_d
         .history = i_am_primary(bus) ? data->served : data_history(bus),
     };
     if (to == bus->myself->primary) describe_to_primary(bus, out);
-    if (data->lacks_indexes) out->flags |= WIRE_DATA_LACKS_INDEXES;
+    out->flags |= data->limitations;
     if (data->has_stopped) out->flags |= WIRE_DATA_HAS_STOPPED;
     if (node_id_equal(&bus->election.chosen, &to->id)) out->flags |= WIRE_DATA_CHOOSES_YOU;
     out->flags |= impairment_flags(bus, to);

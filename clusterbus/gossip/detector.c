@@ -76,11 +76,6 @@ enum presence node_presence(const struct bus *bus, const struct node *node) {
     return is_overdue ? PRESENCE_OVERDUE : PRESENCE_PRESENT;
 }
 
-bool node_sends_without_answering(const struct node *node) {
-    return node_has_open_ping(node) &&
-           node->liveness.packet_ms > node->liveness.ping_sent_ms + node->timing.base_ms + LATE_MS;
-}
-
 uint16_t node_wire_flags(const struct node *node) {
     static const uint16_t flags[] = {
         [NODE_SUSPECTED] = BUS_NODE_SUSPECTED, [NODE_FAILED] = BUS_NODE_FAILED};
@@ -210,7 +205,7 @@ void detector_note_connected(struct bus *bus, struct node *node) {
 
 void detector_note_closed(struct bus *bus, struct node *node, bool is_outbound, bool is_refused) {
     if (is_outbound) node->liveness.is_refused = is_refused;
-    if (refuses(node)) node_forget_lateness(node); /* It describes a process that has ended. */
+    if (refuses(node)) lateness_forget(node); /* It describes a process that has ended. */
     node->liveness.may_return_soon |= has_just_closed(bus, node);
     if (!node_shows(bus, node, SIGN_EXIT)) return;
     bus->wants_health_check = true;
@@ -285,8 +280,9 @@ void detector_on_gossip(struct bus *bus, struct node *sender, struct node *node,
         bus_log(bus, LOG_LEVEL_VERBOSE,
                 "Node " ID_FORMAT " reported node " ID_FORMAT " is back online.", sender->id.text,
                 node->id.text);
+    if (sender != NULL && node_state(node) == NODE_FAILED) node->timing.cleared_ms = bus->now_ms;
     if (sender != NULL && entry->ping_sent_s == 0 &&
-        (node_is_late(bus, node) || node_state(node) != NODE_ALIVE))
+        (node_has_late_ping(bus, node) || node_state(node) != NODE_ALIVE))
         diagnosis_note_voucher(bus, node, sender);
     /* A recent pong to the sender postpones this node's own ping, unless anyone suspects the node. */
     if (node_has_open_ping(node) || entry->pong_received_s == 0) return;

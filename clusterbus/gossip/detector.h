@@ -60,7 +60,8 @@ enum failure_sign {
 bool node_shows(const struct bus *bus, const struct node *node, unsigned signs);
 
 /* Whether this primary has recently reported that it serves, whatever its state is here. Use it only
- * to refuse its replacement: automatic failover never replaces a primary that most voters reach. */
+ * to refuse its replacement, and to count its slots as covered: automatic failover never replaces a
+ * primary that most voters reach. */
 bool node_is_serving(const struct bus *bus, const struct node *node);
 
 /* Whether the node counts for the majority that this one needs to serve. Only health.c uses it. */
@@ -86,6 +87,11 @@ static inline uint64_t node_vouched_ms(const struct node *node) {
     return node->timing.vouched_ms;
 }
 
+/* When a third node last described it as neither suspected nor failed, while it had FAIL here. */
+static inline uint64_t node_cleared_ms(const struct node *node) {
+    return node->timing.cleared_ms;
+}
+
 static inline uint64_t node_failed_ms(const struct node *node) {
     return node->liveness.failed_ms;
 }
@@ -94,8 +100,9 @@ static inline bool node_has_open_ping(const struct node *node) {
     return node->liveness.ping_sent_ms != 0;
 }
 
-/* A packet of the node has arrived well after a ping that it has yet to answer. */
-bool node_sends_without_answering(const struct node *node);
+static inline uint64_t node_pinged_ms(const struct node *node) { /* Of that open ping. */
+    return node->liveness.ping_sent_ms;
+}
 
 /* The node's flags with its state, as in packets and in CLUSTER NODES. */
 uint16_t node_wire_flags(const struct node *node);

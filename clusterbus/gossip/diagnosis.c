@@ -10,12 +10,10 @@ bool node_is_cut_off_from_me(const struct bus *bus, const struct node *node) {
            bus->now_ms - node_vouched_ms(node) <= bus->config.node_timeout_ms;
 }
 
-/* One long wait is a pause or a failure, and has its own messages. */
+/* A failure has its own messages. */
 bool node_answers_late(const struct bus *bus, const struct node *node) {
-    struct lateness lateness = node_lateness(bus, node);
-    return node != bus->myself && node_state(node) == NODE_ALIVE && lateness.wait_count > 1 &&
-           lateness_score_ms(bus, &lateness) >= bus->config.node_timeout_ms / 4 &&
-           bus->now_ms - lateness.late_ms <= bus->config.node_timeout_ms;
+    return node != bus->myself && node_state(node) == NODE_ALIVE &&
+           node_grade(bus, node) >= GRADE_OFTEN_LATE;
 }
 
 void diagnosis_note_voucher(struct bus *bus, struct node *node, const struct node *voucher) {
@@ -34,9 +32,9 @@ void diagnosis_note_pong(struct bus *bus, struct node *node) {
     if (!node_answers_late(bus, node) || bus->now_ms - timing->explained_ms < REPEAT_MS) return;
     timing->explained_ms = bus->now_ms;
     bus_log(bus, LOG_LEVEL_WARNING,
-            "Node " ID_FORMAT " (%s:%u) often answers late, by up to %llu ms. It is slow, or the "
-            "path to it loses packets.",
-            node->id.text, node->ip, node->port, (unsigned long long)timing->lateness.longest_ms);
+            "Node " ID_FORMAT " (%s:%u) often answers late. It is slow or overloaded, or the path "
+            "to it is congested or loses packets.",
+            node->id.text, node->ip, node->port);
 }
 
 bool node_is_duplicated(const struct bus *bus, const struct node *node) {

@@ -49,7 +49,7 @@ struct own_data {
      * those files are not of this shard. */
     struct bus_history loaded;
     bool has_stopped;
-    bool lacks_indexes;     /* As last advertised. */
+    uint64_t limitations;   /* WIRE_DATA_LACKS_INDEXES and REFUSES_WRITES, as last advertised. */
     uint64_t follow_number; /* Of the last BECOME_REPLICA effect. */
     struct node_id chooser; /* The restarted primary that yields to this node; zero: none. */
 };
@@ -68,10 +68,11 @@ struct cluster_health {
     uint16_t awaited;      /* A member that has yet to answer that ping. */
 };
 
-/* See lateness.c. */
+/* See load.c. */
 struct own_load {
-    uint64_t busy_ms;            /* When this server was last found overloaded. */
-    uint64_t cpu_ms, sampled_ms; /* Its processor time at that moment. */
+    uint64_t busy_ms;       /* When this server was last found loaded. */
+    uint64_t window_ms;     /* When the present measurement began, */
+    struct bus_usage usage; /* and the usage at that time. */
 };
 
 /* What packets need to know of the whole table. It is computed once for each version of the bus. */
@@ -207,9 +208,9 @@ void data_note_failure(struct bus *bus, const struct node *node);
 bool data_status_for(const struct bus *bus, const struct node *to, struct wire_data_status *out);
 void data_status_note(struct bus *bus, struct node *sender, const struct wire_message *message);
 
-/* For how long that primary has reported that it reaches no majority; 0: it does not. */
-static inline uint64_t node_lacks_majority_ms(const struct bus *bus, const struct node *node) {
-    return node->timing.minority_ms != 0 ? bus->now_ms - node->timing.minority_ms + 1 : 0;
+/* The time that this primary's reports of having no majority span; 0: it reports none. */
+static inline uint64_t node_lacks_majority_ms(const struct node *node) {
+    return node->timing.minority_ms != 0 ? node_packet_ms(node) - node->timing.minority_ms + 1 : 0;
 }
 
 static inline bool data_is_of_shard(const struct bus *bus) {
@@ -353,12 +354,14 @@ void message_send_mfstart(struct bus *bus, struct node *to);
 /* Sends an UPDATE with the slots that `about` claims. */
 void message_send_update(struct bus *bus, struct link *link, const struct node *about);
 /* Sends a message of the metadata log. Returns its size, or 0 if there is no link. */
-uint32_t message_send_log(struct bus *bus, const struct node *to, uint8_t kind, struct bytes body);
+uint32_t message_send_log(struct bus *bus, const struct node *to, uint8_t kind, struct bytes body,
+                          bool passes_barriers);
 void message_add_newcomer(struct bus *bus, struct node *node);
 void message_introduce_newcomers(struct bus *bus); /* To all nodes. At each tick. */
 void message_broadcast_fail(struct bus *bus, const struct node *failed);
-/* `is_selective`: only to this shard, and to the voters whose vote in that epoch is missing. */
-void message_request_votes(struct bus *bus, uint64_t epoch, bool is_selective);
+/* `is_selective`: only to this shard, and to the voters whose vote in that epoch is missing.
+ * `is_forced`: the voters are to grant it although the primary may be serving. */
+void message_request_votes(struct bus *bus, uint64_t epoch, bool is_selective, bool is_forced);
 void message_broadcast_pong(struct bus *bus, bool only_my_shard);
 /* Sends other servers an UPDATE about the node that has replaced this primary. It must precede any
  * packet with this node's new role: Redis 7 leaves the slots of a demoted primary without an owner, and

@@ -6,7 +6,7 @@
 #define REJOIN_DELAY_MAX_MS 5000u
 #define ANNOUNCE_MAX_MS 500u
 #define FAILOVER_MIN_MS 2000u
-#define VOUCHED_TIMEOUTS 2u /* Gossip mentions a node only now and then. */
+#define CLEARED_TIMEOUTS 2u /* Gossip mentions a node only now and then. */
 
 bool health_had_minority(const struct bus *bus) {
     uint64_t delay_ms = later_of(bus->config.node_timeout_ms, REJOIN_DELAY_MIN_MS);
@@ -23,7 +23,8 @@ bool health_can_be_replaced(const struct bus *bus) {
 /* Other nodes have declared this voter failed, but it still answers this node. */
 static bool answers_despite_fail(const struct bus *bus, const struct node *node) {
     return node->log.vote_weight > 0 && node_state(node) == NODE_FAILED &&
-           node_is_connected(node) && node_answered_ms(node) != 0 && !node_is_late(bus, node) &&
+           node_is_connected(node) && node_answered_ms(node) != 0 &&
+           !node_has_late_ping(bus, node) &&
            bus->now_ms - node_packet_ms(node) <= bus->config.node_timeout_ms;
 }
 
@@ -88,12 +89,13 @@ static bool may_be_replaced_soon(const struct bus *bus, const struct node *prima
     return false;
 }
 
-/* FAIL ends only by the node's own answer, which can't cross a cut link. But the log's votes may have
- * moved since, so that the primary keeps its role. The nodes that reach it then clear the flag. */
+/* FAIL ends only by the node's own answer, which can't cross a cut link. But the primary may keep its
+ * role, because it has returned for most voters or the log's votes have moved. The nodes that reach it
+ * then clear the flag. */
 static bool is_cleared_by_others(const struct bus *bus, const struct node *primary) {
-    uint64_t vouched_ms = node_vouched_ms(primary);
-    return bus->log.total_weight > 0 && vouched_ms > node_failed_ms(primary) + LATE_MS &&
-           bus->now_ms - vouched_ms <= bus->config.node_timeout_ms * VOUCHED_TIMEOUTS;
+    uint64_t cleared_ms = node_cleared_ms(primary);
+    return cleared_ms > node_failed_ms(primary) + LATE_MS &&
+           bus->now_ms - cleared_ms <= bus->config.node_timeout_ms * CLEARED_TIMEOUTS;
 }
 
 /* A node keeps serving while another shard fails over, so that the healthy shards don't stop. */
@@ -101,7 +103,7 @@ static bool check_coverage(struct bus *bus) {
     struct cluster_health *health = &bus->gossip->health;
     FOR_EACH_NODE (node, bus) {
         if (node_state(node) != NODE_FAILED || node_slot_count(bus, node) == 0) continue;
-        if (!is_cleared_by_others(bus, node) &&
+        if (!node_is_serving(bus, node) && !is_cleared_by_others(bus, node) &&
             (!health->is_ok || !may_be_replaced_soon(bus, node)))
             return false;
         health->depends_on_time = true;

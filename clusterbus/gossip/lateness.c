@@ -1,116 +1,103 @@
 #include "clusterbus/gossip/lateness.h"
 
 #include "clusterbus/gossip/gossip.h"
+#include "server/base/minmax.h"
 
-#define DECAY_AFTER_MS 300u
-#define DECAY_DIVISOR 3u
-#define REPEATED_WAITS 3u
-#define SCORE_MAX_TIMEOUTS 2u
-#define BASE_RISE_DIVISOR 64u /* A path that has become longer for good ceases to count as late. */
-#define WATCH_MS 1500u
-#define CPU_SAMPLE_MS 1000u
-#define BUSY_CPU_PERCENT 50u /* Of one core. */
-
-static uint64_t score_at(const struct lateness *lateness, uint64_t at_ms) {
-    uint64_t prompt_ms = at_ms - lateness->late_ms;
-    uint64_t decay_ms =
-        prompt_ms > DECAY_AFTER_MS ? (prompt_ms - DECAY_AFTER_MS) / DECAY_DIVISOR : 0;
-    return lateness->score_ms > decay_ms ? lateness->score_ms - decay_ms : 0;
+static uint64_t eighths_ms(const struct bus *bus, uint64_t eighths) {
+    return bus->config.node_timeout_ms * eighths / 8;
 }
 
-uint64_t lateness_score_ms(const struct bus *bus, const struct lateness *lateness) {
-    return score_at(lateness, bus->now_ms);
+static bool is_calm_at(const struct bus *bus, uint64_t late_ms, uint64_t at_ms) {
+    return at_ms - late_ms > later_of(CALM_MIN_MS, eighths_ms(bus, CALM_EIGHTHS));
 }
 
-void lateness_add(const struct bus *bus, struct lateness *lateness, uint64_t since_ms) {
-    uint64_t from_ms = later_of(since_ms, lateness->late_ms);
-    uint64_t before_ms = score_at(lateness, from_ms);
-    uint64_t score_ms = before_ms + bus->now_ms - from_ms;
-    uint64_t max_ms = bus->config.node_timeout_ms * SCORE_MAX_TIMEOUTS;
-    if (before_ms == 0) *lateness = (struct lateness){.began_ms = from_ms};
-    lateness->score_ms = score_ms < max_ms ? score_ms : max_ms;
-    lateness->longest_ms = later_of(lateness->longest_ms, bus->now_ms - since_ms);
-    lateness->late_ms = bus->now_ms;
-    lateness->wait_count++;
+static uint64_t score_at(const struct bus *bus, struct lateness lateness, uint64_t at_ms) {
+    if (is_calm_at(bus, lateness.scored_ms, at_ms)) return 0;
+    uint64_t decay_ms = sub_or_zero(at_ms - lateness.scored_ms, DECAY_AFTER_MS) / DECAY_DIVISOR;
+    return sub_or_zero(lateness.score_ms, decay_ms);
 }
 
-/* ---- Answers to pings ---- */
-
-static uint64_t waiting_since_ms(const struct bus *bus, const struct node *node) {
-    return later_of(node->liveness.ping_sent_ms, bus->myself->timing.lateness.late_ms);
+/* Adds a wait from `since_ms` until now. Of a wait that was added before, only the rest counts. */
+static void add_wait(const struct bus *bus, struct lateness *lateness, uint64_t since_ms) {
+    uint64_t from_ms = later_of(since_ms, lateness->scored_ms);
+    uint64_t until_ms = min_u64(bus->now_ms, since_ms + eighths_ms(bus, ONE_WAIT_EIGHTHS));
+    uint64_t score_ms = score_at(bus, *lateness, from_ms) + sub_or_zero(until_ms, from_ms);
+    lateness->score_ms = min_u64(score_ms, eighths_ms(bus, SCORE_MAX_EIGHTHS));
+    lateness->scored_ms = lateness->late_ms = bus->now_ms;
 }
 
-bool node_is_late(const struct bus *bus, const struct node *node) {
+/* Time in which this process did not run counts against no other node. */
+static uint64_t awake_since_ms(const struct bus *bus, uint64_t since_ms) {
+    return later_of(since_ms, bus->myself->timing.lateness.late_ms);
+}
+
+/* Adds the wait for an answer to a question from that time, if it is late. */
+static void add_question(const struct bus *bus, const struct node *node, uint64_t asked_ms,
+                         uint64_t limit_ms, struct lateness *lateness) {
+    uint64_t since_ms = awake_since_ms(bus, later_of(asked_ms, node->timing.progress_ms));
+    if (bus->now_ms - since_ms > node->timing.base_ms + limit_ms) add_wait(bus, lateness, since_ms);
+}
+
+bool node_has_late_ping(const struct bus *bus, const struct node *node) {
     return node_has_open_ping(node) && node->timing.base_ms != 0 &&
-           bus->now_ms - waiting_since_ms(bus, node) > node->timing.base_ms + LATE_MS;
+           bus->now_ms - awake_since_ms(bus, node_pinged_ms(node)) > node->timing.base_ms + LATE_MS;
 }
 
-struct lateness node_lateness(const struct bus *bus, const struct node *node) {
+/* Progress keeps a late ping from the score. But the path is slow, so the node is no witness. */
+static struct lateness with_open_ping(const struct bus *bus, const struct node *node) {
     struct lateness lateness = node->timing.lateness;
-    if (node_is_late(bus, node)) lateness_add(bus, &lateness, waiting_since_ms(bus, node));
+    if (!node_has_late_ping(bus, node)) return lateness;
+    add_question(bus, node, node_pinged_ms(node), LATE_MS, &lateness);
+    lateness.late_ms = bus->now_ms;
     return lateness;
 }
 
-bool node_was_late_within(const struct bus *bus, const struct node *node, uint64_t span_ms) {
-    return bus->now_ms - node_lateness(bus, node).late_ms < span_ms;
-}
-
-bool node_is_often_late(const struct bus *bus, const struct node *node, uint64_t score_ms) {
-    struct lateness lateness = node_lateness(bus, node);
-    return bus->now_ms - lateness.late_ms < RECENTLY_MS &&
-           lateness_score_ms(bus, &lateness) >= score_ms;
-}
-
-bool node_seems_impaired(const struct bus *bus, const struct node *node, uint64_t score_ms) {
-    bool is_repeated = node_lateness(bus, node).wait_count >= REPEATED_WAITS;
-    return node_is_often_late(bus, node, is_repeated ? score_ms / 2 : score_ms);
-}
-
-bool node_hardly_answers(const struct bus *bus, const struct node *node) {
-    uint64_t timeout_ms = bus->config.node_timeout_ms;
-    uint64_t span_ms = bus->now_ms - node_lateness(bus, node).began_ms;
-    if (span_ms > timeout_ms * SCORE_MAX_TIMEOUTS) span_ms = timeout_ms * SCORE_MAX_TIMEOUTS;
-    return node_is_often_late(bus, node, later_of(timeout_ms, span_ms * 3 / 4));
+enum grade node_grade(const struct bus *bus, const struct node *node) {
+    struct lateness lateness = with_open_ping(bus, node);
+    if (is_calm_at(bus, lateness.late_ms, bus->now_ms)) return GRADE_PROMPT;
+    uint64_t score_ms = score_at(bus, lateness, bus->now_ms);
+    if (score_ms < eighths_ms(bus, DOUBTFUL_EIGHTHS)) return GRADE_LATE;
+    if (score_ms < eighths_ms(bus, OFTEN_LATE_EIGHTHS)) return GRADE_DOUBTFUL;
+    return score_ms < eighths_ms(bus, IMPAIRED_EIGHTHS) ? GRADE_OFTEN_LATE : GRADE_IMPAIRED;
 }
 
 void node_watch(const struct bus *bus, struct node *node) {
     node->watched_until_ms = bus->now_ms + WATCH_MS;
 }
 
-void node_forget_lateness(struct node *node) {
-    node->timing.lateness = (struct lateness){0};
-}
-
 void lateness_note_pong(struct bus *bus, struct node *node) {
     struct node_timing *timing = &node->timing;
     if (!node_has_open_ping(node)) return;
-    uint64_t round_trip_ms = later_of(bus->now_ms - node->liveness.ping_sent_ms, 1);
-    timing->lateness = node_lateness(bus, node);
+    uint64_t round_trip_ms = later_of(bus->now_ms - node_pinged_ms(node), 1);
+    timing->lateness = with_open_ping(bus, node);
     if (timing->base_ms == 0 || round_trip_ms < timing->base_ms)
         timing->base_ms = round_trip_ms;
     else if (round_trip_ms < bus->config.node_timeout_ms)
         timing->base_ms += (round_trip_ms - timing->base_ms) / BASE_RISE_DIVISOR;
 }
 
-/* ---- This process ---- */
+void lateness_note_missing_ack(struct bus *bus, struct node *node, uint64_t asked_ms) {
+    add_question(bus, node, asked_ms, LATE_ACK_MS, &node->timing.lateness);
+}
 
-static void note_load(struct bus *bus, const struct bus_input *tick) {
-    struct own_load *load = &bus->gossip->load;
-    uint64_t span_ms = bus->now_ms - load->sampled_ms;
-    if (tick->was_stalled) load->busy_ms = bus->now_ms;
-    if (tick->cpu_ms == 0 || span_ms < CPU_SAMPLE_MS) return;
-    if ((tick->cpu_ms - load->cpu_ms) * 100 > span_ms * BUSY_CPU_PERCENT)
-        load->busy_ms = bus->now_ms;
-    load->cpu_ms = tick->cpu_ms;
-    load->sampled_ms = bus->now_ms;
+void lateness_note_progress(struct bus *bus, struct node *node) {
+    node->timing.lateness = with_open_ping(bus, node);
+    node->timing.progress_ms = bus->now_ms;
+}
+
+void lateness_forget(struct node *node) {
+    node->timing.lateness = (struct lateness){0};
 }
 
 void lateness_begin_step(struct bus *bus, const struct bus_input *input) {
-    if (input->type == BUS_INPUT_TICK) note_load(bus, input);
+    if (input->type == BUS_INPUT_TICK) load_note_tick(bus, &input->usage);
     if (bus->has_loaded && bus->now_ms - bus->ticked_ms > BUS_TICK_MS + LATE_MS)
-        lateness_add(bus, &bus->myself->timing.lateness, bus->ticked_ms + BUS_TICK_MS);
+        add_wait(bus, &bus->myself->timing.lateness, bus->ticked_ms + BUS_TICK_MS);
 }
 
-bool i_have_spare_capacity(const struct bus *bus) {
-    return bus->now_ms - bus->gossip->load.busy_ms > bus->config.node_timeout_ms + CPU_SAMPLE_MS;
+uint64_t lateness_back_off_ms(const struct bus *bus, uint32_t earlier_count) {
+    uint64_t timeouts = 1;
+    for (uint32_t i = 0; i < earlier_count && timeouts < BACK_OFF_TIMEOUTS; i++)
+        timeouts *= 2;
+    return timeouts * bus->config.node_timeout_ms;
 }

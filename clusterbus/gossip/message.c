@@ -73,6 +73,7 @@ static void send_packet(struct bus *bus, struct link *link, struct bus_packet *p
     } else {
         struct bus_packet *copy = packet_create(packet->len);
         memcpy(copy->data, packet->data, packet->len);
+        copy->awaits_disk = packet->awaits_disk;
         wire_withhold_ids(copy->data);
         effects_send(bus->out, link->id, copy);
         bus_packet_unref(copy);
@@ -287,6 +288,9 @@ static void send_gossip(struct bus *bus, struct link *link, enum wire_type type,
     wire_put_header(packet->data, &header);
     wire_finish(packet->data, end);
     packet->len = (uint32_t)(end - packet->data);
+    /* SPENT must not overtake the vote that has spent the epoch. */
+    packet->awaits_disk =
+        extra.type == WIRE_EXTENSION_EPOCH_RESERVED || extra.type == WIRE_EXTENSION_EPOCH_SPENT;
     ASSERT(packet->len <= cap);
     if (transport_swaps_ports(bus, link)) wire_swap_ports(packet->data);
     if (link->peer_speaks_log && !pings_need_full_size(bus, link))
@@ -388,19 +392,20 @@ void message_broadcast_fail(struct bus *bus, const struct node *failed) {
 }
 
 /* A request or a vote names the election's epoch, which may be below the current one. */
-static struct bus_packet *election_packet(struct bus *bus, enum wire_type type, uint64_t epoch) {
+static struct bus_packet *election_packet(struct bus *bus, enum wire_type type, uint64_t epoch,
+                                          bool is_forced) {
     struct wire_header header;
     fill_header(bus, type, &header);
     header.current_epoch = epoch;
-    if (type == WIRE_VOTE_REQUEST && bus->election.runs_manual_failover)
-        header.message_flags[0] |= WIRE_FORCE_VOTE;
+    if (is_forced) header.message_flags[0] |= WIRE_FORCE_VOTE;
     struct bus_packet *packet = packet_create(WIRE_HEADER_SIZE);
+    packet->awaits_disk = true;
     wire_finish(packet->data, wire_put_header(packet->data, &header));
     return packet;
 }
 
-void message_request_votes(struct bus *bus, uint64_t epoch, bool is_selective) {
-    struct bus_packet *packet = election_packet(bus, WIRE_VOTE_REQUEST, epoch);
+void message_request_votes(struct bus *bus, uint64_t epoch, bool is_selective, bool is_forced) {
+    struct bus_packet *packet = election_packet(bus, WIRE_VOTE_REQUEST, epoch, is_forced);
     FOR_EACH_OTHER_NODE (node, bus) {
         bool is_asked = !is_selective || node->primary == bus->myself->primary ||
                         (node_is_voting(bus, node) && node->vote_epoch != epoch);
@@ -412,7 +417,7 @@ void message_request_votes(struct bus *bus, uint64_t epoch, bool is_selective) {
 
 void message_send_vote(struct bus *bus, struct node *to, uint64_t epoch) {
     if (!node_is_connected(to)) return;
-    send_once(bus, to->out_link, election_packet(bus, WIRE_VOTE, epoch), WIRE_VOTE);
+    send_once(bus, to->out_link, election_packet(bus, WIRE_VOTE, epoch, false), WIRE_VOTE);
 }
 
 void message_send_mfstart(struct bus *bus, struct node *to) {
@@ -432,12 +437,14 @@ void message_send_update(struct bus *bus, struct link *link, const struct node *
     send_once(bus, link, packet, WIRE_UPDATE);
 }
 
-uint32_t message_send_log(struct bus *bus, const struct node *to, uint8_t kind, struct bytes body) {
+uint32_t message_send_log(struct bus *bus, const struct node *to, uint8_t kind, struct bytes body,
+                          bool passes_barriers) {
     /* A node that can't dial, as when no name resolves, still has the links that others opened. */
     const struct link *link = node_is_connected(to) ? to->out_link : to->in_link;
     if (to->kind != NODE_SPEAKS_LOG || link == NULL) return 0;
     uint32_t len = (uint32_t)(WIRE_LIGHT_HEADER_SIZE + 1 + body.len);
     struct bus_packet *packet = packet_create(len);
+    packet->passes_barriers = passes_barriers;
     uint8_t *at =
         wire_put_header(packet->data, &(struct wire_header){.type = WIRE_LOG, .is_light = true});
     *at++ = kind;

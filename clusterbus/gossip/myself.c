@@ -41,7 +41,7 @@ void myself_set_ip(struct bus *bus, const char *ip) {
 void current_epoch_raise(struct bus *bus, uint64_t epoch) {
     if (epoch <= bus->gossip->current_epoch) return;
     bus->gossip->current_epoch = epoch;
-    bus_save_durably(bus);
+    bus_save_without_barrier(bus);
 }
 
 uint64_t current_epoch_increment(struct bus *bus) {

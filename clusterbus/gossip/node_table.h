@@ -48,19 +48,18 @@ struct liveness {
 /* See lateness.h. All zero: there was no late answer. */
 struct lateness {
     /* Owner: gossip/lateness.c */
-    uint64_t score_ms; /* As of `late_ms`. */
-    uint64_t late_ms;  /* When the last late wait ended. */
-    /* Since the score was last 0: */
-    uint64_t began_ms;
-    uint64_t longest_ms;
-    uint32_t wait_count;
+    uint64_t score_ms;  /* As of `scored_ms`, */
+    uint64_t scored_ms; /* when the last wait ended that has counted. */
+    uint64_t late_ms;   /* The same for any late wait. */
 };
 
 struct node_timing {
     struct lateness lateness;
     uint64_t base_ms;      /* The shortest round trip; 0: unknown. */
+    uint64_t progress_ms;  /* See lateness_note_progress. */
     uint64_t explained_ms; /* When the log file last named it as sick. */
     uint64_t vouched_ms;   /* See node_vouched_ms. */
+    uint64_t cleared_ms;   /* See node_cleared_ms. */
     uint64_t minority_ms; /* Since when it has reported that it lacks a majority; 0: it does not. */
 };
 

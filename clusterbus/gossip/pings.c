@@ -66,10 +66,27 @@ static void drop_stale_link(struct bus *bus, struct node *node) {
     struct link *link = node->out_link;
     uint64_t timeout_ms = bus->config.node_timeout_ms;
     if (link == NULL || !node_has_open_ping(node)) return;
-    /* Closing a link loses the message that is being sent, so progress earns a whole node timeout. */
+    /* Closing a link loses the message that is being sent, so progress earns a whole node timeout.
+     * A new link carries a ping. If it is this node that can't receive, a lost node must have time to
+     * find it silent. */
+    bool is_lost = link->is_connected && node_contact(bus, node) == CONTACT_LOST;
     if (bus->now_ms - later_of(node->liveness.ping_sent_ms, link->received_ms) > timeout_ms / 2 &&
-        bus->now_ms - later_of(link->created_ms, link->progress_ms) > timeout_ms)
+        bus->now_ms - later_of(link->created_ms, link->progress_ms) >
+            timeout_ms * (is_lost ? 2 : 1))
         link_end(bus, link, false);
+}
+
+/* TCP repeats a connection attempt only after seconds, so it may miss the end of a cut that is shorter
+ * than the node timeout. An attempt is replaced when it has taken longer than the time that is left
+ * until the node would be suspected: a path that slow could not deliver a pong in time anyway. */
+static void dial_before_timeout(struct bus *bus, struct node *node) {
+    struct link *link = node->out_link;
+    if (link == NULL || link->is_connected || node_state(node) != NODE_ALIVE) return;
+    uint64_t due_ms =
+        later_of(node_pinged_ms(node), node_packet_ms(node)) + bus->config.node_timeout_ms;
+    if (bus->now_ms >= due_ms || bus->now_ms - link->created_ms < due_ms - bus->now_ms) return;
+    link_end(bus, link, false);
+    link_dial(bus, node);
 }
 
 /* ---- Fast pings and alerts ---- */
@@ -155,7 +172,7 @@ bool pings_need_full_size(const struct bus *bus, const struct link *link) {
 static bool may_be_stalled_by_size(const struct bus *bus, const struct node *node) {
     uint64_t timeout_ms = bus->config.node_timeout_ms;
     uint64_t waited_ms = bus->now_ms - node->liveness.ping_sent_ms;
-    return node_is_late(bus, node) && node_state(node) != NODE_FAILED &&
+    return node_has_late_ping(bus, node) && node_state(node) != NODE_FAILED &&
            waited_ms > timeout_ms / 8 && waited_ms < timeout_ms * FULL_SIZE_TIMEOUTS;
 }
 
@@ -221,6 +238,7 @@ void pings_run(struct bus *bus, struct node *node, bool is_urgent) {
     if (node == bus->myself || node_is(node, BUS_NODE_HANDSHAKE)) return;
     if (!node_is(node, BUS_NODE_NOADDR)) {
         drop_stale_link(bus, node);
+        dial_before_timeout(bus, node);
         handshake_repeat_meet(bus, node);
         if ((is_urgent || (!node_has_open_ping(node) && is_ping_due(bus, node))) &&
             node_is_connected(node)) {

@@ -29,8 +29,11 @@ bool witnesses_suffice(const struct bus *bus, const struct witnesses *agreeing) 
     return votes * 2 > total || agreeing->count > WITNESSES_MAX * 3 / 4;
 }
 
-/* A witness begins to watch later than the replica, so it needs a lower score. */
-bool witness_finds_impaired(const struct bus *bus, const struct node *primary) {
-    return node_lacks_majority_ms(bus, primary) > 0 ||
-           node_seems_impaired(bus, primary, bus->config.node_timeout_ms / 2);
+/* A primary that has lacked a majority for a node timeout is silent for that majority too. */
+uint64_t witness_report(const struct bus *bus, const struct node *primary) {
+    uint64_t minority_ms = node_lacks_majority_ms(primary);
+    if (node_state(primary) != NODE_ALIVE || minority_ms > bus->config.node_timeout_ms)
+        return WIRE_DATA_PRIMARY_IS_IMPAIRED | WIRE_DATA_PRIMARY_IS_CUT_OFF;
+    bool is_impaired = minority_ms > 0 || node_grade(bus, primary) >= GRADE_OFTEN_LATE;
+    return is_impaired ? WIRE_DATA_PRIMARY_IS_IMPAIRED : 0;
 }

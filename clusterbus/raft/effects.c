@@ -28,6 +28,7 @@ void raft_send(struct raft *raft, const struct raft_id *to, struct raft_message 
     message->to_file_id = to->file_id;
     struct raft_effect *effect = raft_add_effect(raft, RAFT_EFFECT_SEND);
     effect->node = to->node;
+    effect->has_payload = message->data.len > 0 || message->type == RAFT_MESSAGE_SNAPSHOT;
     raft_message_encode(message, &effect->bytes);
 }
 

@@ -1,4 +1,9 @@
-/* Pre-votes and votes. */
+/* Pre-votes and votes.
+ *
+ * An fsync may take longer than the election timeout. Three rules let an election finish anyway:
+ * a candidate announces its term while it waits for its disk, so that no rival splits the votes; a
+ * server whose vote is not durable yet refuses pre-votes; and late votes count until the next term.
+ */
 #include "clusterbus/raft/raft_internal.h"
 #include "server/base/check.h"
 
@@ -18,22 +23,21 @@ static void request_vote(struct raft *raft, const struct raft_id *voter) {
 }
 
 /* Returns whether a majority has granted its vote. */
-static bool count_grant(struct raft *raft, const struct raft_id *from) {
+static bool count_grant(const struct raft *raft, uint32_t *grants, const struct raft_id *from) {
     const struct raft_voters *voters = &raft->stored.entries.voters;
-    if (raft_voters_has(voters, from))
-        raft->election.grants |= 1u << raft_voters_find(voters, &from->node);
-    return raft_voters_is_majority(voters, raft->election.grants);
+    if (raft_voters_has(voters, from)) *grants |= 1u << raft_voters_find(voters, &from->node);
+    return raft_voters_is_majority(voters, *grants);
 }
 
 /* Returns whether the server's own vote is a majority. */
-static bool request_votes(struct raft *raft) {
+static bool request_votes(struct raft *raft, uint32_t *grants) {
     const struct raft_voters *voters = &raft->stored.entries.voters;
     for (uint32_t i = 0; i < voters->count; i++)
         if (!node_id_equal(&voters->ids[i].node, &raft->config.node))
             request_vote(raft, &voters->ids[i]);
-    raft->election.grants = 0;
+    *grants = 0;
     raft_reset_election_timer(raft);
-    return count_grant(raft, &raft->stored.myself);
+    return count_grant(raft, grants, &raft->stored.myself);
 }
 
 /* The candidate requests votes once its own vote is durable. */
@@ -41,7 +45,27 @@ static void become_candidate(struct raft *raft) {
     raft_become_follower(raft, raft->stored.term + 1);
     raft_store_vote(raft, raft->stored.term, &raft->stored.myself);
     raft->role = RAFT_CANDIDATE;
-    raft->election.grants = 0;
+    raft->election.has_requested_votes = false;
+    raft->election.announce_at_ms = raft->now_ms + raft->config.heartbeat_ms;
+}
+
+/* The announcement is a refused vote, which only passes on the term. */
+void raft_election_announce_if_due(struct raft *raft) {
+    const struct raft_voters *voters = &raft->stored.entries.voters;
+    if (raft->role != RAFT_CANDIDATE || raft_is_vote_durable(raft) ||
+        raft->now_ms < raft->election.announce_at_ms)
+        return;
+    raft->election.announce_at_ms = UINT64_MAX;
+    for (uint32_t i = 0; i < voters->count; i++)
+        if (!node_id_equal(&voters->ids[i].node, &raft->config.node))
+            raft_send(raft, &voters->ids[i],
+                      &(struct raft_message){.type = RAFT_MESSAGE_VOTE_REPLY});
+}
+
+/* Gives another server's election time to begin. */
+static void postpone_election(struct raft *raft) {
+    raft->election.starts_at_ms =
+        raft_max(raft->election.starts_at_ms, raft->now_ms + raft->config.election_ms);
 }
 
 static bool may_campaign(const struct raft *raft) {
@@ -72,10 +96,11 @@ void raft_election_start_if_due(struct raft *raft) {
         forget_silent_leader(raft);
         return;
     }
+    if (raft->role == RAFT_FOLLOWER) raft->election.has_requested_votes = false;
     raft->role = RAFT_PRE_CANDIDATE;
     raft->follower.leader = (struct raft_id){0};
     raft->election.serial++;
-    if (request_votes(raft)) become_candidate(raft);
+    if (request_votes(raft, &raft->election.pre_votes)) become_candidate(raft);
 }
 
 /* All voters may notice a lost leader at once, so their elections are staggered. */
@@ -97,7 +122,13 @@ static void reply_to(struct raft *raft, const struct raft_id *candidate, bool is
 }
 
 void raft_election_on_vote_durable(struct raft *raft) {
-    if (raft->role == RAFT_CANDIDATE && request_votes(raft)) raft_become_leader(raft);
+    // The timer may have expired during a slow write, and the term's candidate may be as slow.
+    if (raft->now_ms - raft->storage.started_ms > raft->config.heartbeat_ms &&
+        raft->election.leaderless_terms > 0)
+        raft_reset_election_timer(raft);
+    raft->election.has_requested_votes = raft->role == RAFT_CANDIDATE;
+    if (raft->role == RAFT_CANDIDATE && request_votes(raft, &raft->election.votes))
+        raft_become_leader(raft);
     if (raft->follower.is_vote_reply_pending) {
         raft->follower.is_vote_reply_pending = false;
         raft_reset_election_timer(raft);
@@ -122,10 +153,13 @@ static bool has_live_leader(const struct raft *raft) {
 void raft_election_on_request(struct raft *raft, const struct raft_id *from,
                               const struct raft_message *request) {
     if (request->is_pre_vote) {
-        bool may_grant = !has_live_leader(raft) && !raft->storage.is_failing;
+        bool is_voting = raft->stored.vote.file_id != 0 && !raft_is_vote_durable(raft) &&
+                         raft->election.leaderless_terms > 0;
+        bool may_grant = !has_live_leader(raft) && !raft->storage.is_failing && !is_voting;
         bool is_granted = may_grant && is_up_to_date(raft, request);
         if (may_grant && !is_granted && raft->election.leaderless_terms == 0)
             raft_election_start_soon(raft); // This server is the better candidate.
+        if (is_granted) postpone_election(raft);
         reply_to(raft, from, true, request->serial, is_granted);
         return;
     }
@@ -135,15 +169,21 @@ void raft_election_on_request(struct raft *raft, const struct raft_id *from,
     raft->follower.is_vote_reply_pending = true;
 }
 
+/* This includes a candidate whose timeout has expired, and that has begun the next pre-vote. */
+static bool awaits_votes(const struct raft *raft) {
+    return (raft->role == RAFT_CANDIDATE || raft->role == RAFT_PRE_CANDIDATE) &&
+           raft->election.has_requested_votes;
+}
+
 void raft_election_on_reply(struct raft *raft, const struct raft_id *from,
                             const struct raft_message *reply) {
     if (!reply->is_accepted) return;
     if (reply->is_pre_vote) {
         if (raft->role == RAFT_PRE_CANDIDATE && reply->serial == raft->election.serial &&
-            count_grant(raft, from))
+            count_grant(raft, &raft->election.pre_votes, from))
             become_candidate(raft);
-    } else if (raft->role == RAFT_CANDIDATE && raft_is_vote_durable(raft) &&
-               count_grant(raft, from)) {
+    } else if (awaits_votes(raft) && count_grant(raft, &raft->election.votes, from)) {
+        raft->role = RAFT_CANDIDATE;
         raft_become_leader(raft);
     }
 }

@@ -52,7 +52,7 @@ static void append(struct raft *raft, enum raft_entry_kind kind, struct bytes da
 
 void raft_become_leader(struct raft *raft) {
     ASSERT(raft->role == RAFT_CANDIDATE && raft_is_vote_durable(raft)); // R3
-    ASSERT(raft_voters_is_majority(&raft->stored.entries.voters, raft->election.grants));
+    ASSERT(raft_voters_is_majority(&raft->stored.entries.voters, raft->election.votes));
     raft->role = RAFT_LEADER;
     raft->election.leaderless_terms = 0;
     append(raft, RAFT_ENTRY_EMPTY, BYTES_LITERAL(""));

@@ -271,6 +271,7 @@ enum status raft_step(struct raft *raft, const struct raft_input *input, struct 
     raft->out = out;
     enum status status = handle(raft, input);
     raft_election_start_if_due(raft);
+    raft_election_announce_if_due(raft);
     if (raft->role == RAFT_LEADER)
         raft_leader_advance(raft, input->type == RAFT_INPUT_MESSAGE ? &input->node : NULL);
     raft_storage_start_write(raft);

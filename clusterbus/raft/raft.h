@@ -120,6 +120,7 @@ struct raft_effect {
     enum raft_effect_type type;
     struct node_id node;
     uint64_t index;
+    bool has_payload;    /* SEND: the message has entries, a command or a snapshot. */
     struct buffer bytes; /* The caller may take it, and leave an empty buffer. */
 };
 

@@ -49,7 +49,10 @@ struct raft_follower {
 struct raft_election {
     uint64_t starts_at_ms;
     uint64_t serial;           /* Of the pre-vote. */
-    uint32_t grants;           /* A bit for each voter, by its index in the set. */
+    uint32_t pre_votes;        /* A bit for each voter, by its index in the set. */
+    uint32_t votes;            /* The same. */
+    bool has_requested_votes;  /* In this term, and it has not been a follower since. */
+    uint64_t announce_at_ms;   /* When a candidate that waits for its disk announces its term. */
     uint32_t leaderless_terms; /* Consecutive terms without a leader. */
 };
 
@@ -66,6 +69,7 @@ struct raft_storage {
     struct raft_mark written; /* Includes the pending write. */
     struct raft_mark durable;
     bool is_writing, is_failing, needs_new_file;
+    uint64_t started_ms; /* Of the last write. */
     uint64_t retry_at_ms;
 };
 
@@ -158,5 +162,6 @@ void raft_election_on_reply(struct raft *raft, const struct raft_id *from,
                             const struct raft_message *reply);
 void raft_election_on_no_log(struct raft *raft, const struct raft_id *from);
 void raft_election_on_vote_durable(struct raft *raft);
+void raft_election_announce_if_due(struct raft *raft);
 void raft_election_start_soon(struct raft *raft);
 void raft_election_start_if_due(struct raft *raft);

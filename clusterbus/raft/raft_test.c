@@ -236,6 +236,22 @@ Test(raft, a_leader_changes_no_voters_before_it_has_committed) {
     cr_assert_eq(test_toggle(cluster, leader, test_id(cluster, 0)), STATUS_OK);
 }
 
+Test(raft, an_election_waits_for_disks_that_are_slower_than_its_timeout) {
+    start(3, 3);
+    uint64_t term = raft_stored_view(cluster->nodes[1].raft)->term;
+    cluster->nodes[2].is_disk_stalled = true;
+    test_crash(cluster, 0);
+    test_step(cluster, 2,
+              (struct raft_input){.type = RAFT_INPUT_LINK_DOWN, .node = cluster->nodes[0].id});
+    test_step(cluster, 1,
+              (struct raft_input){.type = RAFT_INPUT_LINK_DOWN, .node = cluster->nodes[0].id});
+    test_run(cluster, 10 * TEST_ELECTION_MS);
+    cluster->nodes[2].is_disk_stalled = false;
+    test_run(cluster, TEST_ELECTION_MS);
+    cr_assert_geq(test_leader(cluster), 1);
+    cr_assert_eq(raft_stored_view(cluster->nodes[1].raft)->term, term + 1);
+}
+
 Test(raft, a_leader_that_removes_itself_finishes_that_after_a_partition) {
     start(2, 2);
     test_isolate(cluster, 1, true);

@@ -63,6 +63,7 @@ void raft_storage_start_write(struct raft *raft) {
     storage->written = mark;
     storage->needs_new_file = false;
     storage->is_writing = true;
+    storage->started_ms = raft->now_ms;
 }
 
 void raft_storage_end_write(struct raft *raft, bool is_durable) {

@@ -346,6 +346,16 @@ void wire_swap_ports(uint8_t *packet) {
         swap_u16(entry + 94, entry + 100);
 }
 
+uint64_t wire_peek_current_epoch(struct bytes packet) {
+    bool is_light;
+    wire_peek_type(packet, &is_light);
+    return is_light && !wire_is_packed(packet) ? 0 : wire_get_u64(packet.data + AT_CURRENT_EPOCH);
+}
+
+void wire_set_current_epoch(uint8_t *packet, uint64_t epoch) {
+    wire_put_u64(packet + AT_CURRENT_EPOCH, epoch);
+}
+
 uint8_t *wire_put_gossip(uint8_t *out, const struct wire_gossip *entry) {
     memset(out, 0, WIRE_GOSSIP_SIZE);
     memcpy(out, entry->id.text, NODE_ID_LENGTH);

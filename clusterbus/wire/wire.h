@@ -101,22 +101,23 @@ enum wire_extension_type {
 };
 
 /* The state of the sender's data (specification 10). Release 0.4.0 also sets 0x08 to 0x40 and
- * 0x400, so these bits must not be reused. */
+ * 0x400, and 0.8.0 sets 0x20000, so these bits must not be reused. */
 enum wire_data_flag {
-    WIRE_DATA_IS_EMPTY = 0x01,        /* A replica without a link has no keys. */
-    WIRE_DATA_IS_UNDECIDED = 0x02,    /* A restarted primary that does not serve yet. */
-    WIRE_DATA_CHOOSES_YOU = 0x04,     /* That primary asks the receiver to take over. */
-    WIRE_DATA_HAS_STOPPED = 0x80,     /* A primary's last packet after a clean stop. */
-    WIRE_DATA_IS_STOPPING = 0x100,    /* A replica asks its primary to store their offset. */
-    WIRE_DATA_IS_OUT_OF_SYNC = 0x200, /* A replica may lack writes that an ended log confirmed. */
-    WIRE_DATA_LACKS_INDEXES = 0x800,  /* The sender could not answer queries yet. */
+    WIRE_DATA_IS_EMPTY = 0x01,          /* A replica without a link has no keys. */
+    WIRE_DATA_IS_UNDECIDED = 0x02,      /* A restarted primary that does not serve yet. */
+    WIRE_DATA_CHOOSES_YOU = 0x04,       /* That primary asks the receiver to take over. */
+    WIRE_DATA_HAS_STOPPED = 0x80,       /* A primary's last packet after a clean stop. */
+    WIRE_DATA_IS_STOPPING = 0x100,      /* A replica asks its primary to store their offset. */
+    WIRE_DATA_IS_OUT_OF_SYNC = 0x200,   /* A replica may lack writes that an ended log confirmed. */
+    WIRE_DATA_LACKS_INDEXES = 0x800,    /* The sender could not answer queries yet. */
+    WIRE_DATA_REFUSES_WRITES = 0x40000, /* As a primary it would, because of its disk. */
     /* The rest belong to specification 4.9 and 6.11. */
-    WIRE_DATA_HAS_SPARE_CAPACITY = 0x1000, /* If this primary is late, load is not the reason. */
-    WIRE_DATA_LACKS_MAJORITY = 0x2000,     /* This primary does not serve for that reason. */
+    WIRE_DATA_MAY_HAND_OVER = 0x1000,  /* If this primary is late, a handover may help. */
+    WIRE_DATA_LACKS_MAJORITY = 0x2000, /* This primary does not serve for that reason. */
     WIRE_DATA_DOUBTS_PRIMARY = 0x4000, /* This replica asks the receiver to watch its primary. */
     WIRE_DATA_PRIMARY_IS_IMPAIRED = 0x8000, /* The answer: the sender finds the same defect. */
     WIRE_DATA_WANTS_FULL_SIZE = 0x10000,    /* Some heartbeats to the sender must not be packed. */
-    WIRE_DATA_PRIMARY_HARDLY_ANSWERS = 0x20000, /* With IS_IMPAIRED: it is close to silent. */
+    WIRE_DATA_PRIMARY_IS_CUT_OFF = 0x80000, /* With IS_IMPAIRED: the defect is silence. */
 };
 
 /* Sent within a shard, and to other nodes while a flag is set. Each field takes 8 bytes. */
@@ -280,6 +281,9 @@ bool wire_has_ids(struct bytes packet);
 void wire_withhold_ids(uint8_t *packet);
 /* Exchanges `port` and `other_port` in the header and the gossip of a valid, unpacked heartbeat. */
 void wire_swap_ports(uint8_t *packet);
+/* The current epoch of a valid packet, which may be packed; 0 if its header is light and has none. */
+uint64_t wire_peek_current_epoch(struct bytes packet);
+void wire_set_current_epoch(uint8_t *packet, uint64_t epoch); /* The packet has one. */
 
 /* The bitmap of slots is most of a PING or a PONG. This replaces it, in place, with the number of
  * its edges and each edge: the first slot of a range, or the first after it. All have two bytes.

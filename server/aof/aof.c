@@ -29,8 +29,8 @@ void aof_set_state(struct aof *aof, enum aof_state state) {
     STORAGE_INVARIANT(5, state != AOF_ON ||
                              !aof_is_marked_outdated(aof, aof->manifest.increment_sequence));
     pthread_mutex_lock(&aof->file_lock); // The log's thread may be noting a failure.
+    if (!aof_lacks_base(aof)) atomic_store(&aof->base_progress_ms, clock_monotonic_ms());
     atomic_store(&aof->state, state);
-    aof_apply_refusal(aof);
     pthread_mutex_unlock(&aof->file_lock);
     aof_apply_sync(aof);
 }
@@ -38,12 +38,7 @@ void aof_set_state(struct aof *aof, enum aof_state state) {
 void aof_note_failed_base(struct aof *aof) {
     ASSERT_PARKED();
     atomic_store(&aof->is_scheduled, true);
-    if (aof_state_of(aof) != AOF_STARTING) return;
-    pthread_mutex_lock(&aof->file_lock);
-    snprintf(aof->error_text, sizeof(aof->error_text),
-             "MISCONF Errors writing to the AOF file: its first base can't be written");
-    pthread_mutex_unlock(&aof->file_lock);
-    aof_set_state(aof, AOF_REBUILDING);
+    if (aof_state_of(aof) == AOF_STARTING) aof_set_state(aof, AOF_REBUILDING);
 }
 
 /* -- life -- */
@@ -58,6 +53,7 @@ struct aof *aof_create(const struct aof_create_options *options) {
     aof->folder = aof->file = -1;
     aof->last_seconds = -1;
     aof->gate_limit = UINT64_MAX;
+    aof->baseless_era = UINT64_MAX - 1; // No log has this era.
     ledger_charge_buffer(LEDGER_AOF, &aof->pending);
     mutex_init(&aof->manifest_lock, LOCK_AOF_MANIFEST);
     mutex_init(&aof->file_lock, LOCK_AOF_FILE);
@@ -228,15 +224,16 @@ static void turn_off(struct aof *aof) {
 
 /* The journal's log is open in each of these states, so that every write has a position to wait for.
  * Its bytes are dropped until a scan begins. False: no rewrite could be started or scheduled. */
-static bool wait_for_base(struct aof *aof, enum aof_state state) {
+static bool wait_for_base(struct aof *aof, enum aof_state state, const struct aof_dump *dump) {
     if (aof_state_of(aof) == AOF_OFF) journal_open_log(aof->journal);
+    atomic_store(&aof->not_before_ms, 0); // The delay after failed rewrites may be an hour.
     aof_set_state(aof, state);
-    return aof_rewrite_start_first(aof);
+    return aof_rewrite_start_first(aof, dump);
 }
 
 static bool turn_on(struct aof *aof) {
     if (!aof_start_thread(aof)) return false;
-    if (wait_for_base(aof, AOF_AWAITING_BASE)) return true;
+    if (wait_for_base(aof, AOF_AWAITING_BASE, NULL)) return true;
     turn_off(aof);
     return false;
 }
@@ -246,7 +243,7 @@ bool aof_start_waiting(struct aof *aof, bool is_as_dump) {
     exclusive_begin(aof->made_of.exclusive, NULL);
     journal_stamp_log(aof->journal, aof->options->has_timestamps);
     if (is_as_dump) aof->base_needs |= AOF_BASE_COPIES_DUMP;
-    if (!wait_for_base(aof, AOF_STARTING)) aof_note_failed_base(aof);
+    if (!wait_for_base(aof, AOF_STARTING, NULL)) aof_note_failed_base(aof);
     exclusive_end(aof->made_of.exclusive, NULL);
     thread_group_wait(&aof->threads);
     exclusive_begin(aof->made_of.exclusive, NULL);
@@ -266,14 +263,16 @@ static void abandon_files(struct aof *aof) {
     atomic_store(&aof->is_scheduled, true);
 }
 
-void aof_begin_anew(struct aof *aof, bool is_dumped) {
+void aof_begin_anew(struct aof *aof, const struct aof_dump *dump) {
     ASSERT_PARKED();
     if (aof_is_on(aof)) close_log(aof);
     // The old offsets belong to another history, also if the log is switched on later.
     atomic_store(&aof->written_offset, 0);
     atomic_store(&aof->synced_offset, 0);
-    if (is_dumped) aof_recency_adopt_dump(aof);
-    if (aof_is_on(aof) && !wait_for_base(aof, AOF_AWAITING_BASE)) aof_note_failed_base(aof);
+    if (dump != NULL) aof_recency_adopt_dump(aof);
+    if (!aof_is_on(aof) || wait_for_base(aof, AOF_AWAITING_BASE, dump)) return;
+    aof_note_failed_base(aof);
+    aof_note_overdue_base(aof);
 }
 
 void aof_note_role(struct aof *aof) {
@@ -346,6 +345,9 @@ static void start_on_thread(void *arg) {
 
 void aof_tick(struct aof *aof, uint64_t monotonic_ms) {
     enum { RETRY_MS = 1000 };
+    if (aof_state_of(aof) == AOF_AWAITING_BASE && !atomic_load(&aof->is_base_overdue) &&
+        monotonic_ms > atomic_load(&aof->base_progress_ms) + BASE_STALL_MS)
+        aof_note_overdue_base(aof);
     if (atomic_load(&aof->is_rewriting) || monotonic_ms < atomic_load(&aof->not_before_ms)) return;
     bool is_due = atomic_load(&aof->is_scheduled) || aof_has_failed(aof, AOF_FAILED_SYNC) ||
                   (aof_state_of(aof) == AOF_ON && has_grown(aof));

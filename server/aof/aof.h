@@ -11,7 +11,9 @@
  *
  * A log that was switched on *waits* until its first base is listed. If the process ends before that,
  * the next start loads what was saved last: the dump file, or the older log. *Marks* record which
- * that is (aof_recency.c). enum aof_state says what a write can rely on in each state.
+ * that is (aof_recency.c). enum aof_state says what a write can rely on in each state. With
+ * appendfsync always, replies wait for that base only until it is *overdue*: an attempt has failed, or
+ * makes no progress. Writes then get errors, and the base is tried again every few seconds.
  *
  * A failed fsync is never retried. Writes are refused, and the log waits for a new base, which is
  * written from memory (adr/0071).
@@ -138,10 +140,19 @@ uint64_t aof_offset_after_loaded(const struct aof *aof);
 
 /* -- while it runs -- */
 
-/* Called when a full synchronisation has replaced the data: the log starts anew, waiting. With
- * `is_dumped` the dump file has the new data, and no later start loads the old log instead.
+/* The dump file that a full synchronisation has received and loaded. */
+struct aof_dump {
+    int folder;
+    const char *name;
+    uint64_t inode;
+    bool has_skipped; /* Some of its data was not loaded. */
+};
+
+/* Called when a full synchronisation has replaced the data: the log starts anew, waiting. With `dump`
+ * (borrowed; may be NULL) the dump file has the new data, and no later start loads the old log instead.
+ * If the disk is short of room for a second copy, that file is moved into the log as its base.
  * Everything is parked. */
-void aof_begin_anew(struct aof *aof, bool is_dumped);
+void aof_begin_anew(struct aof *aof, const struct aof_dump *dump);
 
 /* The node's role has changed. The world is stopped. */
 void aof_note_role(struct aof *aof);
@@ -159,8 +170,15 @@ bool aof_try_note_history(struct aof *aof, const struct history_note *note, uint
 /* Writes what the journal has now, without waiting for an fsync. For changes outside a worker's turn. */
 void aof_flush(struct aof *aof);
 
-/* Starts rewrites that are due. The node's loop calls it once a cron period. */
+/* Starts rewrites that are due, and notices a first base that stalls. The node's loop calls it once a cron period. */
 void aof_tick(struct aof *aof, uint64_t monotonic_ms);
+
+/* True if a primary in this state refuses writes because of the log. A replica may still apply its
+ * stream and answer PING. Any thread; reads only atomics. */
+bool aof_refuses_writes(const struct aof *aof);
+/* The same for every cause of MISCONF, including a failed save: whether this node would refuse writes
+ * because of its disk if it were a primary now. */
+bool aof_disk_refuses_writes(const struct aof *aof);
 
 /* The MISCONF error text while ADMISSION_LOG_ERROR is set. */
 const char *aof_error_text(const struct aof *aof);

@@ -45,10 +45,66 @@ static uint64_t unwritten_max(void) {
 /* -- errors that can't be handled --
  *
  * With always the process exits: the change is in memory and perhaps on replicas, so an error reply
- * would be false. */
+ * would be false. No acknowledged write relies on the increment of a first base, so its failure only
+ * fails that base. */
+
+static bool is_primary(const struct aof *aof) {
+    return (dispatcher_admission(aof->dispatcher) & ADMISSION_REPLICA) == 0;
+}
+
+static bool has_given_up_waiting(const struct aof *aof) {
+    return aof_syncs_always(aof) &&
+           (atomic_load(&aof->is_base_overdue) || aof_state_of(aof) == AOF_REBUILDING);
+}
+
+bool aof_refuses_writes(const struct aof *aof) {
+    return aof_is_broken(aof) || has_given_up_waiting(aof);
+}
+
+bool aof_disk_refuses_writes(const struct aof *aof) {
+    return aof_refuses_writes(aof) ||
+           (dispatcher_admission(aof->dispatcher) & ADMISSION_DISK_ERROR) != 0;
+}
+
+/* gate_lock is held. */
+static void apply_refusal_locked(struct aof *aof) {
+    bool has_given_up = has_given_up_waiting(aof);
+    dispatcher_set_admission(aof->dispatcher, ADMISSION_LOG_ERROR,
+                             aof_is_broken(aof) || (has_given_up && is_primary(aof)));
+    network_fail_gate(aof->network, has_given_up);
+}
 
 void aof_apply_refusal(struct aof *aof) {
-    dispatcher_set_admission(aof->dispatcher, ADMISSION_LOG_ERROR, aof_refuses_writes(aof));
+    pthread_mutex_lock(&aof->gate_lock);
+    apply_refusal_locked(aof);
+    pthread_mutex_unlock(&aof->gate_lock);
+}
+
+void aof_note_overdue_base(struct aof *aof) {
+    pthread_mutex_lock(&aof->gate_lock);
+    bool is_news = aof_lacks_base(aof) && !atomic_exchange(&aof->is_base_overdue, true);
+    apply_refusal_locked(aof);
+    pthread_mutex_unlock(&aof->gate_lock);
+    if (is_news && aof_syncs_always(aof))
+        log_warning("The first base of the append-only file has failed or makes no progress. With "
+                    "appendfsync always, a primary refuses writes until it is written.");
+}
+
+static bool do_replies_rely_on_files(const struct aof *aof) {
+    return policy_of(aof) == AOF_SYNC_ALWAYS && !aof_lacks_base(aof);
+}
+
+static NORETURN void exit_unsynced(const char *reason) {
+    log_warning("Can't persist AOF for fsync error when the AOF fsync policy is 'always': %s. "
+                "Exiting...",
+                reason);
+    _exit(1);
+}
+
+void aof_exit_if_unsynced(struct aof *aof) {
+    if (!do_replies_rely_on_files(aof) || !aof_has_failed(aof, AOF_FAILED_SYNC)) return;
+    aof_flag_set(aof, AOF_FLAG_UNSYNCED, true);
+    exit_unsynced("it failed while the first base was being listed");
 }
 
 static void note_error(struct aof *aof, enum aof_failure failure, int error) {
@@ -78,12 +134,8 @@ static void fail_sync(struct aof *aof, uint64_t era, int error) {
     pthread_mutex_lock(&aof->file_lock);
     bool is_open = era == aof->closed_count;
     if (!is_open || aof_state_of(aof) == AOF_ON) aof_flag_set(aof, AOF_FLAG_UNSYNCED, true);
-    if (policy_of(aof) == AOF_SYNC_ALWAYS || is_draining(aof)) {
-        log_warning("Can't persist AOF for fsync error when the AOF fsync policy is 'always': %s. "
-                    "Exiting...",
-                    strerror(error));
-        _exit(1);
-    }
+    bool had_base = is_open ? !aof_lacks_base(aof) : era != aof->baseless_era;
+    if (had_base && (aof_syncs_always(aof) || is_draining(aof))) exit_unsynced(strerror(error));
     // The delay after failed rewrites may be an hour.
     if (is_open && aof_state_of(aof) != AOF_REBUILDING) atomic_store(&aof->not_before_ms, 0);
     if (is_open) note_error(aof, AOF_FAILED_SYNC, error);
@@ -94,7 +146,8 @@ static void fail_sync(struct aof *aof, uint64_t era, int error) {
 }
 
 const char *aof_error_text(const struct aof *aof) {
-    return aof->error_text;
+    if (aof->error_text[0] != '\0' && aof_is_broken(aof)) return aof->error_text;
+    return "MISCONF Errors writing to the AOF file: its first base can't be written";
 }
 
 /* -- writing; file_lock is held -- */
@@ -130,7 +183,7 @@ static void complain(struct aof *aof, size_t done, int error) {
 
 static bool fail_write(struct aof *aof, size_t done, int error) {
     complain(aof, done, error);
-    if (policy_of(aof) == AOF_SYNC_ALWAYS) {
+    if (do_replies_rely_on_files(aof)) {
         log_warning("Can't recover from AOF write error when the AOF fsync policy is 'always'. "
                     "Exiting...");
         _exit(1);
@@ -393,7 +446,7 @@ static void look_after(struct aof *aof) {
         while (journal_log_position(aof->journal) != atomic_load(&aof->synced)) {
             commit_group(aof);
             if (!may_sync(aof) || policy_of(aof) != AOF_SYNC_ALWAYS ||
-                aof_has_failed(aof, AOF_FAILED_SYNC))
+                aof_has_failed(aof, AOF_FAILED_WRITE | AOF_FAILED_SYNC))
                 break;
         }
     } else {
@@ -500,8 +553,7 @@ static void write_up_to(struct aof *aof, uint64_t position) {
  * given up as after a failed fsync: aof_tick drops the buffer and starts the log anew. */
 static COLD void give_up_at_bound(struct aof *aof, uint64_t unwritten) {
     if (unwritten < pressure_cap(SHARE_AOF_GIVE_UP, UINT64_MAX) ||
-        aof_has_failed(aof, AOF_FAILED_SYNC) ||
-        (dispatcher_admission(aof->dispatcher) & ADMISSION_REPLICA) == 0)
+        aof_has_failed(aof, AOF_FAILED_SYNC) || is_primary(aof))
         return;
     if ((atomic_fetch_or(&aof->failed, AOF_FAILED_SYNC) & AOF_FAILED_SYNC) != 0) return;
     atomic_store(&aof->not_before_ms, 0);
@@ -619,6 +671,7 @@ void aof_close_file(struct aof *aof) {
         if (aof->retired[i].reason == AOF_RETIRED_REPLACED) aof->retired[i].reason = reason;
     }
     retire_file(aof, reason);
+    if (aof_lacks_base(aof)) aof->baseless_era = aof->closed_count;
     aof->closed_count++;
     atomic_store(&aof->failed, 0); // The caller applies that with the next state.
     write_pending(aof);            // Drops the bytes of a failed write.
@@ -631,19 +684,20 @@ void aof_apply_sync(struct aof *aof) {
     // While the log is closed no new reply waits for it, whatever the options say.
     enum aof_sync wanted = aof_is_on(aof) ? (enum aof_sync)aof->options->sync : AOF_SYNC_NO;
     bool is_gated = wanted == AOF_SYNC_ALWAYS;
-    bool is_primary = (dispatcher_admission(aof->dispatcher) & ADMISSION_REPLICA) == 0;
     pthread_mutex_lock(&aof->gate_lock);
     // Replies that wait already are released by the last fsync of the closed log.
     if (!aof_is_on(aof) && aof_syncs_always(aof)) aof->drain_position = atomic_load(&aof->written);
     // A replica acknowledges no writes of the stream to clients, so its reads need not wait.
-    if (!is_gated || aof_state_of(aof) != AOF_AWAITING_BASE)
+    if (!is_gated || !aof_lacks_base(aof))
         aof->gate_limit = UINT64_MAX;
-    else if (is_primary && aof->gate_limit == UINT64_MAX)
+    else if (is_primary(aof) && aof->gate_limit == UINT64_MAX)
         aof->gate_limit = journal_log_position(aof->journal);
     bool begins = is_gated && !aof_syncs_always(aof);
     atomic_store(&aof->sync, (int)wanted);
     dispatcher_set_admission(aof->dispatcher, ADMISSION_GATE, is_gated);
     set_gate(aof);
+    if (!aof_lacks_base(aof)) atomic_store(&aof->is_base_overdue, false);
+    apply_refusal_locked(aof);
     bool drains = aof->drain_position != 0;
     pthread_mutex_unlock(&aof->gate_lock);
     if (drains) {

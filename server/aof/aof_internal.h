@@ -14,7 +14,7 @@
 #include "server/rdb/rdb_writer.h"
 #include "server/snapshot/snapshot.h"
 
-/* Dunlin has written the commands that follow, in files that Valkey has begun. */
+/* Dunlin has written the commands that follow, in files that another server has begun. */
 #define AOF_WRITER_ANNOTATION "#WRITER:dunlin"
 
 enum {
@@ -23,6 +23,7 @@ enum {
     /* After this many failures in a row automatic rewrites are delayed. */
     REWRITE_FAILURES_FREE = 3,
     REWRITE_DELAY_MAX_MIN = 60,
+    BASE_STALL_MS = 5000, /* A first base that makes no progress for so long is overdue. */
 };
 
 /* Each state says what an acknowledged write can rely on. It changes while the world is stopped.
@@ -40,7 +41,7 @@ enum aof_state {
     AOF_OFF,
     /* A restart loads the dump or the previous log, and has none of the writes of this state. They go
      * to an increment that no manifest lists yet. WAITAOF confirms none of them, and with appendfsync
-     * always a primary acknowledges none. */
+     * always a primary acknowledges none: their replies wait, until the base is overdue. */
     AOF_AWAITING_BASE,
     /* There are no writes: the start writes a base of the loaded data before it serves clients. */
     AOF_STARTING,
@@ -156,6 +157,8 @@ struct aof {
     pthread_mutex_t gate_lock; /* Covers changes of the gate together with the policy, and these: */
     uint64_t gate_limit;       /* Later positions wait for the first base; UINT64_MAX: none does. */
     uint64_t drain_position;   /* The log was switched off, and replies wait up to here; 0: none. */
+    /* An attempt at the first base has failed or stalled. Stays set until there is a base. */
+    _Atomic bool is_base_overdue;
 
     /* Appending. Covered by file_lock, which is held during a write but never during an fsync. */
     pthread_mutex_t file_lock;
@@ -177,6 +180,7 @@ struct aof {
     struct aof_retired retired[RETIRED_MAX];
     uint32_t retired_count;
     uint64_t closed_count;    /* How often the log was closed. */
+    uint64_t baseless_era;    /* That count before a log without a base was last closed. */
     uint64_t sync_requests;   /* Counts the requests, */
     uint64_t folder_request;  /* the last of which for the folder has this number, */
     uint64_t served_requests; /* and those that are done. */
@@ -206,7 +210,8 @@ struct aof {
     _Atomic uint32_t failures; /* Failures in a row. */
     _Atomic uint64_t not_before_ms;
     _Atomic uint64_t rewrite_began_ms;
-    _Atomic int64_t last_seconds; /* -1: none yet. */
+    _Atomic uint64_t base_progress_ms; /* When a base last grew, or the wait for one began. */
+    _Atomic int64_t last_seconds;      /* -1: none yet. */
     _Atomic uint64_t rewrites;
     _Atomic bool last_failed;
     _Atomic uint64_t current_bytes; /* Size of base and increments. */
@@ -233,7 +238,8 @@ static inline bool aof_has_failed(const struct aof *aof, unsigned failures) {
     return (atomic_load_explicit(&aof->failed, memory_order_acquire) & failures) != 0;
 }
 
-static inline bool aof_refuses_writes(const struct aof *aof) {
+/* True if the files or the state refuse writes in either role. */
+static inline bool aof_is_broken(const struct aof *aof) {
     return atomic_load(&aof->failed) != 0 || aof_state_of(aof) == AOF_REBUILDING;
 }
 
@@ -368,8 +374,13 @@ enum status aof_conversion_run(struct aof_conversion *conversion);
 bool aof_write_out(struct aof *aof);
 /* Appends an annotation, bypassing the journal. False with errno. file_lock is held. */
 bool aof_write_annotation(struct aof *aof, struct bytes line);
-/* Refuses or accepts writes, as aof_refuses_writes says. file_lock is held. */
+/* Refuses or accepts writes, as aof_refuses_writes and the role say. */
 void aof_apply_refusal(struct aof *aof);
+/* If the log lacks its base: no reply waits for that any longer. With appendfsync always, a primary then
+ * refuses writes until there is one. Any thread; it waits neither for the disk nor for the workers. */
+void aof_note_overdue_base(struct aof *aof);
+/* Ends the process if an fsync has failed on files that replies rely on. */
+void aof_exit_if_unsynced(struct aof *aof);
 /* Writes, then fsyncs on the caller's thread. False when either failed, or an earlier fsync has. */
 bool aof_sync_now(struct aof *aof);
 /* Continues the log in the increment `file` (taken), which has that number and length. The log's
@@ -401,8 +412,8 @@ bool aof_read_history(struct aof *aof, struct bytes text);
 /* Starts a rewrite. Everything is parked, except when files must be listed first: then a thread of
  * its own runs. False: one is running, or it can't start, which was logged. */
 bool aof_rewrite_start(struct aof *aof);
-/* Starts the first base of a log that was switched on. Everything is parked. False after a failure,
- * which was logged. */
-bool aof_rewrite_start_first(struct aof *aof);
+/* Starts the first base of a log that was switched on. `dump` has the current data, or is NULL.
+ * Everything is parked. False after a failure, which was logged. */
+bool aof_rewrite_start_first(struct aof *aof, const struct aof_dump *dump);
 /* Aborts the running rewrite. Everything is parked. */
 void aof_rewrite_cancel(struct aof *aof);

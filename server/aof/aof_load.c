@@ -115,6 +115,14 @@ static void note_own_file(const struct load *load) {
     replay_origin_set(load->aof->made_of.modules->dispatcher, REPLAY_ORIGIN_OWN_FILE);
 }
 
+/* The commands that follow don't depend on the server or version that wrote the base. */
+static void note_own_commands(struct load *load) {
+    struct dispatcher *dispatcher = load->aof->made_of.modules->dispatcher;
+    note_writer(load, false);
+    if (replay_origin_get(dispatcher) != REPLAY_ORIGIN_OWN_FILE)
+        replay_origin_set(dispatcher, REPLAY_ORIGIN_UNKNOWN);
+}
+
 static bool is_own_rewrite(const struct load *load, const struct aof_event *event) {
     return load->is_base && bytes_equal_text(event->argv[0], "RESTORE") &&
            strcmp(load->name, load->aof->options->file_prefix) != 0;
@@ -425,7 +433,7 @@ static enum status read_annotation(struct load *load, struct bytes text, uint64_
         databases_read_labels(load->aof->made_of.modules->databases,
                               bytes_from(text, strlen(SLOT_LABEL_ANNOTATION)));
     else if (bytes_equal_text(text, AOF_WRITER_ANNOTATION))
-        note_writer(load, false);
+        note_own_commands(load);
     else if (aof_read_history(load->aof, text))
         note_history(load, text, end);
     else

@@ -84,7 +84,8 @@ static const struct metric aof_rows[] = {
     {.name = "aof_last_write_status",
      .value = OF(is_written),
      .words = is_well,
-     .help = "Whether the last write and fsync of the append-only file succeeded."},
+     .help = "Whether the last write and fsync of the append-only file succeeded, and with "
+             "`appendfsync always` its first base."},
     {.name = "aof_last_cow_size",
      .value = OF(none),
      .unit = UNIT_BYTES,

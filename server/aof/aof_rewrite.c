@@ -10,10 +10,16 @@
  * log, a rewrite leaves a base and an empty increment.
  *
  * A pass writes RDB. When bases are commands, the thread of the rewrite converts the output.
+ *
+ * After a full synchronisation the received dump has the same data as a pass would write. If the disk is
+ * short of room for both, the dump becomes the base. It keeps its own name until the manifest is
+ * durable, so a crash always leaves one of the two.
  */
 #include <errno.h>
 #include <stdio.h>
 #include <string.h>
+#include <sys/stat.h>
+#include <sys/statvfs.h>
 #include <unistd.h>
 
 #include "server/aof/aof_internal.h"
@@ -27,6 +33,7 @@
 #include "server/base/page_cache.h"
 #include "server/base/storage_invariant.h"
 #include "server/base/thread.h"
+#include "server/journal/annotation.h"
 
 enum { PIECE_BYTES = 4 << 20, MINUTE_MS = 60000, NEEDED_RETRY_MAX_S = 5 };
 
@@ -50,6 +57,11 @@ struct aof_rewrite {
     size_t unsynced_bytes;
     uint64_t base_bytes;
     struct snapshot_pass *pass;
+    struct {
+        int folder; /* -1: the base is written by a pass. */
+        char *name;
+        uint64_t inode;
+    } dump; /* The file that the base is a second name of. */
     _Atomic bool is_cancelled;
 
     pthread_mutex_t lock; /* Held by its creator until the thread may run; then for these: */
@@ -60,12 +72,20 @@ struct aof_rewrite {
 
 /* -- the sink -- */
 
+/* With always, a log that is listed with such an increment would end the process. */
+static bool has_increment_failed(const struct aof_rewrite *rewrite) {
+    return rewrite->kind == REWRITE_FIRST && aof_syncs_always(rewrite->aof) &&
+           aof_has_failed(rewrite->aof, AOF_FAILED_WRITE | AOF_FAILED_SYNC);
+}
+
 static enum status write_base(void *state, struct bytes bytes) {
     struct aof_rewrite *rewrite = state;
+    if (has_increment_failed(rewrite)) return STATUS_IO_ERROR;
     if (!disk_write(rewrite->base, bytes, NULL)) {
         log_warning("Write error writing append only file on disk: %s", strerror(errno));
         return STATUS_IO_ERROR;
     }
+    atomic_store(&rewrite->aof->base_progress_ms, clock_monotonic_ms());
     rewrite->base_bytes += bytes.len;
     rewrite->unsynced_bytes += bytes.len;
     if (rewrite->unsynced_bytes < PIECE_BYTES || !rewrite->aof->options->syncs_rewrite_in_pieces)
@@ -122,8 +142,6 @@ static enum status make_increment(struct aof_rewrite *rewrite) {
 
 static enum status make_base(struct aof_rewrite *rewrite) {
     struct aof *aof = rewrite->aof;
-    // Always the same name: what a crash left is overwritten and does not fill the disk.
-    aof_temporary_base_name(aof, rewrite->temporary, sizeof(rewrite->temporary));
     rewrite->base = disk_open(aof->folder, rewrite->temporary, O_WRONLY | O_CREAT | O_TRUNC);
     if (rewrite->base >= 0) return STATUS_OK;
     log_warning("Opening the temp file for AOF rewrite in %s: %s", rewrite->temporary,
@@ -131,8 +149,49 @@ static enum status make_base(struct aof_rewrite *rewrite) {
     return STATUS_IO_ERROR;
 }
 
-/* Everything is parked: from here on changes go to the new increment. */
-static enum status begin_pass(struct aof_rewrite *rewrite) {
+/* Whether a copy of the dump would take more than half of the room that the increments need too. */
+static bool lacks_room_for_copy(const struct aof *aof, const struct stat *dump) {
+    struct statvfs disk;
+    return fstatvfs(aof->folder, &disk) == 0 && disk.f_blocks > 0 &&
+           (uint64_t)disk.f_bavail * disk.f_frsize / 2 < (uint64_t)dump->st_size;
+}
+
+/* Makes the temporary base a second name of the dump. False: a pass must write the base. */
+static bool link_dump(struct aof_rewrite *rewrite, const struct aof_dump *dump) {
+    struct aof *aof = rewrite->aof;
+    struct stat about;
+    if (dump == NULL || dump->has_skipped || rewrite->format != AOF_BASE_RDB ||
+        fstatat(dump->folder, dump->name, &about, 0) != 0 || !lacks_room_for_copy(aof, &about) ||
+        linkat(dump->folder, dump->name, aof->folder, rewrite->temporary, 0) != 0)
+        return false;
+    rewrite->base = disk_open(aof->folder, rewrite->temporary, O_RDONLY);
+    if (rewrite->base >= 0 && fstat(rewrite->base, &about) == 0 && about.st_ino == dump->inode)
+        rewrite->dump.folder = fcntl(dump->folder, F_DUPFD_CLOEXEC, 0);
+    if (rewrite->dump.folder < 0) {
+        if (rewrite->base >= 0) close(rewrite->base);
+        rewrite->base = -1;
+        disk_clean_up(aof->folder, rewrite->temporary);
+        return false;
+    }
+    rewrite->dump.name = bytes_copy_text(bytes_of_text(dump->name));
+    rewrite->dump.inode = dump->inode;
+    rewrite->base_bytes = (uint64_t)about.st_size;
+    rewrite->is_done = true;
+    log_notice("The disk is short of room for a second copy of the data: %s becomes the base of "
+               "the append-only file",
+               dump->name);
+    return true;
+}
+
+/* A base from a pass has these facts in its header. The header of a dump has those of the primary. */
+static void annotate_after_dump(struct aof *aof) {
+    const struct unsharded *unsharded = databases_unsharded(aof->made_of.modules->databases);
+    journal_annotate(aof->journal, AOF_WRITER_ANNOTATION, BYTES_LITERAL(""));
+    journal_annotate(aof->journal, UNSHARDED_ANNOTATION,
+                     bytes_of_text(unsharded_format(unsharded).text));
+}
+
+static enum status begin_scan(struct aof_rewrite *rewrite) {
     struct aof *aof = rewrite->aof;
     bool converts = rewrite->conversion != NULL;
     const struct snapshot_sink sink = {
@@ -142,19 +201,25 @@ static enum status begin_pass(struct aof_rewrite *rewrite) {
         .is_read_at_once = converts,
         .cpus = aof->options->cpus,
     };
+    rewrite->pass = snapshot_begin_base(aof->made_of.modules->snapshotter, &sink);
+    if (rewrite->pass != NULL) return STATUS_OK;
+    // With room for a pass, a thread is missing, which was logged.
+    if (snapshot_has_room(aof->made_of.modules->snapshotter)) return STATUS_IO_ERROR;
+    log_warning("Can't rewrite the append-only file now: too many snapshots are running");
+    return STATUS_BUSY;
+}
+
+/* Everything is parked: from here on changes go to the new increment. */
+static enum status begin_pass(struct aof_rewrite *rewrite) {
+    struct aof *aof = rewrite->aof;
     bool fits = atomic_load(&rewrite->is_cancelled) == false &&
                 (rewrite->kind == REWRITE_OF_LOG) == (aof_state_of(aof) == AOF_ON);
     if (!fits) return STATUS_CLOSED;
     // A change must be in the base or in the new increment, not in both.
     if (rewrite->kind == REWRITE_OF_LOG && !aof_write_out(aof)) return STATUS_IO_ERROR;
     if (rewrite->kind != REWRITE_OFF && !aof_may_begin_file(aof)) return STATUS_BUSY;
-    rewrite->pass = snapshot_begin_base(aof->made_of.modules->snapshotter, &sink);
-    if (rewrite->pass == NULL) {
-        // With room for a pass, a thread is missing, which was logged.
-        if (snapshot_has_room(aof->made_of.modules->snapshotter)) return STATUS_IO_ERROR;
-        log_warning("Can't rewrite the append-only file now: too many snapshots are running");
-        return STATUS_BUSY;
-    }
+    enum status status = rewrite->dump.folder >= 0 ? STATUS_OK : begin_scan(rewrite);
+    if (status != STATUS_OK) return status;
     rewrite->has_begun = true;
     aof_recency_begin_scan(aof, rewrite->kind != REWRITE_OFF);
     if (rewrite->kind == REWRITE_OFF) return STATUS_OK;
@@ -162,12 +227,17 @@ static enum status begin_pass(struct aof_rewrite *rewrite) {
     rewrite->increment = -1;
     if (rewrite->kind == REWRITE_FIRST) atomic_store(&aof->current_bytes, 0);
     journal_forget_log_database(aof->journal);
+    if (rewrite->dump.folder >= 0) annotate_after_dump(aof);
     aof_repeat_history(aof);
     return STATUS_OK;
 }
 
-static enum status prepare(struct aof_rewrite *rewrite) {
-    enum status status = make_base(rewrite);
+static enum status prepare(struct aof_rewrite *rewrite, const struct aof_dump *dump) {
+    // Always the same name, so that what a crash has left does not fill the disk. That file may be a
+    // second name of the dump, and must not be overwritten.
+    aof_temporary_base_name(rewrite->aof, rewrite->temporary, sizeof(rewrite->temporary));
+    aof_drop_temporary_base(rewrite->aof);
+    enum status status = link_dump(rewrite, dump) ? STATUS_OK : make_base(rewrite);
     if (status == STATUS_OK) status = make_increment(rewrite);
     return status;
 }
@@ -247,6 +317,8 @@ static enum status complete(struct aof_rewrite *rewrite) {
         log_warning("Can't fsync the new base of the append-only file: %s", strerror(errno));
         return STATUS_IO_ERROR;
     }
+    if (has_increment_failed(rewrite)) return STATUS_IO_ERROR;
+    atomic_store(&aof->base_progress_ms, clock_monotonic_ms());
     page_cache_drop(rewrite->base, PAGE_CACHE_WHOLE_FILE);
     log_notice("Background AOF rewrite terminated with success");
     pthread_mutex_lock(&aof->manifest_lock);
@@ -267,8 +339,8 @@ static enum status complete(struct aof_rewrite *rewrite) {
 static void note_failure(struct aof *aof) {
     uint32_t failures = atomic_fetch_add(&aof->failures, 1) + 1;
     atomic_store(&aof->last_failed, true);
-    if (aof_needs_base(aof) ||
-        aof_has_failed(aof, AOF_FAILED_SYNC)) { // Writes are refused until then.
+    aof_note_overdue_base(aof);
+    if (aof_is_beginning(aof)) { // Until then writes are refused, or are not durable.
         uint64_t seconds = failures < NEEDED_RETRY_MAX_S ? failures : NEEDED_RETRY_MAX_S;
         atomic_store(&aof->not_before_ms, clock_monotonic_ms() + seconds * 1000);
         return;
@@ -319,6 +391,7 @@ static void end_rewrite(struct aof_rewrite *rewrite, enum status status) {
     if (is_ours && rewrite->kind == REWRITE_FIRST && status == STATUS_OK) {
         aof->base_needs &= ~(unsigned)AOF_BASE_COPIES_DUMP;
         aof_set_state(aof, AOF_ON);
+        aof_exit_if_unsynced(aof);
         if (aof->on_synced != NULL) aof->on_synced(aof->on_synced_state);
     } else if (is_ours && rewrite->kind == REWRITE_FIRST) {
         // The bytes logged meanwhile follow no base, so the next try starts anew.
@@ -343,6 +416,8 @@ static void clean_up(struct aof_rewrite *rewrite, enum status status) {
 
 static void rewrite_destroy(struct aof_rewrite *rewrite) {
     aof_conversion_destroy(rewrite->conversion);
+    if (rewrite->dump.folder >= 0) close(rewrite->dump.folder);
+    mem_free(rewrite->dump.name);
     pthread_cond_destroy(&rewrite->changed);
     pthread_mutex_destroy(&rewrite->lock);
     mem_free(rewrite);
@@ -364,7 +439,7 @@ static void carry_out(struct aof_rewrite *rewrite) {
     enum status status = STATUS_OK;
     cpu_list_apply(rewrite->aof->options->cpus);
     if (!rewrite->has_begun) {
-        status = prepare(rewrite);
+        status = prepare(rewrite, NULL);
         exclusive_begin(exclusive, NULL);
         if (status == STATUS_OK) status = begin_pass(rewrite);
         exclusive_end(exclusive, NULL);
@@ -372,6 +447,10 @@ static void carry_out(struct aof_rewrite *rewrite) {
     if (status == STATUS_OK) status = wait_for_pass(rewrite);
     if (status == STATUS_OK && atomic_load(&rewrite->is_cancelled)) status = STATUS_CLOSED;
     if (status == STATUS_OK) status = complete(rewrite);
+    // Otherwise copying a backup over the dump would change the base too.
+    if (status == STATUS_OK && rewrite->dump.folder >= 0 && !atomic_load(&rewrite->is_cancelled))
+        snapshot_remove_dump(rewrite->aof->made_of.modules->snapshotter, rewrite->dump.folder,
+                             rewrite->dump.name, rewrite->dump.inode);
     exclusive_begin(exclusive, NULL);
     end_rewrite(rewrite, status);
     clean_up(rewrite, status);
@@ -396,7 +475,7 @@ static struct aof_rewrite *rewrite_create(struct aof *aof, enum kind kind) {
     rewrite->is_needed = kind == REWRITE_FIRST && aof_needs_base(aof);
     rewrite->is_from_dump = (aof->base_needs & AOF_BASE_COPIES_DUMP) != 0;
     rewrite->sequence = aof->manifest.increment_sequence + 1;
-    rewrite->increment = rewrite->base = -1;
+    rewrite->increment = rewrite->base = rewrite->dump.folder = -1;
     rewrite->format = aof->options->has_rdb_base || (aof->base_needs & AOF_BASE_NEEDS_RDB) != 0
                           ? AOF_BASE_RDB
                           : AOF_BASE_COMMANDS;
@@ -419,7 +498,8 @@ static void note_start(struct aof *aof, struct aof_rewrite *rewrite) {
 
 /* With `begins_now` the pass begins in this exclusive section. The thread comes first, because a pass
  * that has begun can't end without it. */
-static enum status start(struct aof *aof, enum kind kind, bool begins_now) {
+static enum status start(struct aof *aof, enum kind kind, bool begins_now,
+                         const struct aof_dump *dump) {
     aof_recency_begin_rewrite(aof);
     struct aof_rewrite *rewrite = rewrite_create(aof, kind);
     pthread_mutex_lock(&rewrite->lock);
@@ -430,7 +510,7 @@ static enum status start(struct aof *aof, enum kind kind, bool begins_now) {
         atomic_store(&aof->last_failed, true);
         return STATUS_IO_ERROR;
     }
-    enum status status = begins_now ? prepare(rewrite) : STATUS_OK;
+    enum status status = begins_now ? prepare(rewrite, dump) : STATUS_OK;
     if (begins_now && status == STATUS_OK) status = begin_pass(rewrite);
     rewrite->is_abandoned = status != STATUS_OK;
     if (rewrite->is_abandoned) {
@@ -458,10 +538,10 @@ bool aof_rewrite_start(struct aof *aof) {
     ASSERT_PARKED();
     if (aof->rewrite != NULL) return false;
     if (!find_folder(aof)) return false;
-    return start(aof, kind_now(aof), false) == STATUS_OK;
+    return start(aof, kind_now(aof), false, NULL) == STATUS_OK;
 }
 
-bool aof_rewrite_start_first(struct aof *aof) {
+bool aof_rewrite_start_first(struct aof *aof, const struct aof_dump *dump) {
     ASSERT_PARKED();
     if (aof->rewrite != NULL) { // An aborted rewrite may still be finishing.
         aof_recency_record(aof);
@@ -469,7 +549,7 @@ bool aof_rewrite_start_first(struct aof *aof) {
         return true;
     }
     if (!find_folder(aof)) return false;
-    enum status status = start(aof, REWRITE_FIRST, true);
+    enum status status = start(aof, REWRITE_FIRST, true, dump);
     if (status == STATUS_OK) return true;
     bool is_put_off = status == STATUS_BUSY;
     atomic_store(is_put_off ? &aof->is_scheduled : &aof->last_failed, true);

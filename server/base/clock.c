@@ -1,5 +1,6 @@
 #include "server/base/clock.h"
 
+#include <pthread.h>
 #include <stdio.h>
 #include <string.h>
 #include <time.h>
@@ -22,18 +23,25 @@ uint64_t clock_monotonic_ms(void) {
     return clock_monotonic_ns() / 1000000;
 }
 
-static uint64_t spent_us(clockid_t clock) {
-    struct timespec spent;
+uint64_t clock_spent_us(clockid_t clock) {
+    struct timespec spent = {0};
     clock_gettime(clock, &spent);
     return (uint64_t)spent.tv_sec * 1000000u + (uint64_t)spent.tv_nsec / 1000;
 }
 
+clockid_t clock_of_thread(void) {
+    clockid_t clock = 0;
+    (void)pthread_getcpuclockid(pthread_self(),
+                                &clock); // It fails only for a thread that has ended.
+    return clock;
+}
+
 uint64_t clock_thread_us(void) {
-    return spent_us(CLOCK_THREAD_CPUTIME_ID);
+    return clock_spent_us(CLOCK_THREAD_CPUTIME_ID);
 }
 
 uint64_t clock_process_us(void) {
-    return spent_us(CLOCK_PROCESS_CPUTIME_ID);
+    return clock_spent_us(CLOCK_PROCESS_CPUTIME_ID);
 }
 
 uint64_t clock_wall_us(void) {

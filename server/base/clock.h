@@ -5,6 +5,7 @@
 
 #include <stdbool.h>
 #include <stdint.h>
+#include <sys/types.h>
 
 /* Nanoseconds or microseconds since a fixed moment; never goes back. About 20 ns.
  *
@@ -16,6 +17,9 @@ uint64_t clock_monotonic_us(void);
 uint64_t clock_monotonic_ms(void);
 uint64_t clock_thread_us(void); /* Processor time used by the calling thread. Half a microsecond. */
 uint64_t clock_process_us(void); /* The same for all threads. */
+clockid_t
+clock_of_thread(void); /* The calling thread's processor time, for other threads to read. */
+uint64_t clock_spent_us(clockid_t clock); /* 0 if that thread has ended. */
 
 /* Unix time. Jumps when the administrator sets it. */
 uint64_t clock_wall_us(void);

@@ -28,10 +28,8 @@ static void on_tick(void *arg) {
     struct cluster *cluster = arg;
     uint64_t began_ms = clock_monotonic_ms();
     stalls_wait(cluster);
-    /* The bus must not mistake an overloaded server for a sick machine. */
     struct bus_input tick = {.type = BUS_INPUT_TICK,
-                             .was_stalled = clock_monotonic_ms() - began_ms >= BUS_TICK_MS,
-                             .cpu_ms = clock_process_us() / 1000};
+                             .usage = cluster_measure_usage(cluster, began_ms)};
     cluster_step_on_bus(cluster, &tick);
     losses_tick(cluster);
     links_check_limits(cluster);
@@ -124,6 +122,7 @@ static void fill_config(const struct cluster *cluster, struct bus_config *out) {
     out->replica_no_failover = options->replica_no_failover;
     out->fast_failover = options->fast_failover == CLUSTER_FAST_FAILOVER_YES;
     out->fast_if_confirmed = options->fast_failover != CLUSTER_FAST_FAILOVER_NO;
+    out->hands_over_when_late = options->hands_over_when_late;
     out->speaks_log = options->metadata_log != CLUSTER_METADATA_LOG_NO;
     out->log_is_auto = options->metadata_log == CLUSTER_METADATA_LOG_AUTO;
     out->unsharded_checksum = unsharded_checksum(&cluster->unsharded);
@@ -230,7 +229,10 @@ static bool make_bus(struct cluster *cluster, struct bytes text, char *error, si
     links_note_secrets(cluster);
     enum status status = bus_create(&options, cluster_now(), &cluster->step.rng,
                                     &cluster->step.effects, &cluster->bus);
-    if (status == STATUS_OK) cluster_take_effects(cluster);
+    if (status == STATUS_OK) {
+        outbox_init(&cluster->outbox, bus_epochs_view(cluster->bus).current);
+        cluster_take_effects(cluster);
+    }
     cluster_unlock(cluster);
     buffer_deinit(&log_bytes);
     if (status == STATUS_OK) return true;
@@ -388,12 +390,7 @@ void cluster_stop(struct cluster *cluster) {
 }
 
 static void free_queues(struct cluster *cluster) {
-    while (cluster->outbox.first != NULL) {
-        struct outgoing *outgoing = cluster->outbox.first;
-        cluster->outbox.first = outgoing->next;
-        bus_packet_unref(outgoing->packet);
-        mem_free(outgoing);
-    }
+    outbox_deinit(&cluster->outbox);
     while (cluster->pending.first != NULL) {
         struct pending_effect *pending = cluster->pending.first;
         cluster->pending.first = pending->next;

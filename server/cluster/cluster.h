@@ -69,6 +69,7 @@ struct cluster_options {
     bool allows_pubsubshard_when_down;
     bool allows_replica_migration;
     bool replica_no_failover;
+    bool hands_over_when_late;
     int fast_failover; /* enum cluster_fast_failover */
     int metadata_log;  /* enum cluster_metadata_log */
     bool shares_state;

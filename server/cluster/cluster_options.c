@@ -286,10 +286,20 @@ const struct option cluster_option_definitions[] = {
         .live = true,
         .doc = "Whether a primary whose address refuses connections is replaced immediately, "
                "instead of after the node timeout. `auto` does so in shards with synchronous "
-               "replication (confirm-writes), where a false suspicion loses no data. `yes` does so "
+               "replication (confirm-writes), where a false suspicion loses no confirmed write. "
+               "`yes` does so "
                "in every shard, and risks losing writes: a firewall or a proxy may refuse "
                "connections to a primary that still serves clients, and a primary that is only "
                "restarting is replaced by a replica that may lack its latest writes.",
+    },
+    {
+        .name = "cluster-lateness-handover",
+        .field = OPTION_BOOL(struct cluster_options, hands_over_when_late),
+        .range = {.initial = 1},
+        .live = true,
+        .doc = "Whether a primary that often answers late, although it has little load, hands its "
+               "role to a replica. The handover loses no write. With `no` on the primary or on the "
+               "replica, a slow or lossy primary is replaced only after a node timeout of silence.",
     },
     {
         .name = "cluster-metadata-log",

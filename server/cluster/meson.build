@@ -3,7 +3,7 @@ cluster_lib = static_library(
   'answers.c', 'cluster.c', 'cluster_options.c', 'confirmation.c', 'meetings.c', 'messages.c', 'node.c', 'run_command.c', 'sharing_host.c',
   'readiness.c', 'rollout_guard.c', 'step.c', 'stopping.c',
 
-  'io/failover_request.c', 'io/link_auth.c', 'io/links.c', 'io/names.c', 'io/node_client.c', 'io/stalls.c',
+  'io/failover_request.c', 'io/link_auth.c', 'io/links.c', 'io/names.c', 'io/node_client.c', 'io/stalls.c', 'io/usage.c',
 
   'files/conf_edits.c', 'files/departed.c', 'files/latest_states.c', 'files/moved_keys.c', 'files/nodes_file.c',
   'files/persist.c',

@@ -94,11 +94,11 @@ void cluster_after_steps(struct cluster *cluster, bool is_bus_thread) {
     }
     bool must_apply = !cluster->pending.is_apply_posted &&
                       (cluster_can_apply(cluster) || sharing_is_due(cluster->sharing));
-    bool must_flush = !is_bus_thread && cluster->outbox.first != NULL &&
-                      nodes_file_has(cluster->nodes_file, cluster->outbox.first->conf_version) &&
-                      !cluster->outbox.is_flush_posted;
+    bool must_flush =
+        !is_bus_thread && !cluster->is_flush_posted &&
+        outbox_is_ready(&cluster->outbox, nodes_file_durable_number(cluster->nodes_file));
     if (must_apply) cluster->pending.is_apply_posted = true;
-    if (must_flush) cluster->outbox.is_flush_posted = true;
+    if (must_flush) cluster->is_flush_posted = true;
     cluster_unlock(cluster);
     if (must_apply) loop_post(cluster->made_of.node_loop, cluster->drivers->apply, cluster);
     if (must_flush) loop_post(cluster->loop, cluster->drivers->flush, cluster);

@@ -186,9 +186,9 @@ bool links_read_stats(struct cluster *cluster, uint64_t link, struct link_stats 
 
 /* Writes the bus's state to nodes.conf, and records its version. The lock is held. */
 void persist_state(struct cluster *cluster, bool must_be_durable);
-/* The same for a step. In a large cluster the write is deferred: the file's thread formats the
+/* The same for a step. In a large cluster the write is deferred: the sync thread formats the
  * state once for all steps since its last write. */
-void persist_step(struct cluster *cluster, bool must_be_durable);
+void persist_step(struct cluster *cluster, const struct bus_effect *persist);
 /* Writes a deferred state, and returns the result of nodes_file_put. The lock is held. */
 uint64_t persist_write_deferred(struct cluster *cluster);
 /* Waits until every version that a step has needed is durable. The lock is not held. */
@@ -264,6 +264,11 @@ void answers_deinit(struct cluster *cluster);
 /* Waits while the server is stalled. The bus's thread calls this before each tick, without the
  * lock. */
 void stalls_wait(struct cluster *cluster);
+
+/* -- usage.c -- */
+
+/* For the tick that began at that time, before stalls_wait. */
+struct bus_usage cluster_measure_usage(struct cluster *cluster, uint64_t tick_began_ms);
 
 /* -- names.c -- */
 

@@ -9,6 +9,7 @@
 #include <stdatomic.h>
 
 #include "clusterbus/bus.h"
+#include "clusterbus/outbox.h"
 #include "server/base/readiness.h"
 #include "server/cluster/cluster.h"
 #include "server/cluster/io/link_auth.h"
@@ -40,32 +41,14 @@ struct replica_lag {
 struct cluster_step_state {
     struct rng rng;
     uint64_t stopping_ms; /* When a planned stop began; 0: none has. */
-    bool lacks_indexes;   /* As of the last tick. */
+    /* As of the last tick: */
+    bool lacks_indexes;
+    uint64_t stream_progress;
     struct bus_effects effects;
     struct bus_copy_view copy;
     struct replica_lag lag;
     struct readiness replica_readiness; /* From cluster_judge_replica. */
     struct rollout_guard rollout_guard;
-};
-
-/* An effect on a link. */
-struct outgoing {
-    struct outgoing *next;
-    enum bus_effect_type type; /* SEND, CONNECT or CLOSE */
-    uint64_t link;
-    struct bus_packet *packet;
-    char ip[BUS_IP_CAP];
-    uint16_t port;
-    bool uses_tls;
-    uint64_t conf_version; /* It must be durable first. */
-};
-
-/* Effects for the bus's thread, in the order of the steps. */
-struct cluster_outbox {
-    struct outgoing *first;
-    struct outgoing *last;
-    uint32_t count;
-    bool is_flush_posted;
 };
 
 /* An effect on the server. */
@@ -97,9 +80,10 @@ struct cluster_pending {
 
 /* See persist.c. */
 struct cluster_persistence {
-    uint64_t step_version; /* The version that the last step needs to be durable. */
-    uint64_t last_version; /* The highest that any step has needed. */
-    bool is_deferred;      /* See persist_step. */
+    uint64_t step_version;    /* The version that the last step needs to be durable. */
+    uint64_t last_version;    /* The highest that any step has needed. */
+    uint64_t barrier_version; /* The highest that is a barrier (outbox.h). */
+    bool is_deferred;         /* See persist_step. */
     struct persist_waiter *waiters;
 };
 
@@ -140,16 +124,24 @@ struct stall_watch {
     _Atomic uint64_t excused_until_ms; /* See stopping.c. */
     uint64_t progress_ms;              /* The last probe, or later progress in a stopped world. */
     uint64_t stopped_world_progress;
+    uint64_t applying_us; /* The last result of replication_applying_us. */
     /* At the last probe: */
     uint64_t repl_offset;
     uint64_t durable_position;
     bool awaits_disk; /* The append-only file had writes beyond that position. */
 };
 
+/* See usage.c. */
+struct usage_meter {
+    uint64_t measured_ms;
+    uint32_t cpu_quota; /* As cpu_quota_read_exact gives it. */
+};
+
 struct cluster_io {
     struct loop_timer *timer;
     struct loop_timer *early_timer; /* See bus_due_mono_ms. */
     struct stall_watch stalls;
+    struct usage_meter usage;
     struct name_lookup *lookups; /* Host names that are being resolved. */
     struct listener *listeners[BUS_LISTENER_MAX];
     uint32_t listener_count;
@@ -240,7 +232,8 @@ struct cluster {
     pthread_mutex_t lock;
     struct bus *bus;
     struct cluster_step_state step;
-    struct cluster_outbox outbox;
+    struct outbox outbox; /* Effects for the bus's thread. */
+    bool is_flush_posted;
     struct cluster_pending pending;
     struct cluster_persistence persist;
     struct cluster_commands commands;

@@ -2,6 +2,7 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "server/aof/aof.h"
 #include "server/base/clock.h"
 #include "server/base/log.h"
 #include "server/base/mem.h"
@@ -41,23 +42,7 @@ static void queue_outgoing(struct cluster *cluster, const struct bus_effect *eff
     if (effect->type == BUS_EFFECT_SEND && effect->packet->is_message &&
         !cluster->drivers->admit_message(cluster, effect->link, effect->packet->len))
         return;
-    struct outgoing *outgoing = mem_alloc_zero(sizeof(*outgoing));
-    outgoing->type = effect->type;
-    outgoing->link = effect->link;
-    outgoing->conf_version = cluster->persist.last_version;
-    if (effect->type == BUS_EFFECT_SEND) outgoing->packet = bus_packet_ref(effect->packet);
-    if (effect->type == BUS_EFFECT_CONNECT) {
-        snprintf(outgoing->ip, sizeof(outgoing->ip), "%s", effect->ip);
-        outgoing->port = effect->port;
-        outgoing->uses_tls = effect->tls;
-    }
-    if (cluster->outbox.last == NULL) {
-        cluster->outbox.first = outgoing;
-    } else {
-        cluster->outbox.last->next = outgoing;
-    }
-    cluster->outbox.last = outgoing;
-    cluster->outbox.count++;
+    outbox_add(&cluster->outbox, effect);
 }
 
 void answer_init(struct bus_answer *answer, enum bus_result result,
@@ -142,7 +127,7 @@ static void take_effect(struct cluster *cluster, const struct bus_effect *effect
     switch (effect->type) {
     case BUS_EFFECT_PERSIST:
         atomic_store(&cluster->view.expiry_ms, 0);
-        persist_step(cluster, effect->must_fsync);
+        persist_step(cluster, effect);
         break;
     case BUS_EFFECT_SEND:
     case BUS_EFFECT_CONNECT:
@@ -151,7 +136,7 @@ static void take_effect(struct cluster *cluster, const struct bus_effect *effect
         break;
     case BUS_EFFECT_WRITE_LOG:
         async_file_write(cluster->log_file, effect->log_bytes, effect->replaces_log,
-                         cluster->persist.last_version);
+                         cluster->persist.barrier_version);
         break;
     case BUS_EFFECT_ASK_ACKS: // cluster_confirmation_publish has handled it.
         break;
@@ -203,12 +188,15 @@ struct bus_facts cluster_update_facts(struct cluster *cluster) {
                         : from.primary_was_up ? BUS_PRIMARY_LOST
                                               : BUS_PRIMARY_NEVER_LINKED,
         .stream_number = from.stream_number,
+        .stream_progress = cluster->step.stream_progress,
         .has_received_stream = from.primary_heard_mono_ms != 0,
         .stream_received_mono_ms = from.primary_heard_mono_ms,
         .data_are_incomplete = from.data_are_incomplete,
         .awaits_proof_mono_ms = from.awaits_proof_mono_ms,
         .stopping_mono_ms = cluster->step.stopping_ms,
         .lacks_indexes = cluster->step.lacks_indexes,
+        .refuses_writes = aof_disk_refuses_writes(cluster->made_of.modules->aof),
+        .is_syncing = !nodes_file_has(cluster->nodes_file, cluster->persist.last_version),
         .shares_state = sharing_needs_log(cluster->sharing),
     };
     cluster->drivers->fill_facts(cluster->confirmation, &facts);
@@ -227,9 +215,11 @@ static bool is_unjoined(const struct bus *bus) {
 
 enum bus_result cluster_step(struct cluster *cluster, const struct bus_input *input) {
     struct replication *replication = cluster->made_of.modules->replication;
-    if (input->type == BUS_INPUT_TICK)
+    if (input->type == BUS_INPUT_TICK) {
         cluster->step.lacks_indexes =
             readiness_has(modules_readiness(cluster->made_of.modules), UNREADY_FOR_QUERIES);
+        cluster->step.stream_progress = replication_stream_progress(replication);
+    }
     replication_begin_decision(replication);
     const struct bus_facts facts = cluster_update_facts(cluster);
     cluster->persist.step_version = 0;

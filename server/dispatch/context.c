@@ -366,7 +366,9 @@ void context_propagate_to_replicas(struct command_context *context, const struct
 }
 
 void context_commit(struct command_context *context) {
-    if (!context->in_transaction) dispatch_commit(context->worker, context->session);
+    if (context->in_transaction) return;
+    if ((context->command->flags & COMMAND_WRITE) != 0) fence_stamp_write(context);
+    dispatch_commit(context->worker, context->session);
 }
 
 bool context_log_own_effects(struct command_context *context) {

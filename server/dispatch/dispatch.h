@@ -384,6 +384,8 @@ MUST_USE bool context_await_slot(struct command_context *context, uint16_t slot)
 
 /* While a change of role is imminent, no request is offloaded. That ends after two seconds at the latest. */
 void dispatcher_hold_long(struct dispatcher *dispatcher, bool is_held);
+/* Until then, or until the present hand-over ends, reads wait too. The caller wakes them. Any thread. */
+void dispatcher_hold_reads(struct dispatcher *dispatcher, uint64_t until_ms);
 
 /* Ends any of these stops. */
 void dispatch_exclusive_end(struct dispatch_worker *worker);
@@ -406,8 +408,8 @@ struct exclusive *dispatcher_exclusive(const struct dispatcher *dispatcher);
 struct holds *dispatcher_holds(struct dispatcher *dispatcher);
 /* What replicas have acknowledged, for replies that wait for it. */
 struct ack_gate *dispatcher_acks(struct dispatcher *dispatcher);
-/* Whether a read with this durability (struct session) must be put off until the lease is renewed or
- * the hand-over ends. */
+/* Whether a read with this durability (struct session) must be put off until the lease is renewed,
+ * dispatcher_hold_reads has expired or the hand-over ends. */
 bool dispatcher_delays_read(struct dispatcher *dispatcher, unsigned durability);
 /* From now on replies may wait for replicas, or none does. Everything is parked. */
 void dispatcher_enable_acks(struct dispatcher *dispatcher, bool is_on);

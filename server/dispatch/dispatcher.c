@@ -94,8 +94,14 @@ void dispatcher_enable_acks(struct dispatcher *dispatcher, bool is_on) {
 
 bool dispatcher_delays_read(struct dispatcher *dispatcher, unsigned durability) {
     uint32_t states = dispatcher_admission(dispatcher) & (ADMISSION_HAND_OVER | ADMISSION_REPLICA);
-    return states == ADMISSION_HAND_OVER &&
-           !ack_gate_admits_read(&dispatcher->acks, durability, clock_monotonic_ms());
+    if (states != ADMISSION_HAND_OVER) return false;
+    uint64_t now_ms = clock_monotonic_ms();
+    return now_ms < atomic_load(&dispatcher->holds_reads_until_ms) ||
+           !ack_gate_admits_read(&dispatcher->acks, durability, now_ms);
+}
+
+void dispatcher_hold_reads(struct dispatcher *dispatcher, uint64_t until_ms) {
+    atomic_store(&dispatcher->holds_reads_until_ms, until_ms);
 }
 
 /* -- pauses -- */
@@ -116,6 +122,7 @@ static void apply_hand_over(struct dispatcher *dispatcher) {
     if (is_on == (atomic_load(&dispatcher->acks.hand_over_ms) != 0)) return;
     atomic_store(&dispatcher->acks.hand_over_ms, is_on ? max_u64(clock_monotonic_ms(), 1) : 0);
     dispatcher_hold_long(dispatcher, is_on);
+    dispatcher_hold_reads(dispatcher, 0);
     dispatcher_set_admission(dispatcher, ADMISSION_HAND_OVER, is_on);
 }
 

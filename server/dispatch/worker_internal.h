@@ -319,6 +319,7 @@ struct dispatcher {
     struct pause pauses[PAUSE_REASON_COUNT];
     /* Monotonic: until then no request is offloaded, since it would delay a hand-over. Otherwise 0. */
     _Atomic uint64_t holds_long_until_ms;
+    _Atomic uint64_t holds_reads_until_ms;
 
     struct refused_clients *refused_clients;
     struct unseen_reads *unseen_reads;

@@ -366,6 +366,7 @@ void task_pass_needs(const struct task *task, struct session *session) {
     if (task->status != TASK_ANSWERED) return;
     session->write_position = max_u64(session->write_position, own->write_position);
     session->write_offset = max_u64(session->write_offset, own->write_offset);
+    if (write_stamp_has_changes(&own->stamp)) write_stamp_add(&session->stamp, &own->stamp);
     if (ack_need_is_none(&own->needs)) return;
     ack_need_add(&session->needs, &own->needs);
     session->needs.durabilities |= (uint16_t)(1u << task->request.durability);

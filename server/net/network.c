@@ -271,6 +271,8 @@ void network_stop(struct network *network, uint64_t grace_ms) {
     listeners_close(network);
     uint64_t end_ms = clock_monotonic_ms() + grace_ms;
     network_prepare_replies(network);
+    for (uint32_t i = 0; i < network->host.worker_count && clock_monotonic_ms() < end_ms; i++)
+        worker_feed_links(&network->workers[i]);
     for (uint32_t i = 0; i < network->host.worker_count; i++) {
         struct worker *worker = &network->workers[i];
         for (struct client *client = worker->clients; client != NULL; client = client->next)
@@ -304,9 +306,17 @@ void network_before_replies(struct network *network, void (*fn)(void *state), vo
 
 /* -- feeds -- */
 
+bool network_waits_for_path(struct session *session) {
+    int fd = client_of(session)->transport.fd;
+    uint32_t unsent = socket_unsent_bytes(fd);
+    return unsent > 0 && socket_send_queue_bytes(fd) > unsent;
+}
+
 void network_make_replica(struct network *network, struct session *session) {
-    if (session->kind != SESSION_REPLICA && !client_of(session)->is_dying)
+    if (session->kind != SESSION_REPLICA && !client_of(session)->is_dying) {
         atomic_fetch_add(&network->replica_count, 1);
+        feeder_add_link(client_of(session));
+    }
     session->kind = SESSION_REPLICA;
     user_connections_release(session, CONNECTION_OF_NODE);
 }

@@ -138,6 +138,9 @@ void network_before_replies(struct network *network, void (*fn)(void *state), vo
  * moved on; UINT64_MAX, the initial value, lets all pass. Later output of the same client waits
  * behind them; other clients' replies do not. */
 void network_set_gate(struct network *network, uint64_t position);
+/* Any thread: while the gate has failed, no reply waits for it. If the held replies of a client
+ * acknowledge a write, one MISCONF error replaces them. Other replies are sent. */
+void network_fail_gate(struct network *network, bool has_failed);
 uint64_t network_gate(const struct network *network); /* Any thread. */
 /* Whether replies wait for the disk, so that what they confirm is durable. Any thread. */
 bool network_is_gated(const struct network *network);
@@ -150,9 +153,14 @@ void network_recheck_held(struct network *network);
  * instead, and are closed. Everything is parked, and the ack gate has no state of a later term. */
 void network_disown_held(struct network *network);
 
+/* Another node may have taken over while a worker hangs: clients whose replies wait for that worker to
+ * feed its replicas get an error instead, and are closed. Any thread. */
+void network_disown_unfed(struct network *network);
+
 /* -- feeds: replicas -- */
 
-/* The client becomes a replica's link, for life. On its worker, or with the world stopped. */
+/* The client becomes a replica's link, for life. While its worker is late with the stream, replies to
+ * writes wait on all workers. On its worker, or with the world stopped. */
 void network_make_replica(struct network *network, struct session *session);
 
 /* A client whose output comes from elsewhere: when its socket accepts bytes and no reply is queued,
@@ -169,6 +177,9 @@ void network_gather_writes(struct session *session);
 void network_set_feed(struct network *network, struct session *session,
                       const struct client_feed *feed, void *state);
 void *network_feed_state(const struct session *session); /* NULL if it has none. */
+/* On the session's worker: whether output is queued in the kernel behind unacknowledged segments. That
+ * is not so if the peer merely reads slowly. */
+bool network_waits_for_path(struct session *session);
 /* On the session's worker: closes it at once, and counts it as over its output limit. */
 void network_drop_lagging(struct session *session);
 

@@ -187,8 +187,9 @@ struct client {
     struct loans loans; /* Of `out`. */
     /* Replies that wait (held_replies.c). */
     size_t open_end;           /* The output up to here may be sent in any case. */
-    size_t gate_end;           /* Up to here it waits for the next two; 0: nothing waits. */
+    size_t gate_end;           /* Up to here it waits for the next three; 0: nothing waits. */
     uint64_t gate_need;        /* A journal position, */
+    uint64_t gate_offset;      /* the end of its writes in the stream (feeders.c), */
     struct ack_need gate_acks; /* and what replicas must have. */
     uint64_t held_since_ms;    /* Monotonic: when gate_end was set. */
     uint64_t passed_commands;  /* The replies to at least so many of its commands have passed. */
@@ -234,6 +235,7 @@ struct client {
     struct offload *offload; /* Its request on the pool, which refers to it; or NULL. */
     const struct client_feed *feed;
     void *feed_state;
+    struct client *next_replica_link;
     ev_timer block_timer;
     void (*on_block_timeout)(struct session *session, void *arg);
     void *block_arg;
@@ -309,6 +311,13 @@ struct worker_turns {
     struct loop_timer *timer; /* Serves a round. */
 };
 
+/* What a worker with links of replicas shares with the other workers (clients/feeders.c). */
+struct feeder {
+    _Atomic uint64_t fed_offset; /* The links were offered the stream up to here. */
+    _Atomic uint64_t due_ticks;  /* The next feed has been due since then; 0: it is not. */
+    _Atomic bool is_awaited;     /* Replies wait for the next feed. */
+} CACHE_ALIGNED;
+
 struct worker {
     struct network *network;
     uint32_t index;
@@ -333,6 +342,8 @@ struct worker {
     struct client *last_pending; /* Valid while there are any. */
     struct deferred_list deferred[WAIT_REASON_COUNT];
     struct client *dying;
+    struct client *replica_links;
+    uint64_t feed_period_ticks;
     struct client *gated;
     _Atomic bool has_gated;       /* It must be told when a gate moves. */
     uint64_t needs_offset;        /* Replicas must have this for the replies that wait; 0: none. */
@@ -355,6 +366,7 @@ struct worker {
     struct room_queue waiting;
     _Atomic uint64_t blocked_count;
     struct run_queue run_queue;
+    struct feeder feeder;
 } CACHE_ALIGNED;
 
 struct network {
@@ -366,6 +378,8 @@ struct network {
     struct worker *workers;
     uint64_t client_memory_limit; /* 0: none. Changed while everything is parked. */
     _Atomic uint64_t gate;        /* Replies that need a position up to here may be sent. */
+    _Atomic bool has_gate_failed; /* See network_fail_gate. */
+    _Atomic uint64_t feeders;     /* Bit n: worker n has the link of a replica. */
     struct ack_gate *acks;        /* The dispatcher's. */
     _Atomic uint64_t gate_moves;  /* How often a gate has moved. */
     void (*before_replies)(void *state);
@@ -477,10 +491,9 @@ void client_describe(const struct network *network, struct session *session, str
 
 size_t client_memory(const struct client *client);
 
-/* -- busy.c: session_host_serve_busy and session_host_feed_links -- */
+/* -- busy.c: session_host_serve_busy -- */
 
 void network_serve_busy(struct network *network, bool serves_all);
-void worker_feed_links(struct worker *worker);
 
 /* For both, `state` is the network. */
 extern const struct metric_group *const network_metrics[];

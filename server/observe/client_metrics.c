@@ -73,8 +73,9 @@ static const struct metric client_rows[] = {
      .help = "Clients that are waiting in a blocking command, such as BLPOP."},
     {.name = "clients_awaiting_durability",
      .value = OF(network.gated_clients),
-     .help = "Clients whose replies wait for the disk (`appendfsync always`) or for replicas "
-             "(`confirm-writes`, `min-replicas-to-ack`)."},
+     .help = "Clients whose replies wait for the disk (`appendfsync always`), for replicas "
+             "(`confirm-writes`, `min-replicas-to-ack`), or for a blocked worker that feeds a "
+             "replica."},
     {.name = "tracking_clients",
      .value = OF(tracking.clients),
      .help = "Clients with CLIENT TRACKING on."},

@@ -93,6 +93,27 @@ static bool find_heir(struct replication *replication, bool is_forced) {
     return is_found || (is_forced && failover->has_target);
 }
 
+/* Whether the failover has no timeout, and has waited in vain for replicas whose append-only file has no
+ * base. That may never be written, and writes are paused meanwhile. */
+static bool awaits_base_in_vain(struct replication *replication) {
+    enum { BASE_WAIT_MS = 5000 };
+    const struct failover *failover = &replication->failover;
+    if (failover->deadline_ms != 0 || clock_monotonic_ms() < failover->began_ms + BASE_WAIT_MS)
+        return false;
+    uint32_t count = 0;
+    uint32_t baseless_count = 0;
+    pthread_mutex_lock(&replication->lock);
+    for (REPLICAS_EACH(replica, replication)) {
+        if (!replica_is_listed(replica) || replica->peer.port == 0 ||
+            (failover->has_target && !is_target(failover, replica)))
+            continue;
+        count++;
+        baseless_count += replica_lacks_base(replica);
+    }
+    pthread_mutex_unlock(&replication->lock);
+    return count > 0 && baseless_count == count;
+}
+
 /* Everything parked. */
 static void hand_over(struct replication *replication) {
     struct failover *failover = &replication->failover;
@@ -114,7 +135,9 @@ static bool is_drained(struct replication *replication) {
 bool failover_tick(struct replication *replication) {
     struct failover *failover = &replication->failover;
     if (atomic_load(&failover->state) != FAILOVER_WAITING) return true;
-    bool is_late = failover->deadline_ms != 0 && clock_monotonic_ms() >= failover->deadline_ms;
+    bool lacks_base = awaits_base_in_vain(replication);
+    bool is_late =
+        lacks_base || (failover->deadline_ms != 0 && clock_monotonic_ms() >= failover->deadline_ms);
     if (!find_heir(replication, false) && !is_late) {
         replicas_ask_acknowledgement(replication, replication_full_offset(replication));
         return true;
@@ -124,7 +147,8 @@ bool failover_tick(struct replication *replication) {
         if (find_heir(replication, is_late && failover->is_forced)) {
             hand_over(replication);
         } else if (is_late) {
-            abort_failover(replication, "Replica never caught up before timeout");
+            abort_failover(replication, lacks_base ? "The replica's append-only file has no base"
+                                                   : "Replica never caught up before timeout");
         }
     }
     dispatch_exclusive_end(replication->worker);
@@ -236,8 +260,8 @@ void replication_command_failover(struct command_context *context) {
         reply_error(context->reply, text);
         return;
     }
-    if (words.has_timeout)
-        failover->deadline_ms = clock_monotonic_ms() + (uint64_t)words.timeout_ms;
+    failover->began_ms = clock_monotonic_ms();
+    if (words.has_timeout) failover->deadline_ms = failover->began_ms + (uint64_t)words.timeout_ms;
     log_notice("FAILOVER requested.");
     set_state(replication, FAILOVER_WAITING);
     dispatcher_pause(context_modules(context)->dispatcher, PAUSE_BY_FAILOVER, false, UINT64_MAX);

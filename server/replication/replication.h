@@ -315,6 +315,11 @@ void replication_facts_read(const struct replication *replication, struct replic
 /* On a replica with appendfsync always: how many bytes before `offset` are not durable. Otherwise 0. Any
  * thread. */
 uint64_t replication_unsynced_bytes(const struct replication *replication, uint64_t offset);
+/* On a replica: a number that changes while commands of the stream run, but not while they wait or
+ * hang. 0: none runs. Any thread. */
+uint64_t replication_applying_us(const struct replication *replication);
+/* The same, but it also changes when a part of a command arrives, and is not reset. */
+uint64_t replication_stream_progress(const struct replication *replication);
 
 /* -- standby clusters -- */
 

@@ -152,9 +152,12 @@ struct primary_link {
     size_t running_bytes;     /* Of the command before apply_at, while it is in dispatch; else 0. */
     uint64_t failures_before; /* The worker's count of failed commands when that one began. */
     bool is_applying;
-    bool has_getack;               /* The batch had a GETACK, which is answered at its end. */
-    uint64_t getack_offset;        /* The offset before the last one. */
-    _Atomic bool owes_durable_ack; /* The answer to that one came before the fsync. */
+    /* Measures the processor time of the threads that run its commands; 0: none runs. */
+    _Atomic clockid_t applying_clock;
+    _Atomic uint64_t accepted_count; /* How often input was accepted without having to wait. */
+    bool has_getack;                 /* The batch had a GETACK, which is answered at its end. */
+    uint64_t getack_offset;          /* The offset before the last one. */
+    _Atomic bool owes_durable_ack;   /* The answer to that one came before the fsync. */
     struct stream_errors errors;
 
     uint64_t targeted_ms; /* When it got this target. */
@@ -178,6 +181,7 @@ struct failover {
     bool is_forced;
     char host[256];
     uint16_t port;
+    uint64_t began_ms;
     uint64_t deadline_ms; /* 0: none. */
 };
 

@@ -127,7 +127,7 @@ void replication_promote(struct replication *replication) {
     // The data in memory is all that is left, while the append-only file still has what was
     // deleted.
     if (atomic_exchange(&replication->data_are_incomplete, false))
-        aof_begin_anew(replication->modules->aof, false);
+        aof_begin_anew(replication->modules->aof, NULL);
     log_history_note(replication);
 }
 

@@ -263,10 +263,10 @@ static void log_if_long(struct script_run *run, uint64_t elapsed_ms) {
 /* Does what the rest of the server needs from a script that runs. True: the script was killed. */
 static bool attend(struct script_run *run, uint64_t now_ms) {
     scripted_allow_freeze(&run->scripted);
+    if (now_ms > run->began_ms) scripted_feed_replicas(&run->scripted);
     if (LIKELY(now_ms < run->next_service_ms) || run->scripted.is_killed)
         return run->scripted.is_killed;
     uint64_t limit_ms = run->call->interpreter->scripts->options->busy_after_ms;
-    scripted_feed_replicas(&run->scripted);
     log_if_long(run, now_ms - run->began_ms);
     if (limit_ms != 0 && now_ms - run->began_ms >= limit_ms) serve_others(run, now_ms);
     // With many clients that took long, and the other workers stood still meanwhile.

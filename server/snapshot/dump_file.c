@@ -2,6 +2,7 @@
 #include <errno.h>
 #include <stdio.h>
 #include <string.h>
+#include <sys/stat.h>
 #include <unistd.h>
 
 #include "server/base/check.h"
@@ -89,6 +90,14 @@ bool snapshot_install_dump(struct snapshotter *snapshotter, int folder, const ch
     pthread_mutex_unlock(&snapshotter->name_lock);
     errno = error;
     return is_installed;
+}
+
+void snapshot_remove_dump(struct snapshotter *snapshotter, int folder, const char *name,
+                          uint64_t inode) {
+    struct stat about;
+    pthread_mutex_lock(&snapshotter->name_lock);
+    if (fstatat(folder, name, &about, 0) == 0 && about.st_ino == inode) disk_clean_up(folder, name);
+    pthread_mutex_unlock(&snapshotter->name_lock);
 }
 
 /* Renames the file, unless a younger one has the name: a pass must not replace what SHUTDOWN has

@@ -198,6 +198,9 @@ uint64_t snapshot_supersede_saves(struct snapshotter *snapshotter);
  * thread. */
 bool snapshot_install_dump(struct snapshotter *snapshotter, int folder, const char *temporary,
                            const char *name);
+/* Removes the dump file `name`, unless a save has replaced the file with this inode. Any thread. */
+void snapshot_remove_dump(struct snapshotter *snapshotter, int folder, const char *name,
+                          uint64_t inode);
 
 /* Saves to the dump file at once. Everything is parked. */
 enum status snapshot_save_now(struct snapshotter *snapshotter);

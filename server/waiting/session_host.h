@@ -138,7 +138,8 @@ static inline void session_host_close(struct session_host *host, struct session 
     host->calls->close(host, session, at_once);
 }
 
-/* In the middle of the session's command: sends what waits for the replicas of its worker. */
+/* In the middle of the session's command: sends the stream to the replicas of its worker, if that is due.
+ * Cheap otherwise. */
 static inline void session_host_feed_links(struct session_host *host, struct session *session) {
     host->calls->feed_links(host, session);
 }

@@ -11,16 +11,34 @@
 
 /* ---- Epochs and votes ---- */
 
-void sim_check_vote(struct sim *sim, uint32_t node, const struct bus_packet *packet) {
+static void check_vote(struct sim *sim, uint32_t node, const struct bus_packet *packet) {
     struct machine *machine = &sim->machines[node];
     if (packet->data[13] != WIRE_VOTE || packet->data[12] != 0) return;
     uint64_t epoch = wire_get_u64(packet->data + 16);
     if (epoch <= machine->votes_sent[epoch % VOTES_KEPT])
         sim_fail(sim, "node %u voted a second time in epoch %llu", node, (unsigned long long)epoch);
-    if (machine->disk.durable_vote < epoch)
+    if (machine->disk.durable_state.epochs.last_vote < epoch)
         sim_fail(sim, "node %u sent its vote in epoch %llu before it was durable", node,
                  (unsigned long long)epoch);
     machine->votes_sent[epoch % VOTES_KEPT] = epoch;
+}
+
+/* No packet reveals an epoch, a promotion or a vote that a power cut could undo. */
+void sim_check_packet(struct sim *sim, uint32_t node, const struct bus_packet *packet) {
+    const struct disk *disk = &sim->machines[node].disk;
+    const struct bus_epochs *durable = &disk->durable_state.epochs;
+    struct bytes bytes = bytes_of(packet->data, packet->len);
+    check_vote(sim, node, packet);
+    if (!sim_is_syncing(disk)) return;
+    if (wire_peek_current_epoch(bytes) > durable->current)
+        sim_fail(sim, "node %u sent a current epoch before it was durable", node);
+    uint8_t *whole = mem_alloc(bytes.len + BUS_SLOT_BYTES);
+    struct wire_message message;
+    if (wire_is_packed(bytes)) bytes = bytes_of(whole, wire_unpack(bytes, whole));
+    if (wire_decode(bytes, &message) == STATUS_OK && message.header.flags & BUS_NODE_PRIMARY &&
+        message.header.config_epoch > durable->mine)
+        sim_fail(sim, "node %u sent its claim before it was durable", node);
+    mem_free(whole);
 }
 
 static bool bitmaps_meet(const uint8_t *a, const uint8_t *b) {

@@ -9,8 +9,8 @@ bool sim_confirms(const struct sim *sim) {
 bool sim_is_serving(const struct sim *sim, uint32_t node) {
     const struct machine *machine = &sim->machines[node];
     return machine->server.has_led && machine->server.stopping_mono_ms == 0 &&
-           bus_is_ok(machine->bus) && bus_epochs_view(machine->bus).is_primary &&
-           !bus_awaits_successor(machine->bus) &&
+           !sim_awaits_barrier(&machine->disk) && bus_is_ok(machine->bus) &&
+           bus_epochs_view(machine->bus).is_primary && !bus_awaits_successor(machine->bus) &&
            sim_now_of(sim, node).mono_ms < bus_certain_until_mono_ms(machine->bus);
 }
 
@@ -80,7 +80,10 @@ static void read_elsewhere(struct sim *sim, uint32_t node, uint32_t key) {
 
 static void send_reply(struct sim *sim, uint32_t node, const struct reply *reply) {
     struct key *key = &sim->keys[reply->key];
-    if (reply->kind == REPLY_WRITE) key->written_by = node;
+    if (reply->kind == REPLY_WRITE) {
+        key->written_by = node;
+        sim_check_acknowledged(sim, node, reply->key, reply->write);
+    }
     if (reply->kind == REPLY_WRITE)
         key->written_ms = reply->ran_ms;
     else if (reply->kind == REPLY_READ)
@@ -139,14 +142,20 @@ static void use_key(struct sim *sim, uint32_t node, uint32_t key) {
     if (server->has_readers || sim->keys[key].read_ms < sim->probe_ms)
         sim_hold_reply(sim, node, REPLY_READ, key);
     if (server->writes_are_paused || (!sim->has_steady_clients && sim_happens(sim, 300))) return;
+    /* A client with a large value waits for each reply. */
+    if (sim_value_bytes(sim, node) > 0 && server->reply_count > 0) return;
     const struct value *value = sim_value(sim, node, key);
     /* Also by gossip, atomic moves lose nothing unless something fails. */
     if (key < MIGRATED_KEY && !sim->had_faults && value->write < sim->keys[key].last_write)
         sim_fail(sim, "node %u has lost a write to key %u without any fault", node, key);
     sim_set_value(sim, node, key, sim_new_write(sim, value->write));
     sim->keys[key].last_write = value->write;
-    if (sim->options.confirmation != SIM_CONFIRMS_SOME || sim_happens(sim, 500))
+    bool are_all_held =
+        sim->options.confirmation != SIM_CONFIRMS_SOME && !sim->options.has_unconfirmed_writers;
+    if (are_all_held || sim_happens(sim, 500))
         sim_hold_reply(sim, node, REPLY_WRITE, key);
+    else
+        sim_check_acknowledged(sim, node, key, value->write);
 }
 
 void sim_run_clients(struct sim *sim, uint32_t node) {

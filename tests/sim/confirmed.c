@@ -30,7 +30,7 @@ uint32_t sim_new_write(struct sim *sim, uint32_t parent) {
     return sim->write_count;
 }
 
-static bool includes(const struct sim *sim, uint32_t write, uint32_t earlier) {
+bool sim_write_includes(const struct sim *sim, uint32_t write, uint32_t earlier) {
     if (earlier == 0) return true;
     while (write > earlier)
         write = sim->parents[write];
@@ -209,7 +209,7 @@ void sim_check_without_log(struct sim *sim, uint32_t node) {
         !has_intact_member(sim, &state->owner)) {
         sim->counts.exceptions++;
         sim_begin_era(sim, key);
-    } else if (!includes(sim, sim_value(sim, node, key)->write, state->confirmed)) {
+    } else if (!sim_write_includes(sim, sim_value(sim, node, key)->write, state->confirmed)) {
         sim_fail(sim, "node %u leads after the log's end without the confirmed write %u", node,
                  state->confirmed);
     }
@@ -288,7 +288,8 @@ void sim_check_served_value(struct sim *sim, uint32_t node, uint32_t key) {
     const struct key *state = &sim->keys[key];
     uint32_t write = sim_value(sim, node, key)->write;
     if (!is_protected(sim, node, key) || !machine->is_log_on ||
-        machine->applied_index < state->confirmed_index || includes(sim, write, state->confirmed))
+        machine->applied_index < state->confirmed_index ||
+        sim_write_includes(sim, write, state->confirmed))
         return;
     sim_fail(sim, "node %u serves key %u with write %u, which lacks the confirmed write %u", node,
              key, write, state->confirmed);
@@ -319,17 +320,17 @@ bool sim_check_reply(struct sim *sim, uint32_t node, const struct reply *reply) 
         return false;
     bool is_read = reply->kind == REPLY_READ;
     bool is_write = reply->kind == REPLY_WRITE;
-    bool is_newer = includes(sim, reply->write, state->confirmed);
+    bool is_newer = sim_write_includes(sim, reply->write, state->confirmed);
     /* The replies of MIGRATE confirm no value, only the key's location. */
     if ((is_newer || (!is_read && !is_write)) && machine->applied_index > state->confirmed_index)
         state->confirmed_index = machine->applied_index;
     if (!is_read && !is_write) return false;
     sim->counts.reads += is_read;
     sim->counts.writes += is_write;
-    if (is_read && !includes(sim, reply->write, reply->floor))
+    if (is_read && !sim_write_includes(sim, reply->write, reply->floor))
         sim_fail(sim, "node %u answered a read of key %u with write %u, after %u was confirmed",
                  node, reply->key, reply->write, reply->floor);
-    else if (!is_newer && !includes(sim, state->confirmed, reply->write))
+    else if (!is_newer && !sim_write_includes(sim, state->confirmed, reply->write))
         sim_fail(sim, "node %u confirmed write %u of key %u, and another node the rival write %u",
                  node, reply->write, reply->key, state->confirmed);
     if (!is_newer || reply->write == state->confirmed) return false;

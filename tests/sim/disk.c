@@ -16,8 +16,33 @@ static void copy_buffer(struct buffer *to, const struct buffer *from) {
 
 /* ---- nodes.conf ---- */
 
+bool sim_is_syncing(const struct disk *disk) {
+    return disk->durable_state.version < disk->pending_state.version;
+}
+
+bool sim_awaits_barrier(const struct disk *disk) {
+    return disk->durable_state.version < disk->barrier_version;
+}
+
+static void begin_sync(struct sim *sim, uint32_t node) {
+    struct disk *disk = &sim->machines[node].disk;
+    copy_buffer(&disk->syncing, &disk->pending);
+    disk->syncing_state = disk->pending_state;
+    sim_plan(sim, node, EVENT_CONF_SYNCED, 0, disk->sync_ms);
+}
+
+/* States that were written during an fsync share the next one. */
+void sim_on_conf_synced(struct sim *sim, uint32_t node) {
+    struct disk *disk = &sim->machines[node].disk;
+    copy_buffer(&disk->durable, &disk->syncing);
+    disk->durable_state = disk->syncing_state;
+    if (sim_is_syncing(disk)) begin_sync(sim, node);
+    sim_flush_outbox(sim, node);
+}
+
 /* The file is written beside the old one and renamed: a crash leaves the old one or the new one. */
-bool sim_persist(struct sim *sim, uint32_t node, bool must_fsync) {
+bool sim_persist(struct sim *sim, uint32_t node, const struct bus_effect *persist) {
+    bool must_fsync = persist->must_fsync;
     struct machine *machine = &sim->machines[node];
     struct disk *disk = &machine->disk;
     if (sim_happens(sim, sim->torn_permille)) {
@@ -33,15 +58,31 @@ bool sim_persist(struct sim *sim, uint32_t node, bool must_fsync) {
     nodes_conf_write(machine->bus, &disk->pending);
     sim_digest_file(sim, buffer_view(&disk->pending));
     if (!must_fsync) return true;
-    copy_buffer(&disk->durable, &disk->pending);
-    disk->durable_vote = bus_epochs_view(machine->bus).last_vote;
+    bool was_syncing = sim_is_syncing(disk);
+    disk->pending_state.version++;
+    disk->pending_state.epochs = bus_epochs_view(machine->bus);
+    if (persist->is_barrier) disk->barrier_version = disk->pending_state.version;
+    outbox_add_state(&machine->outbox,
+                     (struct outbox_state){.version = disk->pending_state.version,
+                                           .current_epoch = disk->pending_state.epochs.current,
+                                           .written_ms = sim->now_ms,
+                                           .is_barrier = persist->is_barrier});
+    if (was_syncing) return true;
+    if (disk->sync_ms > 0) {
+        begin_sync(sim, node);
+    } else {
+        copy_buffer(&disk->durable, &disk->pending);
+        disk->durable_state = disk->pending_state;
+    }
     return true;
 }
 
 /* ---- The log's file ---- */
 
 static void plan_log_write(struct sim *sim, uint32_t node) {
-    sim_plan(sim, node, EVENT_LOG_WRITTEN, 0, 1 + sim_draw(sim, sim->fsync_max_ms));
+    const struct disk *disk = &sim->machines[node].disk;
+    uint64_t slow_ms = disk->sync_ms * (sim_awaits_barrier(disk) ? 2 : 1);
+    sim_plan(sim, node, EVENT_LOG_WRITTEN, 0, slow_ms + 1 + sim_draw(sim, sim->fsync_max_ms));
 }
 
 void sim_write_log(struct sim *sim, uint32_t node, const struct bus_effect *effect) {
@@ -167,6 +208,12 @@ void sim_crash_disk(struct sim *sim, uint32_t node) {
     struct machine *machine = &sim->machines[node];
     struct disk *disk = &machine->disk;
     if (sim_happens(sim, 500)) copy_buffer(&disk->durable, &disk->pending);
+    if (sim_is_syncing(disk)) { /* sim_check_packet has seen to it that no more was sent. */
+        machine->shown = disk->durable_state.epochs;
+        machine->top_claim_epoch = 0;
+        disk->pending_state = disk->durable_state;
+        disk->barrier_version = 0;
+    }
     if (disk->log_write_count > 0) {
         sim->counts.torn_writes++;
         end_log_write(sim, disk, false);
@@ -220,7 +267,7 @@ void sim_lose_all_files(struct sim *sim, uint32_t node) {
     machine->is_new = true;
     machine->standing = (struct standing){0};
     machine->shown = (struct bus_epochs){0};
-    machine->top_claim_epoch = machine->disk.durable_vote = 0;
+    machine->top_claim_epoch = 0;
     memset(machine->votes_sent, 0, sizeof(machine->votes_sent));
     machine->cluster_id = machine->generation = 0;
 }
@@ -228,6 +275,7 @@ void sim_lose_all_files(struct sim *sim, uint32_t node) {
 void sim_disk_deinit(struct disk *disk) {
     buffer_deinit(&disk->durable);
     buffer_deinit(&disk->pending);
+    buffer_deinit(&disk->syncing);
     buffer_deinit(&disk->log);
     for (uint32_t i = 0; i < LOG_WRITES_MAX; i++)
         buffer_deinit(&disk->log_writes[i].bytes);

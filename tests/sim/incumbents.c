@@ -10,7 +10,7 @@
 
 static bool is_calm(const struct sim *sim, uint32_t node) {
     return sim->loss_permille == 0 && sim->delay_max_ms <= CALM_DELAY_MS &&
-           sim->fsync_max_ms <= CALM_DELAY_MS &&
+           sim->fsync_max_ms <= CALM_DELAY_MS && !sim_is_syncing(&sim->machines[node].disk) &&
            sim->machines[node].disk.fails_until_ms <= sim->now_ms;
 }
 

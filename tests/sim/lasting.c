@@ -17,6 +17,7 @@ static const char *const ailment_texts[] = {
     [SIM_DROPS_LARGE] = "drops large packets",
     [SIM_DROPS_LARGE_IN] = "drops large inbound packets",
     [SIM_DROPS_LARGE_OUT] = "drops large outbound packets",
+    [SIM_BLOCKS_BUS_PORT] = "blocks its bus port",
 };
 
 void sim_make_sick(struct sim *sim, uint32_t node, struct sim_sickness sickness) {

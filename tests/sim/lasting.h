@@ -18,6 +18,7 @@ enum sim_ailment {
     SIM_DROPS_LARGE, /* Full-size segments are lost in both directions, */
     SIM_DROPS_LARGE_IN, /* or in one. */
     SIM_DROPS_LARGE_OUT,
+    SIM_BLOCKS_BUS_PORT, /* Connections to its bus port are dropped. Its own connections work. */
 };
 
 struct sim_sickness {
@@ -37,7 +38,7 @@ void sim_cure(struct sim *sim);
 bool sim_has_core(const struct sim *sim);
 /* Runs for so long, and checks the promise from now on. At most 16 nodes. */
 bool sim_check_promise(struct sim *sim, uint64_t duration_ms);
-/* Runs for so long. False if any node is promoted. */
+/* Runs for so long. False if any node is promoted, unless a primary was silent for a node timeout. */
 bool sim_check_roles_stay(struct sim *sim, uint64_t duration_ms);
 
 /* The node that leads the metadata log; UINT32_MAX: none does. */

@@ -9,6 +9,8 @@
 #define ANSWER_MIN_MS 5000u /* A pending command may take this long, or a node timeout. */
 #define ANSWER_SLACK_MS 1000u
 
+static const struct bus_effect save_durably = {.must_fsync = true, .is_barrier = true};
+
 struct bus_now sim_now_of(const struct sim *sim, uint32_t node) {
     const struct machine *machine = &sim->machines[node];
     uint64_t up_ms = sim->now_ms - machine->booted_ms;
@@ -119,11 +121,13 @@ struct request sim_command(struct sim *sim, uint32_t node, struct bus_command wh
     if (machine->bus == NULL) return request;
     if (what.type == BUS_COMMAND_FORGET || what.type == BUS_COMMAND_FAILOVER_TAKEOVER)
         sim->may_end_log = true;
+    if (what.type == BUS_COMMAND_FAILOVER_FORCE || what.type == BUS_COMMAND_FAILOVER_TAKEOVER)
+        sim_allow_loss(sim, node, "the operator forces a failover");
     enum bus_result result =
         sim_step(sim, node, &(struct bus_input){.type = BUS_INPUT_COMMAND, .command = what});
     // The server syncs the file before it replies.
     if (what.type == BUS_COMMAND_SAVECONFIG && sim->machines[node].bus != NULL)
-        (void)sim_persist(sim, node, true);
+        (void)sim_persist(sim, node, &save_durably);
     if (machine->bus == NULL) return request;
     request.result = result;
     request.epoch = machine->effects.result_args.epoch;
@@ -163,16 +167,13 @@ static void run_effect(struct sim *sim, uint32_t node, const struct bus_effect *
     struct machine *machine = &sim->machines[node];
     switch (effect->type) {
     case BUS_EFFECT_SEND:
-        sim_send(sim, node, effect);
-        break;
     case BUS_EFFECT_CONNECT:
-        sim_dial(sim, node, effect);
+    case BUS_EFFECT_CLOSE:
+        outbox_add(&machine->outbox, effect);
+        sim_flush_outbox(sim, node);
         break;
     case BUS_EFFECT_LOOK_UP:
         sim_look_up(sim, node);
-        break;
-    case BUS_EFFECT_CLOSE:
-        sim_close_link(sim, node, effect->link);
         break;
     case BUS_EFFECT_BECOME_REPLICA:
         if (sim->migration.blocked == node) sim->migration.blocked = NOBODY; /* MIGRATE fails. */
@@ -223,7 +224,7 @@ static void run_effect(struct sim *sim, uint32_t node, const struct bus_effect *
 static bool persist_if_asked(struct sim *sim, uint32_t node) {
     const struct bus_effects *effects = &sim->machines[node].effects;
     return effects->count == 0 || effects->list[0].type != BUS_EFFECT_PERSIST ||
-           sim_persist(sim, node, effects->list[0].must_fsync);
+           sim_persist(sim, node, &effects->list[0]);
 }
 
 static void run_effects(struct sim *sim, uint32_t node) {
@@ -236,6 +237,7 @@ static void run_effects(struct sim *sim, uint32_t node) {
             sim_fail(sim, "PERSIST is not the first effect");
         run_effect(sim, node, effect);
     }
+    sim_flush_outbox(sim, node);
     if (is_new_picture) sim_check_step(sim, node);
 }
 
@@ -260,6 +262,12 @@ enum bus_result sim_step(struct sim *sim, uint32_t node, const struct bus_input 
     struct bus_now now = sim_now_of(sim, node);
     struct bus_facts facts;
     sim->counts.steps++;
+    struct bus_input tick = {.type = BUS_INPUT_TICK};
+    if (input->type == BUS_INPUT_TICK) {
+        sim_watch_silence(sim, node);
+        tick.usage = sim_usage_of(sim, node);
+        input = &tick;
+    }
     sim_read_facts(sim, node, &facts);
     bus_set_facts(machine->bus, &facts);
     enum bus_result result = bus_step(machine->bus, input, now, &machine->rng, &machine->effects);
@@ -289,8 +297,7 @@ void sim_on_tick(struct sim *sim, uint32_t node) {
     sim_replicate(sim, node);
     if (machine->bus == NULL) return;
     sim_note_answers(sim, node);
-    bool was_stalled = machine->sickness.ailment == SIM_BUSY;
-    sim_step(sim, node, &(struct bus_input){.type = BUS_INPUT_TICK, .was_stalled = was_stalled});
+    sim_step(sim, node, &(struct bus_input){.type = BUS_INPUT_TICK});
     if (machine->bus == NULL) return;
     check_pending(sim, node);
     sim_watch_incumbent(sim, node);
@@ -354,9 +361,11 @@ void sim_start(struct sim *sim, uint32_t node) {
     if (machine->life == 1 || options.nodes_conf.len == 0)
         sim_trace(sim, node, "is %.40s", me.id.text);
     check_epochs_are_kept(sim, node);
+    machine->disk.durable_state.epochs = bus_epochs_view(machine->bus);
+    outbox_init(&machine->outbox, machine->disk.durable_state.epochs.current);
     if (!persist_if_asked(sim, node)) return;
     if (loaded.loaded == BUS_LOADED_NOTHING && bus_note_no_data(machine->bus) &&
-        !sim_persist(sim, node, true))
+        !sim_persist(sim, node, &save_durably))
         return;
     machine->server.has_files = true;
     run_effects(sim, node);
@@ -370,7 +379,9 @@ void sim_crash(struct sim *sim, uint32_t node) {
     if (machine->bus == NULL) return;
     sim_trace(sim, node, machine->is_off ? "loses power" : "crash");
     sim->counts.crashes++;
+    sim_allow_loss(sim, node, "its process ends");
     sim_crash_disk(sim, node);
+    outbox_deinit(&machine->outbox);
     sim_close_links(sim, node);
     sim_close_streams(sim, node);
     bus_destroy(machine->bus);

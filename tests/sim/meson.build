@@ -7,8 +7,8 @@ if not has_tests
 endif
 
 sim_sources = files(
-  'checks.c', 'clients.c', 'confirmed.c', 'digest.c', 'disk.c', 'faults.c', 'incumbents.c', 'key_moves.c', 'lasting.c',
-  'machine.c', 'maintenance.c', 'moves.c', 'network.c', 'operator.c', 'promise.c', 'server.c', 'sim.c', 'stops.c')
+  'acknowledged.c', 'checks.c', 'clients.c', 'confirmed.c', 'digest.c', 'disk.c', 'faults.c', 'incumbents.c', 'key_moves.c', 'lasting.c',
+  'load.c', 'machine.c', 'maintenance.c', 'moves.c', 'network.c', 'operator.c', 'promise.c', 'server.c', 'sim.c', 'stops.c')
 
 # In one piece with the bus: most of its time goes into small functions that call each other.
 sim_flags = cc.get_id() == 'gcc' and get_option('b_sanitize') == 'none' ? ['-O3', '-flto=2'] : []
@@ -27,7 +27,8 @@ foreach incident : ['power-cut', 'lost-folder', 'lost-data', 'lost-log-files', '
 endforeach
 
 # Faults that last. These seeds are fixed, since no time limit holds for every sequence of lost packets.
-foreach kind, count : {'sick-node': '100', 'bad-links': '60', 'overload': '30'}
+foreach kind, count : {'sick-node': '100', 'bad-links': '60', 'overload': '30', 'full-links': '60', 'large-values': '30',
+    'throttled': '30', 'short-cuts': '30', 'blocked-port': '20'}
   test('sim-' + kind, sim_exe, suite: 'sim', timeout: 300, priority: 1,
        env: ['DUNLIN_SIM_WORKERS=1', 'DUNLIN_SIM_ONLY=' + kind, 'DUNLIN_SIM_COUNT=' + count])
 endforeach
@@ -56,7 +57,8 @@ foreach scenario : [
     'log-lost-file', 'log-third-node', 'log-returning-zone', 'log-cut-link',
     'log-cut-primaries', 'log-backed-primary', 'log-backed-primary-returns', 'log-unreached-backer',
     'log-irreplaceable-primary', 'log-needed-replica', 'log-slow-replica', 'log-all-slow', 'log-all-slow-return',
-    'slow-primary', 'large-packets',
+    'log-slow-last-replica', 'slow-primary', 'slow-primary-stays', 'slow-successor', 'large-packets',
+    'slow-disks', 'slow-voters', 'slow-disk-power-cut', 'hung-disk', 'log-slow-disks',
     'hand-over', 'log-hand-over', 'failed-replica', 'log-failed-replica', 'log-failed-replica-dump']
   test('scenario-' + scenario, scenario_exe, args: files(scenario + '.scenario'), suite: 'sim')
 endforeach

@@ -71,7 +71,7 @@ static uint32_t end_of_link(uint64_t link) {
     return link >= BUS_LINK_OUTBOUND ? 0 : 1;
 }
 
-void sim_close_link(struct sim *sim, uint32_t node, uint64_t link) {
+static void close_link(struct sim *sim, uint32_t node, uint64_t link) {
     close_end(sim, conn_of_link(&sim->machines[node], link), end_of_link(link));
 }
 
@@ -94,13 +94,15 @@ void sim_reset_links(struct sim *sim, uint32_t node) {
 
 /* ---- Effects ---- */
 
-void sim_send(struct sim *sim, uint32_t node, const struct bus_effect *effect) {
-    sim_check_vote(sim, node, effect->packet);
+static void send_packet(struct sim *sim, uint32_t node, const struct outgoing *effect) {
+    sim_check_packet(sim, node, effect->packet);
     uint32_t index = conn_of_link(&sim->machines[node], effect->link);
     struct conn *conn = &sim->conns[index];
     uint32_t end = end_of_link(effect->link);
     uint32_t peer = conn->ends[1 - end];
     if (!conn->is_open[end] || peer == NOBODY) return;
+    uint16_t type = sim_type_of(bytes_of(effect->packet->data, effect->packet->len));
+    if (type == WIRE_PING || type == WIRE_MEET) sim_note_question(sim, node, peer);
     sim->counts.packets++;
     sim->counts.bytes += effect->packet->len;
     if (is_rejected(sim, node, peer) || (!conn->is_open[1 - end] && sim_reaches(sim, node, peer))) {
@@ -109,16 +111,16 @@ void sim_send(struct sim *sim, uint32_t node, const struct bus_effect *effect) {
         return;
     }
     if (!conn->is_open[1 - end]) return;
-    if (sim->observe != NULL) {
-        uint16_t type = sim_type_of(bytes_of(effect->packet->data, effect->packet->len));
-        if (type < BUS_MESSAGE_TYPE_COUNT) sim->observe(sim->observer, node, peer, type);
-    }
-    conn->is_blocked[end] |= sim_blocks(sim, node, peer, effect->packet->len);
+    if (sim->observe != NULL && type < BUS_MESSAGE_TYPE_COUNT)
+        sim->observe(sim->observer, node, peer, type);
+    conn->is_blocked[end] |= sim_blocks(sim, node, peer, effect->packet->len) ||
+                             sim_suffers(sim, conn->ends[1], SIM_BLOCKS_BUS_PORT);
     if (conn->is_blocked[end] || sim_happens(sim, sim->loss_permille)) return;
     uint32_t copies = sim_happens(sim, sim->duplicate_permille) ? 2 : 1;
     for (uint32_t i = 0; i < copies; i++) {
         uint64_t at_ms = sim->now_ms + sim_delay_ms(sim);
         at_ms += sim_retransmit_ms(sim, node, peer, effect->packet->len);
+        at_ms += sim_queue_ms(sim, node, peer, effect->packet->len);
         if (!sim_happens(sim, sim->reorder_permille)) {
             if (at_ms < conn->busy_until_ms[end]) at_ms = conn->busy_until_ms[end];
             conn->busy_until_ms[end] = at_ms;
@@ -134,10 +136,11 @@ void sim_send(struct sim *sim, uint32_t node, const struct bus_effect *effect) {
 
 /* Whether a SYN gets an answer of any kind. */
 static bool is_answered(const struct sim *sim, uint32_t node, uint32_t peer) {
-    return peer != NOBODY && (sim_reaches(sim, node, peer) || is_rejected(sim, node, peer));
+    return peer != NOBODY && !sim_suffers(sim, peer, SIM_BLOCKS_BUS_PORT) &&
+           (sim_reaches(sim, node, peer) || is_rejected(sim, node, peer));
 }
 
-void sim_dial(struct sim *sim, uint32_t node, const struct bus_effect *effect) {
+static void dial(struct sim *sim, uint32_t node, const struct outgoing *effect) {
     struct machine *machine = &sim->machines[node];
     uint32_t place = effect->port - (FIRST_PORT + BUS_PORT_OFFSET);
     ASSERT(place < PLACES);
@@ -157,13 +160,26 @@ void sim_dial(struct sim *sim, uint32_t node, const struct bus_effect *effect) {
                                                 .lives = {machine->life, 0},
                                                 .links = {effect->link, sim->conn_count + 1},
                                                 .is_open = {true, false}};
+    sim_note_question(sim, node, peer);
     uint64_t after_ms = CONNECT_TIMEOUT_MS;
     if (is_answered(sim, node, peer)) {
         after_ms = sim_delay_ms(sim) * 2;
+        after_ms += sim_queue_ms(sim, node, peer, 1) + sim_queue_ms(sim, peer, node, 1);
         after_ms += sim_retransmit_ms(sim, node, peer, 1) * SYN_RETRANSMIT_FACTOR;
         after_ms += sim_retransmit_ms(sim, peer, node, 1) * SYN_RETRANSMIT_FACTOR;
     }
     sim_plan(sim, node, EVENT_DIALLED, sim->conn_count++, after_ms);
+}
+
+void sim_flush_outbox(struct sim *sim, uint32_t node) {
+    struct machine *machine = &sim->machines[node];
+    struct outgoing *effect = outbox_detach(&machine->outbox, machine->disk.durable_state.version,
+                                            sim->now_ms, sim->config.node_timeout_ms);
+    for (; effect != NULL; effect = outgoing_destroy(effect)) {
+        if (effect->type == BUS_EFFECT_SEND) send_packet(sim, node, effect);
+        if (effect->type == BUS_EFFECT_CONNECT) dial(sim, node, effect);
+        if (effect->type == BUS_EFFECT_CLOSE) close_link(sim, node, effect->link);
+    }
 }
 
 /* Each name resolves to all nodes. */
@@ -179,8 +195,11 @@ static void on_dialled(struct sim *sim, uint32_t index) {
     uint32_t node = conn->ends[0];
     uint32_t peer = conn->ends[1];
     if (!conn->is_open[0]) return;
-    if (peer == NOBODY || sim->machines[peer].bus == NULL || !sim_reaches(sim, node, peer)) {
+    if (!is_answered(sim, node, peer) || sim->machines[peer].bus == NULL ||
+        !sim_reaches(sim, node, peer)) {
         conn->is_open[0] = false;
+        if (is_answered(sim, node, peer) && sim->options.fast_failover != SIM_FAST_NO)
+            sim_allow_loss(sim, peer, "it refuses connections, and cluster-fast-failover applies");
         sim_step(sim, node,
                  &(struct bus_input){.type = BUS_INPUT_LINK_CLOSED,
                                      .link = conn->links[0],
@@ -223,8 +242,12 @@ static void on_packet_or_close(struct sim *sim, const struct event *event) {
         if (!conn->has_delivered && sim_type_of(input.packet) == WIRE_LOG) {
             notify_closed(sim, event->index / 2, 0);
             notify_closed(sim, event->index / 2, 1);
+        } else {
+            sim_note_heard(sim, event->node, conn->ends[1 - end]);
         }
         conn->has_delivered = true;
+        if (end == 0 && sim_type_of(input.packet) == WIRE_PONG)
+            sim_note_answered(sim, event->node, conn->ends[1]);
     }
     sim_step(sim, event->node, &input);
 }

@@ -1,5 +1,6 @@
 /* What operators do to a cluster, and failures of its machines. */
 #include "clusterbus/core/slot_map.h"
+#include "server/base/minmax.h"
 #include "tests/sim/sim_internal.h"
 
 static bool knows(const struct sim *sim, uint32_t node, struct bytes id) {
@@ -176,13 +177,16 @@ static bool has_running_peer(const struct sim *sim, uint32_t node) {
 }
 
 /* How long a shard may be without service. With confirm-writes, one death costs a second and one
- * silence a node timeout and half a second. The rest is for the next client to come by. */
+ * silence a node timeout from the voters' next pings (invariant 15). The rest is for the next client to
+ * come by. A link whose ping the recent faults have dropped stays useless for up to a node timeout. */
 static uint64_t outage_limit_ms(const struct sim *sim, uint32_t victims, bool is_silent) {
     const struct sim_options *options = &sim->options;
     if (victims > 1 || options->confirmation != SIM_CONFIRMS_ALL || options->acks_wanted > 0 ||
         options->fast_failover == SIM_FAST_NO)
         return options->node_timeout_ms * 4 + 5000;
-    return (is_silent ? options->node_timeout_ms + 500 : 1000) + 6 * BUS_TICK_MS;
+    uint64_t links_ms = sub_or_zero(sim->disturbed_ms + options->node_timeout_ms, sim->now_ms);
+    return links_ms + (is_silent ? options->node_timeout_ms * 3 / 2 : 1000) +
+           UINT64_C(6) * BUS_TICK_MS;
 }
 
 /* Invariant 4 of the log. */

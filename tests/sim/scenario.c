@@ -446,6 +446,12 @@ static bool drop_large_packets(struct scenario *scenario, const struct match *ma
     return true;
 }
 
+static bool slow_down_disks(struct scenario *scenario, const struct match *match) {
+    for (uint32_t i = 0; i < match->node_count; i++)
+        scenario->sim->machines[match->nodes[i]].disk.sync_ms = match->numbers[0];
+    return true;
+}
+
 static bool cure(struct scenario *scenario, const struct match *match) {
     (void)match;
     sim_cure(scenario->sim);
@@ -494,6 +500,7 @@ static const struct {
     {"pause NODE for TIME", pause_node},
     {"NODE runs for TIME after each pause of TIME", make_slow},
     {"NODE loses large packets", drop_large_packets},
+    {"fsyncs take TIME at NODES", slow_down_disks},
     {"all recover", cure},
     {"cut off NODES", cut_off},
     {"cut NODE from NODE", cut_link},
@@ -573,6 +580,8 @@ static bool set_option(struct sim_options *options, struct bytes statement) {
         options->foreign_count = SIM_NODES_MAX;
     else if (bytes_equal_text(statement, "cluster-metadata-log auto"))
         options->log_is_auto = true;
+    else if (bytes_equal_text(statement, "cluster-lateness-handover no"))
+        options->late_primaries_stay = true;
     else if (bytes_equal_text(statement, "confirm-writes yes"))
         options->confirmation = SIM_CONFIRMS_ALL;
     else if (bytes_equal_text(statement, "min-replicas-to-ack 1"))

@@ -11,6 +11,7 @@
  *   cluster-metadata-log no        On all nodes: Redis's elections decide.
  *   cluster-metadata-log auto      Without either line all nodes say `yes`.
  *   cluster-fast-failover yes
+ *   cluster-lateness-handover no
  *   confirm-writes yes
  *   min-replicas-to-ack 1
  *   appendonly yes                 Otherwise nodes write a dump now and then.
@@ -31,6 +32,7 @@
  *   n0 runs for 100ms after each pause of 1s
  *   n0 loses large packets         Full-size segments to and from it are dropped.
  *   all recover                    The two faults above end, and so do all partitions.
+ *   fsyncs take 1500ms at n0 n1    Of nodes.conf and of the log. 0ms ends that.
  *   cut off n0 n3                  These nodes reach only each other.
  *   cut n0 from n3                 Only these two don't reach each other.
  *   join                           All partitions end.

@@ -17,6 +17,8 @@
 #define ACK_EVERY_MS 1000u
 #define RETRANSMIT_MS 200u
 #define REPL_TIMEOUT_MS 60000u
+#define PART_MS 20u /* A long message travels in parts that occupy the link for so long. */
+#define BACKLOG_WRITES_MAX 8u /* Clients that outrun the stream further would end its link. */
 
 void sim_read_facts(struct sim *sim, uint32_t node, struct bus_facts *out) {
     struct server *server = &sim->machines[node].server;
@@ -32,12 +34,14 @@ void sim_read_facts(struct sim *sim, uint32_t node, struct bus_facts *out) {
         .full_offset = server->memory.offset,
         .replicas = server->links,
         .replica_count = count,
+        .is_syncing = sim_is_syncing(&sim->machines[node].disk),
         .replicates = server->replicates,
         .follow_number = server->follow_number,
         .primary_link = server->stream != 0  ? BUS_PRIMARY_LINKED
                         : server->has_synced ? BUS_PRIMARY_LOST
                                              : BUS_PRIMARY_NEVER_LINKED,
         .stream_number = server->stream_number,
+        .stream_progress = server->stream_progress,
         .has_received_stream = server->was_linked,
         .stream_received_mono_ms = server->received_mono_ms,
         .data_are_incomplete = server->is_incomplete,
@@ -106,17 +110,31 @@ void sim_close_streams(struct sim *sim, uint32_t node) {
     drop_replicas(sim, node);
 }
 
+static void send_part(struct sim *sim, uint32_t id) {
+    struct stream *stream = &sim->streams[id];
+    uint64_t len = (uint64_t)sim->link_speed.bytes_per_ms * PART_MS;
+    if (len == 0 || len > stream->unsent_bytes) len = stream->unsent_bytes;
+    stream->unsent_bytes -= len;
+    sim->machines[stream->primary].output.data_bytes += len;
+    sim->machines[stream->replica].input.data_bytes += len;
+    uint64_t lost_ms = sim_retransmit_ms(sim, stream->primary, stream->replica, 1);
+    uint64_t queue_ms = sim_queue_ms(sim, stream->primary, stream->replica, len);
+    plan_at_replica(sim, id, EVENT_STREAM_DATA, sim_delay_ms(sim) + lost_ms + queue_ms);
+}
+
 static void send_data(struct sim *sim, uint32_t id) {
     struct stream *stream = &sim->streams[id];
     const struct data_set *memory = &sim->machines[stream->primary].server.memory;
     if (!stream->is_open_at_primary || stream->is_sending) return;
     if (stream->sent.offset == memory->offset && !stream->wants_ack) return;
+    uint64_t writes = memory->offset - stream->sent.offset;
+    stream->unsent_bytes = (writes < BACKLOG_WRITES_MAX ? writes : BACKLOG_WRITES_MAX) *
+                           sim_value_bytes(sim, stream->primary);
     stream->sent = *memory;
     stream->asks_ack = stream->wants_ack;
     stream->wants_ack = false;
     stream->is_sending = true;
-    uint64_t lost_ms = sim_retransmit_ms(sim, stream->primary, stream->replica, 1);
-    plan_at_replica(sim, id, EVENT_STREAM_DATA, sim_delay_ms(sim) + lost_ms);
+    send_part(sim, id);
 }
 
 static void feed_replicas(struct sim *sim, uint32_t node) {
@@ -142,7 +160,8 @@ static void send_ack(struct sim *sim, uint32_t id) {
     stream->sent_ack_offset = replica->server.memory.offset;
     stream->sent_incarnation = bus_incarnation(replica->bus);
     uint64_t lost_ms = sim_retransmit_ms(sim, stream->replica, stream->primary, 1);
-    plan_at_primary(sim, id, EVENT_STREAM_ACK, sim_delay_ms(sim) + lost_ms);
+    uint64_t queue_ms = sim_queue_ms(sim, stream->replica, stream->primary, 1);
+    plan_at_primary(sim, id, EVENT_STREAM_ACK, sim_delay_ms(sim) + lost_ms + queue_ms);
 }
 
 static void note_stream_received(struct sim *sim, uint32_t node) {
@@ -155,9 +174,14 @@ static void note_stream_received(struct sim *sim, uint32_t node) {
 
 static void on_data(struct sim *sim, uint32_t id) {
     struct stream *stream = &sim->streams[id];
+    sim->machines[stream->replica].server.stream_progress++;
+    note_stream_received(sim, stream->replica);
+    if (stream->unsent_bytes > 0) {
+        send_part(sim, id);
+        return;
+    }
     stream->is_sending = false;
     sim->machines[stream->replica].server.memory = stream->sent;
-    note_stream_received(sim, stream->replica);
     feed_replicas(sim, stream->replica);
     stream->owes_ack |= stream->asks_ack;
     send_ack(sim, id);

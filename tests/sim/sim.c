@@ -137,6 +137,9 @@ static void run_process_event(struct sim *sim, const struct event *event) {
     case EVENT_LOG_WRITTEN:
         sim_on_log_written(sim, event->node);
         break;
+    case EVENT_CONF_SYNCED:
+        sim_on_conf_synced(sim, event->node);
+        break;
     case EVENT_EXIT:
         sim_on_exit(sim, event);
         break;
@@ -175,6 +178,9 @@ static void run_event(struct sim *sim, const struct event *event) {
         break;
     case EVENT_RELAPSE:
         sim_on_relapse(sim, event->node);
+        break;
+    case EVENT_LOAD:
+        sim_on_load(sim);
         break;
     case EVENT_MOVES:
         sim_run_moves(sim);
@@ -217,6 +223,7 @@ static void configure(struct sim *sim) {
     config->fast_failover = options->fast_failover == SIM_FAST_YES;
     config->fast_if_confirmed = options->fast_failover != SIM_FAST_NO;
     config->allow_replica_migration = !options->replicas_stay;
+    config->hands_over_when_late = !options->late_primaries_stay;
     config->log_is_auto = options->log_is_auto;
     config->bootstrap_expect = options->bootstrap_expect;
     memcpy(config->announce_ip, "127.0.0.1", sizeof("127.0.0.1"));
@@ -329,6 +336,7 @@ void sim_destroy(struct sim *sim) {
         struct machine *machine = &sim->machines[i];
         bus_destroy(machine->bus);
         bus_effects_deinit(&machine->effects);
+        outbox_deinit(&machine->outbox);
         sim_disk_deinit(&machine->disk);
         buffer_deinit(&machine->refusal);
         mem_free(machine->out_conns);

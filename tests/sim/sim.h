@@ -40,19 +40,21 @@ struct sim_options {
     uint32_t zone_count; /* Node n is in zone (n + n / zone_count) % zone_count; 0: no zones. */
     uint64_t node_timeout_ms;
     enum sim_confirmation confirmation;
-    uint32_t acks_wanted; /* min-replicas-to-ack; above 0 it implies SIM_CONFIRMS_ALL. */
+    bool has_unconfirmed_writers; /* Even so, some clients use CLIENT DURABILITY 0. */
+    uint32_t acks_wanted;         /* min-replicas-to-ack; above 0 it implies SIM_CONFIRMS_ALL. */
     enum sim_fast_failover fast_failover;
     enum sim_files files;
-    uint32_t foreign_count;  /* So many nodes, the last ones, do not speak the log. */
-    bool has_other_servers;  /* Nor do they speak lists (cluster-bus.md 4.7). */
-    bool log_is_auto;        /* The others say `auto` instead of `yes`. */
-    bool kinds_change;       /* Among the faults, nodes restart as the other kind. */
-    bool files_fail;         /* Among the faults, disks fail and files are lost or lack notes. */
-    bool clocks_drift;       /* By as much as the read lease allows. */
-    bool data_never_too_old; /* cluster-replica-validity-factor 0 */
-    bool replicas_stay;      /* cluster-allow-replica-migration no */
-    bool partitions_reject;  /* A partition refuses and resets connections, like a firewall. */
-    bool has_seeds;          /* A seed name resolves to all nodes. */
+    uint32_t foreign_count;   /* So many nodes, the last ones, do not speak the log. */
+    bool has_other_servers;   /* Nor do they speak lists (cluster-bus.md 4.7). */
+    bool log_is_auto;         /* The others say `auto` instead of `yes`. */
+    bool kinds_change;        /* Among the faults, nodes restart as the other kind. */
+    bool files_fail;          /* Among the faults, disks fail and files are lost or lack notes. */
+    bool clocks_drift;        /* By as much as the read lease allows. */
+    bool data_never_too_old;  /* cluster-replica-validity-factor 0 */
+    bool replicas_stay;       /* cluster-allow-replica-migration no */
+    bool late_primaries_stay; /* cluster-lateness-handover no */
+    bool partitions_reject;   /* A partition refuses and resets connections, like a firewall. */
+    bool has_seeds;           /* A seed name resolves to all nodes. */
     bool has_no_clients;
     /* Among the faults are no orders of the operator that may cost writes. */
     bool has_careful_operator;

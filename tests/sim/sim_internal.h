@@ -6,11 +6,13 @@
 #pragma once
 
 #include "clusterbus/bus.h"
+#include "clusterbus/outbox.h"
 #include "server/base/buffer.h"
 #include "server/base/rng.h"
 #include "server/lifecycle/core/startup.h"
 #include "server/migration/core/core.h"
 #include "tests/sim/lasting.h"
+#include "tests/sim/load.h"
 #include "tests/sim/sim.h"
 
 #define START_MONO_MS 1000u
@@ -43,6 +45,7 @@ enum event_type {
     EVENT_PARTITION_ENDS,
     EVENT_RELAPSE, /* The periodic sickness of `node` begins again. */
     EVENT_MOVES,
+    EVENT_LOAD,
     /* Of a process. They wait while it is paused, and end with it. */
     EVENT_TICK,
     EVENT_INPUT,    /* `index` is an input type without arguments. */
@@ -52,6 +55,7 @@ enum event_type {
     EVENT_CLOSED,   /* the same. */
     EVENT_FOUND,    /* `index` is an address that a name resolves to. */
     EVENT_LOG_WRITTEN,
+    EVENT_CONF_SYNCED,
     EVENT_EXIT,      /* If a stopping node may. `index` is the time until its restart. */
     EVENT_HAND_OVER, /* A primary checks its hand-over's progress. `index` as before. */
     EVENT_TAKE_OVER, /* Its order arrives. `index` is the stream. */
@@ -123,6 +127,7 @@ struct stream {
     bool asks_ack;  /* the question is on its way, */
     bool owes_ack;  /* or it has arrived. */
     struct data_set sent;
+    uint64_t unsent_bytes; /* Of that message, if it takes several round trips. */
     uint64_t sent_ack_offset, sent_incarnation;
     uint64_t acked_ms;
 };
@@ -192,6 +197,7 @@ struct server {
     uint32_t stream;       /* From that process; 0: it is not linked. */
     uint64_t follow_number;
     uint64_t stream_number;
+    uint64_t stream_progress;
     bool needs_full_sync;
     struct bus_history logged; /* The position in its append-only file at the start. */
     bool was_linked;           /* Since the start, to any primary. */
@@ -210,11 +216,20 @@ struct log_write {
     bool replaces;
 };
 
+/* A state of nodes.conf. */
+struct conf_state {
+    uint64_t version;
+    struct bus_epochs epochs;
+};
+
 struct disk {
     enum sim_files files;
     struct buffer durable; /* nodes.conf as it survives a crash for certain, */
     struct buffer pending; /* and as it may. */
-    uint64_t durable_vote;
+    struct buffer syncing; /* The text that a running fsync covers. */
+    struct conf_state durable_state, pending_state, syncing_state;
+    uint64_t barrier_version; /* See outbox.h. */
+    uint64_t sync_ms; /* How long each fsync takes. 0: nodes.conf is durable within the step. */
     struct data_file data; /* The dump, or what was fsynced of the append-only file. */
     struct buffer log;
     struct log_write log_writes[LOG_WRITES_MAX]; /* A ring; the first is under way. */
@@ -236,10 +251,17 @@ struct standing {
     uint64_t term;
 };
 
+/* One direction of a machine's link. */
+struct pipe {
+    uint64_t empty_at_us; /* When its queue will be empty. */
+    uint64_t data_bytes;  /* All that it has carried for clients and replication. */
+};
+
 struct machine {
     struct sim *sim;
     struct bus *bus; /* NULL while it is down. */
     struct bus_effects effects;
+    struct outbox outbox;
     struct rng rng;
     uint32_t life;
     uint32_t identity; /* Grows when the machine gets a new node id. */
@@ -258,6 +280,8 @@ struct machine {
     uint64_t booted_ms;      /* When its monotonic clock began. */
     uint32_t drift_permille; /* How much faster that clock runs. */
     uint64_t due_mono_ms;    /* Of its last early tick. */
+    struct pipe output, input;
+    uint64_t cpu_us;
     struct server server;
     struct disk disk;
     struct answer answers[ANSWERS_MAX]; /* A ring of pending and answered commands. */
@@ -277,6 +301,10 @@ struct machine {
     bool is_new;                              /* It has lost its folder, and has no job yet. */
     /* Since when it has served without a break, and each node has reached it; 0: not now. */
     uint64_t serving_ms, received_ms[SMALL_CLUSTER_MAX];
+    /* For each node: since when it owes this one an answer, and since when it is cut from this one
+     * (0: not now); when its last packet came, and when it had last been silent for a node timeout. */
+    uint64_t unanswered_ms[SMALL_CLUSTER_MAX], cut_ms[SMALL_CLUSTER_MAX];
+    uint64_t heard_ms[SMALL_CLUSTER_MAX], silent_ms[SMALL_CLUSTER_MAX];
     /* What it has sent to other nodes. */
     struct bus_epochs shown;
     bool had_replica[SIM_NODES_MAX]; /* By its own view, when it last led. */
@@ -305,10 +333,11 @@ struct key {
      * nodes that have applied less than `era_index`. */
     uint32_t era;
     uint64_t era_index;
-    uint64_t owned_ms;   /* When a node last had its slot. */
-    uint32_t last_write; /* Confirmed or not. */
-    bool is_migrating;   /* Key by key. */
-    bool is_exempt;      /* An exception has hit that move, so nothing holds until it ends. */
+    uint64_t owned_ms;     /* When a node last had its slot. */
+    uint32_t last_write;   /* Confirmed or not. */
+    uint32_t acknowledged; /* The last write that has had a reply. */
+    bool is_migrating;     /* Key by key. */
+    bool is_exempt;        /* An exception has hit that move, so nothing holds until it ends. */
     bool has_owner;
     struct node_id owner;         /* In the latest view. */
     uint64_t written_ms, read_ms; /* When the last commands ran that were answered. */
@@ -397,9 +426,13 @@ struct sim {
         uint32_t ends[2];
         uint32_t loss_permille;
     } lossy_link;
+    struct sim_link_speed link_speed;
+    struct sim_load load;
+    uint32_t loaded_count; /* Of shards. */
     /* Faults. */
     bool has_faults;
     bool had_faults;
+    bool may_lose_writes; /* See sim_allow_loss. */
     uint32_t loss_permille, duplicate_permille, reorder_permille, torn_permille;
     uint32_t delay_max_ms, fsync_max_ms;
     uint64_t disturbed_ms;  /* When packets or writes of the log were last lost or slow. */
@@ -536,9 +569,8 @@ uint64_t sim_delay_ms(struct sim *sim);
 bool sim_passes(const struct sim *sim, uint32_t from, uint32_t to); /* In this direction. */
 bool sim_reaches(const struct sim *sim, uint32_t a, uint32_t b);    /* In both. */
 void sim_join(struct sim *sim);                                     /* Ends all partitions. */
-void sim_dial(struct sim *sim, uint32_t node, const struct bus_effect *effect);
-void sim_send(struct sim *sim, uint32_t node, const struct bus_effect *effect);
-void sim_close_link(struct sim *sim, uint32_t node, uint64_t link);
+/* Carries out the effects on links that need not wait for the disk. */
+void sim_flush_outbox(struct sim *sim, uint32_t node);
 void sim_close_links(struct sim *sim, uint32_t node); /* Its process has ended. */
 void sim_reset_links(struct sim *sim, uint32_t node); /* Some of them, at both ends. */
 void sim_look_up(struct sim *sim, uint32_t node);
@@ -547,7 +579,10 @@ void sim_on_network(struct sim *sim, const struct event *event);
 /* ---- disk.c: nodes.conf, the log's file, and the data's file ---- */
 
 /* False: the process has died in the write. */
-bool sim_persist(struct sim *sim, uint32_t node, bool must_fsync);
+bool sim_persist(struct sim *sim, uint32_t node, const struct bus_effect *persist);
+void sim_on_conf_synced(struct sim *sim, uint32_t node);
+bool sim_is_syncing(const struct disk *disk);
+bool sim_awaits_barrier(const struct disk *disk);
 void sim_write_log(struct sim *sim, uint32_t node, const struct bus_effect *effect);
 void sim_on_log_written(struct sim *sim, uint32_t node);
 void sim_note_full_sync(struct sim *sim, uint32_t node);
@@ -594,6 +629,7 @@ bool sim_all_are_served(struct sim *sim);
 /* ---- confirmed.c: invariants 1 to 3 of the log, and their exceptions ---- */
 
 uint32_t sim_new_write(struct sim *sim, uint32_t parent);
+bool sim_write_includes(const struct sim *sim, uint32_t write, uint32_t earlier);
 bool sim_log_is_in_force(const struct sim *sim, uint32_t node); /* In that node's cluster. */
 void sim_watch_log(struct sim *sim, uint32_t node);             /* After a step. */
 void sim_check_without_log(struct sim *sim, uint32_t node);
@@ -604,9 +640,19 @@ void sim_check_leases(struct sim *sim, uint32_t node, uint32_t key); /* It begin
 /* The reply has been released. True if it confirms a write that was not confirmed before. */
 bool sim_check_reply(struct sim *sim, uint32_t node, const struct reply *reply);
 
+/* ---- acknowledged.c: only silence may cost writes ---- */
+
+/* Something has happened after which a failover may lose acknowledged writes. */
+void sim_allow_loss(struct sim *sim, uint32_t node, const char *cause);
+void sim_check_acknowledged(struct sim *sim, uint32_t node, uint32_t key, uint32_t write);
+void sim_note_question(struct sim *sim, uint32_t node, uint32_t peer); /* A ping or a SYN. */
+void sim_note_heard(struct sim *sim, uint32_t node, uint32_t peer);    /* Any packet, */
+void sim_note_answered(struct sim *sim, uint32_t node, uint32_t peer); /* and an answer. */
+void sim_watch_silence(struct sim *sim, uint32_t node);                /* Before each tick. */
+
 /* ---- checks.c: what holds with and without a log ---- */
 
-void sim_check_vote(struct sim *sim, uint32_t node, const struct bus_packet *packet);
+void sim_check_packet(struct sim *sim, uint32_t node, const struct bus_packet *packet);
 void sim_check_step(struct sim *sim, uint32_t node);     /* Epochs and owners. */
 void sim_note_answers(struct sim *sim, uint32_t node);   /* At each tick. */
 void sim_check_winner(struct sim *sim, uint32_t node);   /* Before it begins to lead. */
@@ -637,6 +683,20 @@ bool sim_blocks(const struct sim *sim, uint32_t from, uint32_t to, size_t len);
 uint64_t sim_retransmit_ms(struct sim *sim, uint32_t from, uint32_t to, size_t len);
 /* The two nodes reach each other, and no packet of any size is lost. */
 bool sim_has_sound_path(const struct sim *sim, uint32_t a, uint32_t b);
+
+/* ---- promise.c ---- */
+
+/* The votes that decide a failover: those of the log, or one for each primary with slots. */
+uint32_t sim_votes_of(const struct sim *sim, uint32_t node);
+uint32_t sim_total_votes(const struct sim *sim, uint32_t viewer); /* A running node. */
+
+/* ---- load.c ---- */
+
+void sim_on_load(struct sim *sim);
+/* Queues a message on the links of both machines, and returns the time that this adds. */
+uint64_t sim_queue_ms(struct sim *sim, uint32_t from, uint32_t to, uint64_t len);
+struct bus_usage sim_usage_of(const struct sim *sim, uint32_t node);
+uint32_t sim_value_bytes(const struct sim *sim, uint32_t node); /* Of its shard's writes. */
 
 /* ---- operator.c ---- */
 

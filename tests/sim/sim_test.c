@@ -20,6 +20,7 @@
 #include "server/base/compiler.h"
 #include "server/base/rng.h"
 #include "tests/sim/lasting.h"
+#include "tests/sim/load.h"
 #include "tests/sim/sim.h"
 
 #define MINUTES(n) ((uint64_t)(n)*60000)
@@ -301,7 +302,7 @@ static bool run_mass_failure(struct job *job, struct sim **out_sim) {
 /* ---- Liveness: faults that are not repaired ---- */
 
 /* A whole cluster of any shape and mode. The promise needs a node timeout well above the tick. */
-static bool create_for_liveness(struct job *job, struct sim **out_sim) {
+static struct sim_options *draw_for_liveness(struct job *job) {
     static const struct {
         uint32_t primaries, replicas;
     } shapes[] = {{3, 3}, {3, 3}, {3, 3}, {3, 6}, {1, 2}, {2, 2}, {2, 4}, {5, 5}, {7, 7}};
@@ -315,8 +316,17 @@ static bool create_for_liveness(struct job *job, struct sim **out_sim) {
     options->acks_wanted = options->confirmation == SIM_CONFIRMS_ALL && one_in(job, 4);
     options->foreign_count = 0;
     options->replicas_stay = true;
-    *out_sim = sim_create(options);
+    return options;
+}
+
+static bool create_whole(struct job *job, struct sim **out_sim) {
+    *out_sim = sim_create(&job->options);
     return heal(job, *out_sim) && sim_run(*out_sim, SECONDS(5) + draw(job, 5000));
+}
+
+static bool create_for_liveness(struct job *job, struct sim **out_sim) {
+    draw_for_liveness(job);
+    return create_whole(job, out_sim);
 }
 
 static struct sim_sickness draw_sickness(struct job *job) {
@@ -404,6 +414,91 @@ static bool run_overload(struct job *job, struct sim **out_sim) {
     return heal(job, *out_sim);
 }
 
+/* ---- Load, and faults short of silence: no write may be lost, and roles settle ---- */
+
+/* As for liveness, and clients may choose their own durability. */
+static bool create_for_load(struct job *job, struct sim **out_sim) {
+    struct sim_options *options = draw_for_liveness(job);
+    if (one_in(job, 6)) options->node_timeout_ms = SECONDS(15);
+    if (options->confirmation == SIM_CONFIRMS_NOTHING && one_in(job, 4))
+        options->confirmation = SIM_CONFIRMS_SOME;
+    options->has_unconfirmed_writers = options->confirmation == SIM_CONFIRMS_ALL && one_in(job, 2);
+    options->partitions_reject = false;
+    return create_whole(job, out_sim);
+}
+
+static uint32_t draw_bytes_per_ms(struct job *job) {
+    static const uint32_t megabits[] = {2, 20, 20, 200};
+    return megabits[draw(job, ARRAY_COUNT(megabits))] * 125;
+}
+
+static bool bears_load(struct job *job, struct sim *sim, struct sim_load load,
+                       uint32_t failovers_max) {
+    uint64_t timeout_ms = job->options.node_timeout_ms;
+    sim_set_load(sim, one_in(job, 3) ? 1 + draw(job, job->options.primary_count) : 1, load);
+    if (!sim_check_load(sim, timeout_ms * 20, failovers_max)) return false;
+    sim_set_load(sim, 0, (struct sim_load){0});
+    return heal(job, sim);
+}
+
+/* Traffic fills the links of some primaries, steadily or in bursts. */
+static bool run_full_links(struct job *job, struct sim **out_sim) {
+    if (!create_for_load(job, out_sim)) return false;
+    uint32_t timeout_ms = (uint32_t)job->options.node_timeout_ms;
+    uint32_t directions = 1 + draw(job, 3);
+    struct sim_load load = {.fills_output = directions & 1, .fills_input = directions & 2};
+    if (one_in(job, 2)) load.value_bytes = 100000;
+    if (one_in(job, 4)) {
+        load.burst_ms = 1000 + draw(job, timeout_ms * 2);
+        load.rest_ms = 200 + draw(job, timeout_ms * 2);
+    }
+    uint32_t queue_ms = 100 + draw(job, timeout_ms / 8);
+    sim_limit_links(*out_sim, (struct sim_link_speed){draw_bytes_per_ms(job), queue_ms});
+    return bears_load(job, *out_sim, load, 0);
+}
+
+/* Each write takes up to two node timeouts to reach the replicas. */
+static bool run_large_values(struct job *job, struct sim **out_sim) {
+    if (!create_for_load(job, out_sim)) return false;
+    uint32_t bytes_per_ms = 2500;
+    uint32_t transfer_ms = 300 + draw(job, (uint32_t)job->options.node_timeout_ms * 2);
+    sim_limit_links(*out_sim, (struct sim_link_speed){bytes_per_ms, 500});
+    return bears_load(job, *out_sim, (struct sim_load){.value_bytes = transfer_ms * bytes_per_ms},
+                      0);
+}
+
+/* Whichever node is the primary runs only part of the time. If it can't see that load is the cause,
+ * it may hand over once. */
+static bool run_throttled(struct job *job, struct sim **out_sim) {
+    if (!create_for_load(job, out_sim)) return false;
+    uint32_t timeout_ms = (uint32_t)job->options.node_timeout_ms;
+    struct sim_load load = {.pause_ms = 300 + draw(job, timeout_ms / 3 - 300),
+                            .cpu_quota_permille = one_in(job, 2) ? 10 + draw(job, 400) : 0};
+    return bears_load(job, *out_sim, load, load.cpu_quota_permille == 0);
+}
+
+/* A primary is cut off several times, each time for less than the node timeout. */
+static bool run_short_cuts(struct job *job, struct sim **out_sim) {
+    if (!create_for_load(job, out_sim)) return false;
+    uint32_t timeout_ms = (uint32_t)job->options.node_timeout_ms;
+    struct sim_sickness sickness = {.ailment = SIM_FLAPPING,
+                                    .sick_ms = timeout_ms / 2 + draw(job, timeout_ms * 2 / 5),
+                                    .well_ms = timeout_ms * 4};
+    sim_make_sick(*out_sim, 0, sickness);
+    if (!sim_check_roles_stay(*out_sim, (uint64_t)timeout_ms * 20)) return false;
+    sim_cure(*out_sim);
+    return heal(job, *out_sim);
+}
+
+/* A primary answers no ping, but its own pings show that it is alive. */
+static bool run_blocked_port(struct job *job, struct sim **out_sim) {
+    if (!create_for_load(job, out_sim)) return false;
+    sim_make_sick(*out_sim, 0, (struct sim_sickness){.ailment = SIM_BLOCKS_BUS_PORT});
+    if (!sim_check_roles_stay(*out_sim, job->options.node_timeout_ms * 10)) return false;
+    sim_cure(*out_sim);
+    return heal(job, *out_sim);
+}
+
 /* Sixty idle nodes, for the figure of the manual. Even seeds run without the log. */
 static bool run_idle(struct job *job, struct sim **out_sim) {
     enum { NODES = 60, MEASURED_S = 120 };
@@ -446,6 +541,11 @@ static const struct run {
     {"sick-node", run_sick_node, 0, false},
     {"bad-links", run_bad_links, 0, false},
     {"overload", run_overload, 0, false},
+    {"full-links", run_full_links, 0, false},
+    {"large-values", run_large_values, 0, false},
+    {"throttled", run_throttled, 0, false},
+    {"short-cuts", run_short_cuts, 0, false},
+    {"blocked-port", run_blocked_port, 0, false},
 };
 
 /* ---- Seeds ---- */

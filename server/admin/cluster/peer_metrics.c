@@ -25,7 +25,8 @@ static const struct metric rows[] = {
      .help = "Whether this node can't reach that one, although a third node does."},
     {.name = "late",
      .value = OF(is_late),
-     .help = "Whether that node often answers late: it is slow, or its path loses packets."},
+     .help = "Whether that node often answers late: it is slow or overloaded, or its path is "
+             "congested or loses packets."},
     {.name = "delays_confirmations",
      .value = OF(delays_confirmations),
      .help = "Whether that replica delays this primary's confirmed writes, or is kept out of the "

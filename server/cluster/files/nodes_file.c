@@ -41,20 +41,26 @@ struct nodes_file {
     char latest_path[PATH_BYTES];
     void (*durable_fn)(void *context);
     void *context;
-    pthread_t thread;
+    pthread_t sync_thread; /* Fetches announced states, and syncs `latest`. */
+    pthread_t save_thread; /* Replaces nodes.conf. */
     bool is_copy;
 
     /* Protected by the lock. */
     pthread_mutex_t lock;
-    pthread_cond_t work; /* Wakes the file's thread. */
-    pthread_cond_t done; /* Wakes the threads that wait for a state. */
+    pthread_cond_t sync_work; /* Wakes the sync thread. */
+    pthread_cond_t save_work; /* Wakes the save thread. */
+    pthread_cond_t done;      /* Wakes the threads that wait for a state. */
     bool is_ending;
+    bool is_syncing;      /* A thread is syncing `latest` without the lock. */
+    bool is_save_waiting; /* The save thread waits for that sync to end. */
+    bool is_saving;       /* nodes.conf is being replaced. */
     enum announcement announcement;
     void (*fetch)(void *context); /* Provides the text of an announced state. */
     uint64_t next_fetch_ms;
     struct buffer text;       /* The newest state. */
     uint64_t number;          /* Its number. */
     uint64_t kept_number;     /* The newest state in `latest`. */
+    uint64_t synced_number;   /* The newest that is durable there. */
     uint64_t wanted_number;   /* The newest state that anything waits for. */
     uint64_t urgent_number;   /* The newest that a client or a thread waits for. */
     uint64_t required_number; /* The newest without which the node must exit. */
@@ -64,13 +70,15 @@ struct nodes_file {
     struct file_write *saves; /* From nodes_file_begin_save. The tag of each is its state. */
     uint64_t failed_number;   /* The last state that could not be saved; see `error`. */
     int error;
+    uint64_t sync_wakes_ms;            /* When the sync thread wakes by itself; 0: it is awake. */
+    uint64_t save_wakes_ms;            /* The same for the save thread. */
     uint64_t next_save_ms;             /* Monotonic: no replacement before this time. */
     uint64_t next_sync_ms;             /* Monotonic: only urgent syncs before this time. */
     uint64_t bases[LATEST_BASE_COUNT]; /* Checksums of the current and the next nodes.conf. */
-    struct latest_states *latest;      /* NULL: none. Only the file's thread replaces it. */
+    struct latest_states *latest;      /* NULL: none. Only the save thread replaces it. */
     bool latest_has_failed;            /* A write to `latest` has failed. */
 
-    /* Owned by the file's thread. */
+    /* Owned by the save thread. */
     int conf; /* Holds the lock that keeps other processes out. */
     /* The state that was last renamed to nodes.conf, perhaps not durably. */
     uint64_t renamed_number;
@@ -161,7 +169,54 @@ static int open_locked(const char *path, struct buffer *out_text, char *error, s
     return -1;
 }
 
-/* -- writing, on the file's thread -- */
+/* -- when work is due: 0 is now, UINT64_MAX is never. The lock is held. -- */
+
+static bool is_awaited(const struct nodes_file *file) {
+    return file->wanted_number > atomic_load(&file->durable_number);
+}
+
+static uint64_t sync_due_ms(const struct nodes_file *file) {
+    if (!is_awaited(file) || !is_kept(file) || file->is_syncing || file->is_save_waiting)
+        return UINT64_MAX;
+    return file->urgent_number > atomic_load(&file->durable_number) ? 0 : file->next_sync_ms;
+}
+
+static uint64_t save_due_ms(const struct nodes_file *file) {
+    if (is_awaited(file) && !is_kept(file)) return 0;
+    if (file->to_save_number > file->number) return UINT64_MAX; // The state is being fetched.
+    if (file->to_save_number != 0) return 0;
+    return file->number == file->saved_number ? UINT64_MAX : file->next_save_ms;
+}
+
+static uint64_t fetch_due_ms(const struct nodes_file *file) {
+    if (file->announcement == NOT_ANNOUNCED) return UINT64_MAX;
+    if (file->urgent_number > file->number || file->to_save_number > file->number) return 0;
+    if (file->announcement == ANNOUNCED && file->is_saving) return UINT64_MAX;
+    uint64_t write_ms =
+        file->announcement == ANNOUNCED_DURABLE ? file->next_sync_ms : file->next_save_ms;
+    return write_ms > file->next_fetch_ms ? write_ms : file->next_fetch_ms;
+}
+
+static uint64_t sync_thread_due_ms(const struct nodes_file *file) {
+    return sync_due_ms(file) < fetch_due_ms(file) ? sync_due_ms(file) : fetch_due_ms(file);
+}
+
+/* Wakes each thread that would sleep beyond its next work. */
+static void wake_threads(struct nodes_file *file) {
+    if (sync_thread_due_ms(file) < file->sync_wakes_ms) pthread_cond_signal(&file->sync_work);
+    if (save_due_ms(file) < file->save_wakes_ms) pthread_cond_signal(&file->save_work);
+}
+
+/* The same, but after the unlock, so that the woken thread does not block again. */
+static void unlock_and_wake(struct nodes_file *file) {
+    bool wakes_sync = sync_thread_due_ms(file) < file->sync_wakes_ms;
+    bool wakes_save = save_due_ms(file) < file->save_wakes_ms;
+    pthread_mutex_unlock(&file->lock);
+    if (wakes_sync) pthread_cond_signal(&file->sync_work);
+    if (wakes_save) pthread_cond_signal(&file->save_work);
+}
+
+/* -- writing, on the file's threads -- */
 
 static void call_durable(struct nodes_file *file) {
     pthread_mutex_unlock(&file->lock);
@@ -179,25 +234,41 @@ static void note_durable(struct nodes_file *file, uint64_t number) {
     if (file->wanted_number > before) call_durable(file);
 }
 
+/* On the save thread. The next sync can't begin before that thread releases the lock. */
+static void wait_for_running_sync(struct nodes_file *file) {
+    if (!file->is_syncing) return;
+    file->is_save_waiting = true;
+    while (file->is_syncing)
+        pthread_cond_wait(&file->done, &file->lock);
+    file->is_save_waiting = false;
+    wake_threads(file);
+}
+
 /* The lock is held, but not during the sync. After a failed sync the contents of the file are
  * unknown, so it is no longer used. */
 static void sync_latest(struct nodes_file *file) {
     uint64_t number = file->kept_number;
+    ASSERT(!file->is_syncing);
+    file->is_syncing = true;
     latest_states_begin_sync(file->latest);
     pthread_mutex_unlock(&file->lock);
     bool is_synced = latest_states_sync(file->latest);
     int error = errno;
     pthread_mutex_lock(&file->lock);
     latest_states_end_sync(file->latest, is_synced);
+    file->is_syncing = false;
     file->next_sync_ms = clock_monotonic_ms() + SYNC_PACE_MS;
     if (is_synced) {
-        note_durable(file, number);
-        return;
+        file->synced_number = number;
+    } else {
+        log_warning("Can't sync %s: %s", file->latest_path, strerror(error));
+        latest_states_close(file->latest);
+        file->latest = NULL;
+        file->kept_number = 0;
     }
-    log_warning("Can't sync %s: %s", file->latest_path, strerror(error));
-    latest_states_close(file->latest);
-    file->latest = NULL;
-    file->kept_number = 0;
+    pthread_cond_broadcast(&file->done);
+    wake_threads(file);
+    if (is_synced) note_durable(file, number);
 }
 
 /* Locks the new file before the rename, so that nodes.conf is never unlocked. */
@@ -258,11 +329,15 @@ static int repeat_unsettled_rename(struct nodes_file *file) {
  * has everything that is in it. */
 static void keep_latest(struct nodes_file *file) {
     pthread_mutex_lock(&file->lock);
+    wait_for_running_sync(file);
     size_t text_bytes = file->text.len;
     bool is_named = file->latest != NULL && latest_states_is_named(file->latest, file->latest_path);
     bool is_fine =
         is_named && !file->latest_has_failed && latest_states_fits(file->latest, text_bytes);
-    if (is_fine || (is_named && file->kept_number > file->saved_number)) {
+    // A file whose last sync has failed may still be the only one with an earlier state.
+    bool has_more = (is_named && file->kept_number > file->saved_number) ||
+                    (file->latest == NULL && file->synced_number > file->saved_number);
+    if (is_fine || has_more) {
         pthread_mutex_unlock(&file->lock);
         return;
     }
@@ -288,6 +363,7 @@ static void keep_latest(struct nodes_file *file) {
 /* Handles a failed save. A state that need not be durable is retried later, and packets and clients
  * don't wait for it. The lock is held. */
 static void note_failure(struct nodes_file *file, uint64_t number, int error) {
+    wait_for_running_sync(file); // It may make the state durable.
     bool is_required = file->required_number > atomic_load(&file->durable_number);
     if (is_required && !is_kept(file)) {
         log_warning("Exiting: can't write %s: %s. A vote or an epoch that is not on disk could be "
@@ -310,12 +386,16 @@ static void note_failure(struct nodes_file *file, uint64_t number, int error) {
  * Later states name this one as a base from now on, because nodes.conf may contain it when the
  * process ends. The state is synced in `latest` before the rename: if its text equals that of an
  * earlier nodes.conf, older states in `latest` have a matching base, and only a durable newer one
- * keeps them from being taken. */
+ * keeps them from being taken. That sync is left out if nothing relies on an unsynced state: a power
+ * cut may undo those anyway, and a vote would have to wait for the sync to end. */
 static int replace_with_newest(struct nodes_file *file, uint64_t number) {
     struct buffer text = {0};
     buffer_append_bytes(&text, buffer_view(&file->text));
     file->bases[1] = conf_checksum(buffer_view(&text));
-    if (is_kept(file)) sync_latest(file);
+    if (is_kept(file) && (file->wanted_number > file->synced_number || file->to_save_number != 0)) {
+        wait_for_running_sync(file);
+        if (file->latest != NULL && file->synced_number < number) sync_latest(file);
+    }
     pthread_mutex_unlock(&file->lock);
     int error = replace_conf(file, buffer_view(&text));
     buffer_deinit(&text);
@@ -345,6 +425,7 @@ static void complete_saves(struct nodes_file *file, uint64_t number, int error) 
 
 static void save_newest(struct nodes_file *file) {
     uint64_t begin_ms = clock_monotonic_ms();
+    file->is_saving = true;
     pthread_mutex_unlock(&file->lock);
     int error = repeat_unsettled_rename(file);
     pthread_mutex_lock(&file->lock);
@@ -359,28 +440,10 @@ static void save_newest(struct nodes_file *file) {
         file->next_save_ms = now_ms + (pause_ms < SAVE_PAUSE_MIN_MS ? SAVE_PAUSE_MIN_MS : pause_ms);
     }
     if (file->to_save_number <= number) file->to_save_number = 0;
+    file->is_saving = false;
+    wake_threads(file);
     pthread_cond_broadcast(&file->done);
     complete_saves(file, number, error);
-}
-
-/* When the next sync is due: 0 is now, UINT64_MAX is never. */
-static uint64_t sync_due_ms(const struct nodes_file *file) {
-    uint64_t durable = atomic_load(&file->durable_number);
-    if (file->wanted_number <= durable) return UINT64_MAX;
-    return file->urgent_number > durable || !is_kept(file) ? 0 : file->next_sync_ms;
-}
-
-static uint64_t save_due_ms(const struct nodes_file *file) {
-    if (file->to_save_number != 0) return 0;
-    return file->number == file->saved_number ? UINT64_MAX : file->next_save_ms;
-}
-
-static uint64_t fetch_due_ms(const struct nodes_file *file) {
-    if (file->announcement == NOT_ANNOUNCED) return UINT64_MAX;
-    if (file->urgent_number > file->number || file->to_save_number > file->number) return 0;
-    uint64_t write_ms =
-        file->announcement == ANNOUNCED_DURABLE ? file->next_sync_ms : file->next_save_ms;
-    return write_ms > file->next_fetch_ms ? write_ms : file->next_fetch_ms;
 }
 
 static void fetch_announced(struct nodes_file *file) {
@@ -390,30 +453,40 @@ static void fetch_announced(struct nodes_file *file) {
     pthread_mutex_lock(&file->lock);
 }
 
-static void wait_until(struct nodes_file *file, uint64_t due_ms) {
-    if (due_ms == UINT64_MAX) {
-        pthread_cond_wait(&file->work, &file->lock);
-        return;
-    }
-    thread_wait_until(&file->work, &file->lock, due_ms * 1000);
+/* The lock is held. */
+static void sleep_until(struct nodes_file *file, pthread_cond_t *work, uint64_t *wakes_ms,
+                        uint64_t due_ms) {
+    *wakes_ms = due_ms;
+    if (due_ms == UINT64_MAX)
+        pthread_cond_wait(work, &file->lock);
+    else
+        thread_wait_until(work, &file->lock, due_ms * 1000);
+    *wakes_ms = 0;
 }
 
-static void *run(void *arg) {
+static void *run_syncs(void *arg) {
     struct nodes_file *file = arg;
     pthread_mutex_lock(&file->lock);
     while (!file->is_ending) {
         uint64_t now_ms = clock_monotonic_ms();
         if (fetch_due_ms(file) <= now_ms) fetch_announced(file);
-        uint64_t sync_ms = sync_due_ms(file);
-        uint64_t save_ms = save_due_ms(file);
-        if (sync_ms <= now_ms && is_kept(file)) {
+        if (sync_due_ms(file) <= now_ms)
             sync_latest(file);
-        } else if (sync_ms <= now_ms || save_ms <= now_ms) {
+        else if (!file->is_ending)
+            sleep_until(file, &file->sync_work, &file->sync_wakes_ms, sync_thread_due_ms(file));
+    }
+    pthread_mutex_unlock(&file->lock);
+    return NULL;
+}
+
+static void *run_saves(void *arg) {
+    struct nodes_file *file = arg;
+    pthread_mutex_lock(&file->lock);
+    while (!file->is_ending) {
+        if (save_due_ms(file) <= clock_monotonic_ms())
             save_newest(file);
-        } else if (!file->is_ending) {
-            uint64_t due_ms = sync_ms < save_ms ? sync_ms : save_ms;
-            wait_until(file, fetch_due_ms(file) < due_ms ? fetch_due_ms(file) : due_ms);
-        }
+        else
+            sleep_until(file, &file->save_work, &file->save_wakes_ms, save_due_ms(file));
     }
     pthread_mutex_unlock(&file->lock);
     return NULL;
@@ -494,9 +567,10 @@ static bool read_newest(struct nodes_file *file, struct buffer *text, char *erro
     buffer_append_bytes(&file->text, buffer_view(text));
     if (!has_more) return true;
     pthread_mutex_lock(&file->lock);
-    file->number++;
+    file->to_save_number = ++file->number;
     keep(file);
     int failure = replace_with_newest(file, file->number);
+    file->to_save_number = 0;
     pthread_mutex_unlock(&file->lock);
     if (nodes_file_has(file, file->number)) return true; // nodes.conf may follow later.
     snprintf(error, cap, "Can't update the cluster configuration file %s: %s", file->path,
@@ -508,7 +582,8 @@ static void free_file(struct nodes_file *file) {
     if (file->conf >= 0) close(file->conf);
     latest_states_close(file->latest);
     buffer_deinit(&file->text);
-    pthread_cond_destroy(&file->work);
+    pthread_cond_destroy(&file->sync_work);
+    pthread_cond_destroy(&file->save_work);
     pthread_cond_destroy(&file->done);
     pthread_mutex_destroy(&file->lock);
     mem_free(file);
@@ -522,14 +597,16 @@ struct nodes_file *nodes_file_open(const char *path, void (*durable)(void *conte
     file->durable_fn = durable;
     file->context = context;
     mutex_init(&file->lock, LOCK_LEAF);
-    pthread_cond_init(&file->work, NULL);
+    pthread_cond_init(&file->sync_work, NULL);
+    pthread_cond_init(&file->save_work, NULL);
     pthread_cond_init(&file->done, NULL);
     file->conf = open_locked(file->path, out_text, error, cap);
     if (file->conf < 0 || !read_newest(file, out_text, error, cap)) {
         free_file(file);
         return NULL;
     }
-    thread_start_or_exit(&file->thread, "nodes-file", run, file);
+    thread_start_or_exit(&file->sync_thread, "nodes-sync", run_syncs, file);
+    thread_start_or_exit(&file->save_thread, "nodes-file", run_saves, file);
     return file;
 }
 
@@ -537,9 +614,11 @@ void nodes_file_close(struct nodes_file *file) {
     if (file == NULL) return;
     pthread_mutex_lock(&file->lock);
     file->is_ending = true;
-    pthread_cond_signal(&file->work);
+    pthread_cond_signal(&file->sync_work);
+    pthread_cond_signal(&file->save_work);
     pthread_mutex_unlock(&file->lock);
-    pthread_join(file->thread, NULL);
+    pthread_join(file->sync_thread, NULL);
+    pthread_join(file->save_thread, NULL);
     free_file(file);
 }
 
@@ -547,8 +626,6 @@ void nodes_file_close(struct nodes_file *file) {
 
 uint64_t nodes_file_put(struct nodes_file *file, struct bytes text, bool must_be_durable) {
     pthread_mutex_lock(&file->lock);
-    uint64_t due_ms = sync_due_ms(file);
-    bool is_idle = file->number == file->saved_number;
     uint64_t number = ++file->number;
     buffer_clear(&file->text);
     buffer_append_bytes(&file->text, text);
@@ -557,37 +634,35 @@ uint64_t nodes_file_put(struct nodes_file *file, struct bytes text, bool must_be
     if (must_wait || is_required) file->wanted_number = number;
     if (is_required) file->required_number = number;
     file->announcement = NOT_ANNOUNCED;
-    bool must_wake = is_idle || sync_due_ms(file) < due_ms;
-    pthread_mutex_unlock(&file->lock);
-    // After the unlock, or the thread would block again.
-    if (must_wake) pthread_cond_signal(&file->work);
+    unlock_and_wake(file);
     return must_wait ? number : 0;
 }
 
 uint64_t nodes_file_announce(struct nodes_file *file, void (*fetch)(void *context),
                              bool must_be_durable) {
     pthread_mutex_lock(&file->lock);
-    uint64_t due_ms = fetch_due_ms(file);
     uint64_t number = file->number + 1;
     if (file->announcement == NOT_ANNOUNCED)
         file->next_fetch_ms = clock_monotonic_ms() + FETCH_DELAY_MS;
     file->fetch = fetch;
     if (file->announcement != ANNOUNCED_DURABLE)
         file->announcement = must_be_durable ? ANNOUNCED_DURABLE : ANNOUNCED;
-    bool must_wake = fetch_due_ms(file) < due_ms;
-    pthread_mutex_unlock(&file->lock);
-    if (must_wake) pthread_cond_signal(&file->work);
+    unlock_and_wake(file);
     return must_be_durable ? number : 0;
 }
 
+uint64_t nodes_file_durable_number(const struct nodes_file *file) {
+    return atomic_load(&file->durable_number);
+}
+
 bool nodes_file_has(const struct nodes_file *file, uint64_t number) {
-    return atomic_load(&file->durable_number) >= number;
+    return nodes_file_durable_number(file) >= number;
 }
 
 static void make_urgent(struct nodes_file *file, uint64_t number) {
     if (file->urgent_number >= number) return;
     file->urgent_number = number;
-    pthread_cond_signal(&file->work);
+    wake_threads(file);
 }
 
 void nodes_file_hurry(struct nodes_file *file, uint64_t number) {
@@ -608,7 +683,7 @@ void nodes_file_wait(struct nodes_file *file, uint64_t number) {
 static uint64_t request_save(struct nodes_file *file) {
     file->to_save_number = file->number + (file->announcement != NOT_ANNOUNCED);
     file->failed_number = 0;
-    pthread_cond_signal(&file->work);
+    wake_threads(file);
     return file->to_save_number;
 }
 

@@ -2,8 +2,10 @@
  *
  * A step does not wait for the disk. It records the version of nodes.conf that it needs, and its
  * packets, replies to CLUSTER commands and deletions by MIGRATE wait for that version. So the
- * cluster's lock is not held during an fsync, and one fsync serves all waiters.
+ * cluster's lock is not held during an fsync, and one fsync serves all waiters. Most packets stop
+ * waiting if the disk is slow (clusterbus/outbox.h).
  */
+#include "server/base/clock.h"
 #include "server/base/mem.h"
 #include "server/cluster/node.h"
 #include "server/waiting/session_host.h"
@@ -29,18 +31,28 @@ static uint64_t put_state(struct cluster *cluster, bool must_be_durable) {
     return version;
 }
 
-static void note_version(struct cluster *cluster, uint64_t version, bool must_be_durable) {
+static void note_version(struct cluster *cluster, uint64_t version,
+                         const struct bus_effect *persist) {
     ASSERT_CLUSTER_LOCKED(cluster);
     cluster->persist.step_version = version;
     ASSERT(version == 0 || version >= cluster->persist.last_version);
-    if (version != 0) cluster->persist.last_version = version;
+    if (version == 0) return;
+    cluster->persist.last_version = version;
+    if (persist->is_barrier) cluster->persist.barrier_version = version;
+    outbox_add_state(&cluster->outbox,
+                     (struct outbox_state){.version = version,
+                                           .current_epoch = bus_epochs_view(cluster->bus).current,
+                                           .written_ms = clock_monotonic_ms(),
+                                           .is_barrier = persist->is_barrier});
     // The metadata log's messages wait for this version, and clients wait for those messages.
-    if (must_be_durable && cluster_is_started(cluster) && bus_has_log(cluster->bus))
+    if (persist->must_fsync && cluster_is_started(cluster) && bus_has_log(cluster->bus))
         nodes_file_hurry(cluster->nodes_file, version);
 }
 
 void persist_state(struct cluster *cluster, bool must_be_durable) {
-    note_version(cluster, put_state(cluster, must_be_durable), must_be_durable);
+    const struct bus_effect persist = {.must_fsync = must_be_durable,
+                                       .is_barrier = must_be_durable};
+    note_version(cluster, put_state(cluster, must_be_durable), &persist);
 }
 
 static void fetch_state(void *cluster) {
@@ -49,12 +61,13 @@ static void fetch_state(void *cluster) {
     cluster_unlock(cluster);
 }
 
-void persist_step(struct cluster *cluster, bool must_be_durable) {
+void persist_step(struct cluster *cluster, const struct bus_effect *persist) {
+    bool must_be_durable = persist->must_fsync;
     cluster->persist.is_deferred = bus_node_count(cluster->bus) > WRITE_AT_ONCE_NODES_MAX;
     uint64_t version = cluster->persist.is_deferred
                            ? nodes_file_announce(cluster->nodes_file, fetch_state, must_be_durable)
                            : put_state(cluster, must_be_durable);
-    note_version(cluster, version, must_be_durable);
+    note_version(cluster, version, persist);
 }
 
 uint64_t persist_write_deferred(struct cluster *cluster) {

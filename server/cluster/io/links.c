@@ -462,6 +462,8 @@ static struct link_options link_options_of(const struct cluster *cluster, bool u
         .keepalive_s = (int)(cluster->options->node_timeout_ms / 1000 * 2),
         .unsent_max = UNSENT_MAX,
         .no_delay = true,
+        .is_unmetered =
+            true, // Heartbeats are no load, and the bus counts published messages itself.
         .is_mostly_idle = true,
     };
 }
@@ -550,38 +552,23 @@ static void carry_out(struct cluster *cluster, const struct outgoing *effect) {
     }
 }
 
-/* Detaches the effects whose version of nodes.conf is durable. The first that must wait delays all
- * later ones, because packets must stay in order. */
-static struct outgoing *take_outgoing(struct cluster *cluster) {
-    struct outgoing *last = NULL;
+static struct outgoing *detach_outgoing(struct cluster *cluster) {
+    struct outgoing *first = NULL;
     cluster_lock(cluster);
-    struct outgoing *first = cluster->outbox.first;
-    struct outgoing *next = first;
-    for (; next != NULL && nodes_file_has(cluster->nodes_file, next->conf_version);
-         next = next->next) {
-        last = next;
-        cluster->outbox.count--;
-    }
-    cluster->outbox.first = next;
-    ASSERT((next == NULL) == (cluster->outbox.count == 0));
-    if (next == NULL) cluster->outbox.last = NULL;
-    if (last != NULL) last->next = NULL;
-    cluster->outbox.is_flush_posted = false;
+    if (cluster->outbox.count > 0)
+        first = outbox_detach(&cluster->outbox, nodes_file_durable_number(cluster->nodes_file),
+                              clock_monotonic_ms(), bus_config_view(cluster->bus)->node_timeout_ms);
+    cluster->is_flush_posted = false;
     cluster_unlock(cluster);
-    return last == NULL ? NULL : first;
+    return first;
 }
 
 void links_flush(struct cluster *cluster) {
     DEBUG_ASSERT(loop_is_current(cluster->loop));
     struct outgoing *effect = NULL;
-    while ((effect = take_outgoing(cluster)) != NULL) {
-        while (effect != NULL) {
-            struct outgoing *next = effect->next;
+    while ((effect = detach_outgoing(cluster)) != NULL) {
+        for (; effect != NULL; effect = outgoing_destroy(effect))
             carry_out(cluster, effect);
-            bus_packet_unref(effect->packet);
-            mem_free(effect);
-            effect = next;
-        }
     }
 }
 

@@ -13,6 +13,7 @@
 #include "server/cluster/node.h"
 #include "server/dispatch/progress.h"
 #include "server/journal/journal.h"
+#include "server/net/network.h"
 #include "server/replication/replication.h"
 #include "server/waiting/session_host.h"
 
@@ -53,6 +54,14 @@ static bool is_probe_answered(const struct cluster *cluster) {
             aof_disk_position(cluster->made_of.modules->aof) != watch->durable_position);
 }
 
+/* A replica that runs a long command of its primary makes progress, and must stay in the in-sync set. */
+static bool is_applying_stream(struct cluster *cluster) {
+    struct stall_watch *watch = &cluster->io.stalls;
+    uint64_t before_us = watch->applying_us;
+    watch->applying_us = replication_applying_us(cluster->made_of.modules->replication);
+    return watch->applying_us != 0 && watch->applying_us != before_us;
+}
+
 static bool is_stalled(struct cluster *cluster) {
     struct stall_watch *watch = &cluster->io.stalls;
     uint64_t now_ms = clock_monotonic_ms();
@@ -62,13 +71,14 @@ static bool is_stalled(struct cluster *cluster) {
     }
     if (dispatch_progresses_while_parked(cluster->made_of.node_worker,
                                          &watch->stopped_world_progress) ||
-        atomic_load(&watch->is_excused) || now_ms < atomic_load(&watch->excused_until_ms))
+        is_applying_stream(cluster) || atomic_load(&watch->is_excused) ||
+        now_ms < atomic_load(&watch->excused_until_ms))
         watch->progress_ms = now_ms;
     return now_ms - watch->progress_ms > STALL_MS &&
            atomic_load(&cluster->shared.phase) != CLUSTER_STOPPING;
 }
 
-/* The other workers could acknowledge writes that a stalled one never sends to the replicas. */
+/* A silent node may be replaced without noticing it. A write that has not run can then be redirected. */
 static void hold_writes(struct cluster *cluster, bool is_held) {
     struct command_modules *modules = cluster->made_of.modules;
     dispatcher_set_admission(modules->dispatcher, ADMISSION_STALLED, is_held);
@@ -80,6 +90,7 @@ void stalls_wait(struct cluster *cluster) {
     if (!is_stalled(cluster)) return;
     bool can_be_replaced = atomic_load(&cluster->shared.certain_until_ms) != UINT64_MAX;
     bool is_logged = false;
+    bool is_in_doubt = false;
     if (can_be_replaced) hold_writes(cluster, true);
     do {
         uint64_t stall_ms = clock_monotonic_ms() - watch->progress_ms;
@@ -89,6 +100,10 @@ void stalls_wait(struct cluster *cluster) {
                         "it does.",
                         atomic_load(&watch->unanswered) > 0 ? "A worker" : "The append-only file",
                         (unsigned long long)stall_ms);
+        }
+        if (!is_in_doubt && clock_monotonic_ms() > atomic_load(&cluster->shared.certain_until_ms)) {
+            is_in_doubt = true;
+            network_disown_unfed(cluster->made_of.modules->network);
         }
         nanosleep(&(struct timespec){.tv_nsec = POLL_MS * 1000000L}, NULL);
     } while (is_stalled(cluster));

@@ -35,6 +35,7 @@ static void run_alone(struct dispatch_worker *worker, const struct continuation 
     continuation->step(continuation->arg, &context);
     running_exchange(NULL);
     worker->stats.changes += context.changes;
+    if (worker->unit.count > 0) fence_stamp_write(&context);
     dispatch_commit(worker, continuation->session);
 }
 

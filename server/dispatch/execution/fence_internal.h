@@ -31,6 +31,8 @@ static inline void fence_stamp_write(const struct command_context *context) {
     // or fence_check_running sees that loss.
     uint32_t epoch = atomic_load_explicit(&worker->dispatcher->fence.epoch, memory_order_acquire);
     if (stamp->slot_groups == 0) stamp->epoch = epoch;
+    stamp->has_changes = (context->command->flags & COMMAND_WRITE) != 0 || context->changes > 0 ||
+                         context->session->has_written || write_stamp_has_changes(stamp);
     stamp->slot_groups |= LIKELY(worker->guard.slot_count == 1)
                               ? UINT64_C(1) << worker->guard.slots[0] % FENCE_SLOT_GROUPS
                               : UINT64_MAX;

@@ -122,10 +122,16 @@ struct write_stamp {
         slot_groups;  /* Bit n: a slot whose number is n modulo 64. 0: there is no such write. */
     uint32_t epoch;   /* The fence's, at the first of them. */
     bool is_in_doubt; /* One of them ended behind the fence. */
+    bool has_changes; /* One of them is more than a message, or a read that found an expired key. */
 };
+
+static inline bool write_stamp_has_changes(const struct write_stamp *stamp) {
+    return stamp->slot_groups != 0 && stamp->has_changes;
+}
 
 static inline void write_stamp_add(struct write_stamp *stamp, const struct write_stamp *later) {
     if (stamp->slot_groups == 0) stamp->epoch = later->epoch;
+    stamp->has_changes = write_stamp_has_changes(stamp) || write_stamp_has_changes(later);
     stamp->slot_groups |= later->slot_groups;
     stamp->is_in_doubt |= later->is_in_doubt;
 }

@@ -9,14 +9,6 @@
 
 enum { READS_MAX = 16 }; /* For one client at a time, since all workers stand still. */
 
-void worker_feed_links(struct worker *worker) {
-    for (struct client *client = worker->clients, *next; client != NULL; client = next) {
-        next = client->next;
-        if (client->feed != NULL && client->session.kind == SESSION_REPLICA && !client->is_in_work)
-            client_flush(client);
-    }
-}
-
 /* False: there is output left. */
 static bool flush(struct client *client) {
     if (!client->is_dying && (client->out.len > 0 || client->session.close_after_reply))

@@ -74,6 +74,38 @@ void client_count_blocked(struct client *client);
  * blocked. */
 void client_set_wait(struct client *client, enum wait_reason wait);
 
+/* -- feeders.c -- */
+
+void feeder_add_link(struct client *link);
+void feeder_remove_link(struct client *link);
+/* Adds the worker's replica links to its pending clients if the stream has grown. Returns its offset. */
+uint64_t feeder_queue_links(struct worker *worker);
+/* While replies wait for this worker: how much the stream has grown since its last feed. Else 0. */
+uint64_t feeder_overdue_bytes(const struct worker *worker);
+/* The links have been flushed after the stream had reached `offset`. `due_ticks` is the current time if
+ * the worker goes on running requests, and 0 at the end of its iteration. True: replies have waited for
+ * this, and the caller must call network_recheck_held. */
+MUST_USE bool feeder_note_fed(struct worker *worker, uint64_t offset, uint64_t due_ticks);
+/* Whether a reply of this worker must wait, because a late feeder has not sent the stream up to `offset`.
+ * If so, that feeder will call network_recheck_held. */
+bool feeders_hold_reply(const struct worker *worker, uint64_t offset);
+
+/* A worker flushes its own links together with its replies, so only the other feeders count. */
+static inline uint64_t feeders_beside(const struct worker *worker) {
+    return atomic_load_explicit(&worker->network->feeders, memory_order_relaxed) &
+           ~(UINT64_C(1) << worker->index);
+}
+
+static inline bool awaits_feeder(const struct client *client, uint64_t offset) {
+    return offset != 0 && feeders_beside(client->worker) != 0 &&
+           feeders_hold_reply(client->worker, offset);
+}
+
+/* The replication offset that the session's unreleased replies acknowledge; 0: none. */
+static inline uint64_t acknowledged_offset(const struct session *session) {
+    return write_stamp_has_changes(&session->stamp) ? session->write_offset : 0;
+}
+
 /* -- overdrawn.c -- */
 
 /* The client holds `bytes` beyond the bound of clients, or nothing with TRANSFER_NONE. */
@@ -296,6 +328,11 @@ bool login_timeout_is_over(struct client *client, uint64_t now_ms, uint64_t time
 /* Returns how much of the client's output may be sent, while some replies wait. May replace replies
  * that have waited for too long by an error, or close the client. */
 size_t held_open_output(struct client *client);
+/* All replies so far may be sent. */
+static inline void held_note_passed(struct client *client) {
+    const struct session *session = &client->session;
+    client->passed_commands = session->commands_run - (session->block != SESSION_NOT_BLOCKED);
+}
 /* Checks all clients of the worker whose replies wait again. */
 void held_recheck(struct worker *worker);
 /* Asks the replicas for the acknowledgements that the worker's clients need. */
@@ -308,6 +345,19 @@ void held_ask_ahead(struct worker *worker);
 
 void client_flush(struct client *client);
 void client_flush_pending(struct worker *worker);
+/* Sends the stream to the worker's replicas in the middle of an event-loop iteration. */
+void worker_feed_links(struct worker *worker);
+
+/* For a worker that is about to run requests, or is running a script: whether it should call
+ * worker_feed_links first, so that the other workers don't have to wait for it. */
+static inline bool worker_should_feed(struct worker *worker, uint64_t now_ticks) {
+    if (LIKELY(worker->replica_links == NULL) || worker->network->host.worker_count == 1)
+        return false;
+    uint64_t due_ticks = atomic_load_explicit(&worker->feeder.due_ticks, memory_order_relaxed);
+    if (due_ticks != 0) return now_ticks > due_ticks + worker->feed_period_ticks;
+    atomic_store_explicit(&worker->feeder.due_ticks, now_ticks, memory_order_relaxed);
+    return false;
+}
 
 /* -- scheduling.c -- */
 

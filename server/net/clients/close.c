@@ -45,8 +45,10 @@ NOINLINE void client_kill(struct client *client) {
     client_leave_list(client);
     client->next = worker->dying;
     worker->dying = client;
-    if (client->session.kind == SESSION_REPLICA)
+    if (client->session.kind == SESSION_REPLICA) {
         atomic_fetch_sub(&worker->network->replica_count, 1);
+        feeder_remove_link(client);
+    }
     if (client->session.forwarding == FORWARDING_STREAM)
         atomic_fetch_sub(&worker->network->stream_count, 1);
     if (client->has_priority) atomic_fetch_sub(&worker->network->priority_count, 1);

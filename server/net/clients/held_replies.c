@@ -1,5 +1,6 @@
 /* Replies that wait: for the disk with appendfsync always, for replicas with confirm-writes or
- * min-replicas-to-ack. Also the replies of writes that are in doubt (dispatch/execution/fence.h).
+ * min-replicas-to-ack, and for a worker that is late with the replication stream (feeders.c). Also the
+ * replies of writes that are in doubt (dispatch/execution/fence.h).
  *
  * A client's output is one buffer. A mark divides it: what lies before `open_end` may be sent, what
  * lies between there and `gate_end` needs what the session needed when the mark was set, and the
@@ -62,9 +63,9 @@ static enum ack_verdict check_acks(const struct client *client, const struct ack
     return verdict;
 }
 
-static bool may_pass(const struct client *client, uint64_t position, const struct ack_need *need) {
-    uint64_t gate = atomic_load_explicit(&client->worker->network->gate, memory_order_acquire);
-    return position <= gate && check_acks(client, need) == ACK_PASSES;
+static bool may_pass(const struct client *client, bool is_past_gate, uint64_t offset,
+                     const struct ack_need *need) {
+    return is_past_gate && check_acks(client, need) == ACK_PASSES && !awaits_feeder(client, offset);
 }
 
 /* Whether the output that waits is the reply to one command, and nothing else. */
@@ -111,6 +112,9 @@ static const char *disowned_error(const struct dispatcher *dispatcher) {
         (dispatcher_admission(dispatcher) & ADMISSION_REPLICA) != 0)
         return "UNBLOCKED This node became a replica before enough replicas had "
                "acknowledged the data of this reply. " TELLS_NOTHING;
+    if ((dispatcher_admission(dispatcher) & ADMISSION_STALLED) != 0)
+        return "UNBLOCKED This primary is stalled, so another node may have replaced "
+               "it. " TELLS_NOTHING;
     return "UNBLOCKED Another node took over before this reply could be sent. " TELLS_NOTHING;
 }
 
@@ -159,23 +163,38 @@ NOINLINE size_t held_open_output(struct client *client) {
     if (client->out.len == 0) return 0;
     if (UNLIKELY(refuse_if_over(client)))
         return client->is_dying ? client->out_sent : client->out.len;
-    if (may_pass(client, session->write_position, &session->needs)) {
+    const struct network *network = client->worker->network;
+    uint64_t gate = atomic_load_explicit(&network->gate, memory_order_acquire);
+    if (session->write_position > gate && UNLIKELY(atomic_load(&network->has_gate_failed))) {
+        if (write_stamp_has_changes(&session->stamp)) {
+            refuse(client,
+                   "MISCONF Errors writing to the AOF file: its first base can't be written. A "
+                   "restart may undo what the command wrote. Check a write before repeating it.",
+                   holds_one_reply(client), false);
+            return client->is_dying ? client->out_sent : client->out.len;
+        }
+        gate = UINT64_MAX;
+    }
+    if (may_pass(client, session->write_position <= gate, acknowledged_offset(session),
+                 &session->needs)) {
         client->gate_end = 0;
         session->stamp.slot_groups = 0;
         // The timeout of a blocked pop says that its keys have stayed empty.
         // That is a read, and needs the lease. A replica notes no needs, and gets no lease.
         bool keeps_reading = session->waiter != NULL && !ack_need_is_none(&session->needs);
         session->needs = (struct ack_need){.has_read = keeps_reading};
-        client->passed_commands = session->commands_run - (session->block != SESSION_NOT_BLOCKED);
+        held_note_passed(client);
         return client->out.len;
     }
-    if (client->gate_end != 0 && may_pass(client, client->gate_need, &client->gate_acks)) {
+    if (client->gate_end != 0 &&
+        may_pass(client, client->gate_need <= gate, client->gate_offset, &client->gate_acks)) {
         client->open_end = client->gate_end;
         client->gate_end = 0;
     }
     if (client->gate_end == 0) {
         client->gate_end = client->out.len;
         client->gate_need = session->write_position;
+        client->gate_offset = acknowledged_offset(session);
         client->gate_acks = session->needs;
         client->held_since_ms = clock_monotonic_ms();
     }
@@ -221,12 +240,29 @@ void network_set_gate(struct network *network, uint64_t position) {
     network_recheck_held(network);
 }
 
+void network_fail_gate(struct network *network, bool has_failed) {
+    if (atomic_exchange(&network->has_gate_failed, has_failed) != has_failed)
+        network_recheck_held(network);
+}
+
 uint64_t network_gate(const struct network *network) {
     return atomic_load(&network->gate);
 }
 
 bool network_is_gated(const struct network *network) {
     return atomic_load(&network->gate) != UINT64_MAX;
+}
+
+static void disown_unfed_posted(void *arg) {
+    struct worker *worker = arg;
+    for (struct client *client = worker->gated; client != NULL; client = client->next_gated)
+        client->is_disowned |= awaits_feeder(client, acknowledged_offset(&client->session));
+    held_recheck(worker);
+}
+
+void network_disown_unfed(struct network *network) {
+    for (uint32_t i = 0; i < network->host.worker_count; i++)
+        loop_post(network->workers[i].loop, disown_unfed_posted, &network->workers[i]);
 }
 
 /* Outside a cluster, REPLICAOF may replace this primary while replies to writes wait for the disk. */

@@ -302,7 +302,8 @@ static void serve_busy(struct session_host *host, bool serves_all) {
 
 static void feed_links(struct session_host *host, struct session *session) {
     (void)host;
-    worker_feed_links(client_of(session)->worker);
+    struct worker *worker = client_of(session)->worker;
+    if (worker_should_feed(worker, clock_ticks())) worker_feed_links(worker);
 }
 
 const struct session_host_calls network_host_calls = {

@@ -6,6 +6,7 @@
 #include "server/dispatch/execution/fence.h"
 #include "server/dispatch/session/file_save.h"
 #include "server/dispatch/session/long_reply.h"
+#include "server/journal/journal.h"
 #include "server/net/clients/client_internal.h"
 
 enum {
@@ -77,9 +78,11 @@ static size_t open_output(struct client *client) {
         UNLIKELY(fence_doubts_replies(network->dispatcher, &client->session)))
         client->is_disowned = true;
     if (LIKELY(client->session.write_position <= gate && !client->is_disowned &&
-               !atomic_load_explicit(&network->acks->is_on, memory_order_relaxed))) {
+               !atomic_load_explicit(&network->acks->is_on, memory_order_relaxed) &&
+               !awaits_feeder(client, acknowledged_offset(&client->session)))) {
         client->gate_end = 0;
         client->session.stamp.slot_groups = 0;
+        held_note_passed(client);
         return client->out.len;
     }
     return held_open_output(client);
@@ -133,6 +136,7 @@ static enum flush_result flush_feed(struct client *client) {
     // With a fixed budget, a replica would fall ever further behind a crowd that writes long values.
     const struct worker *worker = client->worker;
     size_t budget = FEED_WRITE_MAX + worker->read_bytes * worker->network->host.worker_count;
+    if (client->session.kind == SESSION_REPLICA) budget += feeder_overdue_bytes(worker);
     while (client->feed != NULL) {
         struct bytes bytes = client->feed->peek(client->feed_state);
         if (bytes.len == 0) return FLUSHED;
@@ -239,6 +243,21 @@ void client_flush(struct client *client) {
     transport_watch_output(&client->transport, result == FLUSH_SOCKET_IS_FULL);
 }
 
+NOINLINE void worker_feed_links(struct worker *worker) {
+    if (worker->replica_links == NULL) return;
+    uint64_t offset = journal_offset(worker->network->modules->journal);
+    bool has_fed_all = true;
+    for (struct client *link = worker->replica_links, *next; link != NULL; link = next) {
+        next = link->next_replica_link;
+        if (link->is_in_work)
+            has_fed_all = false;
+        else
+            client_flush(link);
+    }
+    if (has_fed_all && feeder_note_fed(worker, offset, clock_ticks()))
+        network_recheck_held(worker->network);
+}
+
 static FLATTEN void flush_each(struct worker *worker) {
     while (worker->pending != NULL) {
         struct client *client = worker->pending;
@@ -256,7 +275,12 @@ void client_flush_pending(struct worker *worker) {
     uint64_t moves = atomic_load(&network->gate_moves);
     if (UNLIKELY(atomic_load_explicit(&network->acks->is_on, memory_order_relaxed)))
         held_ask_ahead(worker);
+    // Replies may still wait for a worker whose last link has been closed.
+    bool feeds = worker->replica_links != NULL ||
+                 atomic_load_explicit(&worker->feeder.is_awaited, memory_order_relaxed);
+    uint64_t offset = feeds ? feeder_queue_links(worker) : 0;
     flush_each(worker);
+    if (feeds && feeder_note_fed(worker, offset, 0)) network_recheck_held(worker->network);
     worker->read_bytes = 0;
     if (LIKELY(worker->gated == NULL)) return;
     if (worker->needs_offset > 0) held_ask(worker);

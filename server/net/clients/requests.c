@@ -132,6 +132,12 @@ size_t client_run_requests(struct client *client, struct bytes input) {
     client_take_output_buffer(client);
     dispatch_batch_begin(worker->dispatch);
     session->active_ms = dispatch_batch_now_ms(worker->dispatch);
+    if (UNLIKELY(worker_should_feed(worker, *worker->now_ticks)) &&
+        session->kind != SESSION_REPLICA) {
+        network_prepare_replies(worker->network);
+        worker_feed_links(worker);
+        dispatch_batch_begin(worker->dispatch); // That time is not the client's.
+    }
     scheduling_begin_slice(worker);
     while (at < input.len && client_may_run(client)) {
         if (UNLIKELY(request_is_skipping(&client->room.skip))) {

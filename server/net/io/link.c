@@ -553,6 +553,7 @@ static struct link *link_create(struct loop *loop, const struct link_options *op
     link->created_ms = clock_wall_ms();
     link->received_ms = link->listening_ms = clock_monotonic_ms();
     transport_init(&link->transport, loop_ev(loop), on_readable, on_writable, link);
+    link->transport.is_unmetered = options->is_unmetered;
     ev_prepare_init(&link->sender, on_turn_end);
     link->sender.data = link;
     // After loop_before_sleep's functions: a replica writes its append-only file before it acknowledges.

@@ -42,6 +42,7 @@ struct link_options {
      * kernel's own limit. */
     int unsent_max;
     bool no_delay;
+    bool is_unmetered;           /* Its bytes are left out of traffic.h. */
     bool is_mostly_idle;         /* The link keeps no input buffer between messages. */
     enum ledger_account account; /* For the link and its buffers. 0: that of clients. */
     /* The stream is encrypted, and both sides authenticate each other with these. NULL: not

@@ -8,6 +8,7 @@
 #include "server/net/io/ring.h"
 #include "server/net/io/secure_stream_internal.h"
 #include "server/net/io/socket.h"
+#include "server/net/io/traffic.h"
 
 void transport_init(struct transport *transport, struct ev_loop *ev, transport_ready *readable,
                     transport_ready *writable, void *owner) {
@@ -154,19 +155,25 @@ static void after_secure_call(struct transport *transport) {
 
 /* -- below compression -- */
 
+static ssize_t metered(const struct transport *transport, enum traffic_direction direction,
+                       ssize_t len) {
+    if (len > 0 && !transport->is_unmetered) traffic_add(direction, (size_t)len);
+    return len;
+}
+
 static ssize_t read_stream(struct transport *transport, void *out, size_t cap) {
     ssize_t len = transport->secure != NULL ? secure_read(transport, out, cap)
                                             : receive_raw(transport, out, cap);
     if (transport->secure != NULL) after_secure_call(transport);
     recall_ring_input(transport);
-    return len;
+    return metered(transport, TRAFFIC_RECEIVED, len);
 }
 
 static ssize_t write_stream(struct transport *transport, const struct iovec *pieces, int count) {
-    if (transport->secure == NULL) return send_raw(transport, pieces, count);
-    ssize_t len = secure_write_pieces(transport, pieces, count);
-    after_secure_call(transport);
-    return len;
+    ssize_t len = transport->secure != NULL ? secure_write_pieces(transport, pieces, count)
+                                            : send_raw(transport, pieces, count);
+    if (transport->secure != NULL) after_secure_call(transport);
+    return metered(transport, TRAFFIC_SENT, len);
 }
 
 void transport_compress_take(struct transport *transport, struct link_codec *codec,

@@ -207,10 +207,14 @@ void replication_note_lease(struct replication *replication) {
 }
 
 void acks_tick(struct replication *replication) {
-    if (!atomic_load(&gate_of(replication)->is_on)) return;
-    replication_update_admission(replication);
-    acks_advance(replication);           // A replica that continues has its offset without an ACK.
-    replication_note_lease(replication); // Waiting reads ask for the lease again.
+    struct ack_gate *gate = gate_of(replication);
+    if (atomic_load(&gate->is_on)) {
+        replication_update_admission(replication);
+        acks_advance(replication); // A replica that continues has its offset without an ACK.
+    }
+    // Waiting reads ask for the lease again, and those that have yielded the link try again.
+    if (atomic_load(&gate->is_on) || atomic_load(&gate->hand_over_ms) != 0)
+        replication_note_lease(replication);
 }
 
 /* After a failover, or a change of repl-compression, the replicas need a moment to connect. */

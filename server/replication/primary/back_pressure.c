@@ -12,6 +12,9 @@ enum {
     WAIT_MAX_MS = BRAKE_FULL_RATE * 3 / 4,
     PACE_MS = SECOND_MS, /* A replica keeps pace if it takes all that it lacks in this time. */
     STOP_MS = 250,       /* Writers stay stopped for so long after its last read. */
+    DROP_MS = 2 * TICK_MS,
+    YIELD_AFTER_MS = 250,
+    YIELD_MS = 3 * SECOND_MS, /* A replica acknowledges every second, and that may be delayed. */
     GIVE_UP_MS = 10 * 60 * SECOND_MS,
     LOG_PERIOD_MS = 60 * SECOND_MS,
 };
@@ -52,7 +55,8 @@ bool back_pressure_spares(struct replica *replica) {
         !pressure_fits(PRESSURE_FINISH, 1))
         return false;
     replica->slows_writers = burst->stops_writers = true;
-    pressure_slow_writers(BRAKE_REPLICA, 0, burst->read_ms + STOP_MS - now_ms);
+    // The drop may come a tick late, and a large write before it would find no memory.
+    pressure_slow_writers(BRAKE_REPLICA, 0, burst->read_ms + STOP_MS + DROP_MS - now_ms);
     return true;
 }
 
@@ -63,6 +67,19 @@ void back_pressure_note_read(struct replica *replica, uint64_t now_ms) {
     if (lag > replicas_lag_max(replica->replication) && back_pressure_spares(replica)) return;
     replica->burst.stops_writers = false;
     pressure_slow_writers(BRAKE_REPLICA, BRAKE_FULL_RATE, 0);
+}
+
+/* Writes are paused, but replies to reads may fill the link so that the replica never gets the last ones.
+ * Reads wait only while that can help: the replica advances, and the network is what holds it up. */
+void back_pressure_yield_link(struct replica *replica) {
+    struct dispatcher *dispatcher = replica->replication->modules->dispatcher;
+    uint64_t began_ms = atomic_load(&dispatcher_acks(dispatcher)->hand_over_ms);
+    if (LIKELY(began_ms == 0) || replica->state != REPLICA_ONLINE ||
+        !replica_can_take_over(replica))
+        return;
+    uint64_t now_ms = clock_monotonic_ms();
+    if (now_ms >= began_ms + YIELD_AFTER_MS && network_waits_for_path(replica->session))
+        dispatcher_hold_reads(dispatcher, now_ms + YIELD_MS);
 }
 
 void back_pressure_note_progress(struct replica *replica, uint64_t lasting_ms) {
@@ -84,6 +101,7 @@ void back_pressure_note_progress(struct replica *replica, uint64_t lasting_ms) {
 
 /* Otherwise a link that is much too slow would cost both the delays and the full synchronisations. */
 void back_pressure_note_drop(const struct replica *replica) {
+    if (replica->burst.stops_writers) pressure_slow_writers(BRAKE_REPLICA, BRAKE_FULL_RATE, 0);
     if (!replica->slows_writers) return;
     atomic_store(&replica->replication->downstream->slows_from_ms,
                  clock_monotonic_ms() + GIVE_UP_MS);

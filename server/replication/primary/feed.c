@@ -301,9 +301,9 @@ static void feed_or_drop(struct replica *replica) {
     log_warning("Client %s scheduled to be closed ASAP for overcoming of output buffer limits: the "
                 "replica lacks %llu bytes of the stream.",
                 replica_name(replica).text, (unsigned long long)lag);
-    back_pressure_note_drop(replica);
     replica_set_state(replica, REPLICA_DROPPED);
     replica_release(replica);
+    back_pressure_note_drop(replica);
     network_drop_lagging(replica->session);
 }
 
@@ -443,6 +443,7 @@ void replica_acknowledge(struct replica *replica, uint64_t offset, int64_t durab
     if (has_advanced) {
         replica->advanced_ms = clock_monotonic_ms();
         back_pressure_note_progress(replica, WORKS_AFTER_ACK_MS);
+        back_pressure_yield_link(replica);
     }
     count_acknowledgement(replica, is_first);
     if (is_news || atomic_load(&replication->confirmation.reports_acks))

@@ -268,6 +268,8 @@ bool replica_is_listed(const struct replica *replica);
 bool replica_has(const struct replica *replica, uint64_t offset);
 /* The same for a successor, which with appendfsync always must have it on its disk. */
 bool replica_has_safely(const struct replica *replica, uint64_t offset);
+/* Whether it has appendfsync always, and its append-only file has no base yet. The lock is held. */
+bool replica_lacks_base(const struct replica *replica);
 /* False for a tool that reads the stream. WAIT and WAITAOF count only servers. */
 bool replica_is_server(const struct replica *replica);
 /* False for a tool, and for a server outside the cluster. min-replicas-to-write and INFO count those
@@ -424,6 +426,8 @@ void replica_channel_continue(struct replica *main_link, struct journal_reader *
 void back_pressure_note_progress(struct replica *replica, uint64_t lasting_ms);
 /* After each part of the stream that its socket has taken. Own worker. */
 void back_pressure_note_read(struct replica *replica, uint64_t now_ms);
+/* The replica has acknowledged more. During a hand-over, reads may have to wait for it. Own worker. */
+void back_pressure_yield_link(struct replica *replica);
 /* For a replica that lacks more than replicas_lag_max. True: it stays, and writers stop. Own worker. */
 bool back_pressure_spares(struct replica *replica);
 /* It is dropped for its lag. Own worker. */

@@ -199,6 +199,11 @@ bool replica_has_safely(const struct replica *replica, uint64_t offset) {
            (!replica->ack.syncs_always || replica->ack.durable_offset >= (int64_t)offset);
 }
 
+bool replica_lacks_base(const struct replica *replica) {
+    return replica_has(replica, 0) && replica->ack.syncs_always &&
+           replica->ack.durable_offset == NOTHING_DURABLE;
+}
+
 static uint32_t count_good(struct replication *replication, bool counts_readers) {
     uint64_t lag_ms = replication->options->min_replicas_max_lag_s * SECOND_MS + SECOND_MS - 1;
     uint64_t now_ms = clock_monotonic_ms();

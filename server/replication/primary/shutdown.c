@@ -4,16 +4,26 @@
 #include "server/base/log.h"
 #include "server/replication/primary/primary_internal.h"
 
+/* A replica whose append-only file has no base may never have the data on its disk. That is not awaited
+ * if another replica has. */
 bool replication_caught_up(void *state) {
     struct replication *replication = state;
+    uint64_t end_offset = replication->downstream->end_offset;
+    bool has_safe_replica = false;
+    bool has_baseless_replica = false;
     pthread_mutex_lock(&replication->lock);
     bool is_caught_up = !renewal_is_pending(replication);
-    for (REPLICAS_EACH(replica, replication))
-        if (replica_is_listed(replica) &&
-            !replica_has_safely(replica, replication->downstream->end_offset))
+    for (REPLICAS_EACH(replica, replication)) {
+        if (!replica_is_listed(replica)) continue;
+        if (replica_has_safely(replica, end_offset))
+            has_safe_replica |= replica_can_take_over(replica);
+        else if (replica_has(replica, end_offset) && replica_lacks_base(replica))
+            has_baseless_replica = true;
+        else
             is_caught_up = false;
+    }
     pthread_mutex_unlock(&replication->lock);
-    return is_caught_up;
+    return is_caught_up && (has_safe_replica || !has_baseless_replica);
 }
 
 void replication_prepare_end(void *state) {

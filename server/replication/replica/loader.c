@@ -233,8 +233,10 @@ static enum status receive_to_file(struct loader *loader) {
         status = STATUS_IO_ERROR;
     }
     struct stat received;
-    if (status == STATUS_OK && fstat(loader->file, &received) == 0)
+    if (status == STATUS_OK && fstat(loader->file, &received) == 0) {
         loader->total_bytes = (uint64_t)received.st_size;
+        loader->inode = received.st_ino;
+    }
     if (status != STATUS_OK && loader->file >= 0) disk_clean_up(loader->folder, temporary);
     return status;
 }

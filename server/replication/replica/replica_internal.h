@@ -53,6 +53,7 @@ struct loader {
     int folder; /* Where the dump file goes, and its name there: as they were at the beginning. */
     char *file_name;
     int file;
+    uint64_t inode; /* Of that file. */
     bool is_joined;
 };
 

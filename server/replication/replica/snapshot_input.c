@@ -50,7 +50,12 @@ static void put_in_place(struct loader *loader) {
         loader->loaded.is_of_valkey || primary->version_answer == VERSION_STREAM_OF_VALKEY;
     primary->valkey_offset = 0;
     primary_link_begin_stream(replication, database);
-    aof_begin_anew(replication->modules->aof, loader->is_through_file && !loader->removes_file);
+    const struct aof_dump dump = {.folder = loader->folder,
+                                  .name = loader->file_name,
+                                  .inode = loader->inode,
+                                  .has_skipped = loader->loaded.has_skipped};
+    aof_begin_anew(replication->modules->aof,
+                   loader->is_through_file && !loader->removes_file ? &dump : NULL);
     log_history_note(replication);
 }
 

@@ -337,8 +337,11 @@ static bool may_apply(const struct primary_link *primary) {
 
 /* Runs the next commands on several threads, as far as they allow it. Returns their length. */
 static size_t apply_many(struct primary_link *primary) {
+    // A batch waits for nothing, so any processor time will do.
+    atomic_store_explicit(&primary->applying_clock, CLOCK_PROCESS_CPUTIME_ID, memory_order_relaxed);
     size_t used =
         replay_run(primary->replay, bytes_from(primary->batch, primary->apply_at)).used_bytes;
+    atomic_store_explicit(&primary->applying_clock, clock_of_thread(), memory_order_relaxed);
     primary->apply_at += used;
     primary->unit_at += used;
     return used;
@@ -359,6 +362,7 @@ static size_t apply(struct replication *replication, struct bytes bytes) {
     primary->unit_at = 0;
     primary->need_bytes = 0;
     primary->is_applying = true;
+    atomic_store_explicit(&primary->applying_clock, clock_of_thread(), memory_order_relaxed);
     primary->has_getack = false;
     dispatch_batch_begin(replication->worker);
     size_t replayed = 0;
@@ -372,6 +376,7 @@ static size_t apply(struct replication *replication, struct bytes bytes) {
         if (!may_apply(primary) || !stream_room_admit_more(replication, &asked_at)) break;
     }
     primary->is_applying = false;
+    atomic_store_explicit(&primary->applying_clock, 0, memory_order_relaxed);
     primary->batch = bytes_of(NULL, 0);
     if (primary_link_is_stale(primary)) return bytes.len;
     if (primary->errors.has_diverged) {
@@ -388,6 +393,15 @@ static size_t apply(struct replication *replication, struct bytes bytes) {
         return bytes.len;
     }
     return primary->unit_at;
+}
+
+uint64_t replication_applying_us(const struct replication *replication) {
+    clockid_t clock = atomic_load(&replication->primary.applying_clock);
+    return clock != 0 ? clock_spent_us(clock) : 0;
+}
+
+uint64_t replication_stream_progress(const struct replication *replication) {
+    return atomic_load(&replication->primary.accepted_count) + replication_applying_us(replication);
 }
 
 /* -- bytes from the primary -- */
@@ -411,6 +425,8 @@ size_t primary_link_apply(struct replication *replication, struct bytes bytes) {
     ledger_reserve(0);
     if (primary_link_state(replication) != LINK_CONNECTED) return used;
     atomic_fetch_add(&replication->stats.input_bytes, used);
+    if (!replication->primary.waits_for_pass)
+        atomic_fetch_add(&replication->primary.accepted_count, 1);
     if (!replication->primary.waits_for_log) primary_link_wait_for_log(replication);
     return used;
 }

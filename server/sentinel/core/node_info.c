@@ -114,6 +114,10 @@ static void read_unready_reasons(struct bytes value, struct node_info *out) {
     out->lacks_indexes = readiness_has(readiness_parse_names(value), UNREADY_FOR_QUERIES);
 }
 
+static void read_write_status(struct bytes value, struct node_info *out) {
+    out->lacks_disk = bytes_equal_text(value, "err");
+}
+
 static void read_announced(struct bytes value, struct node_info *out) {
     out->is_announced = !bytes_equal_text(value, "0");
 }
@@ -182,6 +186,7 @@ static const struct {
     {"rdb_last_load_keys_loaded", read_dump_count},
     {"aof_start_keys_loaded", read_log_count},
     {"aof_enabled", read_has_log},
+    {"aof_last_write_status", read_write_status},
     {"cluster_enabled", read_clustered},
     {"master_replid", read_new_history},
     {"master_replid2", read_old_history},

@@ -27,8 +27,9 @@ struct node_info {
     int64_t link_down_s;   /* -1: it has not been linked since its start. */
     bool is_synchronising; /* A full synchronisation is replacing its data. */
     bool lacks_indexes;    /* It could not answer queries yet. */
-    uint32_t priority;     /* 100; 0 = must never become a primary. */
-    bool is_announced;     /* true */
+    bool lacks_disk;   /* As a primary it would refuse writes, because of its append-only file. */
+    uint32_t priority; /* 100; 0 = must never become a primary. */
+    bool is_announced; /* true */
 
     uint64_t offset;        /* Produced as a primary, applied as a replica. */
     bool needs_replicas;    /* min-replicas-to-write is set. */

@@ -109,12 +109,28 @@ static int compare(const struct instance *a, const struct instance *b) {
     return strcmp(a->run_id, b->run_id);
 }
 
-struct instance *select_replica(const struct shard *shard, bool takes_old_data) {
+/* Whether `other` would accept writes, and promoting it loses no more data than promoting `replica`. */
+static bool can_stand_in(const struct instance *other, const struct instance *replica) {
+    return !other->node.info.lacks_disk && other->node.has_followed == replica->node.has_followed &&
+           other->node.info.offset >= replica->node.info.offset;
+}
+
+/* With `replaced`, only replicas that can stand in for it count. */
+static struct instance *find_best(const struct shard *shard, bool takes_old_data,
+                                  const struct instance *replaced) {
     struct instance *best = NULL;
     for (size_t i = 0; i < shard->replicas.count; i++) {
         struct instance *replica = shard->replicas.items[i];
         if (replica_problem_if(replica, takes_old_data) != NULL) continue;
+        if (replaced != NULL && !can_stand_in(replica, replaced)) continue;
         if (best == NULL || compare(replica, best) < 0) best = replica;
     }
     return best;
+}
+
+struct instance *select_replica(const struct shard *shard, bool takes_old_data) {
+    struct instance *best = find_best(shard, takes_old_data, NULL);
+    if (best == NULL || !best->node.info.lacks_disk) return best;
+    struct instance *other = find_best(shard, takes_old_data, best);
+    return other != NULL ? other : best;
 }

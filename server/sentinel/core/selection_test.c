@@ -12,6 +12,7 @@
     "run_id:" id "bbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbb\r\nrole:slave\r\n"                       \
     "master_host:127.0.0.1\r\nmaster_port:7000\r\n" more
 #define LINKED "master_link_status:up\r\n"
+#define NO_DISK "aof_last_write_status:err\r\n"
 #define CUT "master_link_status:down\r\n"
 
 static void start(struct fixture *fixture, const char *first, const char *second) {
@@ -38,6 +39,11 @@ Test(sentinel_selection, priority_then_offset_then_run_id) {
          REPLICA("0", LINKED "slave_repl_offset:90\r\n"), "127.0.0.1:7002"},
         {REPLICA("0", LINKED "slave_repl_offset:90\r\nslave_priority:0\r\n"),
          REPLICA("1", LINKED "slave_repl_offset:5\r\nslave_priority:900\r\n"), "127.0.0.1:7002"},
+        // A failed disk outweighs the priority, but not more data.
+        {REPLICA("0", LINKED NO_DISK "slave_repl_offset:90\r\nslave_priority:10\r\n"),
+         REPLICA("1", LINKED "slave_repl_offset:90\r\n"), "127.0.0.1:7002"},
+        {REPLICA("0", LINKED "slave_repl_offset:90\r\n"),
+         REPLICA("1", LINKED NO_DISK "slave_repl_offset:91\r\n"), "127.0.0.1:7002"},
     };
     for (size_t i = 0; i < sizeof(cases) / sizeof(cases[0]); i++) {
         struct fixture fixture;

@@ -266,11 +266,11 @@ def test_a_write_of_a_client_with_its_own_durability_is_protected(cluster):
         careful.call('CLIENT', 'DURABILITY', 'IN-SYNC')
         assert b'durability=in-sync' in careful.call('CLIENT', 'INFO')
         cut_stream(replica)
+        configure(cluster, 'cluster-node-timeout', harness.NODE_TIMEOUT_MS)  # The last replica stays for so long.
         careful.call('SET', KEY, 'confirmed')
     assert standings(primary)[replica.port] == 'outside', 'the reply has waited for that'
     primary.call('SAVE')
     primary.kill()
-    configure(cluster, 'cluster-node-timeout', harness.NODE_TIMEOUT_MS)
     wait_for(lambda: 'fail' in replica.call('CLUSTER', 'NODES').decode().replace('fail?', ''), 'the primary has failed', 40)
     configure(cluster, 'cluster-node-timeout', CALM_MS)
     primary.start()

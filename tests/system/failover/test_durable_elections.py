@@ -41,3 +41,39 @@ def test_a_winner_takes_no_write_before_its_promotion_is_on_disk(stuck_disk, lab
         stuck_disk.release()
         assert operator.read() == b'OK'
     assert winner.call('SET', KEY, 2) == b'OK'
+
+
+def line_about(observer, node):
+    return next(line.split() for line in observer.call('CLUSTER', 'NODES').decode().splitlines() if line.startswith(node.id))
+
+
+def test_a_voter_answers_pings_while_its_vote_waits_for_the_disk(stuck_disk, lab):
+    cluster = lab.cluster(3, 1, OPTIONS)
+    primary, voter = cluster.owner_of(0), cluster.owner_of(16383)
+    candidate = cluster.replica_of(primary)
+    primary.pause()
+    stuck_disk.hold('sync', f'{voter.folder}/nodes.conf*')
+    candidate.call('CLUSTER', 'FAILOVER', 'FORCE')
+    wait_for(lambda: 'Failover auth granted' in voter.log_text(), 'the voter has decided')
+    after_ms = time.time() * 1000 + 1000  # Pongs that left before the vote have arrived by then.
+    wait_for(lambda: int(line_about(candidate, voter)[5]) > after_ms, 'the voter has answered a ping')
+    assert candidate.role() == 'slave'
+    stuck_disk.release()
+    wait_for(lambda: candidate.role() == 'master', 'the candidate has won')
+    primary.resume()
+
+
+def test_a_vote_does_not_wait_for_the_replacement_of_nodes_conf(stuck_disk, lab):
+    cluster = lab.cluster(3, 1, OPTIONS)
+    primary, voter = cluster.owner_of(0), cluster.owner_of(16383)
+    candidate = cluster.replica_of(primary)
+    primary.pause()
+    with voter.connect() as operator:
+        stuck_disk.hold('sync', f'{voter.folder}/nodes.conf.tmp')
+        operator.send('CLUSTER', 'SAVECONFIG')
+        wait_for(lambda: stuck_disk.count > 0, 'the replacement hangs')
+        candidate.call('CLUSTER', 'FAILOVER', 'FORCE')
+        wait_for(lambda: candidate.role() == 'master', 'the candidate has won')
+        stuck_disk.release()
+        assert operator.read() == b'OK'
+    primary.resume()

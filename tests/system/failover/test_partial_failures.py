@@ -76,6 +76,56 @@ def test_a_slow_primary_hands_over_without_losing_a_write(lab, log):
     assert acknowledged <= set(wait_for(lambda: replica.call('SMEMBERS', '{%s}set' % KEY), 'it serves'))
 
 
+def keep_slow_until_doubted(primary, replica):
+    """Returns two node timeouts after the replica has found the primary often late, which is time enough for a handover."""
+    with slowed(primary):
+        wait_for(lambda: re.search('Node %s.* often answers late' % primary.id, replica.log_text()), 'it is late', PATIENCE_S)
+        time.sleep(2 * OPTIONS['cluster-node-timeout'] / 1000)
+
+
+@pytest.mark.parametrize('side', [0, 1], ids=['primary', 'replica'])
+def test_a_slow_primary_stays_if_the_handover_is_switched_off(lab, side):
+    primary, replica = shard = start_shard(lab, common=OPTIONS)
+    shard[side].call('CONFIG', 'SET', 'cluster-lateness-handover', 'no')
+    keep_slow_until_doubted(primary, replica)
+    assert primary.role() == 'master' and 'is impaired' not in replica.log_text()
+
+
+@pytest.mark.parametrize('command', [('GET', KEY), ('ECHO', 'x' * 500000)], ids=['replies', 'requests'])
+def test_a_slow_primary_stays_while_it_has_traffic(lab, command):
+    primary, replica = start_shard(lab, common=OPTIONS)
+    primary.call('SET', KEY, 'x' * 500000)
+
+    def send():
+        with primary.connect() as client:
+            client.call(*command)
+    with repeatedly(send):
+        keep_slow_until_doubted(primary, replica)
+    assert primary.role() == 'master' and 'is impaired' not in replica.log_text()
+
+
+def test_a_replica_that_runs_one_command_for_longer_than_the_node_timeout_stays_in_sync(lab):
+    timeout_s = OPTIONS['cluster-node-timeout'] / 1000
+    primary, replica = start_shard(lab, common={**OPTIONS, 'confirm-writes': 'yes'})
+    wait_for(lambda: standings(primary)[replica.port] == 'in-sync', 'the replica is in sync', PATIENCE_S)
+    source, union = '{%s}source' % KEY, '{%s}union' % KEY
+    primary.call('ZADD', source, *itertools.chain.from_iterable((number, number) for number in range(20000)))
+
+    def replica_seconds():
+        line = replica.info('commandstats').get('cmdstat_zunionstore', 'usec=0')
+        return int(re.search(r'usec=(\d+)', line)[1]) / 1e6
+    count, seconds = 200, 0
+    with primary.connect(timeout=PATIENCE_S) as client:
+        client.call('CLIENT', 'DURABILITY', 0)
+        while seconds < 1.2 * timeout_s:
+            before = replica_seconds()
+            client.call('ZUNIONSTORE', union, count, *[source] * count)
+            assert client.call('WAIT', 1, 0) == 1
+            seconds = replica_seconds() - before
+            count = int(count * min(1.5 * timeout_s / seconds, 100))
+    assert 'has left the in-sync set' not in primary.log_text()
+
+
 def test_a_primary_that_long_commands_keep_late_is_not_replaced(lab):
     primary, replica = start_shard(lab, common=OPTIONS)
     with primary.connect() as client:
@@ -117,7 +167,7 @@ def test_a_primary_that_saves_under_overload_is_not_replaced(lab, mode):
 
 
 def test_a_slow_replica_leaves_the_in_sync_set_and_is_named(lab):
-    cluster = lab.cluster(3, 1, {**OPTIONS, 'confirm-writes': 'yes'})
+    cluster = lab.cluster(3, 2, {**OPTIONS, 'confirm-writes': 'yes'})
     wait_in_sync(cluster)
     primary = cluster.owner_of(0)
     replica = cluster.replica_of(primary)

@@ -3,6 +3,7 @@ import contextlib
 import ctypes
 import os
 import pathlib
+import re
 
 import pytest
 
@@ -88,6 +89,23 @@ def test_one_stuck_worker_stops_the_writes_of_the_others(lab):
                 client.send('SET', KEY, 'late')
             wait_for_takeover(replica)
         assert all(is_refused(client) for client in clients.values())
+
+
+def test_a_write_that_a_stuck_worker_has_not_sent_is_never_acknowledged(slow, lab):
+    primary, replica = start_shard(lab)
+    slow.prepare(primary, 'slow')
+    feeder = int(re.match(rb'id=(\d+)', primary.call('CLIENT', 'LIST', 'TYPE', 'replica'))[1]) % 2
+    with primary.connect() as first, primary.connect() as second:
+        clients = {client.call('CLIENT', 'ID') % 2 == feeder: client for client in (first, second)}
+        runner, writer = clients[True], clients[False]
+        runner.call_all([['MULTI'], ['UNWATCH'], ['SORT_RO', 'slow', 'LIMIT', 0, 1]])
+        runner.send('EXEC')
+        wait_for(lambda: slow.control.parses_begun > 0, 'SORT has begun', every=0.005)
+        assert runner.is_silent(0.02)
+        writer.send('SET', KEY, 'unsent')  # Usually before the stall is noticed, so it runs.
+        wait_for_takeover(replica)
+        slow.release_oldest()
+        assert is_refused(writer)
 
 
 @pytest.mark.parametrize('policy, call', [('always', 'sync'), ('everysec', 'write')])

@@ -1,5 +1,6 @@
 """A real file system that becomes full or read-only while the server runs: acknowledged writes survive a kill."""
 import os
+import random
 import subprocess
 
 import pytest
@@ -241,6 +242,69 @@ def test_a_log_that_has_no_base_yet_refuses_writes_until_there_is_room(lab, disk
     wait_for(lambda: node.call('SET', 'more', '1') == b'OK', 'writes are taken again')
     node.restart()
     assert node.call('DBSIZE') == 101
+
+
+def is_log_complete(node):
+    info = node.info('persistence')
+    return (info['aof_rewrite_in_progress'], info['aof_rewrite_scheduled'], info['aof_last_bgrewrite_status']) == ('0', '0', 'ok')
+
+
+def start_large_primary(lab):
+    """The disk has room for one copy of its data."""
+    primary = lab.node({'repl-diskless-sync-delay': 0})
+    for i in range(100):
+        primary.call('SET', 'key:%d' % i, random.randbytes(100000))
+    return primary
+
+
+@pytest.mark.parametrize('policy', ['always', 'everysec'])
+def test_a_replica_needs_room_for_one_copy_only(lab, disk, policy):
+    primary = start_large_primary(lab)
+    replica = lab.node({'appendonly': 'yes', 'appendfsync': policy, 'dir': disk})
+    replica.follow(primary)
+    with primary.connect() as connection:
+        connection.call('SELECT', 3)
+        connection.call('SET', 'streamed', 'kept')
+    primary.wait_replicated(replica)
+    replica.call('REPLICAOF', 'NO', 'ONE')
+    with replica.connect(timeout=10.0) as connection:
+        assert connection.call('SET', 'own', 'kept') == b'OK'
+        assert connection.call('WAITAOF', 1, 0, 8000) == [1, 0]
+    assert not os.path.exists(os.path.join(disk, 'dump.rdb')), 'a backup that is copied there would overwrite the base'
+    replica.kill()
+    with replica.start().connect() as connection:
+        assert connection.call('MGET', 'own', 'key:99') == [b'kept', primary.call('GET', 'key:99')]
+        assert connection.call('DBSIZE') == 101
+        connection.call('SELECT', 3)
+        assert connection.call('GET', 'streamed') == b'kept'
+
+
+@pytest.mark.parametrize('fault', ['kill-before sync 1 temp-rewriteaof*', 'kill-after rename 1 *.base.rdb',
+                                   'kill-after rename 1 *.manifest', 'kill-after remove 1 dump.rdb'])
+def test_a_crash_while_the_dump_becomes_the_base_loses_nothing(lab, disk, fault):
+    primary = start_large_primary(lab)
+    replica = lab.node({'appendonly': 'yes', 'dir': disk, 'enable-debug-command': 'yes'})
+    replica.call('SET', 'replaced', 1)
+    replica.call('DEBUG', 'DISK-FAULT', *fault.split())
+    replica.call('REPLICAOF', '127.0.0.1', primary.port)
+    replica.process.wait(20)
+    for _ in range(2):  # The first start may try to write a base, and then refuses PING.
+        replica.spawn(replica.conf_path)
+        assert wait_for(lambda: replica.call('DBSIZE'), 'reads are served') == 100
+        assert replica.call('EXISTS', 'replaced') == 0
+        replica.kill()
+
+
+def test_a_first_base_that_fills_the_disk_refuses_writes_until_there_is_room(lab, disk):
+    node = lab.node({'appendfsync': 'always', 'dir': disk})
+    node.fill(100, VALUE)
+    fill(disk)
+    node.call('CONFIG', 'SET', 'appendonly', 'yes')
+    with pytest.raises(ReplyError, match='MISCONF'):
+        node.call('SET', 'more', '1', timeout=10.0)
+    os.unlink(os.path.join(disk, 'ballast'))
+    wait_for(lambda: node.call('SET', 'more', '2') == b'OK', 'writes are taken again')
+    assert is_log_complete(node)
 
 
 def test_a_first_start_on_a_full_disk_says_so_and_leaves_no_trouble(lab, disk):
