@@ -51,17 +51,17 @@ LOCK_LOADS = [Load('SET', pipeline, fsync, has_replica)
 
 
 @contextlib.contextmanager
-def quota_of_one() -> Iterator[pathlib.Path | None]:
-    """A control group with the time of one CPU, or None if this user can't make one."""
+def cpu_quota(cpus: float, name: str) -> Iterator[pathlib.Path | None]:
+    """A control group with the time of so many CPUs, or None if this user can't make one."""
     root = pathlib.Path('/sys/fs/cgroup')
     is_unified = (root / 'cgroup.controllers').exists()
-    group = (root if is_unified else root / 'cpu') / f'dunlin-bench-{os.getpid()}'
+    group = (root if is_unified else root / 'cpu') / f'dunlin-bench-{os.getpid()}-{name}'
     with contextlib.ExitStack() as stack:
         is_made = False
         with contextlib.suppress(OSError):
             group.mkdir()
             stack.callback(group.rmdir)
-            (group / ('cpu.max' if is_unified else 'cpu.cfs_quota_us')).write_text(str(PERIOD_US))
+            (group / ('cpu.max' if is_unified else 'cpu.cfs_quota_us')).write_text(str(round(cpus * PERIOD_US)))
             is_made = True
         yield group if is_made else None
 
@@ -106,7 +106,7 @@ def measure_locks(bench: Bench, load: Load) -> dict[str, float]:
 
 def measure(bench: Bench) -> dict[str, Figures]:
     costs = {f'two CPUs: {load}': compare_workers(bench, load, None) for load in CPU_LOADS}
-    with quota_of_one() as group:
+    with cpu_quota(1, 'cores') as group:
         if group:
             costs |= {f'quota of one: {load}': compare_workers(bench, load, group) for load in CPU_LOADS}
         else:

@@ -156,15 +156,21 @@ def form(nodes: Nodes, has_log: bool) -> None:
                  'the in-sync sets', 60)
 
 
+def start_node(stack: contextlib.ExitStack, product: Product, ip: str, port: int, timeout_s: int, lines: Sequence[str]) -> Node:
+    own = ['cluster-enabled yes', f'cluster-node-timeout {timeout_s * 1000}', f'bind {ip} 127.0.0.1',
+           f'bind-source-addr {ip}', f'cluster-announce-ip {ip}', 'protected-mode no', *lines]
+    return Node(stack.enter_context(Server(product, port, os.sched_getaffinity(0), own)), ip)
+
+
 def start_cluster(stack: contextlib.ExitStack, bench: Bench, column: int, product: Product, lines: Sequence[str]) -> list[Node]:
-    nodes = []
-    for number in range(2 * SHARDS):
-        ip = f'127.0.{column + 1}.{number + 1}'
-        own = ['cluster-enabled yes', f'cluster-node-timeout {NODE_TIMEOUT_S * 1000}', f'bind {ip} 127.0.0.1',
-               f'bind-source-addr {ip}', f'cluster-announce-ip {ip}', 'protected-mode no', *lines]
-        port = bench.port + 3 * (2 * SHARDS * column + number)
-        nodes.append(Node(stack.enter_context(Server(product, port, os.sched_getaffinity(0), own)), ip))
-    return nodes
+    return [start_node(stack, product, f'127.0.{column + 1}.{number + 1}', bench.port + 3 * (2 * SHARDS * column + number),
+                       NODE_TIMEOUT_S, lines) for number in range(2 * SHARDS)]
+
+
+def columns_of(bench: Bench) -> dict[str, tuple[Product, Sequence[str]]]:
+    """Each peer and each mode of Dunlin, with its configuration lines."""
+    *peers, dunlin = bench.products
+    return {**{peer.name: (peer, ()) for peer in peers}, **{mode: (dunlin, lines) for mode, lines in MODES.items()}}
 
 
 def set_fault(fault: Fault, clusters: Sequence[Nodes], is_on: bool) -> None:
@@ -221,9 +227,7 @@ def run_fault(bench: Bench, columns: dict[str, tuple[Product, Sequence[str]]], f
 def measure(bench: Bench, names: Sequence[str], seconds: float) -> tuple[dict[str, Any], list[str]]:
     """The results for JSON, and what has failed. A lost confirmed write is a failure, and a slow recovery is not."""
     enter_own_network()
-    *peers, dunlin = bench.products
-    columns: dict[str, tuple[Product, Sequence[str]]] = {peer.name: (peer, ()) for peer in peers}
-    columns.update({mode: (dunlin, lines) for mode, lines in MODES.items()})
+    peers, columns = bench.products[:-1], columns_of(bench)
     results: dict[str, Any] = {}
     rows, failures = [], []
     for name in names:
