@@ -3,7 +3,7 @@
  *
  * Each late wait for a node adds to its *score*, and the score gives its *grade*. Soon after a wait the
  * score begins to fall, so it grows while the node keeps this one waiting for about a quarter of the
- * time. A wait does not count while this process stands still, or while the node shows progress.
+ * time. A wait does not count while this process is stalled, or while the node shows progress.
  *
  * A grade is a guess, since a full link looks like a sick machine. So no grade ever costs a write
  * (invariants 15 to 17).
@@ -27,7 +27,7 @@ enum {
     LATE_ACK_MS = 250,     /* and so may a replica's acknowledgement or sign of progress. */
     DECAY_AFTER_MS = 300,  /* Waits that are further apart add up in full. */
     LOAD_WINDOW_MS = 1000, /* Shorter bursts of work don't count as load. */
-    WATCH_MS = 1500,       /* Frequent pings go on for longer after their reason has ended. */
+    WATCH_MS = 1500,       /* Frequent pings last longer after their reason has ended. */
     CALM_MIN_MS = 2000,    /* A node must be prompt for longer to lose its score. */
 
     /* Eighths of the node timeout. The first five are scores. */

@@ -150,7 +150,7 @@ struct aof_dump {
 
 /* Called when a full synchronisation has replaced the data: the log starts anew, waiting. With `dump`
  * (borrowed; may be NULL) the dump file has the new data, and no later start loads the old log instead.
- * If the disk is short of room for a second copy, that file is moved into the log as its base.
+ * If the disk lacks the space for a second copy, that file is moved into the log as its base.
  * Everything is parked. */
 void aof_begin_anew(struct aof *aof, const struct aof_dump *dump);
 

@@ -83,7 +83,7 @@ uint64_t feeder_queue_links(struct worker *worker);
 /* While replies wait for this worker: how much the stream has grown since its last feed. Else 0. */
 uint64_t feeder_overdue_bytes(const struct worker *worker);
 /* The links have been flushed after the stream had reached `offset`. `due_ticks` is the current time if
- * the worker goes on running requests, and 0 at the end of its iteration. True: replies have waited for
+ * the worker keeps running requests, and 0 at the end of its iteration. True: replies have waited for
  * this, and the caller must call network_recheck_held. */
 MUST_USE bool feeder_note_fed(struct worker *worker, uint64_t offset, uint64_t due_ticks);
 /* Whether a reply of this worker must wait, because a late feeder has not sent the stream up to `offset`.
