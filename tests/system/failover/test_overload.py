@@ -85,7 +85,8 @@ def test_sigterm_on_a_full_link_lets_the_replica_catch_up(router, lab):
     def lag():
         return int(primary.info('replication')['master_repl_offset']) - int(replica.info('replication')['master_repl_offset'])
     with load_on(primary, 30, 4, VALUE_BYTES) as load:
-        wait_for(lambda: lag() > 4_000_000, 'the replica lags', 60)  # Beside the readers, that takes longer than shutdown-timeout.
+        # Beside the readers, sending this much takes longer than shutdown-timeout.
+        wait_for(lambda: lag() > 4_000_000, 'the replica lags', 60)
         primary.process.terminate()
         wait_for(lambda: replica.role() == 'master' and replica.cluster_info()['cluster_state'] == 'ok', 'the replica serves', 60)
     assert replica.call('EXISTS', *load.acknowledged) == len(load.acknowledged)
