@@ -386,6 +386,8 @@ MUST_USE bool context_await_slot(struct command_context *context, uint16_t slot)
 void dispatcher_hold_long(struct dispatcher *dispatcher, bool is_held);
 /* Until then, or until the present hand-over ends, reads wait too. The caller wakes them. Any thread. */
 void dispatcher_hold_reads(struct dispatcher *dispatcher, uint64_t until_ms);
+/* Returns true once when that time has passed. */
+bool dispatcher_expire_read_hold(struct dispatcher *dispatcher);
 
 /* Ends any of these stops. */
 void dispatch_exclusive_end(struct dispatch_worker *worker);

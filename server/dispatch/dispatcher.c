@@ -104,6 +104,12 @@ void dispatcher_hold_reads(struct dispatcher *dispatcher, uint64_t until_ms) {
     atomic_store(&dispatcher->holds_reads_until_ms, until_ms);
 }
 
+bool dispatcher_expire_read_hold(struct dispatcher *dispatcher) {
+    uint64_t until_ms = atomic_load(&dispatcher->holds_reads_until_ms);
+    return until_ms != 0 && clock_monotonic_ms() >= until_ms &&
+           atomic_compare_exchange_strong(&dispatcher->holds_reads_until_ms, &until_ms, 0);
+}
+
 /* -- pauses -- */
 
 /* Most hand-overs take milliseconds. One that waits for a lagging replica must not hold reads as well. */

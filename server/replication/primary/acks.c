@@ -213,7 +213,7 @@ void acks_tick(struct replication *replication) {
         acks_advance(replication); // A replica that continues has its offset without an ACK.
     }
     // Waiting reads ask for the lease again, and those that have yielded the link try again.
-    if (atomic_load(&gate->is_on) || atomic_load(&gate->hand_over_ms) != 0)
+    if (dispatcher_expire_read_hold(replication->modules->dispatcher) || atomic_load(&gate->is_on))
         replication_note_lease(replication);
 }
 
