@@ -9,6 +9,7 @@ and what is not:
 - Of the other changes of names, any subset may survive. A rename is atomic.
 - Of the other appends to a file, any prefix may survive, with or without zeros up to the full length. Of the other writes
   over existing bytes, any subset of sectors may survive.
+- With `has_holes`, any page of the surviving appends may also read as zeros, as on ext4.
 """
 from __future__ import annotations
 
@@ -210,6 +211,7 @@ int mkdir(const char *name, mode_t mode) { return mkdirat(AT_FDCWD, name, mode);
 
 HEAD = struct.Struct('=4Q')
 SECTOR_BYTES = 512
+PAGE_BYTES = 4096
 ROOT = 0  # The number of the recorded directory. Files and directories are numbered as they appear.
 
 
@@ -243,9 +245,12 @@ class Write(NamedTuple):
     offset: int
     data: bytes | None  # None: a truncation to `offset`.
 
-    def applied_to(self, content: bytes) -> bytes:
-        head = content[:self.offset].ljust(self.offset, b'\0')
-        return head if self.data is None else head + self.data + content[self.offset + len(self.data):]
+    def apply(self, content: bytearray) -> None:
+        content.extend(bytes(max(self.offset - len(content), 0)))
+        if self.data is None:
+            del content[self.offset:]
+        else:
+            content[self.offset:self.offset + len(self.data)] = self.data
 
 
 Place = tuple[int, str]  # A directory, and a name in it.
@@ -303,12 +308,15 @@ class Disk:
                     found.update({name + '/' + path: inner for path, inner in self.paths(file).items()})
         return found
 
-    def visible_content(self, file: int) -> bytes | None:
-        content = self.contents[file]
-        for write in self.writes:
-            if write.file == file and content is not None:
-                content = write.applied_to(content)
-        return content
+    def visible_content(self, file: int, before: float = float('inf')) -> bytes | None:
+        durable = self.contents[file]
+        writes = [write for write in self.writes if write.file == file and write.time < before]
+        if durable is None or not writes:
+            return durable
+        content = bytearray(durable)
+        for write in writes:
+            write.apply(content)
+        return bytes(content)
 
     def listing(self) -> tuple[tuple[str, bytes | None], ...]:
         return tuple((path, self.visible_content(file)) for path, file in self.paths().items())
@@ -317,10 +325,7 @@ class Disk:
         return ', '.join('%s (%d)' % (path, len(content)) for path, content in self.listing() if content is not None)
 
     def sync(self, file: int, began: int) -> None:
-        for write in self.writes:
-            content = self.contents[file]
-            if write.file == file and write.time < began and content is not None:
-                self.contents[file] = write.applied_to(content)
+        self.contents[file] = self.visible_content(file, began)
         self.writes = [write for write in self.writes if write.file != file or write.time >= began]
         for naming in self.namings:
             if naming.directory == file and naming.time < began:
@@ -352,22 +357,31 @@ class Disk:
             naming.apply(cut.names)
         return cut
 
-    def torn_content(self, file: int, draw: random.Random) -> bytes:
-        content = self.contents[file] or b''
+    def torn_content(self, file: int, draw: random.Random, has_holes: bool = False) -> bytes:
+        content = bytearray(self.contents[file] or b'')
+        durable_length = len(content)
         writes = [write for write in self.writes if write.file == file]
         last = draw.randrange(len(writes))
         for index, write in enumerate(writes):
-            if write.data is not None and write.offset + len(write.data) <= len(self.contents[file] or b''):
+            if write.data is not None and write.offset + len(write.data) <= durable_length:
                 for at in range(write.offset - write.offset % SECTOR_BYTES, write.offset + len(write.data), SECTOR_BYTES):
                     if draw.random() < 0.5:
                         part = write.data[max(at - write.offset, 0):at + SECTOR_BYTES - write.offset]
-                        content = write._replace(offset=max(at, write.offset), data=part).applied_to(content)
+                        write._replace(offset=max(at, write.offset), data=part).apply(content)
             elif index < last or index == last and write.data is None:
-                content = write.applied_to(content)
+                write.apply(content)
             elif index == last and write.data is not None:
                 length = draw.choice([0, draw.randrange(len(write.data))])
-                content = write._replace(data=write.data[:length]).applied_to(content)
-        return content.ljust(len(self.visible_content(file) or b''), b'\0') if draw.random() < 0.3 else content
+                write._replace(data=write.data[:length]).apply(content)
+        for page in range(durable_length - durable_length % PAGE_BYTES, len(content), PAGE_BYTES) if has_holes else ():
+            if draw.random() < 0.3:
+                first, end = max(page, durable_length), min(page + PAGE_BYTES, len(content))
+                content[first:end] = bytes(max(end - first, 0))
+        return bytes(content.ljust(len(self.visible_content(file) or b''), b'\0') if draw.random() < 0.3 else content)
+
+    def random_cut(self, draw: random.Random, has_holes: bool = False) -> Disk:
+        return self.after_cut([naming for naming in self.namings if draw.random() < 0.5],
+                              lambda file: self.torn_content(file, draw, has_holes))
 
     def cuts(self, draw: random.Random) -> Iterator[Disk]:
         """The extremes, each change of a name alone and missing, each file alone and torn, and a random mixture."""
@@ -382,8 +396,7 @@ class Disk:
                 cut = self.after_cut(self.namings, self.visible_content)
                 cut.contents[odd] = content
                 yield cut
-        yield self.after_cut([naming for naming in self.namings if draw.random() < 0.5],
-                             lambda file: self.torn_content(file, draw))
+        yield self.random_cut(draw)
 
 
 class Replay:
