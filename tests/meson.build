@@ -1,5 +1,6 @@
 subdir('sim')
 if has_tests
+  subdir('world')
   subdir('engine')
   subdir('sentinel_sim')
 endif

@@ -1,0 +1,1 @@
+"""Runs real programs under a virtual clock and a seeded scheduler. docs/internals/simulation.md describes the design."""

@@ -1,0 +1,124 @@
+#include "tests/world/library/control.h"
+
+#include <dlfcn.h>
+#include <fcntl.h>
+#include <sched.h>
+#include <stdio.h>
+#include <sys/epoll.h>
+#include <sys/eventfd.h>
+#include <sys/mman.h>
+#include <sys/stat.h>
+
+#include "tests/world/library/io.h"
+#include "tests/world/library/machine.h"
+#include "tests/world/library/world.h"
+
+/* Programs subtract intervals from the monotonic clock, so it does not begin at zero. */
+#define UPTIME_NS (100000 * SECOND)
+
+size_t world_machine_size(void) {
+    return sizeof(struct machine);
+}
+
+int world_is_simulated(void) {
+    return is_simulated();
+}
+
+static bool reserve(int fd, enum reserved_fd place) {
+    return fd >= 0 && dup2(fd, (int)place) >= 0 && close(fd) == 0;
+}
+
+/* Only one thread runs at a time, and waking one on the same processor is much faster. */
+static bool stay_on_this_processor(void) {
+    cpu_set_t one;
+    CPU_ZERO(&one);
+    CPU_SET(sched_getcpu(), &one);
+    return sched_setaffinity(0, sizeof(one), &one) == 0;
+}
+
+int world_create(uint64_t seed, const char *folder, int trace_fd) {
+    struct stat about;
+    Dl_info library;
+    bool is_ready = stat(folder, &about) == 0 && dladdr((void *)world_create, &library) != 0 &&
+                    reserve(memfd_create("world", 0), FD_WORLD) &&
+                    ftruncate(FD_WORLD, sizeof(*world)) == 0 &&
+                    reserve(epoll_create1(0), FD_KERNEL_EVENTS) &&
+                    reserve(eventfd(0, EFD_NONBLOCK), FD_SUPERVISOR) &&
+                    reserve(trace_fd >= 0 ? trace_fd : open("/dev/null", O_WRONLY), FD_TRACE) &&
+                    stay_on_this_processor() && world_map();
+    if (!is_ready) return -1;
+    world->now_ns = world->began_ns = UPTIME_NS;
+    world->is_traced = trace_fd >= 0;
+    world->device = about.st_dev;
+    world->real_began_s = time(NULL);
+    snprintf(world->library, sizeof(world->library), "%s", library.dli_fname);
+    links_init();
+    world_reseed(seed);
+    return 0;
+}
+
+void world_join(void) {
+    io_replace_stdio();
+    process_join_as_driver();
+}
+
+void world_reseed(uint64_t seed) {
+    world->choices = seed;
+    world->entropy = ~seed;
+    scheduler_configure();
+}
+
+uint64_t world_digest(void) {
+    return world->digest;
+}
+
+uint64_t world_elapsed_ns(void) {
+    return world->now_ns - world->began_ns;
+}
+
+/* -- the network -- */
+
+int world_add_host(void) {
+    return links_add_host();
+}
+
+static struct host *host_at(uint32_t index) {
+    REQUIRE(is_simulated() && index < world->links.host_count, "there is no such host");
+    return &world->links.hosts[index];
+}
+
+void world_set_address(uint32_t host, uint32_t address) {
+    host_at(host)->address = address;
+}
+
+void world_set_power(uint32_t host, int is_on) {
+    host_at(host)->is_on = is_on;
+    if (is_on) return;
+    tcp_forget_host(host);
+    for (uint32_t i = 0; i < world->processes.end; i++) {
+        struct process *process = &world->processes.items[i];
+        if (process->pid != 0 && process->host == host) (void)process_kill(process);
+    }
+}
+
+void world_set_uplink(uint32_t host, const struct link_settings *settings) {
+    host_at(host)->uplink.settings = *settings;
+}
+
+void world_set_link(uint32_t source, uint32_t target, const struct link_settings *settings) {
+    (void)host_at(target);
+    host_at(source)->links[target].settings = *settings;
+}
+
+void world_get_link(uint32_t source, uint32_t target, struct link_settings *out) {
+    (void)host_at(target);
+    *out = host_at(source)->links[target].settings;
+}
+
+void world_reset_connections(uint32_t first_host, uint32_t second_host) {
+    tcp_reset_between(first_host, second_host);
+}
+
+uint64_t world_queued_bytes(int port, int is_at_peer) {
+    return tcp_queued_bytes((uint16_t)port, is_at_peer);
+}

@@ -1,0 +1,36 @@
+/* What the Python package calls. The functions after world_supervise are for the driver. */
+#pragma once
+
+#include <stddef.h>
+#include <sys/types.h>
+
+#include "tests/world/library/libc.h"
+#include "tests/world/library/links.h"
+
+EXPORT size_t world_machine_size(void);
+EXPORT int world_is_simulated(void);
+
+/* In the supervisor, before it forks the driver. `folder` is on the simulation's file system.
+ * `trace_fd` is -1 for no trace. Returns -1 with errno if it fails. */
+EXPORT int world_create(uint64_t seed, const char *folder, int trace_fd);
+/* In the driver. Returns when it has the turn. */
+EXPORT void world_join(void);
+/* Runs the simulation until the driver ends, a thread keeps the turn without a point for too long,
+ * or `limit_s` of real time have passed. Then it kills all processes, and describes the end. */
+EXPORT void world_supervise(pid_t driver, int limit_s, char *out_reason, size_t cap);
+
+EXPORT void world_reseed(uint64_t seed);
+EXPORT uint64_t world_digest(void);
+EXPORT uint64_t world_elapsed_ns(void);
+
+/* Returns the index of a new host, or -1. */
+EXPORT int world_add_host(void);
+/* An IPv4 address in host byte order; 0 for none. */
+EXPORT void world_set_address(uint32_t host, uint32_t address);
+EXPORT void world_set_power(uint32_t host, int is_on);
+EXPORT void world_set_uplink(uint32_t host, const struct link_settings *settings);
+EXPORT void world_set_link(uint32_t source, uint32_t target, const struct link_settings *settings);
+EXPORT void world_get_link(uint32_t source, uint32_t target, struct link_settings *out);
+EXPORT void world_reset_connections(uint32_t first_host, uint32_t second_host);
+/* See tcp_queued_bytes. */
+EXPORT uint64_t world_queued_bytes(int port, int is_at_peer);

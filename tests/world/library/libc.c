@@ -1,0 +1,29 @@
+#include "tests/world/library/libc.h"
+
+#include <dlfcn.h>
+#include <signal.h>
+#include <stdio.h>
+#include <stdlib.h>
+
+#include "tests/world/library/world.h"
+
+void *libc_find(const char *name) {
+    int error = errno;
+    scheduler_pin();
+    void *found = dlsym(RTLD_NEXT, name);
+    scheduler_unpin();
+    if (found == NULL) abort();
+    errno = error;
+    return found;
+}
+
+void libc_abort(const char *text) {
+    if (world == NULL || getpid() == 1) {
+        dprintf(STDERR_FILENO, "libdunlin-world: %s\n", text);
+        _exit(1);
+    }
+    snprintf(world->failure, sizeof(world->failure), "%s", text);
+    supervisor_notify();
+    for (;;)
+        KERNEL(kill, getpid(), SIGKILL);
+}
