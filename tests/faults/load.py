@@ -7,15 +7,13 @@ import threading
 import time
 
 import harness
-from list_history import ACKNOWLEDGED, REFUSED, UNKNOWN, Append, Read
+from list_history import ACKNOWLEDGED, UNKNOWN, Append, Read, outcome_of
 from machines import NO_ANSWER, PORT
 from resp import Closed, Connection, ReplyError, slot_of
 
 TAGS = 'abcdfg'  # Two slots of each shard.
 MOVING_TAGS = {'whole': 'abc', 'keys': 'cdfg'}  # The two ways compete for one slot.
 BURDENED_TIMEOUT_S = 10  # A node with a slow command or a hanging disk may delay the operator's commands.
-# These errors promise that the command had no effect.
-REFUSALS = ('MOVED', 'ASK', 'TRYAGAIN', 'CLUSTERDOWN', 'LOADING', 'READONLY', 'MISCONF', 'NOREPLICAS Not enough good replicas')
 
 
 def say(text, monotonic=None):
@@ -97,7 +95,7 @@ class Client(Worker):
             self.route.call('RPUSH', key, value)
             self.acknowledged_by[value] = self.route.address
         except NO_ANSWER as error:
-            return REFUSED if str(error).startswith(REFUSALS) else UNKNOWN
+            return outcome_of(error)
         with contextlib.suppress(*NO_ANSWER):
             if self.waits_for == 0 or self.route.call('WAIT', self.waits_for, 1000) >= self.waits_for:
                 return ACKNOWLEDGED

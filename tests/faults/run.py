@@ -30,7 +30,7 @@ import harness  # noqa: E402
 import slow_work  # noqa: E402
 from burdened import ATTEMPTS, LATE_S, BurdenedRound  # noqa: E402
 from faults import FAULTS, LOST_AOF_BYTES, SURVIVABLE  # noqa: E402
-from list_history import ACKNOWLEDGED, ANOMALIES, Read, anomalies  # noqa: E402
+from list_history import ACKNOWLEDGED, ANOMALIES, ASYNCHRONOUS, Read, anomalies  # noqa: E402
 from load import MOVING_TAGS, TAGS, Client, Mover, Route, say  # noqa: E402
 from machines import Machines  # noqa: E402
 
@@ -41,7 +41,6 @@ USUAL_RECOVERY_S = 4  # After this the output says what is missing.
 SURVIVAL_S = 20
 WAYS_TO_MOVE = {'both': ('whole', 'keys'), 'whole': ('whole',), 'keys': ('keys',), 'none': ()}
 CLIENT_TIMEOUTS_S = (0.5, 5)  # One client of each list looks for the new primary while the other waits for the old one.
-ASYNCHRONOUS = ('lost', 'stale read', 'dirty read')  # What a failover may cause by Redis's rules.
 # A slot of each shard that never moves, and those that move only as a whole. For its target, a key of MIGRATE is a new write.
 KEPT_TAGS = 'jkeab'
 OPTIONS = {'cluster-enabled': 'yes', 'cluster-node-timeout': NODE_TIMEOUT_S * 1000, 'cluster-require-full-coverage': 'no',

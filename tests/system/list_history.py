@@ -6,6 +6,9 @@ is linearizable. Times come from one monotonic clock.
 import collections
 
 ACKNOWLEDGED, REFUSED, UNKNOWN = 'acknowledged', 'refused', 'unknown'
+# These errors promise that the command had no effect.
+REFUSALS = ('MOVED', 'ASK', 'TRYAGAIN', 'CLUSTERDOWN', 'LOADING', 'READONLY', 'MISCONF', 'NOREPLICAS Not enough good replicas',
+            'OOM', 'BUSY', 'MASTERDOWN')
 Append = collections.namedtuple('Append', 'began ended value outcome')
 Read = collections.namedtuple('Read', 'began ended values')
 
@@ -17,6 +20,12 @@ ANOMALIES = {
     'stale read': 'a read lacks a value that was acknowledged or read before it began, and that was kept',
     'dirty read': 'a read is not the beginning of the final list',
 }
+ASYNCHRONOUS = ('lost', 'stale read', 'dirty read')  # What a failover may cause by Redis's rules.
+
+
+def outcome_of(error):
+    """Of a write that got this error reply, or whose connection failed with this exception."""
+    return REFUSED if str(error).startswith(REFUSALS) and 'A restart may undo' not in str(error) else UNKNOWN
 
 
 def anomalies(history, final):

@@ -13,13 +13,13 @@ import harness
 import indexes
 from actions import back_up, has_whole_aof
 from commands import TAGS
+from contents import UNTOUCHED
 from deployment import COMMON, cli, option, quoted, wait_for
 from plan import PATIENCE_S, PEERS
 from resp import slot_of
 
 CHECK_RDB = harness.built('tools/check/dunlin-check-rdb')
 CHECK_AOF = harness.built('tools/check/dunlin-check-aof')
-UNTOUCHED = '*untouched*'
 
 
 def rdb_version(path):
@@ -34,13 +34,6 @@ def settled_tags(path):
     return [tag for tag in TAGS if not any(slot_of(tag) in slots for slots in ranges)]
 
 
-def untouched_keys(tag):
-    """Large values that no client names: only a fault can change them."""
-    name = tag + b'untouched:'
-    return [['RPUSH', name + b'list', *(b'%0200d' % number for number in range(400))], ['HSET', name + b'hash', *range(1200)],
-            *(['SET', name + b'%d' % number, 'text ' * number] for number in range(30))]
-
-
 class Checks:
     def __init__(self, deployment):
         self.deployment, self.plan, self.lab = deployment, deployment.plan, deployment.lab
@@ -50,7 +43,7 @@ class Checks:
         self.unchecked, self.readers = [], {}
         for tag in TAGS:
             with self.without_eviction(), deployment.shard_of[tag][0].connect() as connection:
-                connection.call_all(bank.opening(tag) + untouched_keys(tag))
+                connection.call_all(bank.opening(tag) + contents.untouched_keys(tag))
         self.untouched = self.read_all(deployment.primaries, UNTOUCHED)
 
     @staticmethod

@@ -88,14 +88,14 @@ class Table:
 
 
 class Batches(grammar.Maker):
-    def __init__(self, rng, table, plan):
+    def __init__(self, rng, table, plan, tags=TAGS):
         super().__init__(rng, self.key, disorder=0)
-        self.table, self.plan = table, plan
+        self.table, self.plan, self.tags = table, plan, tags
 
     def batch(self):
         """Returns a hash tag, and commands for its slot. Most work on one key, so that they build on each other."""
         rng, groups = self.rng, self.table.groups
-        self.tag, self.number = rng.choice(TAGS), rng.randrange(3)
+        self.tag, self.number = rng.choice(self.tags), rng.randrange(3)
         self.group = rng.choices(list(groups), [len(commands) for commands in groups.values()])[0]
         lines = self.opening()
         for _ in range(rng.choice([3, 10, 40])):
@@ -137,7 +137,7 @@ class Batches(grammar.Maker):
         rng = self.rng
         is_any = self.group == 'generic' or rng.random() < 0.01
         group = rng.choice(list(self.table.groups)) if is_any else self.group
-        tag = self.tag if self.plan.is_cluster or rng.random() < 0.9 else rng.choice(TAGS)
+        tag = self.tag if self.plan.is_cluster or rng.random() < 0.9 else rng.choice(self.tags)
         return b'%s%s:%d' % (tag, group.encode(), self.number if rng.random() < 0.7 else rng.randrange(3))
 
     def repetitions(self, command):

@@ -6,6 +6,7 @@ from resp import ReplyError, encode
 from values import pairs
 
 SOON_MS = 3600 * 1000
+UNTOUCHED = '*untouched*'
 READS = {
     b'string': [['GET', 'KEY']],
     b'list': [['LRANGE', 'KEY', 0, -1]],
@@ -20,6 +21,13 @@ READS = {
 ANY_TYPE = [['DEBUG', 'DIGEST-VALUE', 'KEY']]
 # What a peer computes from the same commands in a way of its own: counters of streams, and the last bits of vectors.
 COMPUTED = (b'max-deleted-entry-id', b'entries-read', b'vector')
+
+
+def untouched_keys(tag):
+    """Large values that no client names: only a fault can change them."""
+    name = tag + b'untouched:'
+    return [['RPUSH', name + b'list', *(b'%0200d' % number for number in range(400))], ['HSET', name + b'hash', *range(1200)],
+            *(['SET', name + b'%d' % number, 'text ' * number] for number in range(30))]
 
 
 def pipeline(connection, lines):

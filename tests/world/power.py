@@ -1,0 +1,57 @@
+"""Power cuts of a machine: its processes end, and its directory loses what was not durable, by the model of power_cuts.py."""
+import os
+import pathlib
+import shutil
+
+import power_cuts
+
+
+def read_disk(root):
+    """A disk on which everything below `root` is durable, and the file of each inode."""
+    disk, inodes = power_cuts.Disk(), {os.stat(root).st_ino: power_cuts.ROOT}
+    paths = sorted(pathlib.Path(root).rglob('*'))
+    for path in paths:
+        file = inodes.setdefault(path.stat().st_ino, len(disk.contents))
+        disk.contents[file] = None if path.is_dir() else path.read_bytes()
+        disk.names[inodes[path.parent.stat().st_ino], path.name] = file
+    for path in sorted(paths, key=lambda each: each.stat().st_mtime_ns):
+        disk.time += 1
+        disk.modified[inodes[path.stat().st_ino]] = disk.time
+    return disk, inodes
+
+
+def without_repeated_syncs(operations):
+    """The last fsync of a file covers all that the earlier ones did, and each of those would copy the file."""
+    written = {operation.inode for operation in operations if operation.kind == 'w'}
+    last = {operation.inode: index for index, operation in enumerate(operations) if operation.kind == 'e'}
+    return [operation for index, operation in enumerate(operations)
+            if operation.kind != 'e' or operation.inode not in written or last[operation.inode] == index]
+
+
+class PowerSupply:
+    """Records what the machine's processes do below `root`. The file `trace` must lie outside it."""
+
+    def __init__(self, machine, root, trace):
+        self.machine, self.root, self.trace = machine, root, trace
+        self.sync()
+        machine.trace_disk(root, trace)
+
+    def sync(self):
+        """Makes the directory durable as it is. The test must call this after it has changed files, while no process runs."""
+        disk, inodes = read_disk(self.root)
+        self.replay = power_cuts.Replay(disk, self.root, inodes)
+        pathlib.Path(self.trace).write_bytes(b'')
+
+    def cut(self, draw, processes, has_holes=False):
+        """`draw` is a random.Random, and `processes` are the machine's. The power stays off until `machine.restore_power()`."""
+        self.machine.cut_power()
+        for process in processes:
+            process.wait(10)
+        for operation in without_repeated_syncs(power_cuts.read_trace(self.trace)):
+            self.replay.apply(operation, lambda name: False)
+        disk = self.replay.disk
+        remains = disk.after_cut([], disk.contents.get) if draw.random() < 0.3 else disk.random_cut(draw, has_holes)
+        shutil.rmtree(self.root)
+        os.mkdir(self.root)
+        remains.build(self.root)
+        self.sync()

@@ -1,0 +1,197 @@
+"""The checks at the end of a round, when all faults are repaired and the clients rest. Each yields violations."""
+import math
+import time
+
+import bank
+import contents
+from list_history import ACKNOWLEDGED, ASYNCHRONOUS, UNKNOWN, anomalies
+from resp import ReplyError
+from world.search.clients import SPLIT_SCRIPT, Receipt
+from world.search.events import Effect, Violation
+from world.search.losses import Losses
+from world.search.nodes import PATIENCE_S, generalized
+
+ALWAYS_ALLOWED = ('MOVED', 'ASK', 'TRYAGAIN')
+UNAVAILABLE = Effect.FAULT | Effect.MEMBERS
+# The events that explain an error. A failover that nobody has ordered can follow any fault.
+CAUSES = {
+    'CLUSTERDOWN': UNAVAILABLE, 'LOADING': UNAVAILABLE | Effect.PLANNED, 'MASTERDOWN': UNAVAILABLE, 'UNCERTAIN': UNAVAILABLE,
+    **dict.fromkeys(['NOREPLICAS', 'READONLY', 'UNBLOCKED'], UNAVAILABLE | Effect.PLANNED),
+    'closed': UNAVAILABLE | Effect.PLANNED | Effect.MEMORY_FULL, 'BUSY': Effect.BUSY,
+    'MISCONF': Effect.DISK_FAILS | Effect.MUTE | Effect.SLOW, 'OOM': Effect.MEMORY_FULL,
+}
+STALLING = Effect.DEAF | Effect.MUTE | Effect.SLOW | Effect.BUSY | Effect.LOAD
+LONGEST_WAIT_S = 12  # Beyond two node timeouts. The longest of the server's own timeouts is 10 seconds.
+OUTAGE_TIMEOUTS = {'cluster': 4, 'sentinel': 4}
+OUTAGE_SLACK_S = 2  # For the clients to notice.
+
+
+def described(what, origin):
+    return f'{what!r:.200}' + (f' at {what.began - origin:.3f}' if hasattr(what, 'began') else '')
+
+
+class Checks:
+    def __init__(self, trial):
+        self.trial, self.setup, self.events, self.round = trial, trial.setup, trial.events, trial.round
+        self.deployment = trial.deployment
+        self.losses = self.round.losses = Losses(trial)
+
+    def all(self):
+        for check in (self.lists, self.banks, self.untouched_keys, self.errors, self.waits, self.service, self.fencing,
+                      self.roles, self.copies):
+            yield from check()
+
+    def owner(self, tag):
+        return self.deployment.shard_of[tag][0]
+
+    # -- data --
+
+    def lost(self, tag, values):
+        """A violation for those of the lost values that no documented fault explains."""
+        receipts = [self.trial.receipts[value] for value in values if value in self.trial.receipts]
+        if receipts := [receipt for receipt in receipts if not self.losses.is_allowed(tag, receipt)]:
+            first, last = receipts[0], receipts[-1]
+            kind = 'confirmed' if any(receipt.is_confirmed for receipt in receipts) else 'acknowledged'
+            yield Violation(f'{kind} writes are lost', f'{len(receipts)} to {tag}: by {first.node} at '
+                            f'{first.time - self.trial.began:.3f}, to {last.node} at {last.time - self.trial.began:.3f}')
+
+    def lists(self):
+        for (tag, key), earlier in self.trial.lists.items():
+            final = self.trial.lists[tag, key] = self.owner(tag).call('LRANGE', key, 0, -1)
+            if key != self.round.list_key(tag):
+                yield from self.lost(tag, sorted(set(earlier) - set(final), key=int))
+                if final != earlier[:len(final)] and not self.losses.is_possible(tag, self.setup.is_confirming):
+                    yield Violation('the list of an earlier round has changed', f'{key}: {earlier[-5:]} became {final[-5:]}')
+                continue
+            found = list(anomalies(self.round.histories[tag], final))
+            yield from self.lost(tag, [what.value for kind, what in found if kind == 'lost'])
+            has_exact_reads = self.setup.is_confirming and self.setup.kind == 'cluster'
+            allowed = ASYNCHRONOUS if self.losses.is_possible(tag, has_exact_reads) else ['lost']
+            for kind, what in found:
+                if kind not in allowed:
+                    yield Violation(kind, f'{key}: {described(what, self.trial.began)}')
+
+    def may_lose_old_keys(self, tag):
+        return self.losses.is_allowed(tag, Receipt(None, self.trial.filled_at[tag], self.setup.is_confirming, False))
+
+    def banks(self):
+        for tag in self.deployment.tags:
+            may_lose = self.losses.is_possible(tag, self.setup.is_confirming)
+            # Accounts that move one by one can return to different moments.
+            is_checked = not (may_lose and self.events.select(Effect.MOVES_KEYS))
+            yield from (violation for each, violation in self.round.wrong_sums if each == tag and is_checked)
+            with self.owner(tag).connect() as connection:
+                balances = connection.call_all(bank.audit(tag))[-1]
+            try:
+                count = bank.count_transfers(balances, tag)
+            except AssertionError as error:
+                count = None
+                if is_checked:
+                    yield Violation('a transfer is not whole', str(error))
+            least = self.trial.transfer_counts[tag] + self.round.transfers[tag, ACKNOWLEDGED]
+            most = least + self.round.transfers[tag, UNKNOWN]
+            if not may_lose and (count is None or not least <= count <= most):
+                yield Violation('transfers are lost or repeated', f'{tag} has {count}, and not {least} to {most}')
+            self.trial.transfer_counts[tag] = count
+
+    def untouched_keys(self):
+        for tag in self.deployment.tags:
+            found = contents.read(self.owner(tag), tag + b'untouched:*')
+            if found != self.trial.untouched[tag]:
+                self.trial.transfer_counts[tag] = None
+                if not self.may_lose_old_keys(tag):
+                    differences = list(contents.differences(self.trial.untouched[tag], found, ()))
+                    yield Violation('keys that no client writes are lost or changed', f'{len(differences)}: {differences[0]}')
+
+    def copies(self):
+        for primary, *replicas in self.deployment.shards:
+            try:
+                primary.wait_replicated(*replicas, timeout=PATIENCE_S)
+                if len({node.call('DEBUG', 'DIGEST') for node in (primary, *replicas)}) > 1:  # Keys may be about to expire.
+                    data = contents.read(primary)
+                    for replica in replicas:
+                        contents.assert_equal(data, contents.read(replica), f'the replica {replica} of {primary}')
+            except AssertionError as error:
+                yield Violation('a replica differs from its primary', str(error))
+
+    # -- service --
+
+    def errors(self):
+        for node, began, ended, error in self.round.problems:
+            code = error.code if isinstance(error, ReplyError) else 'closed'
+            if code in ALWAYS_ALLOWED or code == 'ERR' and SPLIT_SCRIPT.search(str(error)):
+                continue
+            if not self.events.select(CAUSES.get(code, Effect.NONE), last=ended):
+                text = generalized(str(error).partition(' script:')[0]) if code != 'closed' else 'a closed connection'
+                yield Violation(f'error without a cause: {text}', f'{node} at {ended - self.trial.began:.3f}: {error!r}')
+
+    def waits(self):
+        for node, began, ended, command in self.round.waits:
+            # The owner of a slot is unknown while a node of its handover is down.
+            stalling = STALLING | (Effect.DOWN if self.events.select(Effect.MOVES) else Effect.NONE)
+            free_since = max([began, *(event.ended for event in self.events.select(stalling, None, began, ended))])
+            if ended - free_since > 2 * self.setup.timeout_s + LONGEST_WAIT_S and node.vanished_at < began - PATIENCE_S:
+                yield Violation('a request waits without end',
+                                f'{command} on {node} from {began - self.trial.began:.3f}, for {ended - began:.1f} s')
+
+    def lone_fault(self):
+        """The round's only event, if it took one node out of a deployment that should survive that."""
+        events = self.events.select(Effect.ANY)
+        if len(events) != 1 or events[0] not in self.round.outages or self.setup.kind == 'standalone':
+            return None
+        needed = self.setup.option('min-replicas-to-ack') or self.setup.option('min-replicas-to-write') or 0
+        owners = {shard[0]: shard for shard in self.round.shard_of.values()}
+        if any(len(shard) < 2 + needed for shard in self.round.shards if events[0].nodes[0] in shard):
+            return None
+        return events[0] if self.setup.kind == 'sentinel' or len(owners) >= 3 or self.setup.replicas == 2 else None
+
+    def service(self):
+        """Each list takes writes again while the fault lasts."""
+        if not (event := self.lone_fault()):
+            return
+        limit_s = OUTAGE_TIMEOUTS[self.setup.kind] * self.setup.timeout_s + OUTAGE_SLACK_S
+        for tag in self.round.focus if event.ended - event.began > limit_s else ():
+            if not any(event.began < began and ended < event.ended for began, ended, _ in self.round.served[tag]):
+                yield Violation('no service while one node is out', f'{tag}, for {event.ended - event.began:.1f} s')
+
+    def fencing(self):
+        """A primary of a cluster that is cut off stops within about a node timeout."""
+        if (event := self.lone_fault()) and self.setup.kind == 'cluster':
+            for tag, served in self.round.served.items():
+                last = max((began for began, ended, node in served if node in event.nodes and ended < event.ended),
+                           default=-math.inf)
+                if last > event.began + 1.5 * self.setup.timeout_s + 1:
+                    yield Violation('an isolated primary goes on serving', f'{tag}, for {last - event.began:.1f} s')
+
+    def roles(self):
+        """Load alone changes no role."""
+        if not self.events.select(Effect.FAULT | Effect.PLANNED | Effect.MOVES | Effect.MEMBERS):
+            for _, *replicas in self.round.shards:
+                for replica in replicas:
+                    if self.losses.was_primary(replica):
+                        yield Violation('a failover without a fault', f'{replica} took over')
+
+
+def check_restart_of_all(trial, way):
+    """At rest, the files have all that is in memory."""
+    deployment = trial.deployment
+    primaries = [shard[0] for shard in deployment.shards]
+    replicas = [node for node in deployment.members if node not in primaries]
+    time.sleep(3)  # For `appendfsync everysec`.
+    if not all(node.has_aof and node.configured('appendonly') == 'yes' for node in deployment.members):
+        if way != 'stop' or not trial.setup.option('save') or any(node.configured('appendonly') == 'yes' for node in primaries):
+            return
+    if way == 'power' and trial.setup.option('appendfsync') == 'no':
+        return
+
+    def read_all():
+        return {name: value for shard in deployment.shards for name, value in contents.read(shard[0]).items()
+                if name[0] == 'library' or b'cache:' not in name[1]}
+
+    before = read_all()
+    trial.restart_all(deployment.sentinels + replicas + primaries, way)
+    deployment.settle()
+    try:
+        contents.assert_equal(before, read_all(), f'the data after a restart of all nodes ({way})')
+    except AssertionError as error:
+        raise Violation('the files differ from the memory', str(error)) from None

@@ -1,0 +1,283 @@
+"""Faults of processes, machines, links, disks, processors and clocks. Each step repairs its own fault when it ends."""
+import contextlib
+import errno
+import os
+import signal
+import subprocess
+import time
+
+from world import network
+from world.machine import RULES_MAX, Call
+from world.search.catalog import any_node, arguments, data_node, duration, is_cluster, long_duration, step
+from world.search.events import Effect, Violation
+from world.search.nodes import PATIENCE_S
+
+STOP_S = 40  # More than `shutdown-timeout` and a final save take.
+RETRY_S = 6  # After a disk has recovered, the server tries it again within this time.
+DISK_CALLS = {'sync': Call.SYNC, 'write': Call.WRITE, 'create': Call.CREATE, 'rename': Call.RENAME,
+              'all': Call.SYNC | Call.WRITE | Call.CREATE | Call.RENAME | Call.REMOVE}
+FILES = {'all': '*', 'aof': '*aof*', 'snapshots': '*.rdb*', 'configuration': '*.conf*'}
+
+
+def downtime(rng, setup):
+    return rng.choice([0.01, duration(rng, setup), duration(rng, setup)])
+
+
+def lasting(rng, setup):
+    """A full or broken disk often stays so until a person acts."""
+    return rng.choice([duration(rng, setup), 25])
+
+
+# -- processes and machines --
+
+def stop_cleanly(trial, node):
+    """Returns whether that has succeeded. A server that cannot save refuses to stop, and is then killed."""
+    began, was_ready = time.monotonic(), node.is_sentinel or node.samples and node.samples[-1].asked > node.booted_at
+    node.process.terminate()
+    try:
+        if node.process.wait(STOP_S) == -signal.SIGTERM and not was_ready:
+            return False
+    except subprocess.TimeoutExpired:
+        if trial.events.select(Effect.FAULT & ~Effect.DOWN, [node], first=began - RETRY_S):
+            return False
+        raise Violation('SIGTERM does not end the process', f'{node}:\n{node.log_tail(8)}') from None
+    node.check_exit(is_expected=True)
+    return node.process.returncode == 0
+
+
+@contextlib.contextmanager
+def down(trial, rng, node, way, has_holes=False):
+    """Ends the process in that way, and starts the next one afterwards."""
+    assert node.lock.acquire(timeout=5 * PATIENCE_S), 'another step keeps the node down'
+    with trial.events.during(Effect.STOP if way == 'stop' else Effect.CRASH, [node]) as event:
+        if not node.is_running():
+            node.check_exit(is_expected=False)
+            way = 'kill' if way == 'stop' else way
+        if way == 'stop' and not stop_cleanly(trial, node):
+            event.effect, way = Effect.CRASH, 'kill'
+        if way == 'power':
+            node.power.cut(rng, [node.process], has_holes)
+            node.vanished_at = time.monotonic()
+        node.kill()
+        node.note_end(event, way)
+        yield event
+        if way == 'power':
+            node.machine.restore_power()
+        node.boot()
+    node.lock.release()
+
+
+def stay_down(trial, rng, node, way, seconds, has_holes=False):
+    if not node.lock.locked():
+        with down(trial, rng, node, way, has_holes) as event:
+            trial.round.outages.append(event)
+            time.sleep(seconds)
+
+
+@step('process', arguments(node=any_node, seconds=downtime), weight=4)
+def kill(trial, rng, node, seconds):
+    stay_down(trial, rng, node, 'kill', seconds)
+
+
+@step('process', arguments(node=any_node, seconds=downtime), weight=3)
+def stop(trial, rng, node, seconds):
+    stay_down(trial, rng, node, 'stop', seconds)
+
+
+@step('process', arguments(node=any_node, seconds=downtime, has_holes=[False, False, False, True]), weight=2)
+def cut_power(trial, rng, node, seconds, has_holes):
+    stay_down(trial, rng, node, 'power', seconds, has_holes)
+
+
+@step('process', arguments(way=['kill', 'stop'], seconds=downtime), weight=0.7)
+def restart_shard(trial, rng, way, seconds):
+    """All its nodes are down at the same time. The replicas end first, as the manual advises."""
+    shard = trial.round.shard_of[trial.round.focus[0]]
+    if not any(node.lock.locked() for node in shard):
+        with contextlib.ExitStack() as stack:
+            for node in reversed(shard):
+                stack.enter_context(down(trial, rng, node, way))
+            time.sleep(seconds)
+
+
+@step('process', arguments(node=data_node, seconds=downtime), needs=lambda setup: setup.replicas > 0)
+def lose_data(trial, rng, node, seconds):
+    """Only one node in a round, since a shard without any copy waits for an operator."""
+    if not node.lock.locked() and not trial.events.select(Effect.DOWN):
+        with down(trial, rng, node, 'kill') as event:
+            node.remove_data()
+            event.files_until = event.synced_until = float('-inf')
+            time.sleep(seconds)
+
+
+@step('process', arguments(node=data_node, way=['kill', 'stop'], seconds=downtime), needs=is_cluster)
+def change_address(trial, rng, node, way, seconds):
+    """As a pod that is scheduled elsewhere. Only one node in a round, so that it can still find the others."""
+    if not node.lock.locked() and not any(each.moved_at > trial.round.began for each in trial.deployment.nodes):
+        node.moved_at = time.monotonic()
+        with down(trial, rng, node, way):
+            time.sleep(seconds)
+            address = next(trial.deployment.addresses)
+            trial.deployment.by_address[address] = node
+            node.host.change_address(address)
+            node.vanished_at = time.monotonic()
+
+
+@step('fault', arguments(node=any_node, seconds=duration), weight=1.5)
+def freeze(trial, rng, node, seconds):
+    process = node.process
+    with trial.events.during(Effect.DEAF, [node]) as event, trial.setting(
+            ('frozen', process.pid), True, lambda values: process.send_signal(signal.SIGSTOP if values else signal.SIGCONT)):
+        trial.round.outages.append(event)
+        time.sleep(seconds)
+
+
+# -- links --
+
+@contextlib.contextmanager
+def impaired(trial, pairs, field, value):
+    """Sets a field of the links from each first host to the second."""
+    with contextlib.ExitStack() as stack:
+        for source, target in pairs:
+            link, key = network.Link(source, target), (field, source.index, target.index)
+            if not trial.settings[key]:
+                trial.settings[key].append(getattr(link, field))
+            stack.enter_context(trial.setting(key, value, lambda values, each=link: setattr(each, field, max(values))))
+        yield
+
+
+def machines(trial):
+    return trial.deployment.nodes + trial.deployment.sentinels
+
+
+def links_between(inside, outside, direction='both'):
+    pairs = [(one.host, other.host) for one in inside for other in outside if other not in inside]
+    return pairs * (direction != 'in') + [pair[::-1] for pair in pairs] * (direction != 'out')
+
+
+@step('fault', arguments(node=any_node, seconds=duration, direction=['both', 'both', 'in', 'out']), weight=3)
+def isolate(trial, rng, node, seconds, direction):
+    """Clients still reach the node."""
+    with trial.events.during(Effect.DEAF, [node]) as event, \
+            impaired(trial, links_between([node], machines(trial), direction), 'is_cut', True):
+        trial.round.outages.append(event)
+        time.sleep(seconds)
+
+
+@step('fault', arguments(node=any_node, target=any_node, seconds=duration), needs=lambda setup: setup.replicas + setup.shards > 1)
+def cut_link(trial, rng, node, target, seconds):
+    if node is not target:
+        with trial.events.during(Effect.DEAF, [node, target]), impaired(trial, links_between([node], [target]), 'is_cut', True):
+            time.sleep(seconds)
+
+
+@step('fault', arguments(node=data_node, seconds=duration), needs=lambda setup: setup.kind != 'standalone', weight=1.5)
+def partition(trial, rng, node, seconds):
+    """Two sides, of which the node's is about a third."""
+    side = [each for each in machines(trial) if each is node or rng.random() < 0.3]
+    with trial.events.during(Effect.DEAF, machines(trial)), impaired(trial, links_between(side, machines(trial)), 'is_cut', True):
+        time.sleep(seconds)
+
+
+@step('fault', arguments(node=data_node, seconds=duration), weight=0.5)
+def cut_clients(trial, rng, node, seconds):
+    """The clients and the tool cannot reach the node."""
+    pairs = [(node.host, network.TEST_HOST), (network.TEST_HOST, node.host)]
+    with trial.events.during(Effect.BUSY, [node]), impaired(trial, pairs, 'is_cut', True):
+        time.sleep(seconds)
+
+
+@step('fault', arguments(node=any_node, seconds=long_duration, delay_s=[0.005, 0.05, 0.15]))
+def delay_links(trial, rng, node, seconds, delay_s):
+    with trial.events.during(Effect.SLOW, [node]), \
+            impaired(trial, links_between([node], machines(trial)), 'delay_ns', delay_s * 1e9):
+        time.sleep(seconds)
+
+
+@step('fault', arguments(node=any_node, seconds=long_duration, percent=[2, 10, 30]))
+def lose_packets(trial, rng, node, seconds, percent):
+    with trial.events.during(Effect.DEAF | Effect.SLOW, [node]), \
+            impaired(trial, links_between([node], machines(trial)), 'loss_ppm', percent * 10_000):
+        time.sleep(seconds)
+
+
+@step('fault', arguments(node=any_node, count=[1, 1, 3, 10]))
+def reset_connections(trial, rng, node, count):
+    with trial.events.during(Effect.RESYNC | Effect.DEAF, [node]):
+        for _ in range(count):
+            for host in [network.TEST_HOST, *(other.host for other in machines(trial) if other is not node)]:
+                if rng.random() < 0.7:
+                    network.reset_connections(node.host, host)
+            time.sleep(rng.uniform(0, 0.1))
+
+
+# -- disks --
+
+@contextlib.contextmanager
+def disk_rule(node, calls, files, **behaviour):
+    has_room = sum(bool(rule.calls) for rule in node.machine.state.rules) < RULES_MAX
+    rule = has_room and node.machine.add_disk_rule(DISK_CALLS[calls], f'{node.folder}{FILES[files]}', **behaviour)
+    yield
+    if rule:
+        rule.remove()
+
+
+@step('fault', arguments(node=any_node, seconds=long_duration, calls=['sync', 'sync', 'write', 'all'], files=['all', *FILES]),
+      weight=2)
+def hang_disk(trial, rng, node, seconds, calls, files):
+    with trial.events.during(Effect.MUTE, [node]), disk_rule(node, calls, files, hangs=True):
+        time.sleep(seconds)
+
+
+@step('fault', arguments(node=data_node, seconds=long_duration, delay_s=[0.02, 0.1, 0.4]))
+def slow_disk(trial, rng, node, seconds, delay_s):
+    effect = Effect.SLOW | (Effect.MUTE if delay_s * 6 > trial.setup.timeout_s else Effect.NONE)
+    with trial.events.during(effect, [node]), disk_rule(node, 'sync', 'all', delay_s=delay_s):
+        time.sleep(seconds)
+
+
+@step('fault', arguments(node=any_node, seconds=lasting, calls=list(DISK_CALLS), files=list(FILES)), weight=1.5)
+def fail_disk(trial, rng, node, seconds, calls, files):
+    with trial.events.during(Effect.DISK_FAILS, [node]), disk_rule(node, calls, files, error=errno.EIO):
+        time.sleep(seconds)
+
+
+@step('fault', arguments(node=data_node, seconds=lasting, free_bytes=[0, 2_000, 50_000, 200_000, 1_000_000]), weight=1.5)
+def fill_disk(trial, rng, node, seconds, free_bytes):
+    used = 0
+    for parent, _, names in os.walk(node.folder):
+        for name in names:
+            with contextlib.suppress(FileNotFoundError):
+                used += os.path.getsize(f'{parent}/{name}')
+    limit = trial.setting(('capacity', node.name), used + free_bytes + 1,
+                          lambda values: node.machine.limit_disk(node.folder, min(values, default=0)))
+    with trial.events.during(Effect.DISK_FAILS, [node]), limit:
+        time.sleep(seconds)
+
+
+# -- processors and clocks --
+
+def slowed(trial, node, factor):
+    return trial.setting(('slowdown', node.name), factor, lambda values: node.machine.slow_down(max(values, default=1)))
+
+
+@step('fault', arguments(node=any_node, seconds=long_duration, factor=[20, 100], cores=[0, 0.1, 0.5]))
+def slow_processor(trial, rng, node, seconds, factor, cores):
+    with trial.events.during(Effect.SLOW | Effect.MUTE, [node]), slowed(trial, node, factor), \
+            trial.setting(('quota', node.name), cores, lambda values: node.machine.limit_cpu(max(values, default=0))):
+        time.sleep(seconds)
+
+
+@step('fault', arguments(node=data_node, seconds=long_duration, longest_s=[0.001, 0.02, 0.2]))
+def stall_threads(trial, rng, node, seconds, longest_s):
+    stalls = trial.setting(('stalls', node.name), longest_s,
+                           lambda values: node.machine.stall_threads(0.0005 * bool(values), max(values, default=0)))
+    with trial.events.during(Effect.SLOW | Effect.MUTE, [node]), stalls:
+        time.sleep(seconds)
+
+
+@step('fault', arguments(node=any_node, seconds=duration, ahead_s=[-600, -5, 5, 600]), weight=0.7)
+def step_clock(trial, rng, node, seconds, ahead_s):
+    with trial.events.during(Effect.CLOCK, [node]), \
+            trial.setting(('clock', node.name), ahead_s, lambda values: node.machine.set_wall_clock(sum(values))):
+        time.sleep(seconds)

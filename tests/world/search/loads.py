@@ -1,0 +1,204 @@
+"""Clients that come and go: heavy load, slow requests, random commands, and applications with a memory budget."""
+import contextlib
+import itertools
+import time
+import types
+
+import commands
+from resp import Closed, ReplyError
+from values import pairs
+from world.search.catalog import arguments, data_node, duration, step
+from world.search.clients import BankClient, Route, first_error
+from world.search.events import Effect, Violation
+from world.search.faults import slowed
+from world.search.nodes import NO_ANSWER, PATIENCE_S, generalized
+from world.search.survey import survey
+
+REQUESTS_MAX = 5000  # Of one client in one step.
+SLOWDOWN = 100  # With it, 10 ms of real work last a second.
+RUN = "return redis.call(unpack(ARGV))"
+FORMS = ('command', 'transaction', 'transaction with UNWATCH', 'script', 'flagged script', 'script in a transaction')
+FEATURES = ('field expiry', 'field persist', 'newer streams', 'arrays', 'vector sets', 'JSON and sketches', 'time series')
+
+
+def paced(rng, seconds, pause_s):
+    """Yields for that long, with random pauses."""
+    deadline = time.monotonic() + seconds
+    for number in range(REQUESTS_MAX):
+        if time.monotonic() > deadline:
+            return
+        yield number
+        time.sleep(rng.uniform(0, 2 * pause_s))
+
+
+def wrapped(form, words, keys, before=(), comment=''):
+    """One of the ways to send a command. A transaction begins with the lines `before`. A new comment makes a new script."""
+    script = ['EVAL', f'{"#!lua" * (form == "flagged script")}\n{RUN} --{comment}', len(keys), *keys, *words]
+    line = script if 'script' in form else words
+    return [['MULTI'], *[['UNWATCH']] * ('UNWATCH' in form), *before, line, ['EXEC']] if 'transaction' in form else [line]
+
+
+def delete_later(trial, tag, keys):
+    trial.round.checks.append(lambda: trial.deployment.shard_of[tag][0].call('DEL', *keys))
+
+
+@step('load', arguments(seconds=lambda rng, setup: rng.choice([3, 6, 10]) * setup.timeout_s, rate=[250_000, 1_000_000],
+                        queue_s=[0.05, 0.2, 0.45], value_s=[0.01, 0.04, 0.3, 0.8], readers=[0, 0, 4, 16], writers=[0, 1, 1, 6],
+                        is_everywhere=[False, True]), needs=lambda setup: not setup.has_budgets, weight=3)
+def fill_link(trial, rng, seconds, rate, queue_s, value_s, readers, writers, is_everywhere):
+    """Clients read and write, without a pause, values that take `value_s` on the link."""
+    def repeat(index, words):
+        with Route(trial, trial.random('fill', index)) as route:
+            for _ in paced(route.rng, seconds, value_s * (0.1 if words[0] == 'GET' else writers / 3)):
+                with contextlib.suppress(*NO_ANSWER):
+                    route.send([words])
+
+    tag, timeout_s = trial.round.focus[0], trial.setup.timeout_s
+    nodes = trial.deployment.nodes if is_everywhere else trial.round.shard_of[tag]
+    # One value from each client must pass well within a node timeout. Otherwise the link is too slow for the deployment.
+    value = rng.randbytes(int(rate * min(value_s, 0.45 * timeout_s / max(readers + writers * trial.setup.replicas, 1))))
+    limit = rate, int(rate * min(queue_s, timeout_s / 5))
+    with contextlib.ExitStack() as stack:
+        stack.enter_context(trial.events.during(Effect.LOAD, nodes))
+        for node in nodes:
+            stack.enter_context(trial.setting(('uplink', node.name), limit, lambda values, host=node.host:
+                                              host.limit_bandwidth(*max(values, default=[0]))))
+        with Route(trial, rng) as route, contextlib.suppress(*NO_ANSWER):
+            route.call('SET', tag + b'page', value)
+        requests = [['GET', tag + b'page']] * readers + [['SET', tag + b'page', value]] * writers
+        trial.join([trial.spawn(repeat, *request) for request in enumerate(requests)])
+    delete_later(trial, tag, [tag + b'page'])
+
+
+@step('load', arguments(node=data_node, seconds=duration, form=FORMS + ('computation',), is_write=[False, False, True]), weight=3)
+def slow_request(trial, rng, node, seconds, form, is_write):
+    """One request of about that duration. A script and a transaction can include a write."""
+    tags = [tag for tag, shard in trial.round.shard_of.items() if node in shard]
+    if not tags:
+        return
+    keys = [tags[-1].replace(b'}', b'}slow:') + name for name in (b'a', b'b')]
+    if trial.setup.kind != 'cluster' or rng.random() < 0.7:  # Usually in a slot that no other client needs.
+        keys = [trial.deployment.spare_tag(tags[0]) + name for name in (b'slow:a', b'slow:b')]
+
+    def lines(size):
+        if form == 'computation':
+            return [['EVAL', f'{"redis.call([[INCR]], KEYS[1] .. 1)" * is_write} for _ = 1, {size * 400} do end', 1, keys[0]]]
+        return wrapped(form, ['LCS', *keys, 'LEN'], keys, [['INCR', keys[0] + b'1']] * is_write, comment=size)
+
+    def prepare(size):
+        with Route(trial, rng) as writer:
+            writer.call('MSET', keys[0], 'abc' * 400, keys[1], 'acbd' * (size // 4))
+        time.sleep(0.01)
+
+    with contextlib.suppress(*NO_ANSWER), Route(trial, rng, session=[['READONLY']] * (trial.setup.kind == 'cluster')) as route:
+        prepare(200)
+        route.connect(node.host.address)
+        began = time.monotonic()
+        route.exchange(lines(200))
+        size = max(int(200 * min(seconds, 8) / SLOWDOWN / (time.monotonic() - began)), 201)
+        prepare(size)
+        with trial.events.during(Effect.BUSY | Effect.MUTE, [node]), slowed(trial, node, SLOWDOWN):
+            route.exchange(lines(size))
+
+
+@step('load', arguments(seconds=[1, 2], padding=[0, 30, 100], count=[1, 3]), weight=2)
+def busy_transfers(trial, rng, seconds, padding, count):
+    """Scripts and transactions run for most of the time, so that any other step meets one of them."""
+    def repeat(client):
+        with client.route:
+            for _ in paced(client.rng, seconds, 0.002):
+                client.step()
+
+    primary = trial.round.cast['primary']
+    with trial.events.during(Effect.LOAD, [primary]), slowed(trial, primary, SLOWDOWN):
+        clients = [BankClient(trial, trial.random('busy', index, seconds), trial.round.focus, padding) for index in range(count)]
+        trial.join([trial.spawn(repeat, client) for client in clients])
+
+
+@step('load', arguments(seconds=[1, 2, 4]), needs=lambda setup: not setup.has_budgets, weight=3)
+def random_commands(trial, rng, seconds):
+    """Commands of all types. The copies of the data are compared afterwards."""
+    features = [name for name in FEATURES if rng.random() < 0.6]
+    batches = commands.Batches(rng, survey().table, types.SimpleNamespace(
+        features=features, is_cluster=trial.setup.kind == 'cluster', database_count=1), trial.round.focus)
+    with Route(trial, rng) as route:
+        for _ in paced(rng, seconds, seconds / 60):
+            tag, lines = batches.batch()
+            with contextlib.suppress(*NO_ANSWER):
+                route.request([['EXISTS', tag]], follows_ask=False)  # Finds the owner.
+                route.exchange(lines)
+
+
+@step('load', arguments(seconds=duration, count=[300, 1500], size=[20, 400]), weight=1.5)
+def many_keys(trial, rng, seconds, count, size):
+    """Keys in many slots, some of which expire, so that snapshots and moves take longer and the backlog overflows."""
+    tags = [*trial.round.focus, *(trial.deployment.spare_tag(trial.round.focus[0], index) for index in range(1, 9))]
+    with Route(trial, rng) as route, trial.events.during(Effect.LOAD, [trial.round.cast['primary']]):
+        for _ in paced(rng, seconds, seconds * 50 / count):
+            tag, ttl = rng.choice(tags), rng.choice([[], [], ['PX', rng.randrange(1, 3000)]])
+            lines = [['SET', tag + b'cache:%d' % rng.randrange(count), rng.randbytes(size), *ttl] for _ in range(50)]
+            with contextlib.suppress(*NO_ANSWER):
+                route.request([['EXISTS', tag]], follows_ask=False)
+                route.exchange(lines)
+
+
+# -- memory --
+
+def assert_no_stranger_is_refused(trial, replies, words):
+    error = first_error(replies)
+    if error and error.code == 'OOM' and not trial.events.select(Effect.MEMORY_FULL):
+        raise Violation(f'error without a cause: {generalized(str(error))}', f'{words[:2]}')
+
+
+@step('load', arguments(seconds=[0.3, 1], share=[0.5, 1, 1.3]), needs=lambda setup: setup.has_budgets, weight=8)
+def fill_cache(trial, rng, seconds, share):
+    """Writes that share of `maxmemory` to keys that may be evicted, so no client may be refused."""
+    value, count = rng.randbytes(50_000), int(share * trial.setup.option('maxmemory')) // 50_000
+    with Route(trial, rng) as route, trial.events.during(Effect.LOAD, [trial.round.cast['primary']]):
+        for number in itertools.islice(paced(rng, PATIENCE_S / 10, seconds / count), count):
+            words = ['SET', rng.choice(trial.round.focus) + b'cache:large:%d' % number, value]
+            with contextlib.suppress(*NO_ANSWER):
+                assert_no_stranger_is_refused(trial, route.send([words]), words)
+
+
+@step('load', arguments(seconds=[0.5, 2], form=FORMS, is_after_write=[False, True], size=[4000, 20_000]),
+      needs=lambda setup: setup.has_budgets, weight=6)
+def overrun_budget(trial, rng, seconds, form, is_after_write, size):
+    """A producer sends three times its `refuse` budget. The budget may be exceeded by what a few requests add."""
+    def check():
+        owner = trial.deployment.shard_of[tag][0]
+        budget = pairs(owner.call('MEMORY', 'BUDGETS')[0])
+        used = owner.call('MEMORY', 'USAGE', key) or 0
+        owner.call('DEL', key)
+        if used > budget[b'limit_bytes'] + 4 * size + 16384:
+            raise Violation(f'a budget is exceeded by a {form}', f'{used} of {budget[b"limit_bytes"]} bytes')
+
+    tag = rng.choice(trial.round.focus)
+    key, count = tag + b'queue:%d' % next(trial.numbers), 3 * int(trial.setup.option('memory-budgets').split()[1]) // size
+    with Route(trial, rng) as route:
+        for _ in itertools.islice(paced(rng, PATIENCE_S / 10, seconds / count), count):
+            before = [rng.choice([['EXPIRE', key, 86400], ['SET', tag + b'note', 1]])] * is_after_write
+            with contextlib.suppress(*NO_ANSWER):
+                route.send(wrapped(form, ['RPUSH', key, rng.randbytes(size)], [key], before))
+    trial.round.checks.append(check)
+
+
+@step('load', arguments(seconds=[0.5, 2], size=[200_000, 2_000_000]), needs=lambda setup: setup.memory_limit, weight=6)
+def fill_memory(trial, rng, seconds, size):
+    """Writes until the server refuses. It must not be killed at the machine's limit."""
+    tag, count = trial.round.focus[0], trial.setup.memory_limit // size
+    keys = [tag + b'cache:huge:%d' % number for number in range(count)]
+    trial.events.begin(Effect.MEMORY_FULL | Effect.LOAD, trial.deployment.nodes)
+    with Route(trial, rng) as route, contextlib.suppress(ReplyError, Closed, OSError):
+        for number in itertools.islice(paced(rng, PATIENCE_S / 10, seconds / count), count):
+            route.call('SETRANGE', keys[number], size, 'x')
+    time.sleep(1)
+
+    def release():
+        with Route(trial, rng) as route:
+            for _ in paced(rng, PATIENCE_S, 0.5):
+                with contextlib.suppress(*NO_ANSWER):
+                    return route.call('DEL', *keys)
+
+    release()
+    delete_later(trial, tag, keys)

@@ -1,0 +1,163 @@
+"""A server or a sentinel on a machine of its own, with a supervisor that restarts it and records its role.
+
+The supervisor and the checks use a Unix socket, which no fault of the network affects.
+"""
+import collections
+import contextlib
+import math
+import os
+import pathlib
+import re
+import shutil
+import subprocess
+import threading
+import time
+
+import harness
+from resp import Closed, Connection, ReplyError
+from world import machine, power, simulation
+from world.search.events import Effect, Violation
+
+PORT = 6379
+NO_ANSWER = (ReplyError, Closed, OSError)
+PATIENCE_S = 120  # Longer than any fault.
+SAMPLE_S = 0.2
+EVERYSEC_S = 2.5  # What a power cut may lose with `appendfsync everysec` on a healthy disk.
+FIELDS = re.compile(rb'^(role|master_host|master_link_status|master_replid|master_repl_offset|aof_enabled|aof_rewrite_in_progress'
+                    rb'|aof_rewrite_scheduled|aof_last_write_status|aof_last_bgrewrite_status):(\S*)', re.M)
+LAST_WORDS = re.compile(r'assert|panic|signal', re.I)
+
+# `primary` is the node that it follows, or None.
+Sample = collections.namedtuple('Sample', 'asked answered is_primary primary is_linked history offset')
+
+
+def generalized(text):
+    """Without the numbers, ids and paths that differ between two occurrences of one fault."""
+    return re.sub(r'\b[0-9a-f]{8,}\b|\d+', 'N', re.sub(r'/dev/shm\S*', 'PATH', text))[:90].strip()
+
+
+class Node(harness.Node):
+    def __init__(self, trial, name, address, options, arguments=()):
+        self.trial, self.start_arguments = trial, list(arguments)
+        self.home = f'{simulation.FOLDER}/{name}'
+        self.socket_path = f'{self.home}/socket'
+        folder = f'{self.home}/disk'
+        common = {'port': PORT, 'bind': '0.0.0.0', 'protected-mode': 'no', 'dir': folder, 'unixsocket': self.socket_path}
+        super().__init__(folder, PORT, harness.DUNLIN_SERVER, {**common, **options}, name)
+        self.log_path = f'{self.home}/output.log'
+        self.machine = machine.Machine(self.home, address)
+        self.host = self.machine.host
+        self.power = power.PowerSupply(self.machine, folder, f'{self.home}/trace') if trial.has_power_cuts else None
+        self.is_sentinel = '--sentinel' in arguments
+        self.lock = threading.Lock()  # Held while the process is meant to be down.
+        self.samples = []  # Of this round.
+        self.vanished_at = -math.inf  # When its connections last fell silent for good.
+        self.booted_at = self.moved_at = -math.inf  # Its last start, and its last change of address.
+        self.has_aof = False  # Whether the append-only file is on and has its first base.
+        self.saved_at = -math.inf  # dump.rdb has the writes before this time.
+
+    def __repr__(self):
+        return self.name
+
+    @property
+    def address(self):
+        return f'{self.host.address}:{PORT}'
+
+    def connect(self, timeout=PATIENCE_S):
+        return Connection(PORT, path=self.socket_path, timeout=timeout)
+
+    def call(self, *words, timeout=PATIENCE_S):
+        with self.connect(timeout) as connection:
+            return connection.call(*words)
+
+    def configured(self, name):
+        """The value with which the next process will start."""
+        values = re.findall(rf'^{name} "?([^"\n]*)', pathlib.Path(self.conf_path).read_text(errors='replace'), re.M)
+        return values[-1] if values else None
+
+    def boot(self):
+        """Does not wait until the process answers."""
+        self.booted_at = time.monotonic()
+        with open(self.log_path, 'ab') as log:
+            self.process = subprocess.Popen([self.binary, self.conf_path, *self.start_arguments], env=self.machine.environment,
+                                            cwd=self.folder, stdin=subprocess.DEVNULL, stdout=log, stderr=log)
+
+    def remove_data(self):
+        """Keeps the configuration and the node's identity."""
+        shutil.rmtree(f'{self.folder}/appendonlydir', ignore_errors=True)
+        with contextlib.suppress(FileNotFoundError):
+            os.unlink(f'{self.folder}/dump.rdb')
+        if self.power:
+            self.power.sync()
+        self.saved_at = -math.inf
+
+    # -- what survives the process: the table of docs/guides/persistence.md --
+
+    def note_end(self, event, way):
+        """`way` is 'stop' for a clean stop that has succeeded, 'kill', or 'power'."""
+        events, now = self.trial.events, time.monotonic()
+        loads_aof = self.configured('appendonly') == 'yes'
+        if way == 'stop' and self.trial.setup.option('save'):
+            self.saved_at = now
+        elif loads_aof and self.has_aof:
+            troubles = events.select(Effect.DISK_FAILS, [self])
+            if way == 'power' and self.trial.setup.option('appendfsync') != 'always':
+                troubles += events.select(Effect.SLOW | Effect.MUTE | Effect.DEAF | Effect.DOWN | Effect.BUSY, [self])
+            if troubles and self.trial.setup.option('appendfsync') != 'always':
+                event.files_until = min(trouble.began for trouble in troubles) - EVERYSEC_S
+            if way == 'power' and self.trial.setup.option('appendfsync') == 'no':
+                event.files_until = -math.inf
+        else:
+            event.files_until = event.synced_until = -math.inf if loads_aof else self.saved_at
+        self.has_aof = self.has_aof and loads_aof
+
+    # -- the supervisor --
+
+    def take_sample(self, connection):
+        asked = time.monotonic()
+        text = connection.call('INFO', 'replication', 'persistence')
+        info = {name.decode(): value.decode() for name, value in FIELDS.findall(text)}
+        is_primary, is_linked = info['role'] == 'master', info.get('master_link_status') == 'up'
+        primary = self.trial.deployment.by_address.get(info.get('master_host'))
+        self.samples.append(Sample(asked, time.monotonic(), is_primary, primary, is_linked,
+                                   info['master_replid'], int(info['master_repl_offset'])))
+        is_idle = info['aof_rewrite_in_progress'] == info['aof_rewrite_scheduled'] == '0'
+        if info['aof_enabled'] == '0' or not (is_primary or is_linked and is_idle):
+            self.has_aof = False  # A full synchronization begins the file anew.
+        elif is_idle and info['aof_last_write_status'] == info['aof_last_bgrewrite_status'] == 'ok':
+            self.has_aof = not self.trial.events.select(Effect.FILES, [self], first=asked)
+
+    def check_exit(self, is_expected):
+        """A server may exit with an error if its disk fails, but it may never crash."""
+        status = self.process.returncode
+        if self.machine.state.oom_kills:
+            raise Violation('killed at the memory limit', f'{self}:\n{self.log_tail(8)}')
+        if status == 0 and is_expected or status > 0 and self.trial.events.select(Effect.DISK_FAILS, [self]):
+            return
+        lines = self.log_tail(150 if status < 0 else 1).splitlines() or ['']
+        line = next((line for line in lines if LAST_WORDS.search(line)), lines[-1])
+        cause = generalized(re.sub(r'^\d+:\w .*?\d\.\d{3} \S ', '', line))
+        raise Violation(f'{"crash" if status < 0 else "exit"}: {cause}', f'{self} ended with {status}:\n{self.log_tail(25)}')
+
+    def restart_after_exit(self):
+        with self.lock, self.trial.events.during(Effect.CRASH, [self]) as event:
+            self.trial.note(f'{self} has exited with {self.process.returncode}')
+            self.check_exit(is_expected=False)
+            self.note_end(event, 'kill')
+            time.sleep(1)
+            self.boot()
+
+    def supervise(self):
+        connection = None
+        while not self.trial.is_over:
+            if not self.lock.locked() and not self.is_running():
+                self.restart_after_exit()
+            try:
+                if not self.is_sentinel:
+                    connection = connection or self.connect()
+                    self.take_sample(connection)
+            except NO_ANSWER:
+                if connection:
+                    connection.close()
+                connection = None
+            time.sleep(SAMPLE_S)

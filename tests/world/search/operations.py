@@ -1,0 +1,229 @@
+"""Commands that an operator sends to the servers. One that is refused or gets no reply is not repeated."""
+import contextlib
+import time
+
+import harness
+from resp import Closed, ReplyError, slot_of
+from values import pairs
+from world.search.catalog import arguments, data_node, duration, has_replicas, is_cluster, step
+from world.search.deployments import GROUP, RECOVERY_S
+from world.search.events import Effect, Violation
+from world.search.faults import down
+from world.search.nodes import NO_ANSWER, PATIENCE_S, PORT
+from world.search.setups import free_options
+from world.search.survey import survey
+
+FAILOVER_S = 6  # An order is carried out within `cluster-manual-failover-timeout`, or not at all.
+
+
+def order(trial, node, *words):
+    """Returns the reply, or None."""
+    try:
+        return node.call(*words)
+    except TimeoutError:
+        raise Violation(f'{words[0]} gets no reply', f'{node}: {words}') from None
+    except NO_ANSWER as error:
+        trial.note(f'{node}: {words}: {error!r:.200}')
+        return None
+
+
+def wait_until(claim, seconds):
+    with contextlib.suppress(AssertionError):
+        return harness.wait_for(claim, '', seconds, 0.1)
+
+
+def shard_with(trial, node):
+    return next((shard for shard in trial.round.shards if node in shard), [node])
+
+
+# -- files and options --
+
+@step('operation', arguments(node=data_node, command=['SAVE', 'BGSAVE', 'BGREWRITEAOF', 'BGREWRITEAOF']), weight=2)
+def save(trial, rng, node, command):
+    began, process = time.monotonic(), node.process
+    is_primary = shard_with(trial, node)[0] is node and not trial.events.select(Effect.ANY & ~Effect.LOAD)
+    if order(trial, node, command) == b'OK' and is_primary and process is node.process:
+        node.saved_at = began
+
+
+@step('operation', arguments(node=data_node, is_rewritten=[False, True]), weight=2)
+def switch_aof(trial, rng, node, is_rewritten):
+    """Without `is_rewritten`, the configuration file keeps the former value."""
+    with trial.events.during(Effect.FILES, [node]):
+        if reply := order(trial, node, 'CONFIG', 'GET', 'appendonly'):
+            node.has_aof = False
+            if order(trial, node, 'CONFIG', 'SET', 'appendonly', 'no' if reply[1] == b'yes' else 'yes') and is_rewritten:
+                order(trial, node, 'CONFIG', 'REWRITE')
+
+
+@step('operation', arguments(node=data_node))
+def configure(trial, rng, node):
+    for name in rng.sample([name for name in free_options() if name in survey().live], 5):
+        order(trial, node, 'CONFIG', 'SET', name, rng.choice(survey().values[name]))
+
+
+@step('operation', arguments(node=data_node, seconds=duration, mode=['WRITE', 'WRITE', 'ALL']), weight=0.7)
+def pause_clients(trial, rng, node, seconds, mode):
+    # The sentinels are clients, and a paused replica applies nothing.
+    with trial.events.during(Effect.BUSY | (Effect.DEAF if trial.setup.kind == 'sentinel' else Effect.NONE), [node]):
+        order(trial, node, 'CLIENT', 'PAUSE', int(seconds * 1000), mode)
+        time.sleep(seconds)
+
+
+@step('operation', arguments(node=data_node, what=['user', 'library', 'option']), needs=lambda setup: setup.is_sharing, weight=3)
+def share(trial, rng, node, what):
+    """A change that was acknowledged must reach every member."""
+    def check():
+        for member in trial.deployment.members:
+            if not wait_until(lambda each=member: mark.encode() in repr(each.call(*query)).encode(), RECOVERY_S):
+                raise Violation(f'a shared {what} is missing', f'{member} lacks {mark}')
+
+    number = next(trial.numbers)
+    mark = str(1000 + number) if what == 'option' else f'name{number}x'
+    change, query = {
+        'user': (['ACL', 'SETUSER', mark, 'on', '>secret', '~*', '+get'], ['ACL', 'USERS']),
+        'library': (['FUNCTION', 'LOAD', f"#!lua name={mark}\nredis.register_function('{mark}', function() end)"],
+                    ['FUNCTION', 'LIST']),
+        'option': (['CLUSTER', 'CONFIG', 'SET', 'maxclients', mark], ['CONFIG', 'GET', 'maxclients']),
+    }[what]
+    is_first = not trial.settings['shared', what, trial.round.number]
+    trial.settings['shared', what, trial.round.number].append(mark)
+    if (is_first or what != 'option') and order(trial, node, *change) and node in trial.deployment.members:
+        trial.round.checks.append(lambda: trial.events.select(Effect.OVERRIDE) or check())
+
+
+# -- replication and failovers --
+
+@step('operation', arguments(node=['replica'], is_full=[False, True]), needs=has_replicas, weight=1.5)
+def resynchronize(trial, rng, node, is_full):
+    primary = shard_with(trial, node)[0]
+    with trial.events.during(Effect.RESYNC, shard_with(trial, node)[1:]):
+        if is_full and not trial.events.select(Effect.ANY & ~(Effect.RESYNC | Effect.LOAD), [primary]):
+            trial.events.begin(Effect.RESYNC, [primary]).ended = time.monotonic()
+            order(trial, primary, 'DEBUG', 'CHANGE-REPL-ID')
+        order(trial, primary, 'CLIENT', 'KILL', 'TYPE', 'replica')
+
+
+@step('operation', arguments(node=['replica'] * 3 + ['other replica'], mode=['', '', '', 'FORCE', 'FORCE', 'TAKEOVER']),
+      needs=lambda setup: is_cluster(setup) and has_replicas(setup), weight=5)
+def cluster_failover(trial, rng, node, mode):
+    effect = {'': Effect.PLANNED, 'FORCE': Effect.FORCED, 'TAKEOVER': Effect.OVERRIDE}[mode]
+    with trial.events.during(effect, shard_with(trial, node)) as event:
+        if order(trial, node, 'CLUSTER', 'FAILOVER', *mode.split()):
+            has_won = wait_until(lambda: node.role() == 'master', FAILOVER_S)
+            if not has_won and trial.events.select(Effect.ANY) == [event]:
+                raise Violation('a failover fails in a healthy cluster', f'{node}:\n{node.log_tail(6)}')
+            if mode == 'FORCE' and trial.events.select(Effect.FAULT & ~(Effect.FORCED | Effect.BUSY), shard_with(trial, node)):
+                event.effect |= Effect.OVERRIDE  # No member of the in-sync set may have been alive.
+
+
+@step('operation', arguments(node=['sentinel'], mode=['', 'COORDINATED', 'COORDINATED']),
+      needs=lambda setup: setup.kind == 'sentinel', weight=5)
+def sentinel_failover(trial, rng, node, mode):
+    with trial.events.during(Effect.PLANNED if mode else Effect.FORCED, trial.deployment.nodes):
+        if order(trial, node, 'SENTINEL', 'FAILOVER', GROUP, *mode.split()):
+            wait_until(lambda: b'failover' not in pairs(node.call('SENTINEL', 'MASTER', GROUP))[b'flags'], RECOVERY_S)
+
+
+def is_replicated_standalone(setup):
+    return setup.kind == 'standalone' and setup.replicas > 0
+
+
+def insist(node, *words):
+    harness.wait_for(lambda: node.call(*words), f'{words[0]} succeeds', PATIENCE_S, 0.5)
+
+
+def repoint(trial, primary, nodes):
+    trial.deployment.appoint(primary)
+    for node in nodes:
+        if node is not primary:
+            insist(node, 'REPLICAOF', primary.host.address, PORT)
+
+
+@step('operation', arguments(node=['replica']), needs=is_replicated_standalone, weight=4)
+def swap_roles(trial, rng, node):
+    """FAILOVER, as the replication guide describes it. The operator restarts no node meanwhile."""
+    def has_ended():
+        return primary.info('replication')['master_failover_state'] == 'no-failover'
+
+    nodes, primary = trial.deployment.nodes, trial.deployment.primary
+    if node is primary or trial.events.select(Effect.DISK_FAILS) or any(each.lock.locked() for each in nodes):
+        return
+    with contextlib.ExitStack() as stack, trial.events.during(Effect.PLANNED, nodes):
+        for each in nodes:
+            stack.enter_context(each.lock)
+        order(trial, primary, 'FAILOVER', 'TO', node.host.address, PORT, 'TIMEOUT', 3000)
+        if not wait_until(lambda: not primary.is_running() or has_ended(), PATIENCE_S):
+            raise Violation('FAILOVER does not end', primary.log_tail(8))
+        if wait_until(lambda: node.role() == 'master', 0):
+            repoint(trial, node, [each for each in nodes if each is not primary and each.is_running()])
+
+
+@step('process', arguments(seconds=duration), needs=is_replicated_standalone, weight=4)
+def replace_primary(trial, rng, seconds):
+    """The primary dies, and the operator promotes the replica that has the most."""
+    primary = trial.deployment.primary
+    replicas = [node for node in trial.deployment.nodes if node is not primary]
+    if trial.events.select(Effect.DISK_FAILS) or any(node.lock.locked() for node in trial.deployment.nodes):
+        return
+    with contextlib.ExitStack() as stack:
+        for replica in replicas:
+            stack.enter_context(replica.lock)
+        stack.enter_context(down(trial, rng, primary, 'kill'))
+        time.sleep(seconds)
+        with contextlib.suppress(*NO_ANSWER):
+            best = max(replicas, key=lambda node: int(node.info('replication')['master_repl_offset']))
+            best.call('REPLICAOF', 'NO', 'ONE')
+            repoint(trial, best, [node for node in replicas if node.is_running()])
+
+
+# -- slots --
+
+def has_shards(setup):
+    return is_cluster(setup) and (setup.shards > 1 or setup.spare == 'empty primary')
+
+
+@step('operation', arguments(target=['other primary'], width=[0, 1, 1, 100], times=[1, 1, 4]), needs=has_shards, weight=5)
+def move_slots(trial, rng, target, width, times):
+    """Atomically, and then back and forth."""
+    def has_ended():
+        states = [pairs(move)[b'state'] for move in source.call('CLUSTER', 'GETSLOTMIGRATIONS')]
+        return all(state in (b'success', b'failed', b'cancelled') for state in states)
+
+    source, first = trial.round.cast['primary'], slot_of(trial.round.focus[0])
+    with trial.events.during(Effect.MOVES_SLOTS, [source, target]) as event:
+        for _ in range(times):
+            if not order(trial, source, 'CLUSTER', 'MIGRATESLOTS', 'SLOTSRANGE', first, first + width,
+                         'NODE', trial.deployment.ids[target]):
+                return
+            if not wait_until(has_ended, PATIENCE_S):
+                raise Violation('a slot move does not end', f'{order(trial, source, "CLUSTER", "GETSLOTMIGRATIONS")}')
+            if trial.events.select(Effect.ANY) == [event] and not trial.setup.has_budgets and not wait_until(
+                    lambda: target.call('EXISTS', trial.round.focus[0]) == 0, 3):
+                raise Violation('a slot move fails in a healthy cluster', f'{source.call("CLUSTER", "GETSLOTMIGRATIONS")}')
+            source, target = target, source
+            time.sleep(rng.uniform(0, 0.2))
+
+
+@step('operation', arguments(target=['other primary'], batches=[0, 2, 2, 1000], pause_s=[0, 0.05]), needs=has_shards, weight=4)
+def move_keys(trial, rng, target, batches, pause_s):
+    """As other tools do it. After so many batches, or an error, the slot stays open until the end of the round."""
+    source, slot, ids = trial.round.cast['primary'], slot_of(rng.choice(trial.round.focus)), trial.deployment.ids
+    if trial.events.select(Effect.MOVES_KEYS | Effect.MEMBERS) or not trial.tool.operator.acquire(blocking=False):
+        return
+    trial.events.begin(Effect.MOVES_KEYS, [source, target])
+    try:
+        with source.connect() as giver, target.connect() as taker:
+            taker.call('CLUSTER', 'SETSLOT', slot, 'IMPORTING', ids[source])
+            giver.call('CLUSTER', 'SETSLOT', slot, 'MIGRATING', ids[target])
+            for _ in range(batches):
+                if not (keys := giver.call('CLUSTER', 'GETKEYSINSLOT', slot, 10)):
+                    for connection in (taker, giver):
+                        connection.call('CLUSTER', 'SETSLOT', slot, 'NODE', ids[target])
+                    break
+                giver.call('MIGRATE', target.host.address, PORT, '', 0, 60_000, 'KEYS', *keys)
+                time.sleep(pause_s)
+    except (ReplyError, Closed, OSError) as error:
+        trial.note(f'the move of slot {slot} is interrupted: {error!r:.200}')
+    finally:
+        trial.tool.operator.release()

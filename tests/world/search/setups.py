@@ -1,0 +1,122 @@
+"""Draws a deployment: its layout, its features, and the options of its nodes."""
+import dataclasses
+import fnmatch
+
+from world.search.survey import survey
+
+MB = 1 << 20
+FORWARDING_PORT = 6380
+# The checks depend on these options, so only the features below set them.
+RESERVED = ('append* save dbfilename aof-load-truncated no-appendfsync-on-rewrite auto-aof-* maxmemory-policy memory-budgets '
+            'io-uring protected-mode enable-* user-maxclients availability-zone audit-* log-* hll-sparse-max-bytes '
+            'stop-writes-* rdb-del-sync-files *-delay busy-reply-threshold replica-priority replica-announced tcp-* '
+            'replica-serve-stale-data replica-ignore-disk-write-errors repl-disable-tcp-nodelay script-single-slot '
+            'cluster-config-file cluster-blacklist-ttl cluster-migration-barrier cluster-replica-* cluster-allow-* '
+            'cluster-fast-failover cluster-metadata-log cluster-shared-state cluster-require-full-coverage '
+            'cluster-slot-migration-* acl-pubsub-default hz loading-wait rdb-version-check skip-module-data '
+            'active-defrag-cycle-* search-build-indexes').split()
+PERSISTENCE = {
+    'none': {'save': ''},
+    'snapshots': {'save': '3600 1'},
+    'everysec': {'appendonly': 'yes', 'appendfsync': 'everysec'},
+    'always': {'appendonly': 'yes', 'appendfsync': 'always'},
+    'no fsync': {'appendonly': 'yes', 'appendfsync': 'no'},
+}
+# Each is drawn for one run in three.
+MECHANISMS = [
+    {'compress-values': 'yes', 'compress-values-forced': 'yes'},
+    {'repl-compression': 'yes'},
+    {'repl-backlog-size': 16384},
+    {'repl-diskless-sync': 'no'},
+    {'repl-diskless-load': 'swapdb'},
+    {'auto-aof-rewrite-min-size': 65536},
+    {'rdb-key-save-delay': 3000},
+    {'aof-use-rdb-preamble': 'no'},
+]
+LAYOUTS = {'standalone': [(1, 0), (1, 1), (1, 1), (1, 2)], 'sentinel': [(1, 1), (1, 2)],
+           'cluster': [(3, 1)] * 6 + [(3, 0), (2, 1), (1, 2), (2, 2), (3, 2)]}
+
+
+@dataclasses.dataclass
+class Setup:
+    kind: str = 'standalone'  # Or 'sentinel', or 'cluster'.
+    shards: int = 1
+    replicas: int = 0  # Of each shard.
+    timeout_s: float = 2  # cluster-node-timeout, or down-after-milliseconds.
+    spare: str = ''  # One more node, which starts 'outside' the cluster or as an 'empty primary'.
+    memory_limit: int = 0  # Of each machine.
+    options: dict = dataclasses.field(default_factory=dict)  # Of the configuration files.
+    later_options: dict = dataclasses.field(default_factory=dict)  # Set once the deployment runs; for good.
+
+    def option(self, name, default=None):
+        return {**self.options, **self.later_options}.get(name, default)
+
+    @property
+    def is_confirming(self):
+        return self.option('confirm-writes') == 'yes' or bool(self.option('min-replicas-to-ack'))
+
+    @property
+    def is_sharing(self):
+        return self.option('cluster-shared-state') == 'yes'
+
+    @property
+    def has_budgets(self):
+        return bool(self.option('memory-budgets'))
+
+
+def free_options():
+    return [name for name in survey().values if not any(fnmatch.fnmatchcase(name, pattern) for pattern in RESERVED)]
+
+
+def draw_memory(rng):
+    """The keys of the checks have the last budget, which they never fill."""
+    return {'maxmemory': rng.choice([12, 16, 20]) * MB,
+            'maxmemory-policy': rng.choice(['allkeys-lru', 'allkeys-random', 'noeviction']),
+            'memory-budgets': f'*queue:* {rng.choice([128, 512]) << 10} refuse *cache:* {rng.choice([1, 4])}mb evict '
+                              '* 6mb refuse'}
+
+
+def draw_cluster_features(rng, setup):
+    features = [
+        (0.4 * bool(setup.replicas), {'confirm-writes': 'yes'}),
+        (0.2, {'cluster-metadata-log': 'yes'}),
+        (0.25, {'cluster-shared-state': 'yes', 'cluster-secret': 'needed-for-shared-state'}),
+        (0.2, {'cluster-forwarding-port': FORWARDING_PORT}),
+        (0.15, {'cluster-fast-failover': rng.choice(['yes', 'no'])}),
+        (0.5, {'cluster-require-full-coverage': 'no'}),
+        (0.7, {'cluster-allow-replica-migration': 'no'}),
+    ]
+    for chance, options in features:
+        if rng.random() < chance:
+            setup.options.update(options)
+    setup.spare = rng.choice(['', '', 'outside', 'empty primary'])
+
+
+def draw_setup(rng):
+    kind = rng.choice(['cluster'] * 6 + ['sentinel'] * 2 + ['standalone'] * 2)
+    setup = Setup(kind, *rng.choice(LAYOUTS[kind]), timeout_s=rng.choice([1, 2, 2, 3]))
+    options = setup.options
+    share = rng.choice([0, 0, 0.03, 0.2])
+    options.update({name: rng.choice(survey().values[name]) for name in free_options() if rng.random() < share})
+    options.update({'worker-threads': rng.choice([1, 2, 2, 4]), 'save': rng.choice(['', '3600 1']),
+                    'repl-diskless-sync-delay': rng.choice([0, 0, 1]), **PERSISTENCE[rng.choice(list(PERSISTENCE))]})
+    for mechanism in MECHANISMS:
+        if rng.random() < 1 / 3:
+            options.update(mechanism)
+    if kind == 'cluster':
+        draw_cluster_features(rng, setup)
+    if setup.replicas and rng.random() < (0.1 if kind == 'cluster' else 0.3):
+        options.update({'min-replicas-to-ack': 1 if kind == 'cluster' else setup.replicas,
+                        'cluster-allow-replica-migration': 'no'})
+        setup.spare = ''
+    elif kind == 'sentinel' and rng.random() < 0.3:
+        options['min-replicas-to-write'] = 1
+    if 'memory-budgets' in survey().options and rng.random() < (0.5 if setup.is_sharing else 0.2):
+        options.update(draw_memory(rng))
+        if rng.random() < 0.6:  # The files have the values from before the budgets were introduced.
+            setup.later_options = {name: options.pop(name) for name in ('maxmemory', 'memory-budgets')}
+            options['maxmemory'] = setup.later_options['maxmemory'] * rng.choice([2, 3, 4]) // 4
+    elif rng.random() < 0.1:
+        setup.memory_limit = 96 * MB
+    setup.options = {name: value for name, value in options.items() if name in survey().options}
+    return setup

@@ -1,0 +1,64 @@
+"""Runs the verbs of `dunlin-cli --cluster`, and checks that each ends in time and does not crash."""
+import collections
+import contextlib
+import os
+import subprocess
+import tempfile
+import threading
+
+import harness
+from world import native, simulation
+from world.search.events import Violation
+from world.search.survey import survey
+
+WAIT_S = 20  # --cluster-wait
+LIMIT_S = 200  # More than the longest fault, that wait, and the tool's timeout for a MIGRATE together.
+Exit = collections.namedtuple('Exit', 'status output')  # The status is None if the verb was interrupted.
+
+
+class Running:
+    def __init__(self, trial, verb, words):
+        self.trial, self.verb, self.words = trial, verb, words
+        self.file = tempfile.TemporaryFile('w+', errors='replace')
+        self.process = subprocess.Popen([harness.DUNLIN_CLI, '--cluster', verb, *words], stdin=subprocess.DEVNULL,
+                                        stdout=self.file, stderr=self.file, cwd=simulation.FOLDER,
+                                        env={**os.environ, **native.preloading(os.environ)})
+
+    def end(self):
+        """Kills the tool if it still runs."""
+        status = self.process.poll()
+        self.process.kill()
+        self.process.wait(10)
+        with self.file:
+            self.file.seek(0)
+            output = self.file.read()[-1500:]
+        self.trial.note(f'--cluster {self.verb} {" ".join(self.words)}: {status} {output.strip().splitlines()[-1:]}')
+        if status is not None and status < 0:
+            raise Violation(f'crash of {self.verb}', f'signal {-status}\n{output}')
+        return Exit(status, output)
+
+
+class Tool:
+    def __init__(self, trial):
+        self.trial = trial
+        self.operator = threading.Lock()  # There is one, who runs one verb at a time.
+
+    def start(self, verb, *words):
+        options = survey().verbs[verb]
+        return Running(self.trial, verb, [*map(str, words), *['--cluster-yes'] * ('--cluster-yes' in options),
+                                          *['--cluster-wait', str(WAIT_S)] * ('--cluster-wait' in options)])
+
+    def run(self, verb, *words, interrupt_s=None):
+        running = self.start(verb, *words)
+        with contextlib.suppress(subprocess.TimeoutExpired):
+            running.process.wait(interrupt_s or LIMIT_S)
+        result = running.end()
+        if result.status is None and not interrupt_s:
+            raise Violation(f'{verb} does not end', result.output)
+        return result
+
+    def require(self, verb, *words):
+        """For a healthy cluster, in which the verb has no reason to fail."""
+        result = self.run(verb, *words)
+        if result.status:
+            raise Violation(f'{verb} fails in a healthy cluster', result.output)

@@ -1,0 +1,271 @@
+"""Carries out a plan in one simulation: forms the deployment, and then runs, repairs and checks each round."""
+import collections
+import contextlib
+import dataclasses
+import itertools
+import math
+import random
+import threading
+import time
+import traceback
+
+import bank
+import contents
+from world import simulation
+from world.search import faults
+from world.search.catalog import KINDS
+from world.search.checks import Checks, check_restart_of_all
+from world.search.clients import BankClient, ListClient
+from world.search.deployments import DEPLOYMENTS, RECOVERY_S
+from world.search.events import Effect, Events, Violation
+from world.search.nodes import NO_ANSWER, PATIENCE_S, generalized
+from world.search.operations import insist
+from world.search.survey import survey
+from world.search.tool import Tool
+
+LIMIT_S = 240  # Of real time.
+FOCUS_PAUSE_S, OTHER_PAUSE_S = 0.06, 0.4  # Between two requests of a client, on average.
+STEP_LIMIT_S = 10 * PATIENCE_S
+
+
+@dataclasses.dataclass
+class Result:
+    failures: dict = dataclasses.field(default_factory=dict)  # For each signature, its first detail.
+    overlaps: set = dataclasses.field(default_factory=set)  # Pairs of kinds of steps.
+    journal: list = dataclasses.field(default_factory=list)
+    round_count: int = 0  # Those that have begun.
+    write_count: int = 0
+    outcome: simulation.Outcome = None
+
+
+class Round:
+    """What the clients and the steps record for the checks."""
+
+    def __init__(self, number, deployment, rng):
+        self.number, self.began = number, time.monotonic()
+        self.shards, self.shard_of = deployment.shards, deployment.shard_of  # At its start.
+        self.cast, self.focus = deployment.cast(rng)
+        self.histories, self.served = collections.defaultdict(list), collections.defaultdict(list)  # By tag.
+        self.transfers = collections.Counter()  # By tag and outcome.
+        self.problems, self.waits, self.wrong_sums = [], [], []
+        self.outages = []  # The events that took one node out completely.
+        self.spans = []  # Of the steps: (kind, began, ended).
+        self.repairs, self.checks = [], []  # Functions that steps leave for the end of the round.
+        self.losses = None  # For those checks.
+        self.is_over = False
+
+    def list_key(self, tag):
+        return tag + b'list:%d' % self.number
+
+
+class Trial:
+    def __init__(self, plan):
+        self.plan, self.setup, self.result = plan, plan.setup, Result()
+        self.has_power_cuts = plan.ending == 'power' or 'cut_power' in plan.labels()
+        self.began, self.is_over = time.monotonic(), False
+        self.events, self.round = Events(), None
+        self.deployment, self.tool = DEPLOYMENTS[self.setup.kind](self), Tool(self)
+        self.settings = collections.defaultdict(list)
+        self.numbers = itertools.count()
+        self.receipts = {}  # By the value that was appended.
+        self.lists = {}  # By tag and key: the values at the last check.
+        self.transfer_counts, self.untouched, self.filled_at = dict.fromkeys(self.deployment.tags), {}, {}
+        self.moved_at = -math.inf  # When the last move of slots had surely ended.
+
+    # -- for the steps --
+
+    def random(self, *purpose):
+        return random.Random(repr((self.plan.seed, *purpose)))
+
+    def note(self, text):
+        self.result.journal.append(f'{time.monotonic() - self.began:8.3f} {time.strftime("%T")} {text}')
+
+    def fail(self, violation):
+        if violation.signature not in self.result.failures:
+            self.note(f'FAILURE: {violation.signature}')
+            self.result.failures[violation.signature] = violation.detail
+
+    def raise_first_failure(self):
+        for failure in self.result.failures.items():
+            raise Violation(*failure)
+
+    def guarded(self, function, *arguments):
+        try:
+            function(*arguments)
+        except Violation as violation:
+            self.fail(violation)
+        except Exception as error:
+            self.fail(Violation(f'unexpected {type(error).__name__}: {generalized(str(error))}', traceback.format_exc()))
+
+    def spawn(self, function, *arguments):
+        thread = threading.Thread(target=self.guarded, args=(function, *arguments), daemon=True)
+        thread.start()
+        return thread
+
+    def join(self, threads, limit_s=STEP_LIMIT_S):
+        deadline = time.monotonic() + limit_s
+        for thread in threads:
+            thread.join(max(deadline - time.monotonic(), 0))
+            assert not thread.is_alive(), 'a step or a client does not end'
+
+    @contextlib.contextmanager
+    def setting(self, key, value, apply):
+        """For faults that overlap: `apply` gets the list of the values that are in effect, whenever that changes."""
+        values = self.settings[key]
+        values.append(value)
+        apply(values)
+        try:
+            yield
+        finally:
+            values.remove(value)
+            apply(values)
+
+    def restart_all(self, nodes, way):
+        self.note(f'all nodes restart: {way}')
+        with contextlib.ExitStack() as stack:
+            for node in nodes:
+                stack.enter_context(faults.down(self, self.random('ending', node.name), node, way))
+
+    # -- the run --
+
+    def set_later_options(self):
+        words = [word for pair in self.setup.later_options.items() for word in pair]
+        if words and self.setup.is_sharing:
+            insist(self.deployment.members[0], 'CLUSTER', 'CONFIG', 'SET', *words)
+        for node in self.deployment.nodes if words and not self.setup.is_sharing else ():
+            node.call('CONFIG', 'SET', *words)
+            node.call('CONFIG', 'REWRITE')
+
+    def fill(self):
+        """Creates the banks and the untouched keys, at the start and after a loss that was allowed."""
+        for tag in self.deployment.tags:
+            if self.transfer_counts[tag] is None:
+                primary, lines = self.deployment.shard_of[tag][0], contents.untouched_keys(tag)
+                with primary.connect() as connection:
+                    connection.call_all([*bank.opening(tag), ['DEL', *(words[1] for words in lines)], *lines])
+                self.transfer_counts[tag], self.filled_at[tag] = 0, time.monotonic()
+                self.untouched[tag] = contents.read(primary, tag + b'untouched:*')
+        for primary, *replicas in self.deployment.shards:
+            primary.wait_replicated(*replicas, timeout=RECOVERY_S)
+
+    def repeat(self, client, pause_s):
+        with client.route:
+            while not self.round.is_over:
+                client.step()
+                time.sleep(client.rng.uniform(0, 2 * pause_s))
+
+    def start_clients(self):
+        current = self.round
+        clients = [(BankClient(self, self.random('bank', current.number), current.focus), 2 * FOCUS_PAUSE_S)]
+        for tag in self.deployment.tags:
+            self.lists[tag, current.list_key(tag)] = []
+            for is_patient in (False, True) if tag in current.focus else (False,):
+                client = ListClient(self, self.random('list', current.number, tag, is_patient), tag, is_patient)
+                clients.append((client, FOCUS_PAUSE_S * self.setup.timeout_s if tag in current.focus else OTHER_PAUSE_S))
+        return [self.spawn(self.repeat, *client) for client in clients]
+
+    def run_step(self, step):
+        time.sleep(step['at'])
+        arguments = {name: self.round.cast.get(value) if name in ('node', 'target') else value
+                     for name, value in step.items() if name not in ('at', 'do')}
+        if None in (arguments.get('node', True), arguments.get('target', True)):
+            return
+        self.note(f'{step["do"]} {arguments}')
+        began = time.monotonic()
+        KINDS[step['do']].function(self, self.random(step['do'], step['at']), **arguments)
+        self.round.spans.append((step['do'], began, time.monotonic()))
+        self.note(f'{step["do"]} has ended')
+
+    def recover(self):
+        for repair in self.round.repairs:
+            repair()
+        self.deployment.settle()
+        if self.events.select(Effect.MOVES):
+            self.deployment.repair()
+            self.deployment.settle()
+        since = time.monotonic()
+        for _ in range(RECOVERY_S * 5):
+            unserved = [tag for tag in self.deployment.tags
+                        if not any(began > since for began, *_ in self.round.served[tag][-3:])]
+            if not unserved:
+                return
+            self.raise_first_failure()
+            time.sleep(0.2)
+        last = [problem.error for problem in self.round.problems if problem.ended > since][-1:]
+        raise Violation(f'no service after the faults: {generalized(str(last[0])) if last else "no reply"}',
+                        f'{unserved}\n{self.deployment.describe()}')
+
+    def run_round(self, steps):
+        self.fill()
+        self.result.round_count += 1
+        self.events = Events()
+        self.round = Round(self.result.round_count, self.deployment, self.random('cast'))  # Rounds tend to meet the same shard.
+        self.note(f'round {self.round.number}: {self.round.shards}, {self.round.cast}')
+        for node in self.deployment.nodes:
+            node.samples.clear()
+        clients = self.start_clients()
+        self.join([self.spawn(self.run_step, step) for step in steps])
+        self.result.overlaps |= {tuple(sorted((one[0], other[0]))) for one, other in itertools.combinations(self.round.spans, 2)
+                                 if one[1] <= other[2] and other[1] <= one[2]}
+        time.sleep(0.5)
+        self.recover()
+        self.round.is_over = True
+        self.join(clients)
+        self.deployment.settle()
+        self.note(f'settled: {self.deployment.shards}')
+        if self.events.select(Effect.MOVES):
+            self.moved_at = time.monotonic()
+        self.check()
+
+    def check(self):
+        """A failover that was already under way can interrupt the reads. They are then repeated."""
+        for attempts_left in range(3, -1, -1):
+            saved = dict(self.lists), dict(self.transfer_counts)
+            try:
+                violations = list(Checks(self).all())
+                break
+            except NO_ANSWER:
+                if not attempts_left:
+                    raise
+                self.lists, self.transfer_counts = saved
+                time.sleep(self.setup.timeout_s)
+                self.deployment.settle()
+        for violation in violations:
+            self.fail(violation)
+        self.raise_first_failure()
+        for check in self.round.checks:
+            check()
+
+    def run(self):
+        self.deployment.form()
+        self.deployment.settle()
+        self.set_later_options()
+        for steps in self.plan.rounds:
+            self.run_round(steps)
+        if self.plan.ending:
+            check_restart_of_all(self, self.plan.ending)
+
+
+def run(plan, keeps_files=False):
+    """Returns a Result. The process must have the library: see `native.restart_preloaded`."""
+    def simulate():
+        trial = Trial(plan)
+        trial.guarded(trial.run)
+        trial.result.write_count = len(trial.receipts)
+        trial.is_over = True
+        return trial.result
+
+    survey()
+    outcome = simulation.run(simulate, plan.seed, LIMIT_S, lambda result: keeps_files and bool(result.failures))
+    result = outcome.value
+    if not result:
+        cause = generalized(outcome.error.strip().rpartition('\n')[2])
+        result = Result({f'the simulation has failed: {cause}': outcome.error}, round_count=len(plan.rounds))
+    result.outcome = dataclasses.replace(outcome, value=None)
+    return result
+
+
+def assert_passes(plan):
+    """For a test that states its steps."""
+    result = run(plan, keeps_files=True)
+    assert not result.failures, '\n'.join([*result.journal, *map(': '.join, result.failures.items()), result.outcome.files])
