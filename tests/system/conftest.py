@@ -5,13 +5,15 @@ import signal
 
 import pytest
 
+import controls
 import harness
-import preload
 import stalls
 import tls_mode
 from slow_commands import SlowCommands
+from world import native, plugin
+from world.machine import Machine
 
-_PORTS = harness.Ports()
+ports = functools.cache(lambda is_simulated: harness.Ports())
 CALM = {'cluster-node-timeout': 15000}  # Roles do not change on a busy machine.
 
 
@@ -20,6 +22,7 @@ def pytest_addoption(parser):
 
 
 def pytest_configure(config):
+    config.pluginmanager.register(plugin)
     config.addinivalue_line('markers', 'deep: a long run, left to scripts/check-deep')
     config.addinivalue_line('markers', 'deep_variants(*ids): the variants with one of these parameter ids are deep')
     config.addinivalue_line('markers', 'deep_with_tls: deep when it is encrypted, for its many handshakes or bytes')
@@ -44,6 +47,7 @@ def pytest_collection_modifyitems(items):
 
 
 def pytest_collection_finish():
+    harness.is_stand_in()  # Caches the answer, which each simulation would otherwise ask for again.
     gc.freeze()  # Otherwise each full collection walks all collected tests.
 
 
@@ -96,7 +100,7 @@ def pytest_runtest_makereport(item, call):
 
 @pytest.fixture
 def lab(request):
-    lab = harness.Lab(_PORTS, request.node.name)
+    lab = harness.Lab(ports(native.is_simulated()), request.node.name)
     request.node.lab = lab
     yield lab
     lab.close(getattr(request.node, 'has_failed', False))
@@ -105,7 +109,7 @@ def lab(request):
 @pytest.fixture(scope='module')
 def module_lab(request):
     """For nodes that the tests of a file share."""
-    lab, failed_before = harness.Lab(_PORTS, request.module.__name__), request.session.testsfailed
+    lab, failed_before = harness.Lab(ports(native.is_simulated()), request.module.__name__), request.session.testsfailed
     yield lab
     lab.close(request.session.testsfailed > failed_before)
 
@@ -123,30 +127,25 @@ def shared_cluster(module_lab):
     return emptied
 
 
-@pytest.fixture(scope='session')
-def preload_library(tmp_path_factory):
-    return preload.build(str(tmp_path_factory.mktemp('preload') / 'preload.so'))
+@pytest.fixture
+def machine(tmp_path, monkeypatch):
+    """The machine of each process that starts from now on. Name it, or a fixture that uses it, before one that starts nodes."""
+    created = Machine(tmp_path)
+    for name, value in created.variables.items():
+        monkeypatch.setenv(name, value)
+    return created
 
 
 @pytest.fixture
-def preload_control(preload_library, tmp_path, monkeypatch):
-    monkeypatch.setenv('LD_PRELOAD', preload_library)
-    monkeypatch.setenv('ASAN_OPTIONS', 'verify_asan_link_order=0', prepend=':')
-    monkeypatch.setenv('PRELOAD_CONTROL', str(tmp_path / 'control'))
-    return os.environ['PRELOAD_CONTROL']
+def clock(machine):
+    return controls.Clock(machine.path)
 
 
 @pytest.fixture
-def clock(preload_control):
-    """Name it before a fixture that starts nodes."""
-    return preload.Clock(preload_control)
+def stuck_disk(machine):
+    return controls.StuckDisk(machine)
 
 
 @pytest.fixture
-def stuck_disk(preload_control):
-    return preload.StuckDisk(preload_control)
-
-
-@pytest.fixture
-def slow(preload_control):
-    return SlowCommands(preload_control)
+def slow(machine):
+    return SlowCommands(machine)

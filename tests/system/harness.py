@@ -29,11 +29,13 @@ import sys
 import tempfile
 import time
 
-import pytest
 import redis
 
 import tls_mode
 from resp import Closed, Connection, ReplyError, encode
+
+sys.path.append(os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
+from world import native, network  # noqa: E402
 
 ROOT = os.path.dirname(os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
 SYSTEM = os.path.join(ROOT, 'tests', 'system')
@@ -166,6 +168,9 @@ class Node:
         self.conf_path = os.path.join(folder, 'node.conf')
         self.write_conf()
 
+    def __hash__(self):
+        return self.port  # The order of a set must not depend on addresses, or a simulation would not replay.
+
     def write_conf(self):
         lines = []
         for name, value in tls_mode.options(self.options, self.binary == DUNLIN_SERVER and not is_stand_in()).items():
@@ -181,8 +186,8 @@ class Node:
     def spawn(self, *arguments, **popen):
         with open(self.log_path, 'ab') as log:
             self.process = subprocess.Popen(
-                [*DYING_WITH_PARENT, self.binary, *arguments], cwd=self.folder, stdin=popen.pop('stdin', subprocess.DEVNULL),
-                stdout=log, stderr=subprocess.STDOUT, **popen)
+                [*(() if native.is_simulated() else DYING_WITH_PARENT), self.binary, *arguments], cwd=self.folder,
+                stdin=popen.pop('stdin', subprocess.DEVNULL), stdout=log, stderr=subprocess.STDOUT, **popen)
         self.paused = False
         return self.process
 
@@ -234,12 +239,16 @@ class Node:
 
     def queued_bytes(self):
         """In the kernel's send queues of its connections. They may be lost when the process is killed."""
+        if native.is_simulated():
+            return network.queued_bytes(self.port)
         with open('/proc/net/tcp') as table:
             rows = [line.split() for line in table]
         return sum(int(row[4].split(':')[0], 16) for row in rows if row[1].endswith(':%04X' % self.port))
 
     def unread_bytes(self):
         """In the kernel's receive queues of its clients and replicas."""
+        if native.is_simulated():
+            return network.unread_bytes(self.port)
         with open('/proc/net/tcp') as table:
             rows = [line.split() for line in table]
         return sum(int(row[4].split(':')[1], 16) for row in rows if row[2].endswith(':%04X' % self.port))
@@ -251,6 +260,8 @@ class Node:
         wait_for(self.stands_still, '%s stands still' % self.name, every=0.001)
 
     def stands_still(self):
+        if native.is_simulated():
+            return self.paused
         tasks = '/proc/%d/task' % self.process.pid
         states = []
         for task in os.listdir(tasks):
@@ -468,19 +479,6 @@ def serves_slots(node):
     return any(primary[1] == node.port for _, _, primary, *_ in node.call('CLUSTER', 'SLOTS'))
 
 
-_commands = {}
-
-
-def require(lab, command):
-    """Skips the test, visibly, when the server under test has no such command: its feature is not in this release."""
-    if DUNLIN_SERVER not in _commands:
-        node = lab.node(by_arguments=True)
-        _commands[DUNLIN_SERVER] = {name.decode().upper() for name in node.call('COMMAND', 'LIST')}
-        node.stop()
-    if command not in _commands[DUNLIN_SERVER]:
-        pytest.skip('this server has no %s command' % command)
-
-
 class Lab:
     """What one test starts. Its folder goes when the test has passed and stays when it has failed."""
 
@@ -521,7 +519,6 @@ class Lab:
         return self.node(lines, binary=REDIS_SERVER, **kwargs)
 
     def cluster_node(self, options=None, **kwargs):
-        require(self, 'CLUSTER')
         lines = {'cluster-enabled': 'yes', 'cluster-node-timeout': NODE_TIMEOUT_MS,
                  'repl-diskless-sync-delay': 0}
         lines.update(options or {})

@@ -4,10 +4,10 @@ import threading
 from collections.abc import Iterator
 from typing import Any
 
-import preload
 from harness import wait_for
+from world.machine import Machine
 
-# The library in preload.py hangs when SORT parses the first element.
+# SORT hangs when it parses the first element: see tests/world/library/slow_parse.c.
 ELEMENTS = ['7.7e77', *range(30000)]
 SCRIPT = """redis.call('SET', KEYS[1], 'written')
 repeat for _ = 1, 1e6 do end until redis.call('PUBSUB', 'NUMSUB', 'hold')[2] == 0
@@ -21,8 +21,8 @@ def running_count(node: Any) -> int:
 class SlowCommands:
     """Each context manager yields the command's connection. The reply arrives after the block."""
 
-    def __init__(self, path: str) -> None:
-        self.control = preload.attach(path)
+    def __init__(self, machine: Machine) -> None:
+        self.control = machine.state
 
     @staticmethod
     def prepare(node: Any, key: str) -> None:

@@ -8,9 +8,10 @@ import os
 import threading
 import time
 
-import preload
+from controls import StuckDisk
 from harness import wait_for
 from resp import Closed, ReplyError, encode
+from world.machine import Machine
 
 BURDENS = ('slow read', 'slow script', 'hanging disk')
 CHANGES = ('failover', 'slot move')
@@ -27,9 +28,9 @@ def report(counts):
 
 def prepare_disks(folder):
     """Lets the disks of all processes hang that start from now on."""
-    os.environ.update(LD_PRELOAD=preload.build(f'{folder}/preload.so'), PRELOAD_CONTROL=f'{folder}/control',
-                      ASAN_OPTIONS='verify_asan_link_order=0:' + os.environ.get('ASAN_OPTIONS', ''))
-    return preload.StuckDisk(os.environ['PRELOAD_CONTROL'])
+    machine = Machine(folder)
+    os.environ.update(machine.variables)
+    return StuckDisk(machine)
 
 
 class SlowClient:

@@ -1,21 +1,13 @@
-"""A wall clock of their own for some processes, which a test sets ahead or back. The machine's clock never changes."""
+"""A wall clock of their own for some processes, which a test sets ahead or back. The test's clock never changes."""
 import functools
-import os
-import tempfile
 
-import preload
+from world.machine import Machine
 
 
 class SteppedClock:
     def __init__(self, lab):
-        library = os.path.join(lab.folder, 'preload.so')
-        if not os.path.exists(library):
-            preload.build(library)
-        file, path = tempfile.mkstemp(dir=lab.folder, prefix='clock-')
-        os.close(file)
-        self.control = preload.attach(path)
-        self.env = {**os.environ, 'LD_PRELOAD': library, 'PRELOAD_CONTROL': path,
-                    'ASAN_OPTIONS': os.environ.get('ASAN_OPTIONS', '') + ':verify_asan_link_order=0'}
+        self.machine = Machine(lab.folder)
+        self.env = self.machine.environment
 
     def give_to(self, node):
         """The node has this clock from its next start on."""
@@ -23,8 +15,8 @@ class SteppedClock:
         return node
 
     def set(self, ahead_seconds):
-        """Relative to the real time."""
-        self.control.ahead_seconds = ahead_seconds
+        """Relative to the test's time."""
+        self.machine.set_wall_clock(ahead_seconds)
 
 
 def give_each_node_a_clock(lab):

@@ -3,13 +3,11 @@
 Its state is a small file that those processes map: `struct machine` of library/machine.h. A change takes effect at once. Clocks,
 disk rules, the disk trace and host names also work on the real kernel; the other parts need a simulation.
 """
-import contextlib
 import ctypes
 import enum
 import mmap
 import os
 import tempfile
-import time
 
 from world import native, network
 
@@ -63,14 +61,19 @@ class State(ctypes.Structure):
                 ('names', ctypes.c_char * (8 * TEXT_BYTES)), ('rules', DiskRule * RULES_MAX)]
 
 
+def attach(path):
+    with open(path, 'r+b') as file:
+        return State.from_buffer(mmap.mmap(file.fileno(), 0))
+
+
 class Machine:
     def __init__(self, folder, address=None):
         """`folder` gets the file of the state. With an IPv4 `address` the machine is a host of the simulated network."""
         assert ctypes.sizeof(State) == native.library().world_machine_size(), 'State differs from struct machine'
         file, self.path = tempfile.mkstemp(dir=folder, prefix='machine-')
         os.ftruncate(file, ctypes.sizeof(State))
-        self.state = State.from_buffer(mmap.mmap(file, 0))
         os.close(file)
+        self.state = attach(self.path)
         self.host = network.Host.create(address) if address else network.TEST_HOST
         self.state.host = self.host.index
 
@@ -94,20 +97,6 @@ class Machine:
 
     def set_wall_clock(self, ahead_seconds):
         self.state.wall_offset_ns = round(ahead_seconds * 1e9)
-
-    @contextlib.contextmanager
-    def wall_clock_stopped(self):
-        """Keys do not expire meanwhile. Timeouts use the monotonic clock, which goes on. Afterwards the wall clock jumps."""
-        self.state.stopped_wall_ns = time.time_ns()
-        try:
-            yield
-        finally:
-            self.state.stopped_wall_ns = 0
-
-    def advance_stopped_wall_clock(self, seconds):
-        """Sleeps as long, so that the stopped clock never gets ahead of the test's."""
-        self.state.stopped_wall_ns += round(seconds * 1e9)
-        time.sleep(seconds)
 
     # -- processors and memory --
 

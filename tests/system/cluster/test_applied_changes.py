@@ -4,9 +4,9 @@ from typing import Any
 
 import pytest
 
+from controls import StuckDisk
 from harness import Cluster, Lab, Node, wait_for
 from in_sync import pairs
-from preload import StuckDisk
 from resp import Connection, ReplyError, encode
 
 pytestmark = pytest.mark.parametrize('log', ['yes', 'no'], ids=['log', 'gossip'])

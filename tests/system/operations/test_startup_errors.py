@@ -7,7 +7,7 @@ import subprocess
 
 import pytest
 
-from harness import is_stand_in, require
+from harness import is_stand_in
 from tls_mode import PLAIN, PORT_OPTION
 
 # What Dunlin promises beyond redis-server is asked of Dunlin only.
@@ -89,7 +89,6 @@ def test_a_data_folder_that_is_absent_is_named(node):
 @dunlin_only
 def test_a_data_folder_that_is_not_writable_is_named(lab, node):
     """The cluster needs its folder from the first moment, so it does not start without being able to write there."""
-    require(lab, 'CLUSTER')
     with_lines(node, 'cluster-enabled yes')
     os.chmod(node.folder, 0o555)
     parent = os.path.dirname(node.folder)

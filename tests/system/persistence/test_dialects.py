@@ -3,7 +3,7 @@ import os
 
 import pytest
 
-from harness import REDIS_SERVER, is_stand_in, require, wait_for
+from harness import REDIS_SERVER, is_stand_in, wait_for
 
 pytestmark = pytest.mark.skipif(is_stand_in(), reason='about what redis-server 7.0 does not know')
 
@@ -50,7 +50,6 @@ def fields_of(node, key):
 
 @pytest.mark.parametrize('name', HASHES)
 def test_hashes_of_others_are_restored_dumped_and_loaded(lab, name):
-    require(lab, 'HPEXPIRETIME')
     payload, expected = HASHES[name]
     node = lab.node({'appendonly': 'yes'})
     restore(node, 'h', payload)
@@ -72,7 +71,6 @@ def test_hashes_of_others_are_restored_dumped_and_loaded(lab, name):
 @pytest.mark.parametrize('dialect', ['valkey', 'redis'])
 @pytest.mark.parametrize('preamble', ['yes', 'no'])
 def test_dumps_and_bases_of_logs_are_loaded(lab, dialect, preamble):
-    require(lab, 'HPEXPIRETIME')
     options = {'rdb-dialect': dialect, 'appendonly': 'yes', 'aof-use-rdb-preamble': preamble}
     node = lab.node(options)
     restore(node, 'h', TIMED)

@@ -1,17 +1,12 @@
 """min-replicas-to-ack and CLIENT DURABILITY: what a client was told, replicas have."""
 import pytest
 
-from harness import require, wait_for
+from harness import wait_for
 from in_sync import wait_held
 from resp import Closed, ReplyError
 
 OPTIONS = {'repl-diskless-sync-delay': 0, 'min-replicas-to-ack': 1, 'min-replicas-to-ack-timeout': 1500,
            'min-replicas-max-lag': 3}
-
-
-@pytest.fixture(autouse=True)
-def needs_acks(lab):
-    require(lab, 'CLIENT')
 
 
 def make_pair(lab, workers, options=OPTIONS):

@@ -5,15 +5,10 @@ import os
 import pytest
 
 from fake_primary import FakePrimary
-from harness import require, wait_for
+from harness import wait_for
 from resp import encode
 
 SELECT = encode('SELECT', 0)
-
-
-@pytest.fixture(autouse=True)
-def needs_replication(lab):
-    require(lab, 'REPLICAOF')
 
 
 @pytest.fixture

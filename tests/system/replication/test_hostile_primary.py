@@ -7,15 +7,10 @@ import time
 import pytest
 
 from fake_primary import ID, FakePrimary
-from harness import require, wait_for
+from harness import wait_for
 from resp import encode
 
 STAGES = ['ping', 'replconf', 'psync', 'header', 'snapshot', 'stream']
-
-
-@pytest.fixture(autouse=True)
-def needs_replication(lab):
-    require(lab, 'REPLICAOF')
 
 
 STREAM = b''.join([encode('SELECT', 0), encode('MULTI'), encode('SET', 'k', 'v'), encode('EXEC'),

@@ -9,7 +9,7 @@ import pytest
 
 import tls_files
 from forwarding import error_of, forwarding_node, keys_in, wait_blocked
-from harness import BUS_OFFSET, DUNLIN_CLI, Cluster, StartFailed, is_stand_in, require, run, wait_for
+from harness import BUS_OFFSET, DUNLIN_CLI, Cluster, StartFailed, is_stand_in, run, wait_for
 from resp import Connection, ReplyError, slot_of
 from test_sentinel import AT_ONCE, add_sentinel, wait_switched, watch
 from test_sentinel_forgery import wait_acquainted
@@ -48,7 +48,6 @@ def restart_with(node, options):
 @pytest.fixture
 def use_tls(lab, monkeypatch):
     """Chooses the transport of all connections that the test opens from then on."""
-    require(lab, 'CLUSTER')  # The first call in a process asks a server with the usual transport.
     return lambda is_on: monkeypatch.setattr(Connection, 'tls', usual_identity() if is_on else None)
 
 

@@ -9,12 +9,12 @@ import types
 
 import pytest
 
-import preload
 from archiving import Archive, moment
 from harness import ROOT, wait_for
 from json_lines import read_lines
 from resp import slot_of
 from standby_pair import Line, call_all, make_cluster, move_slot, picture
+from stepped_clock import SteppedClock
 
 LIBRARY = "#!lua name=mine\nredis.register_function('answer', function() return %d end)"
 
@@ -55,7 +55,7 @@ def test_each_moment_of_one_server_comes_back_in_a_cluster(lab, clock):
             source.call('FUNCTION', 'LOAD', 'REPLACE', LIBRARY % (len(states) + 1))
         with clock.stopped():
             source.call('SET', 'brief', 1, 'PX', 20)
-            brief = '%.3f' % (clock.control.wall_ns / 1e9 + 0.012)
+            brief = '%.3f' % (clock.state.stopped_wall_ns / 1e9 + 0.012)
             clock.advance(0.03)
         source.call('FLUSHALL')
     for number, (at, state) in enumerate(states.items(), 1):
@@ -117,13 +117,11 @@ def test_history_finds_the_mistakes_and_restore_goes_before_them(lab):
 
 
 @pytest.mark.parametrize('is_atomic', [True, False], ids=['atomic', 'by-key'])
-def test_a_moving_key_comes_back_once_although_the_clocks_differ(lab, clock, monkeypatch, is_atomic):
+def test_a_moving_key_comes_back_once_although_the_clocks_differ(lab, clock, is_atomic):
     source, target = make_cluster(lab, 2, 0), [lab.node()]
-    path = os.path.join(lab.folder, 'ahead')
-    preload.attach(path).ahead_seconds = 1
-    with monkeypatch.context() as patch:
-        patch.setenv('PRELOAD_CONTROL', path)
-        source.nodes[1].restart()
+    ahead = SteppedClock(lab)
+    ahead.set(1)
+    ahead.give_to(source.nodes[1]).restart()
     source.wait_ok()
     call_all(source, [('SET', '{%s}%d' % (tag, i), i) for tag in 'ab' for i in range(5)])
     state, moments = picture(source), []
