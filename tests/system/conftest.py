@@ -8,12 +8,13 @@ import pytest
 import controls
 import harness
 import stalls
+import tls_files
 import tls_mode
 from slow_commands import SlowCommands
-from world import native, plugin
+from world import plugin, simulation
 from world.machine import Machine
 
-ports = functools.cache(lambda is_simulated: harness.Ports())
+ports = functools.cache(lambda generation: harness.Ports())  # Each simulation has its own.
 CALM = {'cluster-node-timeout': 15000}  # Roles do not change on a busy machine.
 
 
@@ -37,7 +38,7 @@ def pytest_configure(config):
 def pytest_collection_modifyitems(items):
     """With `--dist loadgroup` tests are spread one by one, except those of a file that share a fixture."""
     for item in items:
-        if any(definitions[-1].scope == 'module' for definitions in item._fixtureinfo.name2fixturedefs.values()):
+        if plugin.shares_fixture(item):
             item.add_marker(pytest.mark.xdist_group(item.path.stem))
         if tls_mode.IS_ON and item.get_closest_marker('deep_with_tls'):
             item.add_marker(pytest.mark.deep)
@@ -47,7 +48,9 @@ def pytest_collection_modifyitems(items):
 
 
 def pytest_collection_finish():
-    harness.is_stand_in()  # Caches the answer, which each simulation would otherwise ask for again.
+    for binary in harness.DUNLIN_SERVER, harness.REDIS_SERVER:
+        harness.is_stand_in(binary)  # Caches the answer, which each simulation would otherwise ask for again.
+    tls_files.folder()
     gc.freeze()  # Otherwise each full collection walks all collected tests.
 
 
@@ -100,7 +103,7 @@ def pytest_runtest_makereport(item, call):
 
 @pytest.fixture
 def lab(request):
-    lab = harness.Lab(ports(native.is_simulated()), request.node.name)
+    lab = harness.Lab(ports(simulation.generation), request.node.name)
     request.node.lab = lab
     yield lab
     lab.close(getattr(request.node, 'has_failed', False))
@@ -109,7 +112,7 @@ def lab(request):
 @pytest.fixture(scope='module')
 def module_lab(request):
     """For nodes that the tests of a file share."""
-    lab, failed_before = harness.Lab(ports(native.is_simulated()), request.module.__name__), request.session.testsfailed
+    lab, failed_before = harness.Lab(ports(simulation.generation), request.module.__name__), request.session.testsfailed
     yield lab
     lab.close(request.session.testsfailed > failed_before)
 

@@ -504,6 +504,8 @@ class Lab:
             lines.update(FORCED_COMPRESSION)
         if 'DUNLIN_OFFLOAD' in os.environ and binary == DUNLIN_SERVER and not is_stand_in(binary):
             lines['offload-threshold'] = os.environ['DUNLIN_OFFLOAD']
+        if native.is_simulated() and is_stand_in(binary):
+            lines['jemalloc-bg-thread'] = 'no'  # A shared jemalloc starts its thread past the preloaded library.
         lines.update(options or {})
         if 'DUNLIN_METADATA_LOG' in os.environ and 'cluster-enabled' in lines and binary == DUNLIN_SERVER and not is_stand_in():
             lines.setdefault('cluster-metadata-log', os.environ['DUNLIN_METADATA_LOG'])

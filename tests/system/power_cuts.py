@@ -1,6 +1,6 @@
 """Records the file operations of a real process, and builds the directories that a power cut may leave.
 
-A library for LD_PRELOAD appends each operation below one directory to a trace. The test appends a *promise* to the same
+`Machine.trace_disk` appends each operation below one directory to a trace. The test appends a *promise* to the same
 trace whenever the process has acknowledged something as durable. `Disk` replays the trace, and keeps apart what is durable
 and what is not:
 
@@ -20,195 +20,6 @@ import struct
 from collections.abc import Callable, Iterator
 from typing import NamedTuple
 
-SOURCE = r'''
-#define _GNU_SOURCE
-#include <dlfcn.h>
-#include <errno.h>
-#include <fcntl.h>
-#include <limits.h>
-#include <pthread.h>
-#include <stdarg.h>
-#include <stdint.h>
-#include <stdio.h>
-#include <stdlib.h>
-#include <string.h>
-#include <sys/file.h>
-#include <sys/stat.h>
-#include <sys/syscall.h>
-#include <sys/uio.h>
-#include <unistd.h>
-
-static pthread_mutex_t lock = PTHREAD_MUTEX_INITIALIZER; /* The trace has the order of the operations. */
-static const char *root;
-static int trace = -1;
-
-__attribute__((constructor)) static void attach(void) {
-    root = getenv("POWER_CUT_ROOT");
-    trace = syscall(SYS_openat, AT_FDCWD, getenv("POWER_CUT_TRACE"), O_WRONLY | O_APPEND | O_CLOEXEC, 0);
-}
-
-/* The test locks the trace before it kills the process, so that no operation is done and left unrecorded. */
-static void begin_operation(void) {
-    pthread_mutex_lock(&lock);
-    while (flock(trace, LOCK_SH) != 0 && errno == EINTR) {}
-}
-
-static void end_operation(void) {
-    int error = errno;
-    flock(trace, LOCK_UN);
-    pthread_mutex_unlock(&lock);
-    errno = error;
-}
-
-static void note(char kind, uint64_t inode, uint64_t number, const void *data, size_t len) {
-    int error = errno;
-    uint64_t head[] = {kind, inode, number, len};
-    writev(trace, (struct iovec[]){{head, sizeof(head)}, {(void *)data, len}}, 2);
-    errno = error;
-}
-
-static int is_below_root(const char *path) {
-    return trace >= 0 && strncmp(path, root, strlen(root)) == 0 && (path[strlen(root)] == '/' || path[strlen(root)] == 0);
-}
-
-static void path_of(int fd, char *out) {
-    char link[64] = "/proc/self/cwd";
-    if (fd != AT_FDCWD) snprintf(link, sizeof(link), "/proc/self/fd/%d", fd);
-    ssize_t len = readlink(link, out, PATH_MAX / 2);
-    out[len < 0 ? 0 : len] = 0;
-}
-
-/* The inode of a file or directory below the root; otherwise 0. */
-static uint64_t inode_of(int fd) {
-    char path[PATH_MAX];
-    struct stat about;
-    int error = errno;
-    int is_file = fstat(fd, &about) == 0 && (S_ISREG(about.st_mode) || S_ISDIR(about.st_mode));
-    if (is_file) path_of(fd, path);
-    errno = error;
-    return is_file && is_below_root(path) ? about.st_ino : 0;
-}
-
-static int resolve(int folder, const char *name, char *out) {
-    out[0] = 0;
-    if (name[0] != '/') path_of(folder, out);
-    snprintf(out + strlen(out), PATH_MAX / 2, name[0] == '/' ? "%s" : "/%s", name);
-    return is_below_root(out);
-}
-
-static void note_name(char kind, const char *path) {
-    struct stat about = {0};
-    stat(path, &about);
-    note(kind, about.st_ino, 0, path, strlen(path));
-}
-
-int openat(int folder, const char *name, int flags, ...) {
-    char path[PATH_MAX];
-    va_list rest;
-    va_start(rest, flags);
-    int mode = va_arg(rest, int);
-    va_end(rest);
-    if (!(flags & (O_CREAT | O_TRUNC)) || !resolve(folder, name, path)) return syscall(SYS_openat, folder, name, flags, mode);
-    begin_operation();
-    int existed = access(path, F_OK) == 0;
-    int fd = syscall(SYS_openat, folder, name, flags, mode);
-    if (fd >= 0 && !existed) note_name('c', path);
-    if (fd >= 0 && existed && flags & O_TRUNC) note('t', inode_of(fd), 0, "", 0);
-    end_operation();
-    return fd;
-}
-int openat64(int folder, const char *name, int flags, ...) __attribute__((alias("openat")));
-
-int open(const char *name, int flags, ...) {
-    va_list rest;
-    va_start(rest, flags);
-    int mode = va_arg(rest, int);
-    va_end(rest);
-    return openat(AT_FDCWD, name, flags, mode);
-}
-int open64(const char *name, int flags, ...) __attribute__((alias("open")));
-
-int mkostemp64(char *name, int flags) {
-    char path[PATH_MAX];
-    int (*real)(char *, int) = dlsym(RTLD_NEXT, "mkostemp64");
-    begin_operation();
-    int fd = real(name, flags);
-    if (fd >= 0 && resolve(AT_FDCWD, name, path)) note_name('c', path);
-    end_operation();
-    return fd;
-}
-
-ssize_t write(int fd, const void *data, size_t len) {
-    uint64_t inode = inode_of(fd);
-    if (inode == 0) return syscall(SYS_write, fd, data, len);
-    begin_operation();
-    ssize_t done = syscall(SYS_write, fd, data, len);
-    if (done > 0) note('w', inode, lseek(fd, 0, SEEK_CUR) - done, data, done);
-    end_operation();
-    return done;
-}
-
-ssize_t pwrite64(int fd, const void *data, size_t len, off64_t offset) {
-    uint64_t inode = inode_of(fd);
-    begin_operation();
-    ssize_t done = syscall(SYS_pwrite64, fd, data, len, offset);
-    if (done > 0 && inode != 0) note('w', inode, offset, data, done);
-    end_operation();
-    return done;
-}
-
-int ftruncate64(int fd, off64_t len) {
-    uint64_t inode = inode_of(fd);
-    begin_operation();
-    int result = syscall(SYS_ftruncate, fd, len);
-    if (result == 0 && inode != 0) note('t', inode, len, "", 0);
-    end_operation();
-    return result;
-}
-
-/* It takes a while, so that other threads work meanwhile, and a reply that is sent too early arrives before its end. */
-int fsync(int fd) {
-    uint64_t inode = inode_of(fd);
-    if (inode == 0) return syscall(SYS_fsync, fd);
-    begin_operation();
-    note('b', inode, gettid(), "", 0);
-    end_operation();
-    usleep(3000);
-    note('e', inode, gettid(), "", 0);
-    return 0;
-}
-int fdatasync(int fd) { return fsync(fd); }
-
-static int change_name(char kind, int from_folder, const char *from, int to_folder, const char *to, int flags) {
-    char paths[2 * PATH_MAX];
-    int is_noted = resolve(from_folder, from, paths);
-    size_t len = strlen(paths) + 1;
-    is_noted &= resolve(to_folder, to, paths + len);
-    begin_operation();
-    int result = syscall(kind == 'r' ? SYS_renameat2 : SYS_linkat, from_folder, from, to_folder, to, flags);
-    if (result == 0 && is_noted) note(kind, 0, 0, paths, len + strlen(paths + len));
-    end_operation();
-    return result;
-}
-int renameat(int a, const char *from, int b, const char *to) { return change_name('r', a, from, b, to, 0); }
-int rename(const char *from, const char *to) { return renameat(AT_FDCWD, from, AT_FDCWD, to); }
-int linkat(int a, const char *from, int b, const char *to, int flags) { return change_name('l', a, from, b, to, flags); }
-
-static int change_entry(char kind, long call, int folder, const char *name, int argument) {
-    char path[PATH_MAX];
-    int is_noted = resolve(folder, name, path);
-    begin_operation();
-    int result = syscall(call, folder, name, argument);
-    if (result == 0 && is_noted) note_name(kind, path);
-    end_operation();
-    return result;
-}
-int unlinkat(int folder, const char *name, int flags) { return change_entry('u', SYS_unlinkat, folder, name, flags); }
-int unlink(const char *name) { return unlinkat(AT_FDCWD, name, 0); }
-int mkdirat(int folder, const char *name, mode_t mode) { return change_entry('d', SYS_mkdirat, folder, name, mode); }
-int mkdir(const char *name, mode_t mode) { return mkdirat(AT_FDCWD, name, mode); }
-'''
-
 HEAD = struct.Struct('=4Q')
 SECTOR_BYTES = 512
 PAGE_BYTES = 4096
@@ -216,7 +27,7 @@ ROOT = 0  # The number of the recorded directory. Files and directories are numb
 
 
 class Operation(NamedTuple):
-    kind: str  # The letters of the library, and p for a promise.
+    kind: str  # The letters of tests/world/library/disk_trace.h, and p for a promise.
     inode: int
     number: int
     data: bytes

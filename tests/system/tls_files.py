@@ -15,13 +15,14 @@ tests ask for `folder()`.
   cas/                 ca.crt as a folder of authorities has it
   dh.pem               Diffie-Hellman parameters
 """
-import atexit
 import datetime
 import functools
 import os
+import pathlib
 import shutil
 import sys
 import tempfile
+import zlib
 
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), '..', '..', 'scripts'))
 import certificates as maker  # noqa: E402
@@ -35,6 +36,9 @@ def year(number):
     return datetime.datetime(number, 1, 1, tzinfo=datetime.timezone.utc)
 
 
+make = functools.partial(maker.make, start=year(2020))  # The wall clock of a simulation begins in the past.
+
+
 def make_folder_of_authorities(folder):
     cas = os.path.join(folder, 'cas')
     os.makedirs(cas, exist_ok=True)
@@ -44,23 +48,23 @@ def make_folder_of_authorities(folder):
 
 
 def make_chain(folder):
-    maker.make(folder, 'middle-ca', 'ca', is_authority=True)
-    maker.make(folder, 'leaf', 'middle-ca', maker.LOCAL)
-    maker.make(folder, 'chain', 'middle-ca', maker.LOCAL)
+    make(folder, 'middle-ca', 'ca', is_authority=True)
+    make(folder, 'leaf', 'middle-ca', maker.LOCAL)
+    make(folder, 'chain', 'middle-ca', maker.LOCAL)
     with open(os.path.join(folder, 'middle-ca.crt')) as middle, open(os.path.join(folder, 'chain.crt'), 'a') as chain:
         chain.write(middle.read())
 
 
 def make_all(folder):
     os.makedirs(folder, exist_ok=True)
-    maker.make(folder, 'ca')
-    maker.make(folder, 'server', 'ca', maker.LOCAL)
-    maker.make(folder, 'client', 'ca', ['URI:' + CLIENT_URI, 'URI:' + SECOND_URI])
-    maker.make(folder, 'other-ca')
-    maker.make(folder, 'stranger', 'other-ca', maker.LOCAL)
+    make(folder, 'ca')
+    make(folder, 'server', 'ca', maker.LOCAL)
+    make(folder, 'client', 'ca', ['URI:' + CLIENT_URI, 'URI:' + SECOND_URI])
+    make(folder, 'other-ca')
+    make(folder, 'stranger', 'other-ca', maker.LOCAL)
     maker.make(folder, 'expired', 'ca', maker.LOCAL, start=year(2000), end=year(2001))
     maker.make(folder, 'future', 'ca', maker.LOCAL, start=year(2090), end=year(2091))
-    maker.make(folder, 'elsewhere', 'ca', ['elsewhere.example'])
+    make(folder, 'elsewhere', 'ca', ['elsewhere.example'])
     make_chain(folder)
     make_folder_of_authorities(folder)
     maker.run('openssl', 'ec', '-aes256', '-passout', 'pass:' + PASSPHRASE, '-in', os.path.join(folder, 'server.key'),
@@ -72,13 +76,20 @@ def make_all(folder):
 
 @functools.cache
 def folder():
-    """The files, made once for each run of tests: processes that it starts find them by the environment."""
+    """The files. They are kept between runs, so that a simulation finds the same ones when it is replayed."""
     if 'DUNLIN_TLS_FILES' in os.environ:
         return os.environ['DUNLIN_TLS_FILES']
-    made = tempfile.mkdtemp(prefix='dunlin-tls-')
-    atexit.register(shutil.rmtree, made, ignore_errors=True)
-    make_all(made)
-    return made
+    version = zlib.crc32(b''.join(pathlib.Path(source).read_bytes() for source in (__file__, maker.__file__)))
+    kept = pathlib.Path(__file__).resolve().parents[2] / 'build-logs' / ('tls-files-%d-%08x' % (os.geteuid(), version))
+    if not kept.exists():
+        kept.parent.mkdir(exist_ok=True)
+        made = tempfile.mkdtemp(dir=kept.parent)
+        make_all(made)
+        try:
+            os.rename(made, kept)
+        except OSError:  # Another process has been faster.
+            shutil.rmtree(made)
+    return str(kept)
 
 
 def path(name):

@@ -56,7 +56,10 @@ class State(ctypes.Structure):
                           'cpu_count', 'cpu_slowdown', 'cpu_quota_us', 'stall_interval_ns', 'longest_stall_ns',
                           'cpu_period', 'cpu_period_used_ns', 'memory_limit_bytes', 'oom_kills',
                           'sync_ns', 'disk_bytes_per_s', 'disk_capacity_bytes', 'is_resolver_silent',
-                          'parses_begun', 'parses_allowed'),
+                          'parses_begun', 'parses_allowed',
+                          'has_thread_limit', 'threads_left', 'has_nfs_locks', 'errno_after_trylock', 'hmac_key_bytes_min',
+                          'has_emulated_counter', 'counter_ticks_per_ns', 'counter_jump_after_ns', 'counter_jump_ns',
+                          'counter_reads', 'is_counter_unstable'),
                 ('disk_root', ctypes.c_char * TEXT_BYTES), ('disk_trace', ctypes.c_char * TEXT_BYTES),
                 ('names', ctypes.c_char * (8 * TEXT_BYTES)), ('rules', DiskRule * RULES_MAX)]
 
@@ -98,7 +101,16 @@ class Machine:
     def set_wall_clock(self, ahead_seconds):
         self.state.wall_offset_ns = round(ahead_seconds * 1e9)
 
+    def emulate_counter(self, ghz, jump_after_ns=0, jump_ns=0):
+        """Servers that start from now on read this time stamp counter. It needs the real kernel, on x86-64."""
+        self.state.counter_ticks_per_ns, self.state.has_emulated_counter = ghz, True
+        self.state.counter_jump_after_ns, self.state.counter_jump_ns = jump_after_ns, jump_ns
+
     # -- processors and memory --
+
+    def limit_threads(self, count):
+        """Only `count` more threads can be started. None: any number."""
+        self.state.threads_left, self.state.has_thread_limit = count or 0, count is not None
 
     def set_cpu_count(self, count):
         """What programs see when they start. The default is 2."""

@@ -26,6 +26,7 @@ def library():
     loaded = ctypes.CDLL(path(), use_errno=True)
     for name in 'world_digest', 'world_elapsed_ns', 'world_queued_bytes':
         getattr(loaded, name).restype = ctypes.c_uint64
+    loaded.world_real_cpu_s.restype = ctypes.c_double
     return loaded
 
 

@@ -8,8 +8,10 @@ driver, calls the function. The simulation has its own process ids and ports, an
 """
 import ctypes
 import dataclasses
+import faulthandler
 import functools
 import gc
+import io
 import os
 import pickle
 import random
@@ -29,6 +31,7 @@ ADDR_NO_RANDOMIZE = 0x40000
 # Their values differ between runs, and would change the memory layout of the programs.
 VOLATILE_VARIABLES = ('PYTEST_', 'XDG_', 'DUNLIN_PORTS', 'OLDPWD', 'SHLVL', '_')
 _LIBC = ctypes.CDLL(None, use_errno=True)
+generation = 0  # Changes when a driver begins a job. State that is cached for one simulation uses it as its key.
 
 
 @dataclasses.dataclass
@@ -103,52 +106,66 @@ def obstacle():
 
 def reseed(seed):
     """Makes what follows independent of the random numbers that the simulation has used so far."""
-    native.library().world_reseed(ctypes.c_uint64(seed))
     random.seed(seed)
     tempfile._get_candidate_names().rng.seed(f'{seed} {native.library().world_elapsed_ns()}')
+    native.library().world_reseed(ctypes.c_uint64(seed))
 
 
 def digest():
     return native.library().world_digest()
 
 
-def _drive(function, seed, result):
+def _prepare_driver(stacks):
+    faulthandler.register(signal.SIGUSR2, stacks)  # The supervisor sends it before it ends a simulation that hangs.
     for name in [name for name in os.environ if name.startswith(VOLATILE_VARIABLES)]:
         del os.environ[name]
     os.environ.update(TMPDIR=FOLDER, HOME=f'{FOLDER}/home',
                       OPENSSL_ia32cap='~0x10:~0')  # Otherwise OpenSSL mixes the time stamp counter into its random numbers.
-    os.mkdir(os.environ['HOME'])
     tempfile.tempdir = FOLDER
     gc.freeze()
-    gc.disable()  # A collection closes sockets, at a moment that depends on what the parent process did before.
-    outcome = Outcome()
+    gc.disable()  # A collection closes sockets, at a moment that depends on what the process did before.
     native.library().world_join()
-    reseed(seed)
-    try:
-        outcome.value = function()
-    except BaseException:
-        outcome.error = traceback.format_exc()
-    sys.stdout.flush()
-    sys.stderr.flush()
-    os.write(result, pickle.dumps(outcome))
 
 
-def _supervise(function, seed, result, limit_s, keeps_files, trace):
-    outside = tempfile.gettempdir()
-    outside_folder = os.open(outside, os.O_PATH)  # It can be hidden by the new file system.
-    _mount_file_systems()
-    _check(native.library().world_create(ctypes.c_uint64(seed), FOLDER.encode(), trace), 'creation of the simulation')
-    driver = _fork(functools.partial(_drive, function, seed, result))
-    reason = ctypes.create_string_buffer(4096)
-    native.library().world_supervise(driver, int(limit_s), reason, len(reason))
-    written = os.pread(result, os.fstat(result).st_size, 0)
-    outcome = pickle.loads(written) if written else Outcome(error=reason.value.decode(errors='replace'))
-    outcome.digest, outcome.virtual_s = digest(), native.library().world_elapsed_ns() / 1e9
-    if outcome.error or keeps_files(outcome.value):
-        copy = tempfile.mkdtemp(prefix='dunlin-world-', dir=f'/proc/self/fd/{outside_folder}')
-        shutil.copytree(FOLDER, copy, symlinks=True, dirs_exist_ok=True, copy_function=_copy_regular_file)
-        outcome.files = os.path.join(outside, os.path.basename(copy))
-    os.pwrite(result, pickle.dumps(outcome), 0)
+def _clean_up():
+    """False if the last job has left something behind that could influence the next."""
+    gc.collect()
+    gc.freeze()
+    for entry in os.scandir(FOLDER):
+        if entry.is_dir(follow_symlinks=False):
+            shutil.rmtree(entry, ignore_errors=True)
+        else:
+            os.unlink(entry)
+    return not os.listdir(FOLDER) and sum(map(str.isdigit, os.listdir('/proc'))) == 2 and native.library().world_is_idle()
+
+
+def _drive(jobs, keeps_files, results, stacks):
+    """Ends after the first job whose files are to be kept."""
+    global generation
+    _prepare_driver(stacks)
+    for index, (function, seed) in enumerate(jobs):
+        if index > 0 and not _clean_up() or native.library().world_restart() != 0:
+            return
+        generation += 1
+        os.mkdir(os.environ['HOME'])
+        reseed(seed)
+        outcome, began_s = Outcome(), native.library().world_real_cpu_s()
+        try:
+            outcome.value = function()
+        except BaseException:
+            outcome.error = traceback.format_exc()
+        outcome.digest, outcome.virtual_s = digest(), native.library().world_elapsed_ns() / 1e9
+        outcome.cpu_s = native.library().world_real_cpu_s() - began_s
+        sys.stdout.flush()
+        sys.stderr.flush()
+        os.write(results, pickle.dumps(outcome))
+        if outcome.error or keeps_files(outcome.value):
+            return
+
+
+def _read_outcomes(results):
+    written = io.BytesIO(os.pread(results, os.fstat(results).st_size, 0))
+    return [pickle.load(written) for _ in iter(lambda: written.tell() < len(written.getbuffer()), False)]
 
 
 def _copy_regular_file(source, target):
@@ -156,28 +173,61 @@ def _copy_regular_file(source, target):
         shutil.copyfile(source, target)
 
 
-def run(function, seed, limit_s=600, keeps_files=lambda value: False):
-    """`limit_s` is real time. The files are kept if the function raises an exception, or if `keeps_files(its value)`.
+def _supervise(jobs, limit_s, keeps_files, results, trace):
+    outside = tempfile.gettempdir()
+    outside_folder = os.open(outside, os.O_PATH)  # It can be hidden by the new file system.
+    _mount_file_systems()
+    _check(native.library().world_create(FOLDER.encode(), trace), 'creation of the simulation')
+    stacks, reason = os.memfd_create('stacks'), ctypes.create_string_buffer(4096)
+    driver = _fork(functools.partial(_drive, jobs, keeps_files, results, stacks))
+    has_ended_well = native.library().world_supervise(driver, int(limit_s), reason, len(reason))
+    outcomes = _read_outcomes(results)
+    if not has_ended_well or not outcomes:
+        frames = [line for line in os.pread(stacks, 1 << 16, 0).splitlines() if b'-packages/' not in line]
+        outcomes = outcomes[:len(jobs) - 1] + [Outcome(error=b'\n'.join([reason.value, *frames]).decode(errors='replace'),
+                                                       digest=digest(), virtual_s=native.library().world_elapsed_ns() / 1e9)]
+    if outcomes[-1].error or keeps_files(outcomes[-1].value):
+        copy = tempfile.mkdtemp(prefix='dunlin-world-', dir=f'/proc/self/fd/{outside_folder}')
+        shutil.copytree(FOLDER, copy, symlinks=True, dirs_exist_ok=True, copy_function=_copy_regular_file)
+        outcomes[-1].files = os.path.join(outside, os.path.basename(copy))
+    os.ftruncate(results, 0)
+    os.pwrite(results, b''.join(map(pickle.dumps, outcomes)), 0)
 
-    With DUNLIN_WORLD_TRACE=FILE every decision is appended to that file, so that two runs can be compared with diff."""
-    assert native.is_preloaded() and not native.is_simulated(), 'call native.restart_preloaded() first'
 
+def _run_some(jobs, limit_s, keeps_files):
+    """Returns the outcomes of at least the first job."""
     def isolate():
         _enter_namespaces()
-        os.waitpid(_fork(functools.partial(_supervise, function, seed, result, limit_s, keeps_files, trace)), 0)
+        os.waitpid(_fork(functools.partial(_supervise, jobs, limit_s, keeps_files, results, trace)), 0)
 
     sys.stdout.flush()
     sys.stderr.flush()
     trace_path = os.environ.get('DUNLIN_WORLD_TRACE')
     trace = os.open(trace_path, os.O_WRONLY | os.O_CREAT | os.O_APPEND, 0o644) if trace_path else -1
-    result = os.memfd_create('outcome')
+    results = os.memfd_create('outcomes')
     try:
         _, _, usage = os.wait4(_fork(isolate), 0)
-        written = os.pread(result, os.fstat(result).st_size, 0)
+        outcomes = _read_outcomes(results) or [Outcome(error='the supervisor has failed: see the standard error')]
     finally:
-        os.close(result)
+        os.close(results)
         if trace >= 0:
             os.close(trace)
-    outcome = pickle.loads(written) if written else Outcome(error='the simulation could not be started')
-    outcome.cpu_s = usage.ru_utime + usage.ru_stime
-    return outcome
+    outcomes[-1].cpu_s = usage.ru_utime + usage.ru_stime - sum(outcome.cpu_s for outcome in outcomes[:-1])
+    return outcomes
+
+
+def run_each(jobs, limit_s=600, keeps_files=lambda value: False):
+    """Runs each (function, seed) as a simulation of its own, and returns the outcomes.
+
+    Forking a large process costs more than most tests, so the jobs share a driver for as long as they leave nothing behind.
+    `limit_s` is real time for each job. Files are kept if a function raises an exception, or if `keeps_files(its value)`.
+    With DUNLIN_WORLD_TRACE=FILE every decision is appended to that file, so that two runs can be compared with diff."""
+    assert native.is_preloaded() and not native.is_simulated(), 'call native.restart_preloaded() first'
+    outcomes = []
+    while len(outcomes) < len(jobs):
+        outcomes += _run_some(jobs[len(outcomes):], limit_s, keeps_files)
+    return outcomes
+
+
+def run(function, seed, limit_s=600, keeps_files=lambda value: False):
+    return run_each([(function, seed)], limit_s, keeps_files)[0]

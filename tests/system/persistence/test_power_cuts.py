@@ -1,6 +1,6 @@
 """Every directory that a power cut may leave starts without an operator, and has each write that was acknowledged as durable.
 
-Each scenario runs once under the recorder of power_cuts.py. The server is then started on the directories that a cut may
+Each scenario runs once on a machine that traces its disk. The server is then started on the directories that a cut may
 leave. Some of those starts are recorded too, and cut again. So are starts after a kill, which keeps the unsynced changes.
 
 DUNLIN_SEED selects the sample. The deep variant checks every directory of the first cut.
@@ -16,11 +16,11 @@ import pytest
 
 import harness
 import power_cuts
-import preload
 from archiving import Archive
 from harness import DUNLIN_CLI, is_stand_in, wait_for
 from power_cuts import Disk, Replay
 from resp import encode
+from world.machine import Machine
 
 pytestmark = pytest.mark.skipif(is_stand_in(), reason='a real server promises less')
 
@@ -29,21 +29,18 @@ ALWAYS = {'appendonly': 'yes', 'appendfsync': 'always'}
 ERA = 1000  # The writes of a primary whose data replaces the node's are numbered from here.
 
 
-@pytest.fixture(scope='module')
-def recorder(tmp_path_factory):
-    return preload.build(str(tmp_path_factory.mktemp('recorder') / 'recorder.so'), power_cuts.SOURCE)
-
-
 class Scenario:
     """Its progress is a number that only grows. `run` makes progress, and promises each number that is durable. `recover`
     starts on the files and returns the number that they have. `go_on` then makes one more step, if that is possible."""
 
     cost = 1  # The sample is smaller by this factor.
 
-    def __init__(self, lab, recorder):
-        self.lab, self.recorder = lab, recorder
+    def __init__(self, lab):
+        self.lab = lab
         self.root = os.path.join(os.path.realpath(lab.folder), 'disk')
         self.trace = os.path.join(lab.folder, 'trace')
+        self.machine = Machine(lab.folder)
+        self.machine.trace_disk(self.root, self.trace)
         self.environment = None
 
     def promise(self, number):
@@ -68,8 +65,7 @@ class Scenario:
         """Returns the moments of `action`, which begins with that disk."""
         replay = Replay(disk, self.root, self.lay_out(disk))
         open(self.trace, 'w').close()
-        self.environment = {**os.environ, 'LD_PRELOAD': self.recorder, 'POWER_CUT_ROOT': self.root, 'POWER_CUT_TRACE': self.trace,
-                            'ASAN_OPTIONS': 'verify_asan_link_order=0:' + os.environ.get('ASAN_OPTIONS', '')}
+        self.environment = self.machine.environment
         try:
             action()
         finally:
@@ -103,8 +99,8 @@ class BrokenPromise(AssertionError):
 class ServerScenario(Scenario):
     options = {}
 
-    def __init__(self, lab, recorder):
-        super().__init__(lab, recorder)
+    def __init__(self, lab):
+        super().__init__(lab)
         self.node = lab.node({'dir': self.root, 'repl-diskless-sync-delay': 0, **self.options}, start=False)
 
     def start(self):
@@ -415,8 +411,8 @@ class SentinelFile(ServerScenario):
 class ToolScenario(Scenario):
     """The progress is the value of a key. The files must verify, and restore it."""
 
-    def __init__(self, lab, recorder):
-        super().__init__(lab, recorder)
+    def __init__(self, lab):
+        super().__init__(lab)
         self.source, self.target = (lab.cluster_node() for _ in range(2))
         for node in self.source, self.target:
             node.call('CLUSTER', 'ADDSLOTSRANGE', 0, 16383)
@@ -488,9 +484,9 @@ def check_restart(scenario, disk, story, draw, count):
 @pytest.mark.parametrize('first_cuts, restarts, second_cuts', [pytest.param(10, 1, 3, id='sample'),
                                                                pytest.param(None, 8, 25, id='whole', marks=pytest.mark.deep)])
 @pytest.mark.parametrize('kind', SCENARIOS, ids=lambda kind: kind.__name__)
-def test_every_directory_starts_and_keeps_its_promises(lab, recorder, kind, first_cuts, restarts, second_cuts):
+def test_every_directory_starts_and_keeps_its_promises(lab, kind, first_cuts, restarts, second_cuts):
     draw = random.Random('%s %s' % (SEED, kind.__name__))
-    scenario = kind(lab, recorder)
+    scenario = kind(lab)
     moments = scenario.record(scenario.first_disk(), scenario.run)
     assert moments[-1].promise > 0
     missed = set(power_cuts.read_listing(scenario.root).items()) ^ set(moments[-1].listing())
@@ -508,8 +504,8 @@ def test_every_directory_starts_and_keeps_its_promises(lab, recorder, kind, firs
 
 @pytest.mark.parametrize('kind, pattern', [(Saves, 'temp-*.rdb'), (Saves, '.'), (Rewrites, '*/*.incr.aof'),
                                            (Rewrites, 'appendonlydir')], ids=['dump', 'directory', 'increment', 'log-directory'])
-def test_the_check_fails_without_an_fsync(lab, recorder, kind, pattern):
-    scenario = kind(lab, recorder)
+def test_the_check_fails_without_an_fsync(lab, kind, pattern):
+    scenario = kind(lab)
     moments = scenario.record(Disk(), scenario.run, is_left_out=lambda name: fnmatch.fnmatch(name, pattern))
     with pytest.raises(BrokenPromise):
         scenario.check(power_cuts.distinct_cuts(moments[-1:], random.Random(SEED)))

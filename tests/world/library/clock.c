@@ -4,6 +4,7 @@
 #include <sys/time.h>
 #include <sys/timerfd.h>
 
+#include "tests/world/library/counter.h"
 #include "tests/world/library/machine.h"
 #include "tests/world/library/world.h"
 
@@ -55,19 +56,22 @@ static uint64_t read_cpu_time(clockid_t clock) {
  * script. Its reads become dearer, so that its time limits are reached in little real time. */
 static uint64_t cost_of_read(void) {
     uint32_t count = ++current_task->clock_reads;
-    if (count < SPINNING_READS) return READ_NS;
+    // How often Python reads the clock depends on what it has set up before.
+    if (count < SPINNING_READS) return current_task->process->is_driver ? 0 : READ_NS;
     return smaller(READ_NS + (uint64_t)(count - SPINNING_READS) * SPINNING_STEP_NS,
                    SPINNING_READ_MAX_NS);
 }
 
 EXPORT int clock_gettime(clockid_t clock, struct timespec *out) {
     if (!is_simulated()) {
-        int status = REAL(clock_gettime)(clock, out);
+        int status = counter_is_emulated ? (int)KERNEL(clock_gettime, clock, out)
+                                         : REAL(clock_gettime)(clock, out);
         if (status == 0 && machine != NULL) *out = timespec_of(on_machine(clock, ns_of(out)));
         return status;
     }
     // The allocator reads the coarse clock while it holds its locks.
-    if (clock != CLOCK_MONOTONIC_COARSE) scheduler_point(cost_of_read());
+    uint64_t cost_ns = clock == CLOCK_MONOTONIC_COARSE ? 0 : cost_of_read();
+    if (cost_ns > 0) scheduler_point(cost_ns);
     *out = timespec_of(is_cpu_time(clock) ? read_cpu_time(clock) : read_virtual(clock));
     return 0;
 }
@@ -77,6 +81,7 @@ static struct timeval timeval_of(uint64_t ns) {
 }
 
 EXPORT int gettimeofday(struct timeval *out, void *zone) {
+    if (counter_is_emulated) return (int)KERNEL(gettimeofday, out, zone);
     if (!is_simulated()) return REAL(gettimeofday)(out, zone);
     *out = timeval_of(clock_wall_ns());
     return 0;

@@ -7,6 +7,7 @@
 #include <sys/epoll.h>
 #include <sys/eventfd.h>
 #include <sys/mman.h>
+#include <sys/resource.h>
 #include <sys/stat.h>
 
 #include "tests/world/library/io.h"
@@ -36,7 +37,7 @@ static bool stay_on_this_processor(void) {
     return sched_setaffinity(0, sizeof(one), &one) == 0;
 }
 
-int world_create(uint64_t seed, const char *folder, int trace_fd) {
+int world_create(const char *folder, int trace_fd) {
     struct stat about;
     Dl_info library;
     bool is_ready = stat(folder, &about) == 0 && dladdr((void *)world_create, &library) != 0 &&
@@ -53,7 +54,7 @@ int world_create(uint64_t seed, const char *folder, int trace_fd) {
     world->real_began_s = time(NULL);
     snprintf(world->library, sizeof(world->library), "%s", library.dli_fname);
     links_init();
-    world_reseed(seed);
+    scheduler_configure();
     return 0;
 }
 
@@ -62,10 +63,54 @@ void world_join(void) {
     process_join_as_driver();
 }
 
+int world_is_idle(void) {
+    const struct descriptor_table *table = current_task->process->descriptors;
+    for (int fd = 0; fd < table->end; fd++)
+        if (table->files[fd] != NULL) return false;
+    return world->scheduler.task_end == 1;
+}
+
+static bool reuse_process_ids(void) {
+    char text[16];
+    int len = snprintf(text, sizeof(text), "%d", (int)getpid());
+    int fd = REAL(openat)(AT_FDCWD, "/proc/sys/kernel/ns_last_pid", O_WRONLY);
+    bool is_written = REAL(write)(fd, text, (size_t)len) == len;
+    REAL(close)(fd);
+    return is_written;
+}
+
+int world_restart(void) {
+    if (world->restart_count++ > 0 && !reuse_process_ids()) return -1;
+    world->now_ns = world->began_ns;
+    world->digest = 0;
+    world->files.files.state = (struct pool){0};
+    world->sockets.ephemeral_count = 0;
+    world->tcp.events.count = 0;
+    world->tcp.connections.state = world->tcp.chunks.state = (struct pool){0};
+    links_init();
+    struct process *driver = current_task->process;
+    driver->alarm.expires_ns = driver->cpu_ns = current_task->cpu_ns = 0;
+    current_task->clock_reads = current_task->priority = 0;
+    return 0;
+}
+
+static double seconds_used(int who) {
+    struct rusage used;
+    REAL(getrusage)(who, &used);
+    return (double)(used.ru_utime.tv_sec + used.ru_stime.tv_sec) +
+           (double)(used.ru_utime.tv_usec + used.ru_stime.tv_usec) / 1e6;
+}
+
+double world_real_cpu_s(void) {
+    return seconds_used(RUSAGE_SELF) + seconds_used(RUSAGE_CHILDREN);
+}
+
 void world_reseed(uint64_t seed) {
     world->choices = seed;
     world->entropy = ~seed;
+    world->driver_entropy = seed ^ UINT32_MAX;
     scheduler_configure();
+    scheduler_pause(0); // Begins a slice that follows from the seed.
 }
 
 uint64_t world_digest(void) {

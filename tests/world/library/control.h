@@ -12,12 +12,21 @@ EXPORT int world_is_simulated(void);
 
 /* In the supervisor, before it forks the driver. `folder` is on the simulation's file system.
  * `trace_fd` is -1 for no trace. Returns -1 with errno if it fails. */
-EXPORT int world_create(uint64_t seed, const char *folder, int trace_fd);
+EXPORT int world_create(const char *folder, int trace_fd);
 /* In the driver. Returns when it has the turn. */
 EXPORT void world_join(void);
 /* Runs the simulation until the driver ends, a thread keeps the turn without a point for too long,
- * or `limit_s` of real time have passed. Then it kills all processes, and describes the end. */
-EXPORT void world_supervise(pid_t driver, int limit_s, char *out_reason, size_t cap);
+ * or `limit_s` of real time have passed. Then it kills all processes, and describes the end.
+ * Returns 1 if the driver has exited with status 0. */
+EXPORT int world_supervise(pid_t driver, int limit_s, char *out_reason, size_t cap);
+
+/* Whether the calling thread is the only one, and has no simulated file. */
+EXPORT int world_is_idle(void);
+/* Returns an idle simulation to its first state: time, process ids, hosts, ports and digest. Returns
+ * -1 if the process ids can't be reset. */
+EXPORT int world_restart(void);
+/* Of the driver and the children that it has waited for. */
+EXPORT double world_real_cpu_s(void);
 
 EXPORT void world_reseed(uint64_t seed);
 EXPORT uint64_t world_digest(void);

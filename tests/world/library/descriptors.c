@@ -130,7 +130,6 @@ EXPORT void closefrom(int first) {
 
 static int note_duplicate(int fd, int duplicate) {
     if (duplicate < 0 || !is_simulated()) return duplicate;
-    REQUIRE(!is_reserved(duplicate), "a program has replaced a descriptor of the simulation");
     assign(own_table(), duplicate, descriptors_find(fd));
     return duplicate;
 }
@@ -140,10 +139,12 @@ EXPORT int dup(int fd) {
 }
 
 EXPORT int dup2(int fd, int duplicate) {
+    if (is_reserved(duplicate)) return duplicate;
     return note_duplicate(fd, REAL(dup2)(fd, duplicate));
 }
 
 EXPORT int dup3(int fd, int duplicate, int flags) {
+    if (is_reserved(duplicate)) return duplicate;
     return note_duplicate(fd, REAL(dup3)(fd, duplicate, flags));
 }
 

@@ -14,6 +14,7 @@
 #include "tests/world/library/disk_trace.h"
 #include "tests/world/library/file_times.h"
 #include "tests/world/library/machine.h"
+#include "tests/world/library/restrictions.h"
 #include "tests/world/library/system_files.h"
 #include "tests/world/library/world.h"
 
@@ -242,6 +243,7 @@ EXPORT int fchmod(int fd, mode_t mode) {
 EXPORT int flock(int fd, int operation) {
     char path[PATH_MAX];
     if (apply_rules_at(DISK_LOCK, fd, NULL, path) != 0) return -1;
+    if (!restrictions_allow_lock(fd, operation)) return fail_with(EBADF);
     if (!is_simulated() || (operation & LOCK_NB) != 0) return REAL(flock)(fd, operation);
     while (REAL(flock)(fd, operation | LOCK_NB) != 0) {
         if (errno != EWOULDBLOCK) return -1;

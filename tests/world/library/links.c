@@ -20,7 +20,7 @@ int links_add_host(void) {
     struct links *links = &world->links;
     if (links->host_count == HOSTS_MAX) return -1;
     struct host *host = &links->hosts[links->host_count];
-    host->is_on = true;
+    *host = (struct host){.is_on = true};
     for (size_t i = 0; i < HOSTS_MAX; i++)
         host->links[i].settings = (struct link_settings){.delay_ns = DEFAULT_DELAY_NS,
                                                          .queue_bytes = DEFAULT_QUEUE_BYTES};
@@ -28,6 +28,7 @@ int links_add_host(void) {
 }
 
 void links_init(void) {
+    world->links.host_count = 0;
     world->links.hosts[links_add_host()].address = DRIVER_ADDRESS;
 }
 

@@ -60,6 +60,20 @@ struct machine {
     _Atomic int64_t is_resolver_silent;
     _Atomic int64_t parses_begun; /* See slow_parse.c. */
     _Atomic int64_t parses_allowed;
+
+    _Atomic int64_t has_thread_limit; /* See restrictions.c. */
+    _Atomic int64_t threads_left;
+    int64_t has_nfs_locks;
+    int64_t errno_after_trylock;
+    int64_t hmac_key_bytes_min;
+
+    int64_t has_emulated_counter; /* See counter.h. */
+    int64_t counter_ticks_per_ns;
+    int64_t counter_jump_after_ns; /* Since its first read. */
+    int64_t counter_jump_ns;
+    _Atomic int64_t counter_reads;
+    _Atomic int64_t is_counter_unstable; /* The kernel reports another clock source. */
+
     char disk_root[TEXT_BYTES];
     char disk_trace[TEXT_BYTES]; /* See disk_trace.h. */
     char names[8 * TEXT_BYTES];  /* Lines of a glob and an address. */

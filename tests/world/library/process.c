@@ -2,11 +2,14 @@
 
 #include <linux/futex.h>
 #include <poll.h>
+#include <pty.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/resource.h>
 #include <sys/wait.h>
+#include <utmp.h>
 
+#include "tests/world/library/counter.h"
 #include "tests/world/library/io.h"
 #include "tests/world/library/machine.h"
 #include "tests/world/library/signals.h"
@@ -33,6 +36,7 @@ struct process *process_add(pid_t pid, struct process *parent) {
                                 .host = parent == NULL ? 0 : parent->host,
                                 .descriptors = &table->descriptors[process - table->items]};
     process->main_task = scheduler_add(process);
+    process->birth = table->births + 1;
     process->pid = pid;
     table->births++;
     KERNEL(futex, &table->births, FUTEX_WAKE, INT_MAX);
@@ -139,14 +143,16 @@ static void continue_running(struct process *process) {
 /* Runs before the constructors of all other libraries, so `environ` is not set yet. */
 __attribute__((constructor)) static void attach(int count, char **arguments, char **environment) {
     (void)count;
-    (void)arguments;
     bool is_member = false;
     for (char **variable = environment; *variable != NULL; variable++) {
         is_member = is_member || strcmp(*variable, WORLD_VARIABLE) == 0;
         if (strncmp(*variable, MACHINE_VARIABLE, strlen(MACHINE_VARIABLE)) == 0)
             machine_attach(*variable + strlen(MACHINE_VARIABLE));
     }
-    if (!is_member) return;
+    if (!is_member) {
+        counter_attach(arguments[0]);
+        return;
+    }
     REQUIRE(world_map(), "the shared memory of the simulation can't be mapped");
     struct process *process = await_registration();
     if (machine != NULL) process->host = (uint32_t)machine->host;
@@ -174,6 +180,20 @@ EXPORT pid_t fork(void) {
     process->is_driver = parent->is_driver;
     begin_running(process);
     return 0;
+}
+
+/* The C library's own would call its own fork. */
+EXPORT pid_t forkpty(int *out_master, char *out_name, const struct termios *modes,
+                     const struct winsize *size) {
+    int terminal;
+    if (openpty(out_master, &terminal, out_name, modes, size) != 0) return -1;
+    pid_t pid = fork();
+    if (pid <= 0) close(*out_master);
+    if (pid != 0)
+        close(terminal);
+    else if (login_tty(terminal) != 0)
+        _exit(1);
+    return pid;
 }
 
 /* The child runs on this stack, so the call must be a tail call. The library is always optimized. */

@@ -15,6 +15,7 @@ enum process_state { PROCESS_FREE, PROCESS_LOADING, PROCESS_RUNNING };
 struct process {
     _Atomic uint32_t state; /* An enum process_state. The parent waits for it to change. */
     _Atomic pid_t pid;
+    _Atomic uint32_t birth; /* The value of `births` that it has caused. */
     struct process *parent;
     struct task *main_task;
     bool is_driver;

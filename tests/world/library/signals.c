@@ -4,6 +4,7 @@
 #include <sys/prctl.h>
 
 #include "tests/world/library/clock.h"
+#include "tests/world/library/counter.h"
 #include "tests/world/library/world.h"
 
 /* -- delivery -- */
@@ -126,6 +127,7 @@ static void on_child(int number, siginfo_t *info, void *context) {
 }
 
 EXPORT int sigaction(int number, const struct sigaction *action, struct sigaction *out_previous) {
+    if (number == SIGSEGV && counter_is_emulated) action = NULL;
     if (number != SIGCHLD || !is_simulated()) return REAL(sigaction)(number, action, out_previous);
     struct sigaction previous = child_action;
     struct sigaction installed;

@@ -13,12 +13,13 @@
 /* A thread that sleeps in the kernel with the turn is in a call that is not simulated. */
 #define BLOCKED_MAX_NS (10 * SECOND)
 
-enum { POLL_MS = 50 };
+enum { POLL_MS = 50, STACKS_MS = 200 };
 
 struct supervisor {
     /* FD_SUPERVISOR, and then for each entry of the process table a pidfd, or -1 if it has ended. */
     struct pollfd fds[1 + PROCESSES_MAX];
     pid_t pids[PROCESSES_MAX];
+    uint32_t births[PROCESSES_MAX]; /* Process ids are reused after a restart. */
     uint32_t count;
     uint64_t seen_now_ns;
     uint64_t progress_real_ns;
@@ -40,13 +41,15 @@ static void update_processes(struct supervisor *supervisor) {
     for (uint32_t i = 0; i < supervisor->count; i++) {
         struct pollfd *watched = &supervisor->fds[1 + i];
         pid_t pid = world->processes.items[i].pid;
-        bool is_new = pid != supervisor->pids[i];
+        uint32_t birth = world->processes.items[i].birth;
+        bool is_new = pid != supervisor->pids[i] || birth != supervisor->births[i];
         if (watched->fd >= 0 && (is_new || watched->revents != 0)) {
             close(watched->fd);
             watched->fd = -1;
         }
         if (!is_new) continue;
         supervisor->pids[i] = pid;
+        supervisor->births[i] = birth;
         *watched = (struct pollfd){.fd = (int)KERNEL(pidfd_open, pid, 0), .events = POLLIN};
     }
 }
@@ -54,8 +57,12 @@ static void update_processes(struct supervisor *supervisor) {
 /* The process that has the turn, if it has ended. */
 static struct process *ended_holder(const struct supervisor *supervisor) {
     pid_t pid = world->scheduler.running_pid;
-    for (uint32_t i = 0; i < supervisor->count; i++)
-        if (supervisor->pids[i] == pid && supervisor->fds[1 + i].fd < 0) return process_find(pid);
+    for (uint32_t i = 0; i < supervisor->count; i++) {
+        struct process *process = &world->processes.items[i];
+        if (supervisor->pids[i] == pid && supervisor->fds[1 + i].fd < 0 && process->pid == pid &&
+            process->birth == supervisor->births[i])
+            return process;
+    }
     return NULL;
 }
 
@@ -99,10 +106,13 @@ static void reap_orphans(void) {
 static void supervise(pid_t driver, uint64_t limit_ns, char *out_reason, size_t cap) {
     static struct supervisor supervisor = {.fds = {{.fd = FD_SUPERVISOR, .events = POLLIN}}};
     uint64_t began_ns = supervisor.progress_real_ns = real_ns();
+    uint32_t restart_count = 0;
     while (world->failure[0] == '\0') {
         eventfd_t count;
         (void)eventfd_read(FD_SUPERVISOR, &count);
         update_processes(&supervisor);
+        if (restart_count != world->restart_count) began_ns = real_ns();
+        restart_count = world->restart_count;
         struct process *ended = ended_holder(&supervisor);
         if (ended != NULL && ended->pid == driver) {
             snprintf(out_reason, cap, "the driver of the simulation has ended");
@@ -126,12 +136,18 @@ static void supervise(pid_t driver, uint64_t limit_ns, char *out_reason, size_t 
     snprintf(out_reason, cap, "%s", world->failure);
 }
 
-void world_supervise(pid_t driver, int limit_s, char *out_reason, size_t cap) {
+int world_supervise(pid_t driver, int limit_s, char *out_reason, size_t cap) {
     REQUIRE(getpid() == 1, "the supervisor is not in a pid namespace of its own");
     process_add(driver, NULL)->is_driver = true;
     scheduler_pass_turn();
     supervise(driver, (uint64_t)limit_s * SECOND, out_reason, cap);
+    int status = -1;
+    if (waitpid(driver, &status, WNOHANG) == 0) {
+        kill(driver, SIGUSR2); // It prints its stacks.
+        (void)poll(NULL, 0, STACKS_MS);
+    }
     kill(-1, SIGKILL);
     while (waitpid(-1, NULL, 0) > 0) {
     }
+    return status == 0;
 }

@@ -7,13 +7,14 @@
 #include <string.h>
 #include <sys/mman.h>
 
+#include "tests/world/library/counter.h"
 #include "tests/world/library/machine.h"
 #include "tests/world/library/world.h"
 
 #define STATM "/proc/self/statm"
 #define CGROUP "/sys/fs/cgroup"
 
-enum { TEXT_CAP = 256, FILE_PAGES = 2000 };
+enum { TEXT_CAP = 256, FILE_PAGES = 2000, RANDOM_BYTES = 4096 };
 
 static uint64_t anonymous_pages(int statm) {
     char text[TEXT_CAP] = "";
@@ -80,6 +81,11 @@ static int open_text(const void *text, size_t len, int flags) {
 }
 
 bool system_files_open(const char *path, int flags, int *out_fd) {
+    if (counter_is_emulated && strstr(path, "/current_clocksource") != NULL) {
+        const char *source = machine->is_counter_unstable ? "hpet\n" : "tsc\n";
+        *out_fd = open_text(source, strlen(source), flags);
+        return true;
+    }
     if (!is_simulated() || !(starts_with(path, "/proc/self/") || starts_with(path, "/sys/")))
         return false;
     if (strcmp(path, STATM) == 0) {
@@ -95,6 +101,11 @@ bool system_files_open(const char *path, int flags, int *out_fd) {
 
 EXPORT FILE *fopen(const char *path, const char *mode) {
     int fd;
+    if (path != NULL && strcmp(path, "/dev/urandom") == 0 && is_simulated()) {
+        char bytes[RANDOM_BYTES];
+        world_fill_random(bytes, sizeof(bytes));
+        return fdopen(open_text(bytes, sizeof(bytes), O_CLOEXEC), mode);
+    }
     // stdio would close the descriptor of statm unseen.
     if (path == NULL || strcmp(path, STATM) == 0 || !system_files_open(path, O_CLOEXEC, &fd))
         return REAL(fopen)(path, mode);

@@ -10,6 +10,7 @@
 #include <sys/random.h>
 
 #include "tests/world/library/clock.h"
+#include "tests/world/library/restrictions.h"
 #include "tests/world/library/world.h"
 
 #define LOCK_NS 50
@@ -40,6 +41,7 @@ static void *run_thread(void *argument) {
 
 EXPORT int pthread_create(pthread_t *out_thread, const pthread_attr_t *attributes,
                           void *(*start)(void *), void *argument) {
+    if (!restrictions_allow_thread()) return EAGAIN;
     if (!is_simulated()) return REAL(pthread_create)(out_thread, attributes, start, argument);
     if (!has_exit_key) has_exit_key = pthread_key_create(&exit_key, on_thread_exit) == 0;
     scheduler_pin();

@@ -31,8 +31,9 @@ uint64_t world_draw(uint64_t bound) {
 }
 
 void world_fill_random(void *out, size_t len) {
+    uint64_t *state = current_task->process->is_driver ? &world->driver_entropy : &world->entropy;
     for (size_t at = 0; at < len; at += sizeof(uint64_t)) {
-        uint64_t word = next_random(&world->entropy);
+        uint64_t word = next_random(state);
         memcpy((char *)out + at, &word, smaller(sizeof(word), len - at));
     }
 }

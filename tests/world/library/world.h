@@ -15,7 +15,7 @@
 #include "tests/world/library/sockets.h"
 #include "tests/world/library/tcp.h"
 
-/* Every process inherits these descriptors, and can't close them. */
+/* Every process inherits these descriptors, and can't close or replace them. */
 enum reserved_fd {
     FD_WORLD = 1020,  /* The shared memory. */
     FD_KERNEL_EVENTS, /* An epoll instance with the real descriptors that threads have waited for. */
@@ -30,9 +30,11 @@ enum reserved_fd {
 struct world {
     uint64_t now_ns; /* The monotonic clock. */
     uint64_t began_ns;
-    uint64_t choices; /* The state of the generator for the simulation's own decisions. */
-    uint64_t entropy; /* The state of the generator for getrandom. */
+    uint64_t choices;        /* The state of the generator for the simulation's own decisions. */
+    uint64_t entropy;        /* The state of the generator for getrandom. */
+    uint64_t driver_entropy; /* Python takes some whenever it first imports certain modules. */
     uint64_t digest;
+    _Atomic uint32_t restart_count;
     bool is_traced;
     dev_t device;        /* Of the simulation's file system. */
     time_t real_began_s; /* On the real wall clock. */
