@@ -10,6 +10,7 @@ from gate import Gate
 from harness import DUNLIN_CLI, REDIS_CLI, REDIS_SERVER, Cluster, wait_for
 from json_lines import read_lines
 from resp import slot_of
+from world.machine import Machine
 
 
 def start(lab, count, binary=None):
@@ -92,40 +93,16 @@ def test_ensure_waits_for_nodes_that_start_later(lab):
 
 
 # The name `pods` has as many addresses as the variable says.
-NAMES = r'''
-#define _GNU_SOURCE
-#include <dlfcn.h>
-#include <netdb.h>
-#include <stdio.h>
-#include <stdlib.h>
-#include <string.h>
-typedef int lookup(const char *, const char *, const struct addrinfo *, struct addrinfo **);
-int getaddrinfo(const char *name, const char *port, const struct addrinfo *hints, struct addrinfo **found) {
-    lookup *real = (lookup *)dlsym(RTLD_NEXT, "getaddrinfo");
-    if (name == NULL || strcmp(name, "pods") != 0) return real(name, port, hints, found);
-    struct addrinfo **end = found;
-    for (int i = atoi(getenv("PODS")); i > 0; i--) {
-        char text[16];
-        snprintf(text, sizeof(text), "127.0.0.%d", i + 1);
-        if (real(text, port, hints, end) != 0) return EAI_NONAME;
-        while (*end != NULL) end = &(*end)->ai_next;
-    }
-    return 0;
-}
-'''
-
-
-@pytest.mark.skipif(shutil.which('cc') is None, reason='no C compiler to make the name server with')
 def test_ensure_finds_the_nodes_behind_one_name(lab):
     """As the pods behind a headless service: each has the same port and an address of its own."""
-    library, port = os.path.join(lab.folder, 'names.so'), lab.ports.take()
-    subprocess.run(['cc', '-shared', '-fPIC', '-x', 'c', '-o', library, '-', '-ldl'], input=NAMES, text=True, check=True,
-                   timeout=60)
+    port = lab.ports.take()
     for i in range(3):
         address = '127.0.0.%d' % (i + 2)
         node = lab.cluster_node({'bind': address, 'cluster-announce-ip': address}, port=port, name='pod-%d' % i, start=False)
         node.spawn(node.conf_path)
-    environment = {**os.environ, 'LD_PRELOAD': library, 'PODS': '3', 'ASAN_OPTIONS': 'verify_asan_link_order=0'}
+    machine = Machine(lab.folder)
+    machine.set_names({'pods': ['127.0.0.4', '127.0.0.3', '127.0.0.2']})
+    environment = machine.environment
     for _ in range(2):
         done = subprocess.run([DUNLIN_CLI, '--cluster', 'ensure', 'pods:%d' % port], env=environment, capture_output=True,
                               text=True, timeout=90)

@@ -1,4 +1,5 @@
 """A query that fails is never read as zero, as "none" or as "fine"."""
+import errno
 import os
 import pathlib
 import subprocess
@@ -8,24 +9,10 @@ import pytest
 
 from harness import DUNLIN_CLI, run, slots_picture, wait_for
 from resp import slot_of
+from world.machine import Call, Machine
 
 CALM = {'cluster-node-timeout': 15000}
 SLOT = slot_of('b')
-
-# Imitates NFS, which refuses an exclusive lock on a file that is open for reading, and may have no locks at all.
-FLOCK = r'''
-#include <errno.h>
-#include <fcntl.h>
-#include <sys/file.h>
-#include <sys/syscall.h>
-#include <unistd.h>
-int flock(int fd, int kind) {
-    if (ERROR == EBADF && !((kind & LOCK_EX) && (fcntl(fd, F_GETFL) & O_ACCMODE) == O_RDONLY))
-        return syscall(SYS_flock, fd, kind);
-    errno = ERROR;
-    return -1;
-}
-'''
 
 
 def tool(*words, status, env=None):
@@ -100,10 +87,13 @@ def test_add_node_fails_if_the_node_never_joins(lab, pair):
 
 @pytest.mark.parametrize('error', ['EBADF', 'ENOLCK'])
 def test_a_run_resumes_on_nfs_and_after_a_step_of_the_clock(lab, pair, error):
+    """NFS refuses an exclusive lock on a file that is open for reading (EBADF), and may have no locks at all (ENOLCK)."""
     source, target = pair
-    library, state = os.path.join(lab.folder, 'nfs.so'), pathlib.Path(lab.folder, 'state')
-    run('cc', '-shared', '-fPIC', f'-DERROR={error}', '-x', 'c', '-o', library, '-', stdin=FLOCK)
-    env = {'LD_PRELOAD': library, 'ASAN_OPTIONS': 'verify_asan_link_order=0'}
+    machine, state = Machine(lab.folder), pathlib.Path(lab.folder, 'state')
+    machine.state.has_nfs_locks = True
+    if error == 'ENOLCK':
+        machine.add_disk_rule(Call.LOCK, '/*', error=errno.ENOLCK)
+    env = machine.variables
 
     def interrupt(count):
         """The window opens in twelve hours, so the run writes its journal and moves nothing."""

@@ -1,31 +1,14 @@
 """Clusters over IPv6, and seeds with addresses of both families."""
-import os
 import pathlib
-import subprocess
 
 import pytest
 
 from harness import DUNLIN_CLI, run, wait_for
 from resp import Connection, ReplyError
 from tls_mode import PLAIN
+from world.machine import Machine
 
 KEY = '3560'  # Its slot is 0.
-
-# The name dual.test has the addresses ::1 and 127.0.0.1.
-DUAL_STACK = r'''
-#define _GNU_SOURCE
-#include <dlfcn.h>
-#include <netdb.h>
-#include <string.h>
-typedef int lookup(const char *, const char *, const struct addrinfo *, struct addrinfo **);
-int getaddrinfo(const char *name, const char *port, const struct addrinfo *hints, struct addrinfo **found) {
-    lookup *real = (lookup *)dlsym(RTLD_NEXT, "getaddrinfo");
-    struct addrinfo stream = {.ai_socktype = SOCK_STREAM};
-    if (name == NULL || strcmp(name, "dual.test") != 0) return real(name, port, hints, found);
-    int error = real("::1", port, &stream, found);
-    return error != 0 ? error : real("127.0.0.1", port, &stream, &(*found)->ai_next);
-}
-'''
 
 
 def call(node, *words, host='::1'):
@@ -86,15 +69,14 @@ def test_a_cluster_lives_on_ipv6_alone(lab):
 
 @pytest.mark.parametrize('bind', ['127.0.0.1', '::1', '127.0.0.1 ::1'])
 def test_a_seed_with_both_families_forms_a_cluster_on_one(lab, bind):
-    library, host = os.path.join(lab.folder, 'dual.so'), bind.split()[0]
-    subprocess.run(['cc', '-shared', '-fPIC', '-x', 'c', '-o', library, '-', '-ldl'], input=DUAL_STACK.encode(),
-                   check=True, timeout=60)
+    machine, host = Machine(lab.folder), bind.split()[0]
+    machine.set_names({'dual.test': ['::1', '127.0.0.1']})
     ports = [lab.ports.take() for _ in range(3)]
     options = {**PLAIN, 'bind': bind, 'cluster-seeds': ' '.join('dual.test:%d' % port for port in ports),
                'cluster-bootstrap-expect': 3, 'cluster-bootstrap-replicas': 0}
     nodes = [lab.cluster_node(options, port=port, start=False) for port in ports]
     for node in nodes:
-        start(node, host, {**os.environ, 'LD_PRELOAD': library, 'ASAN_OPTIONS': 'verify_asan_link_order=0'})
+        start(node, host, machine.environment)
     wait_ok(nodes, host)
     for node in nodes:
         assert {row[2][0].decode() for row in call(node, 'CLUSTER', 'SLOTS', host=host)} == {host}

@@ -1,8 +1,5 @@
 """A name server that does not answer delays only those who need the name."""
 import glob
-import os
-import shutil
-import subprocess
 import time
 
 import pytest
@@ -10,37 +7,16 @@ import pytest
 from harness import Cluster, wait_for
 from resp import ReplyError, encode
 from test_sentinel import AT_ONCE, NAME, add_sentinel
-
-# Names that end in .silent are 127.0.0.1; while the file exists they are not found, after 3 s.
-SOURCE = r'''
-#define _GNU_SOURCE
-#include <dlfcn.h>
-#include <netdb.h>
-#include <stdlib.h>
-#include <string.h>
-#include <unistd.h>
-typedef int lookup(const char *, const char *, const struct addrinfo *, struct addrinfo **);
-int getaddrinfo(const char *name, const char *port, const struct addrinfo *hints, struct addrinfo **found) {
-    lookup *real = (lookup *)dlsym(RTLD_NEXT, "getaddrinfo");
-    const char *end = name != NULL ? strstr(name, ".silent") : NULL;
-    if (end == NULL || end[7] != 0) return real(name, port, hints, found);
-    if (access(getenv("SILENT_WHILE"), F_OK) != 0) return real("127.0.0.1", port, hints, found);
-    for (int i = 0; i < 3000 && access(getenv("SILENT_WHILE"), F_OK) == 0; i++) usleep(100000);
-    return EAI_AGAIN;
-}
-'''
+from world.machine import Machine
 
 
 class NameServer:
+    """Names that end in .silent are 127.0.0.1. While it is silent, their lookups hang, and then fail."""
+
     def __init__(self, folder):
-        self.flag = os.path.join(folder, 'silent')
-        library = os.path.join(folder, 'names.so')
-        source = os.path.join(folder, 'names.c')
-        with open(source, 'w') as out:
-            out.write(SOURCE)
-        subprocess.run(['cc', '-shared', '-fPIC', '-o', library, source, '-ldl'], check=True, timeout=60)
-        self.environment = {**os.environ, 'LD_PRELOAD': library, 'SILENT_WHILE': self.flag,
-                            'ASAN_OPTIONS': 'verify_asan_link_order=0'}
+        self.machine = Machine(folder)
+        self.machine.set_names({'*.silent': ['127.0.0.1']})
+        self.environment = self.machine.environment
 
     def start(self, node):
         node.spawn(node.conf_path, env=self.environment)
@@ -48,13 +24,11 @@ class NameServer:
         return node
 
     def fall_silent(self):
-        open(self.flag, 'w').close()
+        self.machine.silence_resolver()
 
 
 @pytest.fixture
 def names(lab):
-    if shutil.which('cc') is None:
-        pytest.skip('no C compiler to make the name server with')
     return NameServer(lab.folder)
 
 
@@ -113,7 +87,7 @@ def test_a_primary_is_found_by_its_name_when_the_name_server_is_back(lab, names)
     names.fall_silent()
     replica.call('REPLICAOF', 'primary.silent', primary.port)
     keep_asking(replica, 1.5, 'PING')
-    os.unlink(names.flag)
+    names.machine.silence_resolver(False)
     wait_for(lambda: replica.call('GET', 'key') == b'value', 'it follows')
 
 

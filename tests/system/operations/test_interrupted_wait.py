@@ -1,23 +1,13 @@
 """A stop signal, or a debugger that attaches, interrupts the wait of each event loop."""
-import preload
+import errno
 
-# POSIX allows a function to change errno when it succeeds. Sanitizers and preloaded profilers do so.
-CHANGES_ERRNO = r'''
-#define _GNU_SOURCE
-#include <dlfcn.h>
-#include <errno.h>
-int pthread_mutex_trylock(void *mutex) {
-    int (*real)(void *) = dlsym(RTLD_NEXT, "pthread_mutex_trylock");
-    int status = real(mutex);
-    errno = ENOENT;
-    return status;
-}
-'''
+import pytest
 
 
-def test_a_server_continues_although_a_library_changes_errno(lab, tmp_path, monkeypatch):
-    monkeypatch.setenv('LD_PRELOAD', preload.build(str(tmp_path / 'errno.so'), CHANGES_ERRNO))
-    monkeypatch.setenv('ASAN_OPTIONS', 'verify_asan_link_order=0', prepend=':')
+@pytest.mark.real_kernel('a simulated stop signal interrupts no system call')
+def test_a_server_continues_although_a_library_changes_errno(machine, lab):
+    """POSIX allows a function to change errno when it succeeds. Sanitizers and preloaded profilers do so."""
+    machine.state.errno_after_trylock = errno.ENOENT
     node = lab.node(workers=2)
     for count in range(1, 6):
         node.pause()

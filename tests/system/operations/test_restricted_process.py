@@ -2,6 +2,7 @@
 operations, a wall clock that is set."""
 import contextlib
 import ctypes
+import errno
 import os
 import re
 import struct
@@ -13,6 +14,7 @@ import tls_files
 import tls_mode
 from harness import DUNLIN_CLI, StartFailed, built, die_with_parent, is_stand_in, wait_for
 from resp import Connection, ReplyError
+from world.machine import Call, Machine
 
 pytestmark = pytest.mark.skipif(is_stand_in(), reason='promises of Dunlin')
 
@@ -76,6 +78,7 @@ FILTERS = {
     'unit-without-io_uring': dict.fromkeys(UNIT_FORBIDS + IO_URING, KILL),
     'container': {**dict.fromkeys(CONTAINER_FORBIDS, EPERM), 'clone3': ENOSYS},
 }
+filtered = pytest.mark.real_kernel('a simulation replaces system calls that the filter has to see')
 
 
 def seccomp(answers):
@@ -98,12 +101,14 @@ def seccomp(answers):
     return install
 
 
+@filtered
 def test_a_server_without_getrandom_still_gets_random_ids(lab):
     install = seccomp({'getrandom': ENOSYS})
     nodes = [start(lab.node(tls_mode.PLAIN, start=False), prepare=install) for _ in range(2)]  # OpenSSL needs getrandom.
     assert len({node.info('server')['run_id'] for node in nodes}) == 2
 
 
+@filtered
 def test_the_programs_run_on_a_kernel_without_epoll_pwait2_and_io_uring(lab):
     install = seccomp(dict.fromkeys(['epoll_pwait2', *IO_URING], ENOSYS))
     node = start(lab.node({**tls_mode.PLAIN, 'io-uring': 'auto'}, start=False), prepare=install)
@@ -113,6 +118,7 @@ def test_the_programs_run_on_a_kernel_without_epoll_pwait2_and_io_uring(lab):
     assert node.call('GET', 'n') == b'101'
 
 
+@filtered
 @pytest.mark.parametrize('name', FILTERS)
 def test_a_filtered_server_does_all_of_its_work(lab, name):
     install = seccomp(FILTERS[name])
@@ -140,6 +146,7 @@ def test_a_filtered_server_does_all_of_its_work(lab, name):
     assert replica.stop() == 0 and primary.stop() == 0
 
 
+@filtered
 def test_a_socket_group_that_the_filter_forbids_is_refused_with_the_reason(lab):
     node = lab.node({'unixsocket': 'socket', 'unixsocketgroup': 'daemon'}, start=False)
     with pytest.raises(StartFailed, match='SystemCallFilter=@chown'):
@@ -149,71 +156,12 @@ def test_a_socket_group_that_the_filter_forbids_is_refused_with_the_reason(lab):
 
 # -- a C library that has less to give --
 
-LIBRARY = r"""
-#define _GNU_SOURCE
-#include <dlfcn.h>
-#include <errno.h>
-#include <fcntl.h>
-#include <pthread.h>
-#include <sys/stat.h>
-#include <sys/syscall.h>
-#include <time.h>
-#include <unistd.h>
-
-/* While the file `threads` exists, each of its bytes is good for one thread. */
-int pthread_create(pthread_t *thread, const pthread_attr_t *how, void *(*run)(void *), void *arg) {
-    int (*real)(pthread_t *, const pthread_attr_t *, void *(*)(void *), void *) = dlsym(RTLD_NEXT, "pthread_create");
-    struct stat left;
-    if (stat("threads", &left) == 0 && (left.st_size == 0 || truncate("threads", left.st_size - 1) != 0)) return EAGAIN;
-    return real(thread, how, run, arg);
-}
-
-#ifdef POOR_FILE_SYSTEM
-static int refuse(int error) { errno = error; return -1; }
-int fsync(int file) {
-    struct stat status;
-    return fstat(file, &status) == 0 && S_ISDIR(status.st_mode) ? refuse(EINVAL) : syscall(SYS_fsync, file);
-}
-int flock(int file, int how) { return refuse(ENOLCK); }
-int fchmod(int file, mode_t mode) { return refuse(ENOTSUP); }
-int linkat(int from, const char *name, int to, const char *second, int flags) { return refuse(EPERM); }
-#endif
-
-#ifdef WALL_CLOCK
-/* While the file `later` exists, the wall clock is a day ahead. */
-int clock_gettime(clockid_t clock, struct timespec *out) {
-    int result = syscall(SYS_clock_gettime, clock, out);
-    if (clock == CLOCK_REALTIME && access("later", F_OK) == 0) out->tv_sec += 86400;
-    return result;
-}
-#endif
-"""
-
-
-def preloading(lab, *flags):
-    path = os.path.join(lab.folder, 'library.so')
-    subprocess.run(['cc', '-shared', '-fPIC', *flags, '-x', 'c', '-o', path, '-'], input=LIBRARY, text=True, check=True,
-                   timeout=60)
-    return {**os.environ, 'LD_PRELOAD': path, 'ASAN_OPTIONS': 'verify_asan_link_order=0'}
-
-
-def allow_threads(node, count):
-    """None: any number."""
-    path = os.path.join(node.folder, 'threads')
-    if count is None:
-        os.unlink(path)
-    else:
-        with open(path, 'wb') as file:
-            file.write(bytes(count))
-
-
-def test_a_start_without_enough_threads_names_the_cause(lab):
-    env = preloading(lab)
+def test_a_start_without_enough_threads_names_the_cause(machine, lab):
     for count in range(40):
         node = lab.cluster_node({'appendonly': 'yes', 'metrics-port': lab.ports.take(), **with_tls(lab)}, workers=2, start=False)
-        allow_threads(node, count)
+        machine.limit_threads(count)
         with contextlib.suppress(StartFailed):
-            start(node, env)
+            start(node)
             break
         assert node.process.wait(60) == 1
         assert "Can't start the thread '" in node.log_text()
@@ -221,53 +169,58 @@ def test_a_start_without_enough_threads_names_the_cause(lab):
 
 
 @pytest.mark.parametrize('left', [0, 1, 2])
-def test_background_work_without_threads_fails_and_the_server_goes_on(lab, left):
-    node = start(lab.node({'save': '3600 1', **with_tls(lab)}, start=False), preloading(lab))
+def test_background_work_without_threads_fails_and_the_server_goes_on(machine, lab, left):
+    node = start(lab.node({'save': '3600 1', **with_tls(lab)}, start=False))
     node.call('SET', 'k', 'v')
-    allow_threads(node, left)
+    machine.limit_threads(left)
     assert finish(node, 'BGSAVE') == (left == 2)
-    allow_threads(node, left)
+    machine.limit_threads(left)
     assert not finish(node, 'BGREWRITEAOF')
     for change in [('appendonly', 'yes'), ('metrics-port', lab.ports.take())]:
-        allow_threads(node, left if change[0] == 'appendonly' else left % 2)
+        machine.limit_threads(left if change[0] == 'appendonly' else left % 2)
         with pytest.raises(ReplyError):
             node.call('CONFIG', 'SET', *change)
-    allow_threads(node, left)
+    machine.limit_threads(left)
     assert node.call('SET', 'k', 'w') == b'OK' and node.call('SAVE') == b'OK'
     with Encrypted(node.options['tls-port']) as client:
         assert client.call('GET', 'k') == b'w'
     assert "Can't start the thread '" in node.log_text()
-    allow_threads(node, None)
+    machine.limit_threads(None)
     assert finish(node, 'BGSAVE') and finish(node, 'BGREWRITEAOF')
     assert not [name for _, _, names in os.walk(node.folder) for name in names if name.startswith('temp-')]
     assert node.stop() == 0
 
 
-def test_a_save_point_without_a_thread_is_a_failed_save(lab):
-    node = start(lab.node({'save': '1 1'}, start=False), preloading(lab))
-    allow_threads(node, 0)
+def test_a_save_point_without_a_thread_is_a_failed_save(machine, lab):
+    node = start(lab.node({'save': '1 1'}, start=False))
+    machine.limit_threads(0)
     node.call('SET', 'k', 'v')
     wait_for(lambda: persistence(node, 'rdb_last_bgsave_status') == 'err', 'the save fails')
     assert node.stop() == 0
+    machine.limit_threads(None)
     assert node.start().call('GET', 'k') == b'v'
 
 
 @pytest.mark.parametrize('short, host', [('primary', '127.0.0.1'), ('replica', '127.0.0.1'), ('replica', 'localhost')])
 def test_a_synchronisation_waits_for_its_threads(lab, short, host):
-    env = preloading(lab)
-    primary, replica = (start(lab.node({'repl-diskless-sync-delay': 0}, start=False), env) for _ in range(2))
+    machine = Machine(lab.folder)
+    primary, replica = (start(lab.node({'repl-diskless-sync-delay': 0}, start=False),
+                              machine.environment if role == short else None) for role in ('primary', 'replica'))
     node = primary if short == 'primary' else replica
     primary.call('SET', 'k', 'v')
-    allow_threads(node, 0)
+    machine.limit_threads(0)
     replica.call('REPLICAOF', host, primary.port)
     wait_for(lambda: re.search("Can't start (a|the) thread", node.log_text()), 'a thread is missing')
-    allow_threads(node, None)
+    machine.limit_threads(None)
     wait_for(lambda: replica.info('replication')['master_link_status'] == 'up', 'the replica has the data')
     assert replica.call('GET', 'k') == b'v'
 
 
 def test_a_file_system_without_folder_fsync_locks_links_and_modes(lab):
-    env = preloading(lab, '-DPOOR_FILE_SYSTEM')
+    machine = Machine(lab.folder)
+    errors = {Call.SYNC_FOLDER: errno.EINVAL, Call.LOCK: errno.ENOLCK, Call.CHMOD: errno.ENOTSUP, Call.LINK: errno.EPERM}
+    rules = {call: machine.add_disk_rule(call, '/*', error=error) for call, error in errors.items()}
+    env = machine.environment
     node = start(lab.cluster_node({'repl-diskless-sync-delay': 0}, start=False), env)
     node.call('CLUSTER', 'ADDSLOTSRANGE', 0, 16383)
     wait_for(lambda: node.cluster_info()['cluster_state'] == 'ok', 'it serves')
@@ -282,12 +235,13 @@ def test_a_file_system_without_folder_fsync_locks_links_and_modes(lab):
     start(node, env)
     wait_for(lambda: node.cluster_info()['cluster_state'] == 'ok', 'it serves again')
     assert node.call('GET', 'k') == b'w'
+    assert all(rules[call].begun for call in (Call.SYNC_FOLDER, Call.LOCK, Call.CHMOD))
 
 
-def test_setting_the_wall_clock_moves_no_wait_and_no_save_point(lab):
-    node = start(lab.node({'save': '3600 1', 'rdb-key-save-delay': 300000}, start=False), preloading(lab, '-DWALL_CLOCK'))
+def test_setting_the_wall_clock_moves_no_wait_and_no_save_point(machine, lab):
+    node = start(lab.node({'save': '3600 1', 'rdb-key-save-delay': 300000}, start=False))
     node.call('SET', 'k', 'v')
-    open(os.path.join(node.folder, 'later'), 'w').close()
+    machine.set_wall_clock(86400)
     assert node.call('BLPOP', 'nothing', 0.5) is None  # Several periods of the cron.
     assert persistence(node, 'rdb_saves') == '0'
     assert finish(node, 'BGSAVE')

@@ -1,13 +1,12 @@
 """Hello messages from users who may only publish, and sentinels with passwords that must still find each other."""
 import contextlib
 import hmac
-import os
 import socket
 
 import pytest
 
 import tls_mode
-from harness import DUNLIN_SERVER, REDIS_SERVER, run, wait_for
+from harness import DUNLIN_SERVER, REDIS_SERVER, wait_for
 from test_sentinel import AT_ONCE, NAME, add_sentinel, sees_replica, wait_switched, watch
 
 CHANNEL = '__sentinel__:hello'
@@ -95,23 +94,9 @@ def test_a_failover_by_a_sentinel_that_can_prove_nothing_is_followed(lab, is_pla
     assert "can't publish at this one" in sentinel.log_text() and '+convert-to-slave' not in sentinel.log_text()
 
 
-# As the FIPS provider of Ubuntu 22.04 does, it refuses keys of fewer than 14 bytes.
-STRICT_HMAC = r'''
-#define _GNU_SOURCE
-#include <dlfcn.h>
-#include <stddef.h>
-void *HMAC(void *digest, void *key, int key_len, void *text, size_t len, void *out, void *out_len) {
-    __typeof__(HMAC) *real = dlsym(RTLD_NEXT, "HMAC");
-    return key_len < 14 ? NULL : real(digest, key, key_len, text, len, out, out_len);
-}
-'''
-
-
-def test_a_short_password_signs_where_short_keys_are_refused(lab, tmp_path, monkeypatch):
-    run('cc', '-shared', '-fPIC', '-x', 'c', '-o', tmp_path / 'fips.so', '-', stdin=STRICT_HMAC)
+def test_a_short_password_signs_where_short_keys_are_refused(machine, lab):
+    machine.state.hmac_key_bytes_min = 14  # As with the FIPS provider of Ubuntu 22.04.
     primary = lab.node()
-    monkeypatch.setenv('LD_PRELOAD', str(tmp_path / 'fips.so'))
-    monkeypatch.setenv('ASAN_OPTIONS', os.environ.get('ASAN_OPTIONS', '') + ':verify_asan_link_order=0')
     with primary.connect() as listener:
         listener.call('SUBSCRIBE', CHANNEL)
         add_sentinel(lab, watch(primary) + ['sentinel-pass short']).start()

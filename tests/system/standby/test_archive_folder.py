@@ -1,11 +1,12 @@
 """The lock of an archive's folder."""
+import errno
 import fcntl
 import os
 
 import pytest
 
-import harness
 from archiving import Archive
+from world.machine import Call, Machine
 
 
 @pytest.mark.parametrize('locked', ['archiver.lock', '.'], ids=['from another host', 'by release 0.6'])
@@ -24,9 +25,7 @@ def test_a_locked_folder_is_refused(lab, locked):
 
 
 def test_a_file_system_without_locks_gets_a_warning(lab):
-    library = os.path.join(lab.folder, 'no_locks.so')
-    harness.run('cc', '-shared', '-fPIC', '-x', 'c', '-o', library, '-',
-                stdin='#include <errno.h>\nint flock(int file, int how) { errno = ENOLCK; return -1; }')
-    env = {**os.environ, 'LD_PRELOAD': library, 'ASAN_OPTIONS': 'verify_asan_link_order=0'}
-    with Archive(lab, lab.node(), env=env) as archive:
+    machine = Machine(lab.folder)
+    machine.add_disk_rule(Call.LOCK, '/*', error=errno.ENOLCK)
+    with Archive(lab, lab.node(), env=machine.environment) as archive:
         assert "Can't lock" in archive.log.read_text()

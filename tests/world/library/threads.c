@@ -41,7 +41,10 @@ static void *run_thread(void *argument) {
 
 EXPORT int pthread_create(pthread_t *out_thread, const pthread_attr_t *attributes,
                           void *(*start)(void *), void *argument) {
-    if (!restrictions_allow_thread()) return EAGAIN;
+    if (!restrictions_allow_thread()) {
+        if (is_simulated()) scheduler_point(THREAD_NS); // The allocator tries again at once.
+        return EAGAIN;
+    }
     if (!is_simulated()) return REAL(pthread_create)(out_thread, attributes, start, argument);
     if (!has_exit_key) has_exit_key = pthread_key_create(&exit_key, on_thread_exit) == 0;
     scheduler_pin();
