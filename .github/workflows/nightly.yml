@@ -25,3 +25,22 @@ jobs:
           path: |
             build-logs
             build-fuzz/crashes
+
+  simulation:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 180
+    container:
+      image: debian:12
+      # A simulation creates namespaces.
+      options: --privileged --init
+    steps:
+      - run: apt-get update -q && apt-get install -q -y git && git config --global --add safe.directory "$GITHUB_WORKSPACE"
+      - uses: actions/checkout@v5
+      - run: DUNLIN_SEED=$GITHUB_RUN_ID scripts/test system
+      - run: scripts/check-deep search
+        if: ${{ !cancelled() }}
+      - uses: actions/upload-artifact@v6
+        if: failure()
+        with:
+          name: simulation
+          path: build-logs

@@ -6,7 +6,6 @@ import os
 import pathlib
 import random
 import shutil
-import subprocess
 import sys
 from collections.abc import Callable, Iterator, Sequence
 
@@ -75,7 +74,7 @@ ARCHIVE_MOMENTS = 100
 ROUTINE_DOCUMENTS = 300000
 ROUTINE_CONFIRMED_DOCUMENTS = 10000
 STANDBY_ROUNDS = 200
-SOAK_RUNS = 3
+SEARCH_SECONDS = 3600
 STRESS_SECONDS = 300
 KEYS_SECONDS = 60
 FUZZ_SECONDS = 60
@@ -238,30 +237,9 @@ def system(stage: Stage) -> None:
         stage.pytest(PLAIN, ['tests/system', *OWN_STAGES, *others, '-m', 'deep'], usual.SYSTEM_JOBS)
 
 
-@contextlib.contextmanager
-def overloaded_machine() -> Iterator[None]:
-    """Keeps a busy process for each core. They end with this process at the latest."""
-    spin = f'import os\nwhile os.getppid() == {os.getpid()}: pass'
-    processes = [subprocess.Popen([sys.executable, '-c', spin]) for _ in range(CORES)]
-    try:
-        yield
-    finally:
-        for process in processes:
-            process.kill()
-            process.wait()
-
-
-def soak(stage: Stage) -> None:
-    """Repeats the system tests with new seeds and stalled threads. It ends after the first run that has a failure."""
-    if not stage.build(PLAIN, *PROGRAMS):
-        return
-    with overloaded_machine():
-        for _ in range(int(os.environ.get('DUNLIN_SOAK_RUNS', SOAK_RUNS))):
-            seed = str(random.randrange(2, 1 << 31))
-            print(f'deep-soak: a run with DUNLIN_STALLS=1 DUNLIN_SEED={seed}', flush=True)
-            stage.pytest(PLAIN, ['tests/system', *usual.NOT_DEEP], usual.SYSTEM_JOBS, DUNLIN_STALLS='1', DUNLIN_SEED=seed)
-            if stage.result.failures:
-                break
+def search(stage: Stage) -> None:
+    seconds = os.environ.get('DUNLIN_SEARCH_SECONDS', str(SEARCH_SECONDS))
+    usual.run_search(stage, '--seconds', seconds, '--jobs', str(CORES))
 
 
 def forwarding(stage: Stage) -> None:
@@ -448,4 +426,4 @@ STAGES: dict[str, Callable[[Stage], None]] = {
     'system': system, 'forwarding': forwarding, 'tls': tls, 'compression': compression, 'tsan': tsan,
     'packages': packages, 'systemd': systemd, 'monitoring': monitoring, 'kubernetes': kubernetes, 'peers': peers, 'arm': arm,
     'portable': portable, 'debian13': debian13, 'clang': clang, 'metadata-log': metadata_log, 'routine': routine,
-    'speed': speed, 'coverage': coverage, 'soak': soak}
+    'speed': speed, 'coverage': coverage, 'search': search}

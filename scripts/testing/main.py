@@ -63,6 +63,8 @@ def main(program: str, names: list[str]) -> int:
     os.chdir(ROOT)
     is_deep, started = program == 'check-deep', time.monotonic()
     known = deep.STAGES if is_deep else {**usual.STAGES, **usual.AREAS}
+    if is_deep and (built := run_stage('build', usual.build_library)).failures:
+        return report([built], time.monotonic() - started, float('inf'))
     if is_deep and names == ['release']:
         return report(release.run(), time.monotonic() - started, release.BUDGET_S)
     if is_deep and names == ['ci']:

@@ -138,12 +138,15 @@ class Stage:
                 self.result.read_meson(report)
 
     def pytest(self, build: Build, selection: Sequence[str], jobs: int = 0, **environment: str) -> None:
+        """The tests run on the real kernel unless `environment` has DUNLIN_SIMULATE=yes."""
         report = LOGS / f'{self.result.stage}.xml'
-        environment = {'DUNLIN_BUILD': build.folder, 'PYTHONDONTWRITEBYTECODE': '', **environment}
+        environment = {'DUNLIN_BUILD': build.folder, 'PYTHONDONTWRITEBYTECODE': '', 'DUNLIN_SIMULATE': 'no', **environment}
+        is_simulated = environment['DUNLIN_SIMULATE'] == 'yes'
+        distribution = ['-n', str(jobs), '--dist', 'loadfile' if is_simulated else 'loadgroup'] if jobs else []
         if jobs:  # Compiles the tests once; otherwise every job does.
             self.run(*PYTEST, '-qq', '--collect-only', *selection, **environment)
-        with self.reported(report, *PYTEST, '--durations', '20', '--junitxml', str(report),
-                           *(['-n', str(jobs), '--dist', 'loadgroup'] if jobs else []), *selection, **environment) as exists:
+        with self.reported(report, *PYTEST, '--durations', '20', '--junitxml', str(report), *distribution, *selection,
+                           **environment) as exists:
             if exists:
                 self.result.read_pytest(report)
 

@@ -1,22 +1,34 @@
 """The stages of scripts/test. Their work is fixed, so a slower suite shows as a longer time."""
 import functools
+import os
 import sys
 from collections.abc import Callable
 
 import areas
 from areas import system_files
-from stage import CORES, Build, Stage
+from results import ROOT
+from stage import CORES, PYTEST, Build, Stage
 
 LINES_ONLY = '-Dc_args=-g1'  # All that a stack trace needs, and faster to compile.
 PLAIN = Build('build-test', ('-Dunit-tests=enabled', '-Dwerror=true', LINES_ONLY, '-Doptimization=1'))
+# In a simulation, the computation of these programs takes virtual time.
+METERED = Build('build-world', ('-Dunit-tests=disabled', '-Doptimization=1', f'{LINES_ONLY} -fsanitize-coverage=trace-pc',
+                                '-Dc_link_args=-O2 -fPIC -fno-sanitize-coverage=trace-pc -Wl,--wrap=lua_sethook '
+                                f'{ROOT}/tests/world/meter.c'))
 PROGRAMS = ('server/dunlin-server', 'tools/cli/dunlin-cli', 'tools/benchmark/dunlin-benchmark', 'tools/check/dunlin-check-aof',
             'tools/check/dunlin-check-rdb')
-SYSTEM_JOBS = 4 * CORES  # Most system tests wait for a timeout or a peer most of the time.
+LIBRARY = 'tests/world/libdunlin-world.so'  # Tests of other builds take it from PLAIN.
+SYSTEM_JOBS = 4 * CORES  # On the real clock, most system tests wait for a timeout or a peer most of the time.
 REPEAT_JOBS = CORES + 1
 OTHER_PORTS = '16000-16999'
 NOT_DEEP = ('-m', 'not deep')
+REPLAY_PERIOD = '40'  # One simulated test in so many runs twice, and must have the same digest.
+SEARCH_SEEDS = (1, 2, 3)
+# These run simulated, and on the real kernel too.
+FAILOVER_SAMPLE = 'test_a_replica_takes_over_with_every_acknowledged_write or test_a_manual_failover_loses_nothing'
 KEYS_SEED = 1  # Fixed, so that a change is not blamed for an older bug. scripts/check-deep uses fresh seeds.
 KEYS_SECONDS = 5
+NO_TESTS = 5  # The exit status of pytest.
 TOGETHER_SEEDS = (1, 2, 3, 4, 5, 6)
 # Repeated with all connections encrypted: the tests of what is sent, and of how connections begin and end.
 TLS_TESTS = ('acked_writes', 'blocking', 'client_limits', 'cluster_import', 'hostile_primary', 'io_uring', 'listening', 'migrate',
@@ -28,7 +40,12 @@ QUICK_TESTS = ('acl', 'aof', 'cluster_commands', 'config', 'docs', 'info_lines',
 
 
 def build(stage: Stage) -> None:
-    stage.build(PLAIN)
+    if stage.build(PLAIN):
+        stage.build(METERED, *PROGRAMS, LIBRARY)
+
+
+def build_library(stage: Stage) -> None:
+    stage.build(PLAIN, LIBRARY)
 
 
 def unit(stage: Stage) -> None:
@@ -58,18 +75,52 @@ def lint(stage: Stage) -> None:
     stage.check(sys.executable, 'scripts/lint_scripts.py')
 
 
+def obstacle(stage: Stage) -> str:
+    """Why no simulation can run here. Empty if one can."""
+    outcome = stage.run(sys.executable, 'tests/world/available.py')
+    return outcome.text.splitlines()[-1] if outcome.status != 0 else ''
+
+
+def simulate(stage: Stage, path: str) -> None:
+    selection = [path, '-m', 'not deep and not real_kernel']
+    if reason := obstacle(stage):
+        print(f'{stage.result.stage} uses the real clock, because {reason}\n', end='', flush=True)
+        if stage.build(PLAIN, *PROGRAMS, LIBRARY):
+            stage.pytest(PLAIN, selection, SYSTEM_JOBS)
+    elif stage.build(METERED, *PROGRAMS, LIBRARY):
+        stage.pytest(METERED, selection, CORES, DUNLIN_SIMULATE='yes',
+                     DUNLIN_REPLAY=os.environ.get('DUNLIN_REPLAY', REPLAY_PERIOD))
+
+
 def system(stage: Stage) -> None:
-    if stage.build(PLAIN, *PROGRAMS):
-        stage.pytest(PLAIN, ['tests/system', *NOT_DEEP], SYSTEM_JOBS)
+    simulate(stage, 'tests/system')
+
+
+def kernel(stage: Stage) -> None:
+    if stage.build(PLAIN, *PROGRAMS, LIBRARY):
+        stage.pytest(PLAIN, ['tests/system', '-m', 'not deep and real_kernel'], REPEAT_JOBS, DUNLIN_PORTS=OTHER_PORTS)
+        stage.pytest(PLAIN, [*system_files(['failover']), *NOT_DEEP, '-k', FAILOVER_SAMPLE], DUNLIN_PORTS=OTHER_PORTS)
+
+
+def run_search(stage: Stage, *arguments: str) -> None:
+    if reason := obstacle(stage):
+        stage.result.skip('search', reason)
+    elif stage.build(METERED, *PROGRAMS, LIBRARY):
+        stage.check(sys.executable, 'tests/world/search/run.py', *arguments, DUNLIN_BUILD=METERED.folder)
+
+
+def search(stage: Stage) -> None:
+    run_search(stage, *map(str, SEARCH_SEEDS[2:]))
+    run_search(stage, '--replay', *map(str, SEARCH_SEEDS[:2]))
 
 
 def tls(stage: Stage) -> None:
-    if stage.build(PLAIN, *PROGRAMS):
+    if stage.build(PLAIN, *PROGRAMS, LIBRARY):
         stage.pytest(PLAIN, [*system_files(TLS_TESTS), *NOT_DEEP], REPEAT_JOBS, DUNLIN_TLS='1', DUNLIN_PORTS=OTHER_PORTS)
 
 
 def ring(stage: Stage) -> None:
-    if stage.build(PLAIN, *PROGRAMS):
+    if stage.build(PLAIN, *PROGRAMS, LIBRARY):
         stage.pytest(PLAIN, [*system_files(RING_TESTS), *NOT_DEEP], REPEAT_JOBS, DUNLIN_IO_URING='yes', DUNLIN_PORTS=OTHER_PORTS)
 
 
@@ -80,7 +131,7 @@ def keys(stage: Stage) -> None:
 
 
 def together(stage: Stage) -> None:
-    if stage.build(PLAIN, *PROGRAMS):
+    if stage.build(PLAIN, *PROGRAMS, LIBRARY):
         # Without further peers, which would give the seeds other layouts.
         stage.check(sys.executable, 'tests/together/run.py', '--all-coincidences', *map(str, TOGETHER_SEEDS),
                     DUNLIN_BUILD=PLAIN.folder, VALKEY_SERVER='', REDIS88_SERVER='', DUNLIN_PORTS=OTHER_PORTS)
@@ -88,7 +139,7 @@ def together(stage: Stage) -> None:
 
 def quick(stage: Stage) -> None:
     """Builds only what it runs, which leaves out the simulations."""
-    if stage.build(PLAIN, *PROGRAMS) and stage.build_tests(PLAIN, ['dunlin:unit']):
+    if stage.build(PLAIN, *PROGRAMS, LIBRARY) and stage.build_tests(PLAIN, ['dunlin:unit']):
         stage.meson_test(PLAIN, ['--suite', 'unit'])
         stage.pytest(PLAIN, [*system_files(QUICK_TESTS), *NOT_DEEP], SYSTEM_JOBS)
 
@@ -97,14 +148,17 @@ def test_area(area: str, stage: Stage) -> None:
     if stage.build(PLAIN):
         if suites := areas.MESON_SUITES.get(area, '').split():
             stage.meson_test(PLAIN, [word for suite in suites for word in ('--suite', suite)] + ['--no-suite', 'deep'])
-        stage.pytest(PLAIN, [f'tests/system/{area}', *NOT_DEEP], SYSTEM_JOBS)
+        simulate(stage, f'tests/system/{area}')
+        on_kernel = [f'tests/system/{area}', '-m', 'not deep and real_kernel']
+        if stage.run(*PYTEST, '--collect-only', *on_kernel).status != NO_TESTS:
+            stage.pytest(PLAIN, on_kernel, SYSTEM_JOBS)
 
 
 STAGES: dict[str, Callable[[Stage], None]] = {
     'build': build, 'unit': unit, 'together': together, 'keys': keys, 'tls': tls, 'ring': ring, 'system': system,
-    'lint': lint, 'tidy': tidy, 'sim': sim, 'model': model, 'quick': quick}
+    'kernel': kernel, 'search': search, 'lint': lint, 'tidy': tidy, 'sim': sim, 'model': model, 'quick': quick}
 # These only compute, and no verdict of theirs depends on time. They use what the stages before them leave idle.
 BACKGROUND = ('lint', 'tidy', 'sim', 'model')
 # These run one after the other beside the system tests, on ports of their own.
-BESIDE_SYSTEM = ('tls', 'ring', 'together', 'keys')
+BESIDE_SYSTEM = ('kernel', 'together', 'keys', 'search')
 AREAS: dict[str, Callable[[Stage], None]] = {name: functools.partial(test_area, name) for name in areas.NAMES}

@@ -7,7 +7,6 @@ import pytest
 
 import controls
 import harness
-import stalls
 import tls_files
 import tls_mode
 from slow_commands import SlowCommands
@@ -27,7 +26,6 @@ def pytest_configure(config):
     config.addinivalue_line('markers', 'deep: a long run, left to scripts/check-deep')
     config.addinivalue_line('markers', 'deep_variants(*ids): the variants with one of these parameter ids are deep')
     config.addinivalue_line('markers', 'deep_with_tls: deep when it is encrypted, for its many handshakes or bytes')
-    config.addinivalue_line('markers', 'real_deadline(reason): depends on a real deadline, so no thread of its servers is stalled')
     # `nohup` and `&` leave signals ignored, and the programs under test would inherit that. A handler is not inherited.
     for number in signal.SIGHUP, signal.SIGINT, signal.SIGQUIT, signal.SIGTERM:
         if signal.getsignal(number) == signal.SIG_IGN:
@@ -71,22 +69,6 @@ def binaries():
         if not os.path.exists(binary):
             pytest.fail('binary missing: %s (build it, or set DUNLIN_BUILD, DUNLIN_SERVER, DUNLIN_CLI)' % binary,
                         pytrace=False)
-
-
-@pytest.fixture(scope='session')
-def staller():
-    with stalls.Staller(os.environ.get('DUNLIN_SEED', '1')) as process:
-        yield process
-
-
-@pytest.fixture(autouse=stalls.IS_ON)
-def stalled_threads(request, staller):
-    if request.node.get_closest_marker('real_deadline'):
-        yield
-        return
-    staller.begin(request.node.nodeid)
-    yield
-    staller.end()
 
 
 @pytest.hookimpl(hookwrapper=True)

@@ -4,7 +4,7 @@ Words: a *node* is a server process with a folder, a port and a log of its own; 
 redis-server used where Dunlin's binary is wanted (to develop a test, or to see that the test itself is right).
 
 The binaries come from the build folder; the environment names others:
-  DUNLIN_BUILD    build folder (default: the first of build-test, build that has a server)
+  DUNLIN_BUILD    build folder (default: the first of build-world, build-test, build that has a server)
   DUNLIN_SERVER   the server under test       DUNLIN_CLI     its command line client
   DUNLIN_TLS      1: everything is encrypted (tls_mode.py)
   DUNLIN_IO_URING yes or no, for all nodes; by default a node uses io_uring only under load
@@ -57,7 +57,7 @@ AS_REDIS_7 = {'double-format': '17-digits'}
 
 
 def built(path):
-    folders = [os.environ['DUNLIN_BUILD']] if 'DUNLIN_BUILD' in os.environ else ['build-test', 'build']
+    folders = [os.environ['DUNLIN_BUILD']] if 'DUNLIN_BUILD' in os.environ else ['build-world', 'build-test', 'build']
     for folder in folders:
         found = os.path.join(ROOT, folder, path)
         if os.path.exists(found):
@@ -103,6 +103,7 @@ def die_with_parent():
 
 def has_io_uring():
     """Whether the kernel has the kind of ring that the server uses, and lets this process have one."""
+    assert not native.is_simulated(), 'a test of io_uring needs the marker real_kernel'
     io_uring_setup, single_issuer_and_deferred_work = 425, 3 << 12
     ring = _LIBC.syscall(io_uring_setup, 1, (ctypes.c_uint32 * 30)(0, 0, single_issuer_and_deferred_work))
     if ring >= 0:
@@ -498,7 +499,7 @@ class Lab:
         lines = {'port': port, 'bind': '127.0.0.1', 'dir': folder, 'save': '""'}
         if workers is not None and not is_stand_in(binary):
             lines['worker-threads'] = workers
-        if 'DUNLIN_IO_URING' in os.environ and not is_stand_in(binary) and has_io_uring():
+        if 'DUNLIN_IO_URING' in os.environ and not is_stand_in(binary) and not native.is_simulated() and has_io_uring():
             lines['io-uring'] = os.environ['DUNLIN_IO_URING']
         if os.environ.get('DUNLIN_COMPRESS') == '1' and binary == DUNLIN_SERVER and not is_stand_in(binary):
             lines.update(FORCED_COMPRESSION)

@@ -6,17 +6,20 @@
 Three processes are forked. The first creates the namespaces. The second is process 1 in them, and supervises. The third, the
 driver, calls the function. The simulation has its own process ids and ports, and an empty file system at FOLDER.
 """
+import contextlib
 import ctypes
 import dataclasses
 import faulthandler
 import functools
 import gc
 import io
+import itertools
 import os
 import pickle
 import random
 import shutil
 import signal
+import socket
 import sys
 import tempfile
 import traceback
@@ -28,6 +31,7 @@ CLONE_NEWNS, CLONE_NEWUSER, CLONE_NEWPID = 0x20000, 0x10000000, 0x20000000
 MS_REC_PRIVATE, MS_NOSUID_NODEV_NOEXEC = 0x44000, 0xe
 PR_SET_PDEATHSIG, PR_SET_THP_DISABLE = 1, 41
 ADDR_NO_RANDOMIZE = 0x40000
+SHARERS_MAX = 16
 # Their values differ between runs, and would change the memory layout of the programs.
 VOLATILE_VARIABLES = ('PYTEST_', 'XDG_', 'DUNLIN_PORTS', 'OLDPWD', 'SHLVL', '_')
 _LIBC = ctypes.CDLL(None, use_errno=True)
@@ -74,6 +78,19 @@ def _enter_namespaces():
     _check(_LIBC.personality(ADDR_NO_RANDOMIZE), 'personality')
     _LIBC.prctl(PR_SET_THP_DISABLE, 1, 0, 0, 0)  # The kernel assembles huge pages at times of its own choosing.
     _LIBC.prctl(PR_SET_PDEATHSIG, signal.SIGKILL)
+
+
+def _claim_processor():
+    """Only one thread runs at a time, and waking one on the same processor is much faster.
+
+    Simulations spread over the processors by binding abstract socket names. Returns the socket that holds the claim."""
+    claim = socket.socket(socket.AF_UNIX)
+    for sharers, processor in itertools.product(range(SHARERS_MAX), sorted(os.sched_getaffinity(0))):
+        with contextlib.suppress(OSError):
+            claim.bind(f'\0dunlin-world-{processor}-{sharers}')
+            break
+    os.sched_setaffinity(0, [processor])
+    return claim
 
 
 def _mount_file_systems():
@@ -198,7 +215,8 @@ def _run_some(jobs, limit_s, keeps_files):
     """Returns the outcomes of at least the first job."""
     def isolate():
         _enter_namespaces()
-        os.waitpid(_fork(functools.partial(_supervise, jobs, limit_s, keeps_files, results, trace)), 0)
+        with _claim_processor():
+            os.waitpid(_fork(functools.partial(_supervise, jobs, limit_s, keeps_files, results, trace)), 0)
 
     sys.stdout.flush()
     sys.stderr.flush()

@@ -46,6 +46,7 @@ def test_a_server_that_loses_keys_fails_the_run():
     assert done.returncode == 1 and 'bench: Dunlin' in done.stderr
 
 
+@pytest.mark.real_kernel('measures real CPU time')
 def test_the_sweep_leaves_out_a_peer_that_lacks_a_command():
     rows = json.loads(bench('--only', 'sweep', '--command', 'incr', '--command', 'script show').stdout)['sweep']
     servers = {row['request'].split()[0]: len(row['costs_us']['1000']) for row in rows}

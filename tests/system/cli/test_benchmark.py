@@ -224,7 +224,6 @@ def test_a_long_backlog_is_dropped(lab):
     assert '%d requests were not sent' % test['dropped'] in errors
 
 
-@pytest.mark.real_deadline('replies that a stall delays beyond the warm-up are counted')
 def test_a_warm_up_is_not_counted(lab):
     node, began = lab.node(), time.monotonic()
     test = json_of(lab, node, '-t', 'get', '--rps', 500, '--warmup', 0.5, '--duration', 1, '--max-backlog', 60)['tests'][0]

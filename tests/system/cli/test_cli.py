@@ -330,6 +330,7 @@ def cli_at_terminal(*arguments, **environment):
     return Terminal([CLI, *arguments], {**ENVIRONMENT, 'TERM': 'xterm', **environment})
 
 
+@pytest.mark.real_kernel('a controlling terminal')
 def test_a_conversation_at_the_terminal(cli_server, tmp_path):
     history = tmp_path / 'history'
     prompt = b'127.0.0.1:%d' % cli_server
@@ -362,6 +363,7 @@ def test_a_conversation_at_the_terminal(cli_server, tmp_path):
     assert history.stat().st_mode & 0o777 == 0o600
 
 
+@pytest.mark.real_kernel('a controlling terminal')
 def test_a_lost_connection_is_made_anew(cli_server, tmp_path):
     with cli_at_terminal('-p', str(cli_server), '-n', '2', DUNLINCLI_HISTFILE='/dev/null') as terminal:
         terminal.expect(b'[2]> ')

@@ -95,6 +95,7 @@ def test_latency_is_one_line_for_programs(lab, style, form):
             assert re.fullmatch(form, line), line
 
 
+@pytest.mark.real_kernel('a controlling terminal')
 def test_latency_at_a_terminal(lab):
     node = lab.node()
     figures = rb'\x1b\[0G\x1b\[2Kmin: \d+, max: \d+, avg: \d+\.\d\d \(%s samples\)'
@@ -114,6 +115,7 @@ def spectrum(node, binary, *words):
     return legend, re.sub(rb'48;5;\d+m', b'', row)
 
 
+@pytest.mark.real_kernel('a controlling terminal')
 def test_the_spectrum_of_latencies_is_that_of_redis_cli(lab):
     node = lab.redis()
     assert spectrum(node, DUNLIN_CLI) == spectrum(node, REDIS_CLI)
@@ -228,6 +230,7 @@ def test_an_interrupted_snapshot_leaves_no_file(lab, tmp_path):
     assert not os.listdir(tmp_path)
 
 
+@pytest.mark.real_kernel('a controlling terminal')
 def test_the_progress_of_a_snapshot_is_shown_at_a_terminal(lab, tmp_path):
     node = lab.redis({'rdb-key-save-delay': 200})
     node.client().mset({'key:%d' % i: 'v' * 1000 for i in range(5000)})
@@ -236,6 +239,7 @@ def test_the_progress_of_a_snapshot_is_shown_at_a_terminal(lab, tmp_path):
         assert re.search(rb'\r\x1b\[0K[\d.]+[KM]', terminal.seen), terminal.seen
 
 
+@pytest.mark.real_kernel('a controlling terminal')
 def test_the_stream_at_a_terminal_ends_with_ctrl_c(lab):
     node = lab.node({'repl-diskless-sync-delay': 0})
     prompt = b'127.0.0.1:%d> ' % node.port
@@ -343,6 +347,7 @@ def test_eval_is_that_of_redis_cli(lab, as_redis, tmp_path):
                 node, *arguments, binary=REDIS_CLI, folder=tmp_path), arguments
 
 
+@pytest.mark.real_kernel('opening a FIFO blocks')
 def test_a_script_may_come_through_a_pipe(lab, tmp_path):
     node = lab.node()
     assert tool(node, '--eval', '/dev/stdin', 'k', ',', 'a', stdin=b'return KEYS[1] .. ARGV[1]') == (0, 'ka\n', '')
@@ -369,6 +374,7 @@ def test_the_lua_debugger(lab, as_redis, tmp_path, mode):
     assert ours == (theirs[0], without_colours(theirs[1]), theirs[2])
 
 
+@pytest.mark.real_kernel('a controlling terminal')
 def test_the_lua_debugger_at_a_terminal(lab, tmp_path):
     node = lab.node()
     script = tmp_path / 'one.lua'

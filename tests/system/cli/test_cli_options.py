@@ -10,6 +10,7 @@ import tls_files
 from harness import DUNLIN_CLI, REDIS_CLI, ROOT, run, wait_for
 from terminal import Terminal
 
+pytestmark = pytest.mark.real_kernel('a controlling terminal')
 LIMIT_S = 30
 GLANCE_S = 1.5  # How long a mode is watched that does not end.
 

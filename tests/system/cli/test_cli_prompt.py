@@ -8,9 +8,12 @@ import subprocess
 import termios
 import threading
 
+import pytest
+
 from harness import DUNLIN_CLI
 from terminal import Terminal
 
+pytestmark = pytest.mark.real_kernel('a controlling terminal')
 ENVIRONMENT = {'PATH': os.environ['PATH'], 'TERM': 'xterm', 'HOME': '/dev/null', 'LC_ALL': 'C'}
 
 

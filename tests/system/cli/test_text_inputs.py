@@ -200,6 +200,7 @@ def test_a_password_before_the_commands(lab, form):
     assert cli(node, '--askpass', stdin=form(b'secret\nPING\n')).stdout == b'PONG\n'
 
 
+@pytest.mark.real_kernel('a controlling terminal')
 def test_preferences(lab):
     node = lab.node()
     for form, expected in ((lambda text: MARK + mixed(text), b"preference 'nonsense'"), (as_utf16, b'UTF-16')):

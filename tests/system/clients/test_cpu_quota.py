@@ -11,7 +11,8 @@ from harness import is_stand_in, wait_for
 from test_forwarding_clients import cpu_seconds
 from test_memory_limit import Container
 
-pytestmark = pytest.mark.skipif(os.geteuid() != 0 or is_stand_in(), reason='needs root and Dunlin')
+pytestmark = [pytest.mark.real_kernel('real CPU time and cgroup files'),
+              pytest.mark.skipif(os.geteuid() != 0 or is_stand_in(), reason='needs root and Dunlin')]
 QUOTA, PERIOD_US = 0.25, 100000
 CLIENTS = 3
 SPIN = "redis.call('EXISTS', KEYS[1]) for _ = 1, 2e7 do end return 1"

@@ -71,7 +71,7 @@ def check_quiet_user_is_early(flood, quiet):
     assert max(early) < len(flood) // 2
 
 
-@pytest.mark.parametrize('transport', ['epoll', 'io_uring', 'tls'])
+@pytest.mark.parametrize('transport', ['epoll', pytest.param('io_uring', marks=pytest.mark.real_kernel('io_uring')), 'tls'])
 def test_a_quiet_user_passes_a_flood(lab, transport):
     if transport == 'io_uring' and not has_io_uring():
         pytest.skip('no io_uring')

@@ -15,7 +15,8 @@ import tls_mode
 from harness import DUNLIN_SERVER, die_with_parent, has_io_uring, is_stand_in, wait_for
 from resp import Closed, ReplyError, encode
 
-pytestmark = pytest.mark.skipif(is_stand_in(), reason='options of ours')
+pytestmark = [pytest.mark.real_kernel('io_uring'),
+              pytest.mark.skipif(is_stand_in(), reason='options of ours')]
 needs_ring = pytest.mark.skipif(not has_io_uring(), reason='this system has no io_uring')
 ALWAYS = {'io-uring': 'yes'}
 

@@ -1,7 +1,11 @@
 """A new connection has the keepalive that tcp-keepalive names at that time."""
 import pathlib
 
+import pytest
+
 from harness import wait_for
+
+pytestmark = pytest.mark.real_kernel("reads the kernel's timers")
 
 
 def keepalive_s(node, connection):

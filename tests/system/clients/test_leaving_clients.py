@@ -73,7 +73,8 @@ def held(node, key):
         assert isinstance(mover.read(), ReplyError)
 
 
-TRANSPORTS = pytest.mark.parametrize('transport', ['epoll', 'ring', 'tls', 'tls-ring', 'unix'])
+RING, TLS_RING = (pytest.param(name, marks=pytest.mark.real_kernel('io_uring')) for name in ('ring', 'tls-ring'))
+TRANSPORTS = pytest.mark.parametrize('transport', ['epoll', RING, 'tls', TLS_RING, 'unix'])
 
 
 @TRANSPORTS
@@ -109,7 +110,7 @@ def test_commands_behind_long_replies_run(lab, workers, transport):
         wait_info(node, 'connected_clients', 1)
 
 
-@pytest.mark.parametrize('transport', ['epoll', 'ring', 'tls', 'unix'])
+@pytest.mark.parametrize('transport', ['epoll', RING, 'tls', 'unix'])
 def test_input_in_the_socket_runs_after_a_reply_has_failed(lab, transport):
     node, connect = start(lab, 1, transport)
     client = connect()

@@ -104,6 +104,7 @@ def forget_ipv6():
 
 
 @pytest.mark.parametrize('cluster', ['no', 'yes'])
+@pytest.mark.real_kernel('a system call filter refuses IPv6')
 def test_a_machine_without_ipv6_has_the_other_addresses(lab, cluster):
     make = lab.cluster_node if cluster == 'yes' else lab.node
     node = make({'bind': '127.0.0.1 ::1'}, start=False)

@@ -257,7 +257,6 @@ def hear_until_everything(connection):
         count += len(keys)
 
 
-@pytest.mark.real_deadline('the writes must end before the long command does')
 @pytest.mark.deep_with_tls
 @pytest.mark.deep_variants('redirected')
 @pytest.mark.parametrize('is_redirected', [False, True], ids=['itself', 'redirected'])

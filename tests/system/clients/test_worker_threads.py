@@ -36,6 +36,7 @@ def test_one_for_each_processor(lab):
     assert shown(lab.node({'io-threads': 'auto'}, workers=None)) == count
 
 
+@pytest.mark.real_kernel('processor affinity')
 def test_one_on_one_processor(lab):
     assert shown(lab.node({'server-cpulist': min(os.sched_getaffinity(0))}, workers=None)) == 1
 
@@ -51,7 +52,6 @@ def test_a_rewritten_file_moves_to_another_machine(lab):
         assert '-threads 3\n' in conf.read()
 
 
-@pytest.mark.real_deadline('it counts wake-ups during a fixed time, and a stall is a wake-up')
 def test_eight_that_rest(lab):
     """Idle workers sleep. scripts/benchmarks/bench_worst_cases.py measures the processor time."""
     node = lab.node(PLAIN, workers=8)

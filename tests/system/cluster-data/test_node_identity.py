@@ -86,6 +86,7 @@ def test_a_replaced_node_is_noticed(lab: Lab) -> None:
     assert 'not in a cluster yet' in verb('backup', stranger.address, path, status=1)
 
 
+@pytest.mark.real_kernel('replaces /etc/hosts')
 def test_a_name_with_several_addresses(lab: Lab) -> None:
     """The name's first address is a node that has not joined. TLS checks the name at each address."""
     if subprocess.run(['unshare', '--mount', 'true'], capture_output=True, timeout=10, check=False).returncode != 0:

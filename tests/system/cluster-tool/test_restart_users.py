@@ -90,6 +90,7 @@ def test_the_loss_of_the_tools_own_user_stops_the_run_at_once(lab):
 
 
 @pytest.mark.parametrize('interrupts', [1, 2])
+@pytest.mark.real_kernel('a controlling terminal')
 def test_only_a_second_ctrl_c_ends_the_command(lab, interrupts):
     nodes, folder = shard(lab), pathlib.Path(lab.folder)
     prompt = 'echo $$ >child; echo asking; read answer </dev/tty; echo "$answer" >answer'

@@ -7,6 +7,7 @@ import pytest
 from harness import ROOT
 from tls_mode import PLAIN
 
+pytestmark = pytest.mark.real_kernel("runs other languages' clients")
 CLIENTS = os.path.join(ROOT, 'tests', 'system', 'programs')
 PROGRAMS = ['node_redis.js', 'iovalkey.js', 'valkey_glide.js', 'connect_redis.js', 'socket_io.js', 'php_redis.php',
             'ruby_redis.rb']

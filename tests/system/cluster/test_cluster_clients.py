@@ -74,6 +74,7 @@ def test_redis_py_reads_from_replicas(cluster):
         client.close()
 
 
+@pytest.mark.real_kernel("runs another language's client")
 def test_ioredis_works_through_the_cluster(cluster):
     if not os.path.isdir(os.path.join(SYSTEM, 'node_modules', 'ioredis')):
         pytest.fail('ioredis is missing: run scripts/setup', pytrace=False)

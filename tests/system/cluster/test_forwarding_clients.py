@@ -67,6 +67,7 @@ def benchmark(port, *words):
 
 
 @pytest.mark.deep
+@pytest.mark.real_kernel("runs another language's client")
 def test_libraries_lose_and_double_nothing_through_a_reshard_and_a_crash(lab, tmp_path):
     cluster = forwarding_cluster(lab, 3, 1, {'confirm-writes': 'yes', 'cluster-forwarding-timeout': 60000, **tls_mode.PLAIN,
                                              'cluster-forwarding-uncertain': 'error'}, workers=2)

@@ -113,6 +113,7 @@ def fail_over(cluster, primary):
     return replica
 
 
+@pytest.mark.real_kernel("runs another language's client")
 def test_planned_changes_only_delay_queries(lab, cluster, model):
     entry = cluster.nodes[0]
     with querying(model, cluster.nodes), compacting(model, entry), node_clients(model, entry):

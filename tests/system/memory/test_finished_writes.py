@@ -100,7 +100,6 @@ def test_a_limit_of_the_operator_also_ends_a_script_that_has_written(lab: Lab) -
     [['MULTI'], ['LRANGE', 'jobs', 0, -1], ['DEL', 'jobs'], ['EXEC']],
     [['MULTI'], ['LRANGE', 'jobs', 0, -1], ['EVAL', "return redis.call('DEL', 'jobs')", 0], ['EXEC']],
 ])
-@pytest.mark.real_deadline('after a second the open transaction needs more memory, which the running pop still holds')
 def test_popped_jobs_reach_a_client_that_reads_late(lab: Lab, commands: list[list[str | int]]) -> None:
     node = with_jobs(lab)
     with node.connect() as connection, node.connect() as other:

@@ -36,7 +36,8 @@ def syncs(node):
 @pytest.mark.parametrize('options, has_channel', [
     ({'repl-compression': 'zstd', 'repl-diskless-load': 'swapdb'}, True),
     ({'repl-compression': 22, 'repl-diskless-sync': 'no'}, True),
-    ({'repl-compression': 'lz4', 'io-uring': 'yes' if has_io_uring() else 'no'}, False),
+    pytest.param({'repl-compression': 'lz4', 'io-uring': 'yes' if has_io_uring() else 'no'}, False,
+                 marks=pytest.mark.real_kernel('io_uring')),
 ], ids=['diskless', 'from-disk', 'one-connection'])
 def test_snapshot_and_stream_take_fewer_bytes(lab, options, has_channel):
     primary, replica = (lab.node({**ON, **tls_mode.PLAIN, **options}, workers=2) for _ in range(2))
@@ -53,6 +54,7 @@ def test_snapshot_and_stream_take_fewer_bytes(lab, options, has_channel):
     assert ('over one connection' in replica.log_text()) != has_channel
 
 
+@pytest.mark.real_kernel('io_uring')
 def test_a_chain_over_tls_passes_on_each_write_at_once(lab):
     secure = {**ON, **tls_files.server_options(), 'tls-replication': 'yes', 'io-uring': 'yes' if has_io_uring() else 'no'}
     first, second, third = nodes = [lab.node({**secure, 'tls-port': lab.ports.take()}) for _ in range(3)]

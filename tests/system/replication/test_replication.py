@@ -8,10 +8,6 @@ from harness import AS_REDIS_7, REDIS_SERVER, wait_for
 from resp import Connection, ReplyError, encode
 from values import change, fill, picture
 
-
-@pytest.fixture(autouse=True)
-def needs_replication(lab):
-
 DEBUG = {'enable-debug-command': 'yes', 'repl-ping-replica-period': 1, 'repl-diskless-sync-delay': 0}
 
 

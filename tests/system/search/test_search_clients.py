@@ -26,6 +26,7 @@ def send_library_name(connection):
 
 
 @pytest.mark.parametrize('replica_leaves_first', [False, pytest.param(True, marks=pytest.mark.deep)])
+@pytest.mark.real_kernel("runs another language's client")
 def test_clients_search_before_and_after_a_failover_and_a_shrink(lab, replica_leaves_first):
     """A replica that leaves before the slots have moved must redirect queries, which redis-py follows only if it has a name."""
     cluster = lab.cluster(3, 1, {**PLAIN, 'cluster-node-timeout': 60000, 'cluster-ping-interval': 300})

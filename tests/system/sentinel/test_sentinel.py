@@ -215,6 +215,7 @@ def test_a_refused_connection_is_enough_where_that_is_wanted(lab):
 
 
 @pytest.mark.skipif(tls_mode.IS_ON, reason='the program with these libraries speaks no TLS')
+@pytest.mark.real_kernel("runs another language's client")
 def test_other_libraries_follow_a_failover(lab):
     """18.7b"""
     primary, replicas, sentinels = start_fleet(lab, [DUNLIN_SERVER] * 3)

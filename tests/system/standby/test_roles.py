@@ -289,6 +289,7 @@ def write_with_redis_py(mode, port, is_over):
 
 
 @in_plain_text
+@pytest.mark.real_kernel("runs another language's client")
 def test_applications_follow_a_switchover_without_a_restart(lab, caplog):
     def make_site():
         nodes = [lab.cluster_node({**PATIENT, 'cluster-forwarding-port': lab.ports.take()}) for _ in range(3)]

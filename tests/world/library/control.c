@@ -2,7 +2,6 @@
 
 #include <dlfcn.h>
 #include <fcntl.h>
-#include <sched.h>
 #include <stdio.h>
 #include <sys/epoll.h>
 #include <sys/eventfd.h>
@@ -29,24 +28,15 @@ static bool reserve(int fd, enum reserved_fd place) {
     return fd >= 0 && dup2(fd, (int)place) >= 0 && close(fd) == 0;
 }
 
-/* Only one thread runs at a time, and waking one on the same processor is much faster. */
-static bool stay_on_this_processor(void) {
-    cpu_set_t one;
-    CPU_ZERO(&one);
-    CPU_SET(sched_getcpu(), &one);
-    return sched_setaffinity(0, sizeof(one), &one) == 0;
-}
-
 int world_create(const char *folder, int trace_fd) {
     struct stat about;
     Dl_info library;
-    bool is_ready = stat(folder, &about) == 0 && dladdr((void *)world_create, &library) != 0 &&
-                    reserve(memfd_create("world", 0), FD_WORLD) &&
-                    ftruncate(FD_WORLD, sizeof(*world)) == 0 &&
-                    reserve(epoll_create1(0), FD_KERNEL_EVENTS) &&
-                    reserve(eventfd(0, EFD_NONBLOCK), FD_SUPERVISOR) &&
-                    reserve(trace_fd >= 0 ? trace_fd : open("/dev/null", O_WRONLY), FD_TRACE) &&
-                    stay_on_this_processor() && world_map();
+    bool is_ready =
+        stat(folder, &about) == 0 && dladdr((void *)world_create, &library) != 0 &&
+        reserve(memfd_create("world", 0), FD_WORLD) && ftruncate(FD_WORLD, sizeof(*world)) == 0 &&
+        reserve(epoll_create1(0), FD_KERNEL_EVENTS) &&
+        reserve(eventfd(0, EFD_NONBLOCK), FD_SUPERVISOR) &&
+        reserve(trace_fd >= 0 ? trace_fd : open("/dev/null", O_WRONLY), FD_TRACE) && world_map();
     if (!is_ready) return -1;
     world->now_ns = world->began_ns = UPTIME_NS;
     world->is_traced = trace_fd >= 0;

@@ -13,7 +13,7 @@
 #define HANG_POLL_NS (2 * MILLISECOND)
 #define HANG_MAX_NS (300 * SECOND)
 
-enum { DEFAULT_CPU_COUNT = 2, BLOCK_NS = 2, BLOCKS_MAX = 4000 };
+enum { DEFAULT_CPU_COUNT = 2, BLOCK_NS = 2, INSTRUCTION_NS = 10, BLOCKS_MAX = 4000 };
 
 struct machine *machine;
 
@@ -73,6 +73,13 @@ EXPORT int32_t world_compute(void) {
     granted = 1 + (int32_t)world_draw(BLOCKS_MAX);
     scheduler_point((uint64_t)used * BLOCK_NS);
     return granted;
+}
+
+EXPORT void world_interpret(int instructions);
+EXPORT void world_interpret(int instructions) {
+    if (!is_simulated()) return;
+    current_task->clock_reads = 0;
+    scheduler_point((uint64_t)instructions * INSTRUCTION_NS);
 }
 
 /* -- processors and priorities. The real ones belong to the simulation as a whole. -- */

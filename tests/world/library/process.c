@@ -2,12 +2,10 @@
 
 #include <linux/futex.h>
 #include <poll.h>
-#include <pty.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/resource.h>
 #include <sys/wait.h>
-#include <utmp.h>
 
 #include "tests/world/library/counter.h"
 #include "tests/world/library/io.h"
@@ -180,20 +178,6 @@ EXPORT pid_t fork(void) {
     process->is_driver = parent->is_driver;
     begin_running(process);
     return 0;
-}
-
-/* The C library's own would call its own fork. */
-EXPORT pid_t forkpty(int *out_master, char *out_name, const struct termios *modes,
-                     const struct winsize *size) {
-    int terminal;
-    if (openpty(out_master, &terminal, out_name, modes, size) != 0) return -1;
-    pid_t pid = fork();
-    if (pid <= 0) close(*out_master);
-    if (pid != 0)
-        close(terminal);
-    else if (login_tty(terminal) != 0)
-        _exit(1);
-    return pid;
 }
 
 /* The child runs on this stack, so the call must be a tail call. The library is always optimized. */

@@ -1,6 +1,7 @@
 #include "tests/world/library/scheduler.h"
 
 #include <linux/futex.h>
+#include <stdio.h>
 #include <sys/epoll.h>
 
 #include "tests/world/library/machine.h"
@@ -8,6 +9,7 @@
 #include "tests/world/library/signals.h"
 #include "tests/world/library/world.h"
 
+#define DEADLOCK "deadlock: every thread waits without a deadline"
 #define SLICE_MAX_NS (500 * MICROSECOND)
 #define STARVATION_NS (2 * MILLISECOND)
 #define OWED_MAX_NS (200 * MICROSECOND)
@@ -81,6 +83,7 @@ static struct task *pick(uint64_t *inout_next_ns) {
     return starved != NULL ? starved : chosen;
 }
 
+/* Returns NULL after a deadlock. */
 static struct task *choose(void) {
     bool is_kernel_polled = false;
     for (;;) {
@@ -92,7 +95,7 @@ static struct task *choose(void) {
             world->scheduler.has_kernel_changed = is_kernel_polled = true;
             continue;
         }
-        REQUIRE(next_ns != NEVER, "deadlock: every thread waits without a deadline");
+        if (next_ns == NEVER) return NULL;
         world->now_ns = next_ns;
     }
 }
@@ -100,6 +103,7 @@ static struct task *choose(void) {
 static struct task *begin_slice(void) {
     struct scheduler *scheduler = &world->scheduler;
     struct task *task = choose();
+    if (task == NULL) return NULL;
     if (scheduler->policy == POLICY_PRIORITIES && world_draw(PRIORITY_CHANGE_SLICES) == 0)
         task->priority = (uint32_t)world_draw(UINT32_MAX);
     scheduler->points_left = 1 + (int64_t)world_draw(2 * (uint64_t)scheduler->mean_slice_points);
@@ -133,6 +137,7 @@ static void reschedule(enum task_state state, const void *awaited, uint64_t read
     int error = errno;
     set_state(current_task, state, awaited, ready_ns);
     struct task *next = begin_slice();
+    REQUIRE(next != NULL, DEADLOCK);
     if (next != current_task) {
         give_turn(next);
         await_turn();
@@ -142,7 +147,14 @@ static void reschedule(enum task_state state, const void *awaited, uint64_t read
 }
 
 void scheduler_pass_turn(void) {
-    give_turn(begin_slice());
+    struct task *next = begin_slice();
+    if (next != NULL) {
+        give_turn(next);
+        return;
+    }
+    // The caller may be the supervisor, which must survive to report this.
+    snprintf(world->failure, sizeof(world->failure), DEADLOCK);
+    supervisor_notify();
 }
 
 /* -- tasks -- */
@@ -275,7 +287,8 @@ void scheduler_watch_kernel(int fd) {
     int error = errno;
     struct epoll_event any_change = {.events = EPOLLIN | EPOLLOUT | EPOLLRDHUP | EPOLLET};
     // It stays registered until it is closed, so EEXIST is the usual result.
-    (void)REAL(epoll_ctl)(FD_KERNEL_EVENTS, EPOLL_CTL_ADD, fd, &any_change);
+    // A terminal's events come at times of the kernel's choosing, so its waiter only looks again later.
+    if (!isatty(fd)) (void)REAL(epoll_ctl)(FD_KERNEL_EVENTS, EPOLL_CTL_ADD, fd, &any_change);
     world->scheduler.kernel_waiter_count += !current_task->waits_for_kernel;
     current_task->waits_for_kernel = true;
     errno = error;
