@@ -31,6 +31,15 @@ EXPORT int eventfd(unsigned count, int flags) {
     return fd;
 }
 
+/* The C library's own would bypass read and write. */
+EXPORT int eventfd_read(int fd, eventfd_t *out) {
+    return read(fd, out, sizeof(*out)) == sizeof(*out) ? 0 : -1;
+}
+
+EXPORT int eventfd_write(int fd, eventfd_t value) {
+    return write(fd, &value, sizeof(value)) == sizeof(value) ? 0 : -1;
+}
+
 static ssize_t read_counter(struct file *file, void *out, size_t len) {
     if (len < sizeof(file->counter)) return fail_with(EINVAL);
     while (file->counter == 0) {

@@ -257,6 +257,9 @@ EXPORT int epoll_ctl(int epoll_fd, int operation, int fd, struct epoll_event *ev
         if (epoll == NULL || status != 0) return status;
         epoll->epoll.kernel_fd_count += (operation == EPOLL_CTL_ADD) - (operation == EPOLL_CTL_DEL);
         scheduler_note_kernel_change();
+        struct watch *waiter; // It may have begun to wait while the kernel had nothing to watch.
+        LIST_FOREACH (waiter, &epoll->watches, of_file)
+            if (waiter->task != NULL) scheduler_wake_task(waiter->task);
         return 0;
     }
     struct watch *watch = find_interest(epoll, file, fd);

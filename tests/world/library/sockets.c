@@ -310,6 +310,10 @@ EXPORT int connect(int fd, __CONST_SOCKADDR_ARG address, socklen_t len) {
     while (error == 0 && socket->end->state == TCP_CONNECTING)
         error = readiness_await(socket->file, POLLOUT, deadline_ns);
     if (error != 0) return fail_with(error == EAGAIN ? EINPROGRESS : error);
+    if (socket->error != 0) { // The socket can try again.
+        tcp_close(socket->end);
+        socket->end = NULL;
+    }
     return status_of(take_error(socket, 0));
 }
 
@@ -419,10 +423,11 @@ ssize_t sockets_receive(struct file *file, const struct iovec *pieces, size_t co
     size_t total = io_total_bytes(pieces, count);
     REQUIRE((flags & MSG_WAITALL) == 0 || total <= tcp_receive_window(end),
             "MSG_WAITALL is simulated only for what fits into the receive window");
-    size_t needed = (flags & MSG_WAITALL) != 0 && deadline_ns != 0 ? total : smaller(total, 1);
+    size_t needed = (flags & MSG_WAITALL) != 0 ? total : smaller(total, tcp_low_water_bytes(end));
     while (tcp_unread_bytes(end) < needed && !is_at_end(socket) && end->state != TCP_CLOSED) {
         int error = readiness_await(file, POLLIN, deadline_ns);
-        if (error != 0) return fail_with(error);
+        if (error == EBADF || (error != 0 && tcp_unread_bytes(end) == 0)) return fail_with(error);
+        if (error != 0) break;
     }
     if (tcp_unread_bytes(end) == 0) return is_at_end(socket) ? 0 : status_of(take_error(socket, 0));
     size_t done = 0;

@@ -57,9 +57,12 @@ bool tcp_has_peer_finished(const struct tcp_end *end) {
     return end->peer->received > end->peer->written;
 }
 
+size_t tcp_low_water_bytes(const struct tcp_end *end) {
+    return smaller((size_t)option_or(end, OPTION_RECEIVE_LOW_WATER, 1), tcp_receive_window(end));
+}
+
 bool tcp_is_readable(const struct tcp_end *end) {
-    return tcp_unread_bytes(end) >=
-           smaller((size_t)option_or(end, OPTION_RECEIVE_LOW_WATER, 1), tcp_receive_window(end));
+    return tcp_unread_bytes(end) >= tcp_low_water_bytes(end);
 }
 
 static size_t unsent_limit(const struct tcp_end *end) {
@@ -146,16 +149,27 @@ static void start_retransmission_timer(struct tcp_end *end) {
                                        smaller(first_ns << end->retransmissions, TIMEOUT_MAX_NS)});
 }
 
+static uint64_t idle_from_ns(const struct tcp_end *end) {
+    return end->heard_ns +
+           (uint64_t)option_or(end, OPTION_KEEPALIVE_IDLE_S, KEEPALIVE_IDLE_S) * SECOND;
+}
+
 static void start_keepalive_timer(struct tcp_end *end) {
-    if (end->is_keeping_alive || end->connection->is_local || end->state != TCP_ESTABLISHED ||
+    if (end->connection->is_local || end->state != TCP_ESTABLISHED ||
         option_or(end, OPTION_KEEPALIVE, 0) == 0)
         return;
-    int seconds = end->unanswered_probes == 0
-                      ? option_or(end, OPTION_KEEPALIVE_IDLE_S, KEEPALIVE_IDLE_S)
-                      : option_or(end, OPTION_KEEPALIVE_INTERVAL_S, KEEPALIVE_INTERVAL_S);
-    end->is_keeping_alive = true;
-    schedule(end, (struct event){.kind = EVENT_KEEPALIVE,
-                                 .time_ns = world->now_ns + (uint64_t)seconds * SECOND});
+    uint64_t interval_ns =
+        (uint64_t)option_or(end, OPTION_KEEPALIVE_INTERVAL_S, KEEPALIVE_INTERVAL_S) * SECOND;
+    uint64_t due_ns = end->unanswered_probes == 0 ? larger(idle_from_ns(end), world->now_ns)
+                                                  : world->now_ns + interval_ns;
+    if (end->keepalive_ns != 0 && end->keepalive_ns <= due_ns) return;
+    end->keepalive_ns = due_ns;
+    schedule(end, (struct event){.kind = EVENT_KEEPALIVE, .time_ns = due_ns});
+}
+
+static void note_arrival(struct tcp_end *end) {
+    end->heard_ns = world->now_ns;
+    end->unanswered_probes = 0;
 }
 
 static void send_data(struct tcp_end *end) {
@@ -194,6 +208,7 @@ static void send_syn(struct tcp_end *end) {
 static void establish(struct tcp_end *end) {
     end->state = TCP_ESTABLISHED;
     end->retransmissions = 0;
+    note_arrival(end);
     start_keepalive_timer(end);
     announce(end);
 }
@@ -218,18 +233,23 @@ static void on_data(struct tcp_end *end, uint64_t first, uint64_t last) {
     struct tcp_end *sender = end->peer;
     bool is_new_data = smaller(last, sender->written) > sender->received;
     if (is_alive(end) && end->socket == NULL && is_new_data) end->state = TCP_CLOSED;
-    if (!is_alive(end)) {
+    // After an orderly close, the host still acknowledges the end of the peer's stream.
+    bool awaits_finish = end->acknowledged > end->written && end->socket == NULL &&
+                         sender->received >= sender->written;
+    if (!is_alive(end) && !awaits_finish) {
         if (sender->state != TCP_CLOSED) send_reset(end);
     } else if (first > sender->received) {
         start_retransmission_timer(sender);
     } else {
         sender->received = larger(sender->received, last);
+        note_arrival(end);
         announce(end);
         send_packet(end, (struct event){.kind = EVENT_ACK, .last = sender->received});
     }
 }
 
 static void on_ack(struct tcp_end *end, uint64_t position) {
+    note_arrival(end);
     if (end->state != TCP_ESTABLISHED || position <= end->acknowledged) return;
     end->acknowledged = position;
     end->sent = larger(end->sent, position);
@@ -250,18 +270,25 @@ static void on_retransmission_timer(struct tcp_end *end) {
         if (++end->retransmissions > DATA_RETRIES) fail(end, ETIMEDOUT);
         end->sent = end->acknowledged;
         send_data(end);
+    } else {
+        send_data(end); // A sender without a window probes for a reset that was lost.
     }
 }
 
-static void on_keepalive_timer(struct tcp_end *end) {
-    end->is_keeping_alive = false;
-    if (end->state != TCP_ESTABLISHED || option_or(end, OPTION_KEEPALIVE, 0) == 0) return;
+static void send_keepalive_probe(struct tcp_end *end) {
     bool is_idle = end->acknowledged >= end->written;
     bool is_answered = reaches_peer(end) && (!is_alive(end->peer) || reaches_peer(end->peer));
-    end->unanswered_probes = is_answered || !is_idle ? 0 : end->unanswered_probes + 1;
+    end->unanswered_probes++;
+    if (is_answered || !is_idle) note_arrival(end);
     if (is_answered && !is_alive(end->peer)) fail(end, ECONNRESET);
     if ((int)end->unanswered_probes > option_or(end, OPTION_KEEPALIVE_COUNT, KEEPALIVE_COUNT))
         fail(end, ETIMEDOUT);
+}
+
+static void on_keepalive_timer(struct tcp_end *end) {
+    end->keepalive_ns = 0;
+    if (end->state != TCP_ESTABLISHED || option_or(end, OPTION_KEEPALIVE, 0) == 0) return;
+    if (world->now_ns >= idle_from_ns(end)) send_keepalive_probe(end);
     start_keepalive_timer(end);
 }
 
@@ -304,7 +331,7 @@ static void run_event(const struct event *event) {
         on_retransmission_timer(end);
         break;
     case EVENT_KEEPALIVE:
-        on_keepalive_timer(end);
+        if (event->time_ns == end->keepalive_ns) on_keepalive_timer(end);
         break;
     }
 }

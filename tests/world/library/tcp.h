@@ -27,10 +27,11 @@ struct tcp_end {
     struct endpoint address;
     bool has_finished; /* It writes no more. */
     bool is_retransmitting;
-    bool is_keeping_alive;
     uint32_t retransmissions; /* Since the last progress. */
     uint32_t unanswered_probes;
-    uint64_t window_bytes;    /* For what it receives, unless the socket's buffer is fixed. */
+    uint64_t heard_ns;     /* When the last packet has arrived. */
+    uint64_t keepalive_ns; /* When that timer expires, or 0. Its events at other times are stale. */
+    uint64_t window_bytes; /* For what it receives, unless the socket's buffer is fixed. */
     uint64_t last_arrival_ns; /* Of its stream, whose packets stay in order. */
     struct byte_queue bytes;
     uint64_t written;
@@ -70,6 +71,7 @@ void tcp_consume(struct tcp_end *end, size_t len);
 bool tcp_is_readable(const struct tcp_end *end);
 bool tcp_is_writable(const struct tcp_end *end);
 bool tcp_has_peer_finished(const struct tcp_end *end);
+size_t tcp_low_water_bytes(const struct tcp_end *end);
 size_t tcp_unread_bytes(const struct tcp_end *end);
 size_t tcp_unsent_bytes(const struct tcp_end *end);
 size_t tcp_unacknowledged_bytes(const struct tcp_end *end);
