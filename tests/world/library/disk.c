@@ -127,27 +127,35 @@ static size_t fitting_bytes(int fd, const char *path, off_t offset, size_t len) 
 }
 
 /* The real file system's figures would depend on the real machine. */
-static void report_space(int fd, fsblkcnt_t *total, fsblkcnt_t *available, uint64_t unit) {
+EXPORT int fstatvfs(int fd, struct statvfs *out) {
     char path[PATH_MAX];
     struct stat about;
+    if (REAL(fstatvfs)(fd, out) != 0) return -1;
     resolve(fd, NULL, path);
     if (is_limited(path)) {
-        *total = (uint64_t)machine->disk_capacity_bytes / unit;
-        *available = free_bytes() / unit;
+        out->f_blocks = (uint64_t)machine->disk_capacity_bytes / out->f_frsize;
+        out->f_bfree = out->f_bavail = free_bytes() / out->f_frsize;
     } else if (is_simulated() && REAL(fstat)(fd, &about) == 0 && about.st_dev == world->device) {
-        *total = *available = DEFAULT_CAPACITY_BYTES / unit;
+        out->f_blocks = out->f_bfree = out->f_bavail = DEFAULT_CAPACITY_BYTES / out->f_frsize;
     }
-}
-
-EXPORT int fstatvfs(int fd, struct statvfs *out) {
-    if (REAL(fstatvfs)(fd, out) != 0) return -1;
-    report_space(fd, &out->f_blocks, &out->f_bavail, out->f_frsize);
-    out->f_bfree = smaller(out->f_bfree, out->f_blocks);
     return 0;
 }
 
 EXPORT int fstatvfs64(int fd, struct statvfs64 *out) {
     return fstatvfs(fd, (struct statvfs *)out);
+}
+
+EXPORT int statvfs(const char *name, struct statvfs *out) {
+    if (!is_simulated() && machine == NULL) return REAL(statvfs)(name, out);
+    int fd = REAL(openat)(AT_FDCWD, name, O_PATH | O_CLOEXEC);
+    if (fd < 0) return -1;
+    int status = fstatvfs(fd, out);
+    REAL(close)(fd);
+    return status;
+}
+
+EXPORT int statvfs64(const char *name, struct statvfs64 *out) {
+    return statvfs(name, (struct statvfs *)out);
 }
 
 /* -- contents -- */

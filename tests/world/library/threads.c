@@ -104,7 +104,7 @@ static int announce_unlock(const void *lock, int error) {
 
 static int take_mutex(pthread_mutex_t *mutex) {
     int error;
-    while ((error = pthread_mutex_trylock(mutex)) == EBUSY)
+    while ((error = REAL(pthread_mutex_trylock)(mutex)) == EBUSY)
         await_unlock(mutex);
     return error;
 }
