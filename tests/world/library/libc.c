@@ -1,7 +1,6 @@
 #include "tests/world/library/libc.h"
 
 #include <dlfcn.h>
-#include <signal.h>
 #include <stdio.h>
 #include <stdlib.h>
 
@@ -24,6 +23,6 @@ void libc_abort(const char *text) {
     }
     snprintf(world->failure, sizeof(world->failure), "%s", text);
     supervisor_notify();
-    for (;;)
-        KERNEL(kill, getpid(), SIGKILL);
+    for (;;) // The supervisor ends all processes, after the driver has printed its stacks.
+        KERNEL(ppoll, NULL, 0, NULL, NULL, 0);
 }
