@@ -87,7 +87,7 @@ class Stage:
     def build_alone(self, build: Build, *targets: str) -> bool:
         stamp, options = ROOT / build.folder / 'options.stamp', build.compiler + shlex.join(build.options)
         if not stamp.exists() or stamp.read_text() != options:
-            if build.compiler:  # Meson keeps the compiler that a folder was set up with.
+            if stamp.exists() or build.compiler:  # Meson would keep the old compiler and its arguments.
                 shutil.rmtree(ROOT / build.folder, ignore_errors=True)
             again = ['--reconfigure'] if (ROOT / build.folder / 'build.ninja').exists() else []
             compiler = ['env', f'CC=ccache {build.compiler}'] if build.compiler else []

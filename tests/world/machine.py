@@ -82,7 +82,7 @@ class Machine:
 
     @property
     def variables(self):
-        return {**native.preloading(os.environ), 'DUNLIN_MACHINE': self.path}
+        return {**native.preloading(os.environ), 'DUNLIN_WORLD_MACHINE': self.path}
 
     @property
     def environment(self):

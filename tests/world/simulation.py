@@ -90,6 +90,7 @@ def _claim_processor():
             claim.bind(f'\0dunlin-world-{processor}-{sharers}')
             break
     os.sched_setaffinity(0, [processor])
+    os.sched_setscheduler(0, os.SCHED_BATCH, os.sched_param(0))  # A thread that gets the turn does not preempt the last one.
     return claim
 
 

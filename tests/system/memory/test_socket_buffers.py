@@ -20,6 +20,7 @@ sys.path.append(str(pathlib.Path(__file__).resolve().parents[3] / 'scripts' / 'b
 
 from long_path import FAR, long_path  # noqa: E402
 
+pytestmark = pytest.mark.real_kernel("the kernel's TCP buffers")
 SMALL_BUFFER = 256 << 10
 OPTIONS = {'maxmemory': '75%', 'maxmemory-policy': 'allkeys-lru', 'bind': '0.0.0.0', 'protected-mode': 'no', **tls_mode.PLAIN}
 

@@ -28,7 +28,7 @@ def write_hashes(node, total, expire):
 def pair(machine, lab, monkeypatch):
     """A primary, and its replica. Only the replica has the clock that the test moves."""
     replica = lab.node(DEBUG)
-    monkeypatch.delenv('DUNLIN_MACHINE')
+    monkeypatch.delenv('DUNLIN_WORLD_MACHINE')
     primary = lab.node({'repl-diskless-sync-delay': 0})
     return primary, replica
 

@@ -20,7 +20,7 @@ struct machine *machine;
 void machine_attach(const char *path) {
     long fd = KERNEL(openat, AT_FDCWD, path, O_RDWR | O_CLOEXEC);
     void *mapped = mmap(NULL, sizeof(*machine), PROT_READ | PROT_WRITE, MAP_SHARED, (int)fd, 0);
-    REQUIRE(mapped != MAP_FAILED, "the file that DUNLIN_MACHINE names can't be mapped");
+    REQUIRE(mapped != MAP_FAILED, "the file that DUNLIN_WORLD_MACHINE names can't be mapped");
     KERNEL(close, fd);
     machine = mapped;
 }

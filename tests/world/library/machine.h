@@ -7,7 +7,7 @@
 
 #include <stdint.h>
 
-#define MACHINE_VARIABLE "DUNLIN_MACHINE="
+#define MACHINE_VARIABLE "DUNLIN_WORLD_MACHINE="
 #define CPU_PERIOD_US 100000
 
 enum { DISK_RULES_MAX = 8, TEXT_BYTES = 512 };

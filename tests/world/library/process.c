@@ -2,6 +2,7 @@
 
 #include <linux/futex.h>
 #include <poll.h>
+#include <sched.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/resource.h>
@@ -198,6 +199,12 @@ bool process_finish_vfork(void) {
     if (vfork_child != 0) process_adopt(vfork_child);
     vfork_child = 0;
     return true;
+}
+
+EXPORT int unshare(int flags) {
+    REQUIRE(!is_simulated() || (flags & (CLONE_NEWPID | CLONE_NEWNET)) == 0,
+            "a program creates a pid or network namespace, which is not simulated");
+    return REAL(unshare)(flags);
 }
 
 /* -- waiting for children -- */

@@ -6,6 +6,7 @@
 #include <stdlib.h>
 #include <string.h>
 #include <sys/mman.h>
+#include <sys/stat.h>
 
 #include "tests/world/library/counter.h"
 #include "tests/world/library/machine.h"
@@ -55,11 +56,18 @@ static int format_limit(char *out, int64_t limit, const char *rest) {
                      : snprintf(out, TEXT_CAP, "max%s\n", rest);
 }
 
+/* A test can mount a folder with files of its own there. */
+static bool is_covered_by_test(void) {
+    struct stat about;
+    return REAL(stat)(CGROUP, &about) == 0 && about.st_dev == world->device;
+}
+
 /* Returns the length of the text, 0 if the file is hidden, or -1 if it is not simulated. */
 static int generate(const char *path, char *out) {
     if (strcmp(path, "/proc/self/cgroup") == 0) return snprintf(out, TEXT_CAP, "0::/\n");
     if (strcmp(path, "/proc/self/mountinfo") == 0)
         return snprintf(out, TEXT_CAP, "1 0 0:1 / " CGROUP " rw - cgroup2 cgroup2 rw\n");
+    if (starts_with(path, CGROUP) && is_covered_by_test()) return -1;
     if (strcmp(path, CGROUP "/memory.max") == 0)
         return format_limit(out, machine == NULL ? 0 : machine->memory_limit_bytes, "");
     if (strcmp(path, CGROUP "/cpu.max") == 0)
