@@ -1,16 +1,20 @@
 """Clients that use the server as applications do. Each knows what must hold for its own keys."""
 import contextlib
 import time
+import types
 
 import bank
+import commands
 import contents
 import indexes
-from world.search.catalog import arguments, data_node, long_duration, step
+from world.search.catalog import arguments, data_node, step
 from world.search.clients import Route
 from world.search.events import Effect, Violation
 from world.search.loads import paced
 from world.search.nodes import NO_ANSWER
+from world.search.survey import survey
 
+FEATURES = ('field expiry', 'field persist', 'newer streams', 'arrays', 'vector sets', 'JSON and sketches', 'time series')
 DAY_S = 86400
 CLOCK_ERROR_S = 3600  # More than all steps of the clocks together, and than a round.
 
@@ -19,7 +23,21 @@ def may_lose(trial, tag):
     return trial.round.losses.is_possible(tag, trial.setup.is_confirming)
 
 
-@step('load', arguments(seconds=long_duration, count=[1, 3]), weight=1.5)
+@step('application', needs=lambda setup: not setup.has_budgets, weight=3)
+def random_commands(trial, rng, seconds):
+    """Commands of all types. The copies of the data are compared afterwards."""
+    features = [name for name in FEATURES if rng.random() < 0.6]
+    batches = commands.Batches(rng, survey().table, types.SimpleNamespace(
+        features=features, is_cluster=trial.setup.kind == 'cluster', database_count=1), trial.round.focus)
+    with Route(trial, rng) as route:
+        for _ in paced(rng, seconds, seconds / 60):
+            tag, lines = batches.batch()
+            with contextlib.suppress(*NO_ANSWER):
+                route.request([['EXISTS', tag]], follows_ask=False)  # Finds the owner.
+                route.exchange(lines or [['PING']])
+
+
+@step('application', arguments(count=[1, 3]), weight=1.5)
 def consume_queue(trial, rng, seconds, count):
     """Blocked consumers move jobs to a second list. Each job must be in one of the lists, once."""
     def consume(index):
@@ -55,7 +73,7 @@ def consume_queue(trial, rng, seconds, count):
     trial.round.checks.append(check)
 
 
-@step('load', arguments(seconds=long_duration), needs=lambda setup: setup.replicas > 0)
+@step('application', needs=lambda setup: setup.replicas > 0)
 def audit_replica(trial, rng, seconds):
     """A replica never shows half a script or transaction either."""
     if replica := trial.round.cast.get('replica'):
@@ -72,7 +90,7 @@ def audit_replica(trial, rng, seconds):
                     route.close()
 
 
-@step('load', arguments(seconds=long_duration))
+@step('application')
 def compare_and_set(trial, rng, seconds):
     """Clients watch a list and append its length, so each element must equal its index."""
     def repeat(index):
@@ -96,7 +114,7 @@ def compare_and_set(trial, rng, seconds):
     trial.round.checks.append(check)
 
 
-@step('load', arguments(seconds=long_duration, ttl_s=[0.3, 1.5]))
+@step('application', arguments(ttl_s=[0.3, 1.5]))
 def hold_leases(trial, rng, seconds, ttl_s):
     """A key lives as long as its TTL and no longer, whichever node has it by then."""
     def check():
@@ -127,7 +145,7 @@ def hold_leases(trial, rng, seconds, ttl_s):
     trial.round.checks.append(check)
 
 
-@step('load', arguments(node=data_node, seconds=long_duration))
+@step('application', arguments(node=data_node))
 def publish(trial, rng, node, seconds):
     """A subscriber gets no message twice. While no node has a fault or changes its role, it gets all, in order."""
     def listen():
@@ -153,7 +171,7 @@ def publish(trial, rng, node, seconds):
         trial.round.checks.append(check)
 
 
-@step('load', arguments(seconds=[1, 3]), needs=lambda setup: not setup.has_budgets)
+@step('application', needs=lambda setup: not setup.has_budgets)
 def search_indexes(trial, rng, seconds):
     """Creates, changes and queries indexes. At rest, an index of all hashes must find each of them."""
     def check():

@@ -28,11 +28,11 @@ def duration(rng, setup):
 
 
 def long_duration(rng, setup):
-    return round(rng.choice([1, 2, 4, 8]) * setup.timeout_s, 2)
+    return round(rng.choice([1, 3, 3, 6]) * setup.timeout_s, 2)
 
 
 def data_node(rng, setup):
-    parts = ['primary'] * 5 + ['replica'] * 3 * (setup.replicas > 0) + ['second replica'] * (setup.replicas > 1)
+    parts = ['primary'] * 7 + ['replica'] * 3 * (setup.replicas > 0) + ['second replica'] * (setup.replicas > 1)
     return rng.choice(parts + (['other primary'] + ['other replica'] * (setup.replicas > 0)) * (setup.shards > 1))
 
 

@@ -106,7 +106,9 @@ class Route:
 
 
 def first_error(replies):
-    return next((reply for reply in replies if isinstance(reply, ReplyError)), None)
+    """For a transaction that was discarded at EXEC, its cause."""
+    errors = (reply for reply in replies if isinstance(reply, ReplyError))
+    return next((ReplyError(str(error).removeprefix('EXECABORT Transaction discarded because of: ')) for error in errors), None)
 
 
 class ListClient:

@@ -1,6 +1,5 @@
 """Copies of the data outside the deployment: backups, a standby and an archive. Each is read from a new cluster of one node."""
 import contextlib
-import os
 import tempfile
 import time
 
@@ -65,7 +64,7 @@ def backup(trial, entry, node, pauses):
         trial.round.checks.append(lambda: check_restore(trial, folder, 'a backup', began, '--cluster-shared', 'skip'))
         return True
 
-    folder, began = os.path.join(tempfile.mkdtemp(), 'backup'), time.monotonic()
+    folder, began = tempfile.mkdtemp(), time.monotonic()
     return Verb('backup', [node.address, folder, *['--cluster-pause', 1000] * pauses], Effect.BUSY if pauses else Effect.NONE,
                 trial.deployment.nodes, is_done, node in trial.deployment.members)
 

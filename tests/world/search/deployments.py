@@ -181,9 +181,11 @@ class Cluster(Deployment):
         return views
 
     def entry(self):
-        """A running node that is a member, for the tool's first argument."""
+        """A running member whose view most others share, for the tool's first argument."""
         views = {node: view for node, view in self.views().items() if view.owners}
-        return max(views, key=lambda node: (len(views[node].members), node in self.members), default=self.nodes[0])
+        members = {node: sorted(map(repr, view.members)) for node, view in views.items()}
+        return max(views, key=lambda node: (list(members.values()).count(members[node]), node in self.members),
+                   default=self.nodes[0])
 
     def assert_settled(self):
         view = self.view_of(self.entry())
@@ -209,7 +211,7 @@ class Cluster(Deployment):
         self.shards = shards
 
     def has_open_slots(self):
-        return any(view.open_slots for view in self.views().values())
+        return any(view.open_slots for node, view in self.views().items() if node in self.members)
 
     def repair(self):
         """An interrupted move of single keys needs `fix`."""

@@ -6,6 +6,7 @@ import signal
 import subprocess
 import time
 
+import harness
 from world import network
 from world.machine import RULES_MAX, Call
 from world.search.catalog import any_node, arguments, data_node, duration, is_cluster, long_duration, step
@@ -20,12 +21,12 @@ FILES = {'all': '*', 'aof': '*aof*', 'snapshots': '*.rdb*', 'configuration': '*.
 
 
 def downtime(rng, setup):
-    return rng.choice([0.01, duration(rng, setup), duration(rng, setup)])
+    return rng.choice([0.01, duration(rng, setup)])
 
 
 def lasting(rng, setup):
     """A full or broken disk often stays so until a person acts."""
-    return rng.choice([duration(rng, setup), 25])
+    return rng.choice([duration(rng, setup), 22])
 
 
 # -- processes and machines --
@@ -222,8 +223,8 @@ def disk_rule(node, calls, files, **behaviour):
         rule.remove()
 
 
-@step('fault', arguments(node=any_node, seconds=long_duration, calls=['sync', 'sync', 'write', 'all'], files=['all', *FILES]),
-      weight=2)
+@step('fault', arguments(node=any_node, seconds=long_duration, calls=['sync', 'sync', 'write', 'all'], files=['all', 'all', *FILES]),
+      weight=4)
 def hang_disk(trial, rng, node, seconds, calls, files):
     with trial.events.during(Effect.MUTE, [node]), disk_rule(node, calls, files, hangs=True):
         time.sleep(seconds)
@@ -236,10 +237,20 @@ def slow_disk(trial, rng, node, seconds, delay_s):
         time.sleep(seconds)
 
 
+def save_again(trial, node):
+    """After a failed background save, writes are refused until one succeeds. The runbook for a full disk starts one."""
+    def is_saved():
+        return node.info('persistence')['rdb_last_bgsave_status'] == 'ok' or not node.call('BGSAVE')
+
+    if not node.is_sentinel:
+        trial.round.repairs.append(lambda: harness.wait_for(is_saved, 'a save succeeds', PATIENCE_S, 1))
+
+
 @step('fault', arguments(node=any_node, seconds=lasting, calls=list(DISK_CALLS), files=list(FILES)), weight=1.5)
 def fail_disk(trial, rng, node, seconds, calls, files):
     with trial.events.during(Effect.DISK_FAILS, [node]), disk_rule(node, calls, files, error=errno.EIO):
         time.sleep(seconds)
+    save_again(trial, node)
 
 
 @step('fault', arguments(node=data_node, seconds=lasting, free_bytes=[0, 2_000, 50_000, 200_000, 1_000_000]), weight=1.5)
@@ -253,6 +264,7 @@ def fill_disk(trial, rng, node, seconds, free_bytes):
                           lambda values: node.machine.limit_disk(node.folder, min(values, default=0)))
     with trial.events.during(Effect.DISK_FAILS, [node]), limit:
         time.sleep(seconds)
+    save_again(trial, node)
 
 
 # -- processors and clocks --

@@ -1,10 +1,8 @@
-"""Clients that come and go: heavy load, slow requests, random commands, and applications with a memory budget."""
+"""Clients that come and go: heavy load, slow requests, and applications with a memory budget."""
 import contextlib
 import itertools
 import time
-import types
 
-import commands
 from resp import Closed, ReplyError
 from values import pairs
 from world.search.catalog import arguments, data_node, duration, step
@@ -12,13 +10,12 @@ from world.search.clients import BankClient, Route, first_error
 from world.search.events import Effect, Violation
 from world.search.faults import slowed
 from world.search.nodes import NO_ANSWER, PATIENCE_S, generalized
-from world.search.survey import survey
 
 REQUESTS_MAX = 5000  # Of one client in one step.
+SIZE_MAX = 50_000  # Of a slow request.
 SLOWDOWN = 100  # With it, 10 ms of real work last a second.
 RUN = "return redis.call(unpack(ARGV))"
 FORMS = ('command', 'transaction', 'transaction with UNWATCH', 'script', 'flagged script', 'script in a transaction')
-FEATURES = ('field expiry', 'field persist', 'newer streams', 'arrays', 'vector sets', 'JSON and sketches', 'time series')
 
 
 def paced(rng, seconds, pause_s):
@@ -42,8 +39,18 @@ def delete_later(trial, tag, keys):
     trial.round.checks.append(lambda: trial.deployment.shard_of[tag][0].call('DEL', *keys))
 
 
-@step('load', arguments(seconds=lambda rng, setup: rng.choice([3, 6, 10]) * setup.timeout_s, rate=[250_000, 1_000_000],
-                        queue_s=[0.05, 0.2, 0.45], value_s=[0.01, 0.04, 0.3, 0.8], readers=[0, 0, 4, 16], writers=[0, 1, 1, 6],
+def assert_all_in_sync(trial):
+    """A replica that makes progress stays in the in-sync set, however far it lags."""
+    if trial.setup.is_confirming and trial.setup.kind == 'cluster':
+        shard = trial.round.shard_of[trial.round.focus[0]]
+        with contextlib.suppress(*NO_ANSWER):
+            count = int(shard[0].cluster_info().get('cluster_shard_in_sync', len(shard)))
+            if count < len(shard) and not trial.events.select(Effect.ANY & ~Effect.LOAD):
+                raise Violation('load alone has shrunk the in-sync set', shard[0].log_tail(3))
+
+
+@step('load', arguments(seconds=lambda rng, setup: rng.choice([4, 8, 12]) * setup.timeout_s, rate=[250_000, 500_000],
+                        queue_s=[0.05, 0.2, 0.45], value_s=[0.04, 0.04, 0.3, 0.8], readers=[0, 0, 4, 16], writers=[0, 1, 1, 6],
                         is_everywhere=[False, True]), needs=lambda setup: not setup.has_budgets, weight=3)
 def fill_link(trial, rng, seconds, rate, queue_s, value_s, readers, writers, is_everywhere):
     """Clients read and write, without a pause, values that take `value_s` on the link."""
@@ -54,6 +61,8 @@ def fill_link(trial, rng, seconds, rate, queue_s, value_s, readers, writers, is_
                     route.send([words])
 
     tag, timeout_s = trial.round.focus[0], trial.setup.timeout_s
+    if trial.settings['uplink', trial.round.cast['primary'].name]:  # It is full already.
+        return
     nodes = trial.deployment.nodes if is_everywhere else trial.round.shard_of[tag]
     # One value from each client must pass well within a node timeout. Otherwise the link is too slow for the deployment.
     value = rng.randbytes(int(rate * min(value_s, 0.45 * timeout_s / max(readers + writers * trial.setup.replicas, 1))))
@@ -66,11 +75,15 @@ def fill_link(trial, rng, seconds, rate, queue_s, value_s, readers, writers, is_
         with Route(trial, rng) as route, contextlib.suppress(*NO_ANSWER):
             route.call('SET', tag + b'page', value)
         requests = [['GET', tag + b'page']] * readers + [['SET', tag + b'page', value]] * writers
-        trial.join([trial.spawn(repeat, *request) for request in enumerate(requests)])
+        clients = [trial.spawn(repeat, *request) for request in enumerate(requests)]
+        for _ in paced(rng, seconds, 0.5):
+            assert_all_in_sync(trial)
+        trial.join(clients)
     delete_later(trial, tag, [tag + b'page'])
 
 
-@step('load', arguments(node=data_node, seconds=duration, form=FORMS + ('computation',), is_write=[False, False, True]), weight=3)
+@step('load', arguments(node=data_node, seconds=[0.2, 1, 2.5, 2.5, 5], form=FORMS + ('command', 'computation'),
+                        is_write=[False, False, True]), weight=6)
 def slow_request(trial, rng, node, seconds, form, is_write):
     """One request of about that duration. A script and a transaction can include a write."""
     tags = [tag for tag, shard in trial.round.shard_of.items() if node in shard]
@@ -82,7 +95,8 @@ def slow_request(trial, rng, node, seconds, form, is_write):
 
     def lines(size):
         if form == 'computation':
-            return [['EVAL', f'{"redis.call([[INCR]], KEYS[1] .. 1)" * is_write} for _ = 1, {size * 400} do end', 1, keys[0]]]
+            return [['EVAL', 'redis.call("INCR", KEYS[1] .. 1) ' * is_write + f'for _ = 1, {size} do redis.sha1hex(ARGV[1]) end', 1,
+                     keys[0], 'x' * 100]]
         return wrapped(form, ['LCS', *keys, 'LEN'], keys, [['INCR', keys[0] + b'1']] * is_write, comment=size)
 
     def prepare(size):
@@ -93,11 +107,11 @@ def slow_request(trial, rng, node, seconds, form, is_write):
     with contextlib.suppress(*NO_ANSWER), Route(trial, rng, session=[['READONLY']] * (trial.setup.kind == 'cluster')) as route:
         prepare(200)
         route.connect(node.host.address)
-        began = time.monotonic()
-        route.exchange(lines(200))
-        size = max(int(200 * min(seconds, 8) / SLOWDOWN / (time.monotonic() - began)), 201)
-        prepare(size)
-        with trial.events.during(Effect.BUSY | Effect.MUTE, [node]), slowed(trial, node, SLOWDOWN):
+        with slowed(trial, node, SLOWDOWN), trial.events.during(Effect.BUSY | Effect.MUTE, [node]):
+            began = time.monotonic()
+            route.exchange(lines(200))
+            size = max(min(int(200 * seconds / (time.monotonic() - began)), SIZE_MAX), 201)
+            prepare(size)
             route.exchange(lines(size))
 
 
@@ -113,20 +127,6 @@ def busy_transfers(trial, rng, seconds, padding, count):
     with trial.events.during(Effect.LOAD, [primary]), slowed(trial, primary, SLOWDOWN):
         clients = [BankClient(trial, trial.random('busy', index, seconds), trial.round.focus, padding) for index in range(count)]
         trial.join([trial.spawn(repeat, client) for client in clients])
-
-
-@step('load', arguments(seconds=[1, 2, 4]), needs=lambda setup: not setup.has_budgets, weight=3)
-def random_commands(trial, rng, seconds):
-    """Commands of all types. The copies of the data are compared afterwards."""
-    features = [name for name in FEATURES if rng.random() < 0.6]
-    batches = commands.Batches(rng, survey().table, types.SimpleNamespace(
-        features=features, is_cluster=trial.setup.kind == 'cluster', database_count=1), trial.round.focus)
-    with Route(trial, rng) as route:
-        for _ in paced(rng, seconds, seconds / 60):
-            tag, lines = batches.batch()
-            with contextlib.suppress(*NO_ANSWER):
-                route.request([['EXISTS', tag]], follows_ask=False)  # Finds the owner.
-                route.exchange(lines)
 
 
 @step('load', arguments(seconds=duration, count=[300, 1500], size=[20, 400]), weight=1.5)

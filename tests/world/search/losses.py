@@ -6,6 +6,7 @@ that lack it, and no other node can supply it. docs/internals/fault-search.md ha
 import math
 
 from world.search.events import Effect
+from world.search.nodes import SAMPLE_S
 
 IN_FLIGHT_S = 0.5  # A healthy replica has a write this long after its acknowledgement, at the latest.
 LATE_S = 1  # By then a primary that is not cut off has heard of its successor.
@@ -42,13 +43,28 @@ class Losses:
         return min((sample.answered for peer in self.peers(node) for sample in peer.samples
                     if sample.is_primary and sample.answered > since), default=None)
 
+    def linked_at(self, node, since):
+        """When the node was first seen as a replica with its primary's data, after `since`."""
+        return next((sample.answered for sample in node.samples if sample.asked > since and sample.is_linked), math.inf)
+
+    def disturbances(self, nodes, event, effect=DISTURBED):
+        """The events on the nodes, except those that were over before the event began, or began when it was over.
+
+        One is over when its nodes replicate again. The in-sync set can take longer to admit them."""
+        def is_over(earlier, later):
+            return not self.setup.is_confirming and all(
+                self.linked_at(node, earlier.ended + IN_FLIGHT_S) < later.began for node in earlier.nodes)
+
+        return [other for other in self.events.select(effect, nodes)
+                if other is not event and not is_over(other, event) and not is_over(event, other)]
+
     # -- failovers --
 
     def replicated_at(self, primary, moment):
         """The time by which all replicas must have had a write that the primary acknowledged at that moment."""
         earlier = {'last': moment + IN_FLIGHT_S}
         if not (self.events.select(Effect.ANY & ~Effect.MOVES, self.peers(primary), **earlier)
-                or self.events.select(Effect.ANY & ~(Effect.MOVES | Effect.BUSY), [primary], **earlier)):
+                or self.events.select(Effect.ANY & ~(Effect.MOVES | Effect.BUSY | Effect.MUTE), [primary], **earlier)):
             return moment + IN_FLIGHT_S
         own = next((sample for sample in primary.samples if sample.asked >= moment), None)
         if not own or not own.is_primary or self.events.select(Effect.DOWN, [primary], moment, own.answered):
@@ -108,12 +124,12 @@ class Losses:
     def is_unprotected(self, node, restart, receipt):
         """Whether no other node is bound to supply a write that the node's files lack."""
         peers = self.peers(node)
-        disturbed = [peer for peer in peers if self.events.select(DISTURBED, [peer])]
+        disturbed = [peer for peer in peers if self.disturbances([peer], restart)]
         if len(disturbed) == len(peers) or disturbed and not (receipt.is_confirmed and self.setup.kind == 'cluster'):
             return True
-        if not self.was_primary(node):
-            return False
-        others = [event for event in self.events.select(DISTURBED | Effect.PLANNED) if event is not restart]
+        if not self.was_primary(node) or (self.replaced_at(node, restart.began) or math.inf) < restart.ended + SAMPLE_S:
+            return False  # It returns as a replica.
+        others = self.disturbances(None, restart, DISTURBED | Effect.PLANNED)
         if self.setup.kind == 'standalone':  # Its replicas copy what it has loaded.
             return True
         if self.setup.kind == 'sentinel':  # The sentinels notice only a primary that has lost most of its keys.

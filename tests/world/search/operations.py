@@ -6,13 +6,15 @@ import harness
 from resp import Closed, ReplyError, slot_of
 from values import pairs
 from world.search.catalog import arguments, data_node, duration, has_replicas, is_cluster, step
+from world.search.clients import Route
 from world.search.deployments import GROUP, RECOVERY_S
 from world.search.events import Effect, Violation
-from world.search.faults import down
+from world.search.faults import down, impaired, links_between
 from world.search.nodes import NO_ANSWER, PATIENCE_S, PORT
 from world.search.setups import free_options
 from world.search.survey import survey
 
+OVERFLOW_BYTES = 300_000
 FAILOVER_S = 6  # An order is carried out within `cluster-manual-failover-timeout`, or not at all.
 
 
@@ -86,6 +88,8 @@ def share(trial, rng, node, what):
                     ['FUNCTION', 'LIST']),
         'option': (['CLUSTER', 'CONFIG', 'SET', 'maxclients', mark], ['CONFIG', 'GET', 'maxclients']),
     }[what]
+    if what == 'library' and 'random_commands' in trial.plan.labels():  # They delete libraries.
+        return
     is_first = not trial.settings['shared', what, trial.round.number]
     trial.settings['shared', what, trial.round.number].append(mark)
     if (is_first or what != 'option') and order(trial, node, *change) and node in trial.deployment.members:
@@ -94,18 +98,26 @@ def share(trial, rng, node, what):
 
 # -- replication and failovers --
 
-@step('operation', arguments(node=['replica'], is_full=[False, True]), needs=has_replicas, weight=1.5)
+@step('operation', arguments(node=['replica'], is_full=[False, True, True]), needs=has_replicas, weight=2.5)
 def resynchronize(trial, rng, node, is_full):
-    primary = shard_with(trial, node)[0]
-    with trial.events.during(Effect.RESYNC, shard_with(trial, node)[1:]):
-        if is_full and not trial.events.select(Effect.ANY & ~(Effect.RESYNC | Effect.LOAD), [primary]):
-            trial.events.begin(Effect.RESYNC, [primary]).ended = time.monotonic()
-            order(trial, primary, 'DEBUG', 'CHANGE-REPL-ID')
+    """For a full synchronization, the replica misses more than the backlog holds."""
+    primary, key = shard_with(trial, node)[0], trial.round.focus[0] + b'cache:overflow'
+    with trial.events.during(Effect.RESYNC, shard_with(trial, node)[1:]), contextlib.ExitStack() as stack:
+        size = is_full and order(trial, primary, 'CONFIG', 'GET', 'repl-backlog-size')
+        if size and order(trial, primary, 'CONFIG', 'SET', 'repl-backlog-size', 16384):
+            stack.callback(order, trial, primary, 'CONFIG', 'SET', *size)
+            stack.enter_context(trial.events.during(Effect.DEAF, [node, primary]))
+            stack.enter_context(impaired(trial, links_between([node], [primary]), 'is_cut', True))
         order(trial, primary, 'CLIENT', 'KILL', 'TYPE', 'replica')
+        if size:
+            with Route(trial, rng, timeout_s=0.1) as route, contextlib.suppress(*NO_ANSWER):
+                route.connect(primary.host.address)
+                route.exchange([['SET', key, bytes(OVERFLOW_BYTES)], ['DEL', key]])
+            time.sleep(0.15)
 
 
 @step('operation', arguments(node=['replica'] * 3 + ['other replica'], mode=['', '', '', 'FORCE', 'FORCE', 'TAKEOVER']),
-      needs=lambda setup: is_cluster(setup) and has_replicas(setup), weight=5)
+      needs=lambda setup: is_cluster(setup) and has_replicas(setup), weight=8)
 def cluster_failover(trial, rng, node, mode):
     effect = {'': Effect.PLANNED, 'FORCE': Effect.FORCED, 'TAKEOVER': Effect.OVERRIDE}[mode]
     with trial.events.during(effect, shard_with(trial, node)) as event:

@@ -7,15 +7,11 @@ from world.search import applications, copies, faults, loads, operations, verbs 
 from world.search.catalog import KINDS
 from world.search.setups import Setup, draw_setup
 
-# How often each group of steps is drawn, in each kind of run.
-MIXTURES = [{'load': 2, 'fault': 3, 'process': 3, 'operation': 3, 'verb': 2}] * 4 + [
-    {'load': 2, 'fault': 2, 'process': 3},
-    {'load': 2, 'process': 2, 'operation': 3},
-    {'load': 2, 'operation': 2, 'verb': 3},
-    {'load': 2, 'operation': 3},
-    {'fault': 3, 'operation': 3},
-    {'load': 1},
-]
+# A condition lasts, and changes happen within it. These are the weights of their groups in each kind of run.
+CONDITIONS = [{'load': 1, 'fault': 1}] * 3 + [{'load': 1}] * 2 + [{'fault': 1}]
+CHANGES = [{'process': 3, 'operation': 4, 'verb': 2}] * 4 + [{'process': 1}, {'operation': 1}, {'process': 1, 'operation': 1},
+                                                             {'operation': 1, 'verb': 1}]
+CALM_SHARE = 0.06  # Of the runs: they have load, and neither faults nor changes.
 USUAL_S = 0.3  # The assumed duration of a step that has none.
 
 
@@ -48,31 +44,44 @@ def draw_time(rng, earlier):
     if not earlier:
         return 0.5
     other = rng.choice(earlier)
-    share = rng.choice([0, rng.random(), rng.random(), rng.random(), 1])
+    share = rng.choice([0, 1, *(rng.random() for _ in range(6))])
     return round(other['at'] + share * other.get('seconds', USUAL_S) + rng.choice([0.002, 0.02, 0.2]) * rng.random(), 4)
 
 
-def draw_round(rng, setup, kinds, mixture):
-    drawn = []
-    for group in rng.choices(list(mixture), list(mixture.values()), k=rng.choice([1, 2, 2, 3, 3, 3, 4, 5])):
-        kind, = rng.choices(kinds[group], [kind.weight for kind in kinds[group]])
-        drawn.append({'do': kind.name, **kind.draw(rng, setup)})
-    if rng.random() < 0.7:  # Conditions that last come first, so that the other steps fall into them.
-        drawn.sort(key=lambda step: (KINDS[step['do']].group not in ('load', 'fault'), 'seconds' not in step))
-    steps = []
-    for step in drawn:
-        steps.append({'at': draw_time(rng, steps), **step})
-    return sorted(steps, key=lambda step: step['at'])
+class Rounds:
+    """Each run leaves some kinds of steps out, so that the others meet more often."""
+
+    def __init__(self, rng, setup):
+        self.rng, self.setup = rng, setup
+        is_calm = rng.random() < CALM_SHARE
+        self.conditions, self.changes = ({'load': 1}, {}) if is_calm else (rng.choice(CONDITIONS), rng.choice(CHANGES))
+        self.kinds, share = {}, rng.choice([0.4, 0.7, 1])
+        for group in ('application', *self.conditions, *self.changes):
+            possible = [kind for kind in KINDS.values() if kind.group == group and kind.needs(setup)]
+            self.kinds[group] = [kind for kind in possible if rng.random() < share] or rng.sample(possible, min(len(possible), 1))
+
+    def draw_steps(self, weights, counts):
+        groups = [group for group in weights if self.kinds[group]]
+        for _ in range(self.rng.choice(counts) if groups else 0):
+            kinds = self.kinds[self.rng.choices(groups, [weights[group] for group in groups])[0]]
+            kind, = self.rng.choices(kinds, [kind.weight for kind in kinds])
+            yield {'do': kind.name, **kind.draw(self.rng, self.setup)}
+
+    def draw(self):
+        steps = []
+        for step in self.draw_steps(self.conditions, [0, 1, 1, 1, 1, 2, 2, 3] if self.changes else [1, 2, 3]):
+            steps.append({'at': draw_time(self.rng, steps), **step})
+        conditions = list(steps)
+        for step in self.draw_steps(self.changes, [0, 1, 1, 1, 2, 2, 2, 3] if steps else [1, 2, 2, 3]):
+            steps.append({'at': draw_time(self.rng, steps + conditions), **step})
+        end = max((step['at'] + step.get('seconds', USUAL_S) for step in steps), default=1)
+        for step in self.draw_steps({'application': 1}, [0, 0, 1, 1, 2]):  # They watch the whole round.
+            steps.append({'at': round(self.rng.uniform(0, 0.3), 4), **step, 'seconds': round(min(end + 0.5, 15), 2)})
+        return sorted(steps, key=lambda step: step['at'])
 
 
 def draw_plan(seed):
     rng = random.Random(seed)
-    setup, mixture, share = draw_setup(rng), rng.choice(MIXTURES), rng.choice([0.3, 0.6, 1])
-    kinds = {}
-    for group in mixture:
-        possible = [kind for kind in KINDS.values() if kind.group == group and kind.needs(setup)]
-        if possible:  # Each run leaves some kinds out, so that the others meet more often.
-            kinds[group] = [kind for kind in possible if rng.random() < share] or [rng.choice(possible)]
-    mixture = {group: mixture[group] for group in kinds}
-    rounds = [draw_round(rng, setup, kinds, mixture) for _ in range(rng.choice([2, 3, 4]))]
-    return Plan(seed, setup, rounds, rng.choice(['', 'stop', 'kill', 'power']))
+    setup = draw_setup(rng)
+    rounds = Rounds(rng, setup)
+    return Plan(seed, setup, [rounds.draw() for _ in range(rng.choice([3, 4, 5]))], rng.choice(['', 'stop', 'kill', 'power']))

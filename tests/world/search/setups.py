@@ -34,7 +34,7 @@ MECHANISMS = [
     {'aof-use-rdb-preamble': 'no'},
 ]
 LAYOUTS = {'standalone': [(1, 0), (1, 1), (1, 1), (1, 2)], 'sentinel': [(1, 1), (1, 2)],
-           'cluster': [(3, 1)] * 6 + [(3, 0), (2, 1), (1, 2), (2, 2), (3, 2)]}
+           'cluster': [(3, 1)] * 8 + [(2, 1)] * 4 + [(3, 0), (1, 2)] * 2 + [(2, 2), (3, 2)]}
 
 
 @dataclasses.dataclass
@@ -94,7 +94,7 @@ def draw_cluster_features(rng, setup):
 
 def draw_setup(rng):
     kind = rng.choice(['cluster'] * 6 + ['sentinel'] * 2 + ['standalone'] * 2)
-    setup = Setup(kind, *rng.choice(LAYOUTS[kind]), timeout_s=rng.choice([1, 2, 2, 3]))
+    setup = Setup(kind, *rng.choice(LAYOUTS[kind]), timeout_s=rng.choice([1, 1, 1, 2, 2, 3]))
     options = setup.options
     share = rng.choice([0, 0, 0.03, 0.2])
     options.update({name: rng.choice(survey().values[name]) for name in free_options() if rng.random() < share})

@@ -12,7 +12,7 @@ from world.search.events import Violation
 from world.search.survey import survey
 
 WAIT_S = 20  # --cluster-wait
-LIMIT_S = 200  # More than the longest fault, that wait, and the tool's timeout for a MIGRATE together.
+LIMIT_S = 120  # More than the longest fault, that wait, and the tool's timeout for a MIGRATE together.
 Exit = collections.namedtuple('Exit', 'status output')  # The status is None if the verb was interrupted.
 
 

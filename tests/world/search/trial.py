@@ -4,6 +4,7 @@ import contextlib
 import dataclasses
 import itertools
 import math
+import os
 import random
 import threading
 import time
@@ -23,7 +24,7 @@ from world.search.operations import insist
 from world.search.survey import survey
 from world.search.tool import Tool
 
-LIMIT_S = 240  # Of real time.
+LIMIT_S = int(os.environ.get('DUNLIN_PATIENCE_S', '120'))  # Of real time. It only ends a hang.
 FOCUS_PAUSE_S, OTHER_PAUSE_S = 0.06, 0.4  # Between two requests of a client, on average.
 STEP_LIMIT_S = 10 * PATIENCE_S
 
@@ -55,7 +56,7 @@ class Round:
         self.is_over = False
 
     def list_key(self, tag):
-        return tag + b'list:%d' % self.number
+        return tag + b'appends:%d' % self.number
 
 
 class Trial:
@@ -152,7 +153,8 @@ class Trial:
         with client.route:
             while not self.round.is_over:
                 client.step()
-                time.sleep(client.rng.uniform(0, 2 * pause_s))
+                # A long round costs less that way.
+                time.sleep(client.rng.uniform(0, 2 * pause_s) * min(1 + (time.monotonic() - self.round.began) / 10, 4))
 
     def start_clients(self):
         current = self.round
@@ -259,7 +261,7 @@ def run(plan, keeps_files=False):
     outcome = simulation.run(simulate, plan.seed, LIMIT_S, lambda result: keeps_files and bool(result.failures))
     result = outcome.value
     if not result:
-        cause = generalized(outcome.error.strip().rpartition('\n')[2])
+        cause = generalized(outcome.error.partition('\n')[0])
         result = Result({f'the simulation has failed: {cause}': outcome.error}, round_count=len(plan.rounds))
     result.outcome = dataclasses.replace(outcome, value=None)
     return result

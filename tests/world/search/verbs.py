@@ -14,7 +14,7 @@ from world.search.survey import survey
 from world.search.tool import LIMIT_S
 
 # 'plan' and 'simulate' are dry runs. 'interrupted' kills the tool, and runs it again when the faults have ended.
-WAYS = ['run'] * 6 + ['plan', 'plan', 'simulate', 'interrupted', 'interrupted']
+WAYS = ['run'] * 9 + ['plan', 'plan', 'simulate', 'interrupted', 'interrupted']
 DRY_OPTIONS = {'plan': '--plan', 'simulate': '--cluster-simulate'}
 CHANGES = Effect.DOWN | Effect.PLANNED | Effect.FORCED | Effect.OVERRIDE | Effect.MOVES | Effect.MEMBERS
 ANSWER_S = 0.2  # A node that takes longer may have changed since the verb's end.
