@@ -122,6 +122,12 @@ def machine(tmp_path, monkeypatch):
 
 
 @pytest.fixture
+def slow_processor(machine):
+    """In a simulation, a computation that has to last for seconds then takes little real time."""
+    machine.slow_down(20)
+
+
+@pytest.fixture
 def clock(machine):
     return controls.Clock(machine.path)
 

@@ -17,7 +17,8 @@ from resp import Closed, ReplyError, slot_of
 pytest.importorskip('yaml')
 import pods  # noqa: E402
 
-pytestmark = pytest.mark.skipif(not box.is_possible() or is_stand_in(), reason='needs root and Dunlin')
+pytestmark = [pytest.mark.real_kernel('pods have network and pid namespaces'),
+              pytest.mark.skipif(not box.is_possible() or is_stand_in(), reason='needs root and Dunlin')]
 
 
 @pytest.fixture

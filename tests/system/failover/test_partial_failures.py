@@ -104,7 +104,7 @@ def test_a_slow_primary_stays_while_it_has_traffic(lab, command):
     assert primary.role() == 'master' and 'is impaired' not in replica.log_text()
 
 
-def test_a_replica_that_runs_one_command_for_longer_than_the_node_timeout_stays_in_sync(lab):
+def test_a_replica_that_runs_one_command_for_longer_than_the_node_timeout_stays_in_sync(slow_processor, lab):
     timeout_s = OPTIONS['cluster-node-timeout'] / 1000
     primary, replica = start_shard(lab, common={**OPTIONS, 'confirm-writes': 'yes'})
     wait_for(lambda: standings(primary)[replica.port] == 'in-sync', 'the replica is in sync', PATIENCE_S)

@@ -64,6 +64,7 @@ def stopped_thread(node, name):
         ptrace(PTRACE_DETACH, thread, None, None)
 
 
+@pytest.mark.real_kernel('stops a thread with ptrace')
 def test_a_sleeping_primary_is_replaced_and_accepts_no_write_when_it_wakes(lab):
     primary, replica = start_shard(lab)
     with primary.connect() as sleeper, primary.connect() as other:
@@ -78,6 +79,7 @@ def test_a_sleeping_primary_is_replaced_and_accepts_no_write_when_it_wakes(lab):
     wait_for(lambda: primary.role() == 'slave', 'the old primary follows')
 
 
+@pytest.mark.real_kernel('stops a thread with ptrace')
 def test_one_stuck_worker_stops_the_writes_of_the_others(lab):
     primary, replica = start_shard(lab)
     with primary.connect() as first, primary.connect() as second:

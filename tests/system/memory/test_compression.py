@@ -170,6 +170,7 @@ def test_hot_values_come_back_and_go_again(lab, policy):
     wait_compressed(node, 7)
 
 
+@pytest.mark.real_kernel('priorities of threads')
 def test_training_gives_way_to_clients(lab):
     node = lab.node(ON)
     tasks = '/proc/%d/task' % node.process.pid

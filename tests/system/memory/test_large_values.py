@@ -107,6 +107,7 @@ def test_workers_reuse_the_pages_of_values_that_others_wrote(lab: Lab) -> None:
     assert faulted_bytes(node) - before < sum(sizes)
 
 
+@pytest.mark.real_kernel('counts page faults')
 def test_a_pipeline_of_reads_does_not_copy_its_values(lab: Lab) -> None:
     node = measured_node(lab)
     count, size = 1000, 10_000

@@ -42,6 +42,7 @@ def install(lab, request):
     return lambda label, **options: Installation(lab, request.param, label, **options)
 
 
+@pytest.mark.real_kernel('rclone makes its system calls without the C library')
 def test_a_drill_with_the_same_names_neither_deletes_nor_supplies_backups(install):
     shop, drill = install('shop'), install('drill')
     first = shop.back_up()
@@ -96,6 +97,7 @@ def test_only_the_own_interrupted_copies_are_deleted(install):
     assert names(shop.place) == sorted([*foreign, new])
 
 
+@pytest.mark.real_kernel('rclone makes its system calls without the C library')
 def test_a_failed_upload_is_not_repeated(lab):
     shop = Installation(lab, 'bucket', 'shop')
     (shop.root / 'file').write_text('')

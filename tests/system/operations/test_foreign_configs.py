@@ -32,6 +32,7 @@ def port_of(text):
 
 
 @pytest.mark.parametrize('path', FOREIGN, ids=os.path.basename)
+@pytest.mark.real_kernel('network and pid namespaces')
 def test_a_real_file_starts_the_server(lab, path):
     if not os.path.exists(path):
         pytest.skip('%s is absent' % path)
@@ -60,6 +61,7 @@ EXPECTED = {
 
 
 @pytest.mark.parametrize('name', sorted(EXPECTED))
+@pytest.mark.real_kernel('network and pid namespaces')
 def test_each_line_counts(lab, name):
     path = os.path.join(HERE, name)
     with open(path, encoding='utf-8-sig') as file:
@@ -72,12 +74,14 @@ def test_each_line_counts(lab, name):
         assert found == EXPECTED[name]
 
 
+@pytest.mark.real_kernel('network and pid namespaces')
 def test_a_server_with_a_socket_alone(lab):
     with start(lab, os.path.join(HERE, 'gitlab.conf')) as box:
         harness.wait_for(lambda: 'Ready to accept connections unix' in box.log(), 'the server is ready')
         assert 'connections tcp' not in box.log()
 
 
+@pytest.mark.real_kernel('network and pid namespaces')
 def test_included_files_are_found_by_patterns(lab):
     more = {'/etc/redis/defaults.conf': b'maxmemory 10mb\nhz 20\n', '/etc/redis/conf.d/10-a.conf': b'hz 30\r\ntimeout 5\r\n',
             '/etc/redis/conf.d/20-b.conf': b'timeout 6\n', '/etc/redis/conf.d/notes.txt': b'no configuration\n'}

@@ -35,6 +35,7 @@ def test_systemd_is_not_told_to_wait_for_a_port_that_is_taken(lab):
 
 
 @pytest.mark.skipif(os.geteuid() != 0 or not os.path.isdir('/sys/fs/cgroup'), reason='needs root and control groups')
+@pytest.mark.real_kernel('cgroups')
 def test_limits_that_cannot_be_read_are_logged(lab):
     node = lab.node(start=False)
     binary, node.binary = node.binary, 'unshare'

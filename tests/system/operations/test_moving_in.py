@@ -180,6 +180,7 @@ def test_without_a_supervisor_there_is_nobody_to_tell(lab):
     assert lab.node({'supervised': 'systemd'}).info('server')['process_supervised'] == 'no'
 
 
+@pytest.mark.real_kernel('processor affinity')
 def test_the_process_runs_on_the_processors_it_is_given(lab):
     one = min(os.sched_getaffinity(0))
     node = lab.node({'server_cpulist': one, 'io-threads': 2})

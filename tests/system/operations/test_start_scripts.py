@@ -75,6 +75,7 @@ logfile ""
     ('redis-server /etc/redis.conf --port 6379 --bind 0.0.0.0 ::', {'bind': '0.0.0.0 ::'}),
     ('redis-server /etc/redis.conf --client-output-buffer-limit replica 1gb 512mb 60 --hz 20', {'hz': '20'}),
 ])
+@pytest.mark.real_kernel('network and pid namespaces')
 def test_an_image_starts_by_its_entry_point(lab, words, expected):
     files = {'/entrypoint.sh': IMAGE.encode(), '/etc/redis.conf': b'timeout 17\n'}
     with Box(lab, 'cd /data; exec sh /entrypoint.sh %s' % (words or 'redis-server'), ['/data'], files) as box:
@@ -86,6 +87,7 @@ def test_an_image_starts_by_its_entry_point(lab, words, expected):
 
 
 @in_a_box
+@pytest.mark.real_kernel('network and pid namespaces')
 def test_a_file_standard_input_and_words_are_read_in_this_order(lab):
     files = {'/etc/redis.conf': b'hz 15\ntimeout 3\ntcp-keepalive 77\n', '/more': b'hz 30\ntimeout 9'}
     with Box(lab, 'redis-server /etc/redis.conf --hz 20 - </more', files=files) as box:
@@ -94,6 +96,7 @@ def test_a_file_standard_input_and_words_are_read_in_this_order(lab):
 
 
 @in_a_box
+@pytest.mark.real_kernel('network and pid namespaces')
 def test_an_image_is_told_everything_by_its_environment(lab):
     environment = {'REDIS_PORT_NUMBER': '6390', 'REDIS_PASSWORD': 'a&b|c', 'REDIS_DISABLE_COMMANDS': 'FLUSHDB,FLUSHALL',
                    'REDIS_AOF_ENABLED': 'yes', 'REDIS_EXTRA_FLAGS': '--maxmemory-policy allkeys-lfu --maxmemory 50mb'}
@@ -111,6 +114,7 @@ def test_an_image_is_told_everything_by_its_environment(lab):
 
 
 @in_a_box
+@pytest.mark.real_kernel('network and pid namespaces')
 def test_a_daemon_leaves_its_pid_where_its_kind_does(lab):
     with Box(lab, 'redis-server --daemonize yes && sleep 60') as box:
         box.wait_ready()

@@ -8,7 +8,8 @@ import pytest
 import harness
 from harness import wait_for
 
-pytestmark = pytest.mark.skipif(harness.is_stand_in(), reason='a thread here is a process there')
+pytestmark = [pytest.mark.real_kernel("reads the kernel's view of threads and sockets"),
+              pytest.mark.skipif(harness.is_stand_in(), reason='a thread here is a process there')]
 QUICK = {'repl-diskless-sync-delay': 0}
 SO_MARK = 36
 

@@ -120,14 +120,15 @@ def test_the_check_of_a_release_goes_on_with_what_has_not_passed(tmp_path, monke
 
 
 @pytest.mark.parametrize('test, deep, last_line', [
-    ('echo 5 passed, 0 failed', 'echo 2 passed, 0 failed', '7 passed, 0 failed'),
-    ('echo 4 passed, 2 failed; exit 1', 'echo 2 passed, 0 failed', '6 passed, 2 failed'),
-    ('echo 5 passed, 0 failed', 'echo setup has failed; exit 2', '5 passed, 1 failed'),
-    ('echo 5 passed, 0 failed; exit 1', 'true', '5 passed, 2 failed')])
+    ('echo 5 passed, 0 failed', 'echo 2 passed, 0 failed', '17 passed, 0 failed'),
+    ('echo 4 passed, 2 failed; exit 1', 'echo 2 passed, 0 failed', '16 passed, 2 failed'),
+    ('echo 5 passed, 0 failed', 'echo setup has failed; exit 2', '15 passed, 1 failed'),
+    ('echo 5 passed, 0 failed; exit 1', 'true', '15 passed, 2 failed')])
 def test_ci_adds_up_the_tests_and_the_sanitizer_runs(tmp_path, test, deep, last_line):
     shutil.copytree(os.path.join(ROOT, '.ci'), tmp_path / '.ci')
     (tmp_path / 'scripts').mkdir()
-    for name, text in ('test', test), ('check-deep', f'[ "$*" = ci ] || exit 9; {deep}'):
+    repeats = '[ "$*" = "tls ring" ] && echo 10 passed, 0 failed && exit'
+    for name, text in ('test', f'{repeats}; {test}'), ('check-deep', f'[ "$*" = ci ] || exit 9; {deep}'):
         (tmp_path / 'scripts' / name).write_text(f'#!/bin/sh\n{text}\n')
         (tmp_path / 'scripts' / name).chmod(0o755)
     done = run(tmp_path / '.ci' / 'run', check=False)

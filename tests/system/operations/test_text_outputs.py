@@ -89,6 +89,7 @@ def test_a_deep_reply_is_printed_or_the_limit_is_named(lab):
 
 @pytest.mark.parametrize('kilobytes, said', [(200000, 'does not fit into memory'),
                                              pytest.param('unlimited', 'limit of 1024 MiB', marks=pytest.mark.deep)])
+@pytest.mark.real_kernel('limits the address space')
 def test_endless_input_ends_with_an_error(lab, kilobytes, said):
     node, benchmark = lab.node(), tls_mode.program(built('tools/benchmark/dunlin-benchmark'))
     for words in ([DUNLIN_CLI, '--pipe'], [DUNLIN_CLI], [DUNLIN_CLI, '-x', 'SET', 'k'], [DUNLIN_CLI, '--eval', '/dev/stdin'],

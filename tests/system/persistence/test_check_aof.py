@@ -309,6 +309,7 @@ def test_a_pure_check_needs_no_right_to_write():
         assert done.returncode == 0, done
 
 
+@pytest.mark.real_kernel('limits the address space')
 def test_long_arguments_take_no_memory(tmp_path):
     path = tmp_path / 'a'
     with open(path, 'wb') as file:

@@ -8,6 +8,7 @@ import pytest
 
 from harness import wait_for
 
+pytestmark = pytest.mark.real_kernel('the page cache')
 MB = 1 << 20
 DATA_MB = 12
 

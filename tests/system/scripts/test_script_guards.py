@@ -253,6 +253,7 @@ SLOW = [  # Few instructions, each of which takes long; and a handler that would
 ]
 
 
+@pytest.mark.real_kernel("Lua's C functions take no virtual time")
 @pytest.mark.parametrize('script', SLOW)
 def test_a_slow_script_can_be_killed(lab, script):
     node = lab.node({'busy-reply-threshold': 50})

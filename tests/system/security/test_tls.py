@@ -408,6 +408,7 @@ def test_who_has_not_said_hello_in_full_takes_no_place(lab):
         assert each.recv(1) == b'\x16'
 
 
+@pytest.mark.real_kernel('priorities of threads')
 def test_handshakes_step_back_behind_a_server_that_is_nice_itself(lab):
     node = secure_node(lab)
     tasks = '/proc/%d/task' % node.process.pid

@@ -361,6 +361,7 @@ def test_a_primary_whose_failover_hangs_is_replaced_and_follows(lab, order):
 
 
 @pytest.mark.skipif(os.geteuid() != 0 or not shutil.which('ip'), reason='cables between networks need root and ip')
+@pytest.mark.real_kernel('network namespaces')
 def test_a_network_that_is_cut_in_two(lab):
     """18.3v: the drill of docs/guides/durability.md, in short. It fails unless, during the cut, the old primary stops taking
     writes and a new one begins. With this lag only a sentinel can stop the old one. tests/sentinel_sim/ checks how soon."""

@@ -87,7 +87,7 @@ def test_stalls_take_time_but_no_processor(remote):
     remote.machine.stall_threads(mean_interval_s=COMPUTE_S / 50, longest_s=0.1)
     began = time.monotonic()
     assert remote(COMPUTE) == pytest.approx(COMPUTE_S, rel=0.05)
-    assert 1 < time.monotonic() - began < 5  # About 50 stalls of 50 ms.
+    assert time.monotonic() - began == pytest.approx(3, abs=2)  # About 50 stalls of 50 ms.
 
 
 @pytest.mark.parametrize('cpu_count, cores, threads', [(0, 0, 2), (3, 0, 3), (8, 2.5, 3), (8, 0.5, 1)])

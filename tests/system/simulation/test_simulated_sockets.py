@@ -3,6 +3,7 @@ import contextlib
 import errno
 import fcntl
 import os
+import random
 import select
 import signal
 import socket
@@ -222,7 +223,7 @@ def test_full_buffers_stop_the_sender_and_lose_nothing(net):
 
 def test_a_blocking_send_waits_for_the_reader(net):
     client, server = net.pair()
-    data, received = os.urandom(1000) * 12000, []
+    data, received = random.randbytes(1000) * 12000, []
     with soon(lambda: received.append(receive(server, len(data)))):
         assert client.send(data) == len(data)
     assert received == [data]
@@ -462,10 +463,8 @@ def test_an_interest_lasts_until_the_last_duplicate_is_closed(net, epoll):
 @pytest.mark.parametrize('kind', ['socket', 'pipe'])
 def test_a_waiting_thread_sees_a_descriptor_that_another_adds(net, epoll, kind):
     ends = net.pair() if kind == 'socket' else [net.stack.enter_context(open(fd, 'rb')) for fd in os.pipe()]
-    began = time.monotonic()
     with soon(epoll.register, ends[1], EPOLLOUT):
-        assert epoll.poll(LIMIT_S) == [(ends[1].fileno(), EPOLLOUT)]
-    assert time.monotonic() - began < LIMIT_S
+        assert epoll.poll(1000) == [(ends[1].fileno(), EPOLLOUT)]  # A lost wake-up exceeds the limit of virtual time.
 
 
 def test_an_eventfd_adds_up_and_wakes(net, epoll):

@@ -79,19 +79,34 @@ int io_await_kernel(int fd, short events) {
     return error == 0 ? 0 : fail_with(error);
 }
 
-/* A pipe that is ready takes PIPE_BUF bytes without blocking, and so does a Unix socket. */
+/* No other thread runs meanwhile, so none sees the descriptor's changed flag. */
+static ssize_t write_without_blocking(int fd, const char *data, size_t len, const int *send_flags) {
+    if (send_flags != NULL) return REAL(send)(fd, data, len, *send_flags | MSG_DONTWAIT);
+    int flags = REAL(fcntl)(fd, F_GETFL);
+    if ((flags & O_NONBLOCK) != 0) return REAL(write)(fd, data, len);
+    sigset_t all;
+    sigset_t previous;
+    sigfillset(&all);
+    pthread_sigmask(SIG_BLOCK, &all, &previous); // SIGPIPE must not end the process in between.
+    REAL(fcntl)(fd, F_SETFL, flags | O_NONBLOCK);
+    ssize_t written = REAL(write)(fd, data, len);
+    int error = errno;
+    REAL(fcntl)(fd, F_SETFL, flags);
+    pthread_sigmask(SIG_SETMASK, &previous, NULL);
+    errno = error;
+    return written;
+}
+
 static ssize_t write_stream(int fd, const char *data, size_t len, const int *send_flags) {
-    bool is_whole = len <= PIPE_BUF || !is_blocking(fd);
-    size_t done = 0;
-    do {
-        size_t size = is_whole ? len : smaller(len - done, PIPE_BUF);
-        ssize_t written = io_await_kernel(fd, POLLOUT) != 0 ? -1
-                          : send_flags != NULL ? REAL(send)(fd, data + done, size, *send_flags)
-                                               : REAL(write)(fd, data + done, size);
-        if (written < 0) return done > 0 ? (ssize_t)done : -1;
-        done += (size_t)written;
-    } while (!is_whole && done < len);
-    return (ssize_t)done;
+    scheduler_note_kernel_change();
+    for (size_t done = 0;;) {
+        ssize_t written = write_without_blocking(fd, data + done, len - done, send_flags);
+        done += written > 0 ? (size_t)written : 0;
+        if (written >= 0 && done == len) return (ssize_t)done;
+        bool may_continue = (written >= 0 || errno == EAGAIN) && is_blocking(fd);
+        if (!may_continue || io_await_kernel(fd, POLLOUT) != 0)
+            return done > 0 ? (ssize_t)done : -1;
+    }
 }
 
 /* -- read and write -- */
@@ -271,15 +286,18 @@ static ssize_t read_for_stdio(FILE *stream, void *out, ssize_t len) {
 }
 
 static ssize_t write_for_stdio(FILE *stream, const void *data, ssize_t len) {
-    if (!is_simulated()) return stdio_write(stream, data, len);
+    int fd = fileno_unlocked(stream);
+    struct stat about;
+    if (!is_simulated() || REAL(fstat)(fd, &about) != 0 || S_ISREG(about.st_mode))
+        return stdio_write(stream, data, len);
     ssize_t done = 0;
     while (done < len) {
-        ssize_t size = (ssize_t)smaller((uint64_t)(len - done), PIPE_BUF);
-        while (io_await_kernel(fileno_unlocked(stream), POLLOUT) != 0 && errno == EINTR) {
+        ssize_t written = write_stream(fd, (const char *)data + done, (size_t)(len - done), NULL);
+        if (written < 0) {
+            stream->_flags |= _IO_ERR_SEEN;
+            break;
         }
-        ssize_t written = stdio_write(stream, (const char *)data + done, size);
         done += written;
-        if (written < size) break;
     }
     return done;
 }

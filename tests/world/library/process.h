@@ -26,6 +26,7 @@ struct process {
     uint32_t lock_waiter_count;
     uint64_t throttled_until_ns;
     uint64_t pending_signals; /* Bit 0 is signal 1. */
+    pid_t last_sender;
     uint64_t cpu_ns;
     struct signal_timer alarm; /* On the monotonic clock. */
     struct descriptor_table *descriptors;

@@ -17,6 +17,7 @@ int signals_send(struct process *process, int number) {
     if (number == SIGSTOP || number == SIGCONT) process->is_stopped = number == SIGSTOP;
     if (number == SIGSTOP) return 0;
     process->pending_signals |= UINT64_C(1) << (number - 1);
+    process->last_sender = current_task != NULL ? current_task->process->pid : 0;
     scheduler_wake_task(process->main_task);
     return 0;
 }
@@ -59,7 +60,9 @@ enum wakeup signals_deliver(void) {
     while (process->pending_signals != 0) {
         int number = __builtin_ctzll(process->pending_signals) + 1;
         process->pending_signals &= process->pending_signals - 1;
-        raise_here(&(siginfo_t){.si_signo = number, .si_code = SI_USER}, &wakeup);
+        siginfo_t info = {.si_signo = number, .si_code = SI_USER};
+        info.si_pid = process->last_sender;
+        raise_here(&info, &wakeup);
     }
     return wakeup;
 }

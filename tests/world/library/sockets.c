@@ -430,8 +430,9 @@ ssize_t sockets_receive(struct file *file, const struct iovec *pieces, size_t co
         if (error != 0) break;
     }
     if (tcp_unread_bytes(end) == 0) return is_at_end(socket) ? 0 : status_of(take_error(socket, 0));
-    size_t done = 0;
-    for (const struct iovec *piece = pieces; piece < pieces + count; piece++)
+    bool is_discarded = (flags & MSG_TRUNC) != 0;
+    size_t done = is_discarded ? smaller(total, tcp_unread_bytes(end)) : 0;
+    for (const struct iovec *piece = pieces; !is_discarded && piece < pieces + count; piece++)
         done += tcp_peek(end, done, piece->iov_base, piece->iov_len);
     if ((flags & MSG_PEEK) == 0) tcp_consume(end, done);
     scheduler_point(done / BYTES_PER_NS);
