@@ -26,15 +26,15 @@ def may_lose(trial, tag):
 @step('application', needs=lambda setup: not setup.has_budgets, weight=3)
 def random_commands(trial, rng, seconds):
     """Commands of all types. The copies of the data are compared afterwards."""
-    features = [name for name in FEATURES if rng.random() < 0.6]
-    batches = commands.Batches(rng, survey().table, types.SimpleNamespace(
-        features=features, is_cluster=trial.setup.kind == 'cluster', database_count=1), trial.round.focus)
+    plan = types.SimpleNamespace(features=[name for name in FEATURES if rng.random() < 0.6],
+                                 is_cluster=trial.setup.kind == 'cluster', database_count=trial.setup.database_count)
+    batches = commands.Batches(rng, survey().table, plan, trial.round.focus)
     with Route(trial, rng) as route:
         for _ in paced(rng, seconds, seconds / 60):
             tag, lines = batches.batch()
             with contextlib.suppress(*NO_ANSWER):
                 route.request([['EXISTS', tag]], follows_ask=False)  # Finds the owner.
-                route.exchange(lines or [['PING']])
+                route.exchange([['SELECT', rng.randrange(trial.setup.database_count)], *lines])
 
 
 @step('application', arguments(count=[1, 3]), weight=1.5)

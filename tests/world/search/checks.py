@@ -6,6 +6,7 @@ import bank
 import contents
 from list_history import ACKNOWLEDGED, ASYNCHRONOUS, UNKNOWN, anomalies
 from resp import ReplyError
+from values import pairs
 from world.search.clients import SPLIT_SCRIPT, Receipt
 from world.search.events import Effect, Violation
 from world.search.losses import Losses
@@ -38,7 +39,7 @@ class Checks:
 
     def all(self):
         for check in (self.lists, self.banks, self.untouched_keys, self.errors, self.waits, self.service, self.fencing,
-                      self.roles, self.copies):
+                      self.roles, self.copies, self.budgets):
             yield from check()
 
     def owner(self, tag):
@@ -72,7 +73,7 @@ class Checks:
                     yield Violation(kind, f'{key}: {described(what, self.trial.began)}')
 
     def may_lose_old_keys(self, tag):
-        return self.losses.is_allowed(tag, Receipt(None, self.trial.filled_at[tag], self.setup.is_confirming, False))
+        return self.losses.is_allowed(tag, Receipt(None, self.trial.filled_at[tag], self.setup.is_confirming))
 
     def banks(self):
         for tag in self.deployment.tags:
@@ -107,12 +108,26 @@ class Checks:
         for primary, *replicas in self.deployment.shards:
             try:
                 primary.wait_replicated(*replicas, timeout=PATIENCE_S)
-                if len({node.call('DEBUG', 'DIGEST') for node in (primary, *replicas)}) > 1:  # Keys may be about to expire.
+                # The digests are cheap, but also differ by keys that are about to expire.
+                digests = {repr([node.call('DEBUG', 'DIGEST'), node.call('FUNCTION', 'LIST')]) for node in (primary, *replicas)}
+                if len(digests) > 1:
                     data = contents.read(primary)
                     for replica in replicas:
                         contents.assert_equal(data, contents.read(replica), f'the replica {replica} of {primary}')
             except AssertionError as error:
                 yield Violation('a replica differs from its primary', str(error))
+
+    def budgets(self):
+        """On each node, the use of a budget is the sum of what its keys use."""
+        for node in self.deployment.members if self.setup.has_budgets else ():
+            with node.connect() as connection:
+                keys = connection.call('KEYS', '*queue:*')
+                lines = [['READONLY']] * (self.setup.kind == 'cluster') + [['MEMORY', 'USAGE', key] for key in keys]
+                *sizes, budgets = connection.call_all([*lines, ['MEMORY', 'BUDGETS']])[-1 - len(keys):]
+            budget = pairs(budgets[0]) if budgets else {}
+            counted = budget.get(b'keys'), budget.get(b'bytes')
+            if budget.get(b'state') != b'counting' and counted != (len(keys), sum(sizes)):
+                yield Violation('a budget is missing or miscounted', f'{node}: {budget} for keys of {sizes} bytes')
 
     # -- service --
 

@@ -16,8 +16,9 @@ REDIRECTIONS_MAX = 4
 IMPATIENT_S = 0.5
 SPLIT_SCRIPT = re.compile('non local key|cluster is down|readonly replica|read only replica', re.I)
 
-# `node` is None behind a forwarding port. `is_synced` is true if WAITAOF has confirmed the write.
-Receipt = collections.namedtuple('Receipt', 'node time is_confirmed is_synced')
+# `node` is None behind a forwarding port. `waited_for` is WAITAOF if that has found the write on the disk, and WAIT if
+# that has found it on all replicas.
+Receipt = collections.namedtuple('Receipt', 'node time is_confirmed waited_for', defaults=[None])
 Problem = collections.namedtuple('Problem', 'node began ended error')  # An error reply, a closed connection, or a long wait.
 
 
@@ -121,15 +122,18 @@ class ListClient:
         self.is_confirmed, session = setup.is_confirming, []
         if setup.option('cluster-metadata-log') == 'yes' and not self.is_confirmed and rng.random() < 0.3:
             self.is_confirmed, session = True, [['CLIENT', 'DURABILITY', 'IN-SYNC']]
-        self.waits_for_disk = setup.option('appendfsync') == 'everysec' and not self.is_forwarded and rng.random() < 0.3
+        self.waits = not self.is_forwarded and rng.random() < 0.4
         self.route = Route(trial, rng, PATIENCE_S if is_patient else IMPATIENT_S, session, self.is_forwarded, is_watched=True)
 
-    def is_synced(self):
-        if self.waits_for_disk and self.rng.random() < 0.1:
-            with contextlib.suppress(*NO_ANSWER):
+    def wait_for_copies(self):
+        setup, count = self.trial.setup, len(self.trial.round.shard_of[self.tag]) - 1
+        with contextlib.suppress(*NO_ANSWER):
+            if self.waits and setup.option('appendfsync') == 'everysec' and self.rng.random() < 0.15:
                 reply, = self.route.send([['WAITAOF', 1, 0, 400]])
-                return isinstance(reply, list) and reply[0] == 1
-        return False
+                return 'WAITAOF' if isinstance(reply, list) and reply[0] == 1 else None
+            if self.waits and count and self.rng.random() < 0.3:
+                return 'WAIT' if self.route.send([['WAIT', count, 100]]) == [count] else None
+        return None
 
     def step(self):
         current, began = self.trial.round, time.monotonic()
@@ -148,7 +152,7 @@ class ListClient:
         node, ended = None if self.is_forwarded else self.route.node, time.monotonic()
         history.append(Append(began, ended, value, ACKNOWLEDGED))
         current.served[self.tag].append((began, ended, node))
-        self.trial.receipts[value] = Receipt(node, ended, self.is_confirmed, self.is_synced())
+        self.trial.receipts[value] = Receipt(node, ended, self.is_confirmed, self.wait_for_copies())
 
 
 class BankClient:

@@ -17,7 +17,10 @@ HEAD_START_S = 1  # The step lasts this long, and its program until the end of t
 
 
 def new_cluster(trial):
-    node = trial.deployment.add_node(f'copy{next(trial.numbers)}', {**COMMON, 'cluster-enabled': 'yes', 'save': '""'})
+    options = {**COMMON, 'cluster-enabled': 'yes', 'save': '""', 'cluster-databases': trial.setup.option('cluster-databases', 1)}
+    if trial.setup.kind != 'cluster':
+        options['cluster-databases'] = 16
+    node = trial.deployment.add_node(f'copy{next(trial.numbers)}', options)
     insist(node, 'CLUSTER', 'ADDSLOTSRANGE', 0, 16383)
     harness.wait_for(lambda: node.cluster_info()['cluster_state'] == 'ok', 'a new cluster serves', RECOVERY_S, 0.3)
     return node

@@ -223,8 +223,8 @@ def disk_rule(node, calls, files, **behaviour):
         rule.remove()
 
 
-@step('fault', arguments(node=any_node, seconds=long_duration, calls=['sync', 'sync', 'write', 'all'], files=['all', 'all', *FILES]),
-      weight=4)
+@step('fault', arguments(node=any_node, seconds=long_duration, calls=['sync', 'sync', 'write', 'all'],
+                         files=['all', 'all', *FILES]), weight=4)
 def hang_disk(trial, rng, node, seconds, calls, files):
     with trial.events.during(Effect.MUTE, [node]), disk_rule(node, calls, files, hangs=True):
         time.sleep(seconds)

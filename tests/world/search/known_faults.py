@@ -8,8 +8,8 @@ FAULTS = [Fault(*line.split('\t')) for line in pathlib.Path(__file__).with_suffi
           if line and not line.startswith('#')]
 
 
-def find(signature, plan):
+def find(signatures, plan):
     """Returns the description of the known fault, or None."""
     labels = plan.labels()
-    return next((fault.description for fault in FAULTS if fnmatch.fnmatchcase(signature, fault.signature)
+    return next((fault.description for fault in FAULTS if fnmatch.filter(signatures, fault.signature)
                  and all(fnmatch.filter(labels, label) for label in fault.labels.split())), None)

@@ -95,8 +95,8 @@ def slow_request(trial, rng, node, seconds, form, is_write):
 
     def lines(size):
         if form == 'computation':
-            return [['EVAL', 'redis.call("INCR", KEYS[1] .. 1) ' * is_write + f'for _ = 1, {size} do redis.sha1hex(ARGV[1]) end', 1,
-                     keys[0], 'x' * 100]]
+            script = 'redis.call("INCR", KEYS[1] .. 1) ' * is_write + f'for _ = 1, {size} do redis.sha1hex(ARGV[1]) end'
+            return [['EVAL', script, 1, keys[0], 'x' * 100]]
         return wrapped(form, ['LCS', *keys, 'LEN'], keys, [['INCR', keys[0] + b'1']] * is_write, comment=size)
 
     def prepare(size):

@@ -60,8 +60,15 @@ class Losses:
 
     # -- failovers --
 
+    def candidates(self, primary):
+        """The replicas that may take over. One that has no fault is preferred to those that lag, if the election is orderly."""
+        peers = self.peers(primary)
+        healthy = [peer for peer in peers if not self.events.select(Effect.ANY & ~Effect.LOAD, [peer])]
+        is_orderly = all(node in self.shard_of[primary] for event in self.events.select(Effect.ANY) for node in event.nodes)
+        return healthy if healthy and is_orderly and not self.events.select(Effect.SLOW | Effect.LOAD, [primary]) else peers
+
     def replicated_at(self, primary, moment):
-        """The time by which all replicas must have had a write that the primary acknowledged at that moment."""
+        """The time by which all candidates must have had a write that the primary acknowledged at that moment."""
         earlier = {'last': moment + IN_FLIGHT_S}
         if not (self.events.select(Effect.ANY & ~Effect.MOVES, self.peers(primary), **earlier)
                 or self.events.select(Effect.ANY & ~(Effect.MOVES | Effect.BUSY | Effect.MUTE), [primary], **earlier)):
@@ -71,7 +78,7 @@ class Losses:
             return math.inf
         return max((next((sample.answered for sample in peer.samples if sample.answered > moment and sample.is_linked
                           and sample.history == own.history and sample.offset >= own.offset), math.inf)
-                    for peer in self.peers(primary)), default=moment)
+                    for peer in self.candidates(primary)), default=moment)
 
     def causes_of_failover(self, primary):
         """"Only silence may cost writes", or an operator's order."""
@@ -104,6 +111,9 @@ class Losses:
             causes = [cause for cause in causes if cause.effect & Effect.OVERRIDE]
         causes = [cause for cause in causes if self.replaced_at(primary, cause.began) is not None]
         if not causes:
+            return False
+        if receipt.waited_for == 'WAIT' and not (self.events.select(Effect.MOVES | Effect.MEMBERS)
+                                                 or self.events.select(Effect.DOWN | Effect.OVERRIDE, self.peers(primary))):
             return False
         replicated_at = self.replicated_at(primary, receipt.time)
         return any(cause.began <= replicated_at and not self.is_late(primary, receipt.time, cause) for cause in causes)
@@ -142,7 +152,7 @@ class Losses:
         arrived_at = max(receipt.time, self.trial.moved_at)
         for restart in self.events.select(Effect.DOWN, holders, first=receipt.time - IN_FLIGHT_S):
             node = restart.nodes[0]
-            is_synced = receipt.is_synced and receipt.node is node and arrived_at == receipt.time
+            is_synced = receipt.waited_for == 'WAITAOF' and receipt.node is node and arrived_at == receipt.time
             is_in_files = arrived_at <= (restart.synced_until if is_synced else restart.files_until)
             if not is_in_files and self.is_unprotected(node, restart, receipt):
                 return True

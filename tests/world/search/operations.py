@@ -224,16 +224,21 @@ def move_keys(trial, rng, target, batches, pause_s):
     if trial.events.select(Effect.MOVES_KEYS | Effect.MEMBERS) or not trial.tool.operator.acquire(blocking=False):
         return
     trial.events.begin(Effect.MOVES_KEYS, [source, target])
+    database = 0
     try:
         with source.connect() as giver, target.connect() as taker:
             taker.call('CLUSTER', 'SETSLOT', slot, 'IMPORTING', ids[source])
             giver.call('CLUSTER', 'SETSLOT', slot, 'MIGRATING', ids[target])
             for _ in range(batches):
-                if not (keys := giver.call('CLUSTER', 'GETKEYSINSLOT', slot, 10)):
+                if not (keys := giver.call('CLUSTER', 'GETKEYSINSLOT', slot, 10)) and database + 1 < trial.setup.database_count:
+                    database += 1
+                    giver.call('SELECT', database)
+                    continue
+                if not keys:
                     for connection in (taker, giver):
                         connection.call('CLUSTER', 'SETSLOT', slot, 'NODE', ids[target])
                     break
-                giver.call('MIGRATE', target.host.address, PORT, '', 0, 60_000, 'KEYS', *keys)
+                giver.call('MIGRATE', target.host.address, PORT, '', database, 60_000, 'KEYS', *keys)
                 time.sleep(pause_s)
     except (ReplyError, Closed, OSError) as error:
         trial.note(f'the move of slot {slot} is interrupted: {error!r:.200}')

@@ -36,7 +36,7 @@ class Plan:
         pairs = [*self.setup.options.items(), *self.setup.later_options.items(),
                  *(pair for step in steps for pair in step.items())]
         return {self.setup.kind, *(step['do'] for step in steps), *(name for name, _ in pairs),
-                *(f'{name}={value}' for name, value in pairs)}
+                *(f'later:{name}' for name in self.setup.later_options), *(f'{name}={value}' for name, value in pairs)}
 
 
 def draw_time(rng, earlier):

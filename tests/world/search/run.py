@@ -68,8 +68,8 @@ class Report:
         if self.options.verbose > 1 and not result.failures:
             print(plan, *result.journal, sep='\n')
         executed = dataclasses.replace(plan, rounds=plan.rounds[:result.round_count])
-        for signature in result.failures:
-            known = not self.options.strict and known_faults.find(signature, executed)
+        known = not self.options.strict and known_faults.find(result.failures, executed)
+        for signature in list(result.failures)[:1 if known else None]:  # One fault can fail several checks.
             key = bool(known), known or signature
             is_first = key not in self.found
             self.found.setdefault(key, (time.monotonic() - self.began, self.totals['cpu'], []))[2].append(plan.seed)

@@ -56,6 +56,11 @@ class Setup:
         return self.option('confirm-writes') == 'yes' or bool(self.option('min-replicas-to-ack'))
 
     @property
+    def database_count(self):
+        """Those that the clients use."""
+        return self.option('cluster-databases', 1) if self.kind == 'cluster' else 2
+
+    @property
     def is_sharing(self):
         return self.option('cluster-shared-state') == 'yes'
 
@@ -83,6 +88,7 @@ def draw_cluster_features(rng, setup):
         (0.25, {'cluster-shared-state': 'yes', 'cluster-secret': 'needed-for-shared-state'}),
         (0.2, {'cluster-forwarding-port': FORWARDING_PORT}),
         (0.15, {'cluster-fast-failover': rng.choice(['yes', 'no'])}),
+        (0.3, {'cluster-databases': 2}),
         (0.5, {'cluster-require-full-coverage': 'no'}),
         (0.7, {'cluster-allow-replica-migration': 'no'}),
     ]

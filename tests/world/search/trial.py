@@ -39,6 +39,20 @@ class Result:
     outcome: simulation.Outcome = None
 
 
+def other_types(tag):
+    name = tag + b'untouched:'
+    return [['ZADD', name + b'zset', *range(400)], ['SADD', name + b'set', *(b'm%d' % number for number in range(200))],
+            ['JSON.SET', name + b'json', '$', '{"a":[1,2.5,"text"]}'], ['HSET', name + b'fields', 'a', 1, 'b', 2],
+            ['HEXPIRE', name + b'fields', 10 ** 6, 'FIELDS', 1, 'a'],
+            *(['XADD', name + b'stream', number, 'field', number] for number in range(1, 9)),
+            ['XGROUP', 'CREATE', name + b'stream', 'group', 0],
+            ['XREADGROUP', 'GROUP', 'group', 'consumer', 'COUNT', 3, 'STREAMS', name + b'stream', '>']]
+
+
+def replacing(lines):
+    return [['DEL', *(words[1] for words in lines if isinstance(words[1], bytes))], *lines]
+
+
 class Round:
     """What the clients and the steps record for the checks."""
 
@@ -141,9 +155,10 @@ class Trial:
         """Creates the banks and the untouched keys, at the start and after a loss that was allowed."""
         for tag in self.deployment.tags:
             if self.transfer_counts[tag] is None:
-                primary, lines = self.deployment.shard_of[tag][0], contents.untouched_keys(tag)
+                primary = self.deployment.shard_of[tag][0]
                 with primary.connect() as connection:
-                    connection.call_all([*bank.opening(tag), ['DEL', *(words[1] for words in lines)], *lines])
+                    connection.call_all([*bank.opening(tag), *replacing(contents.untouched_keys(tag)),
+                                         ['SELECT', self.setup.database_count - 1], *replacing(other_types(tag))])
                 self.transfer_counts[tag], self.filled_at[tag] = 0, time.monotonic()
                 self.untouched[tag] = contents.read(primary, tag + b'untouched:*')
         for primary, *replicas in self.deployment.shards:

@@ -58,18 +58,21 @@ def run_dry(trial, verb, way):
 
 def run_verb(trial, rng, verb, way):
     def repeat():
-        trial.deployment.settle() if verb.effect != Effect.MEMBERS else time.sleep(3 * trial.setup.timeout_s)
-        with trial.events.during(verb.effect, verb.nodes):
-            for _ in range(3):
-                words = [trial.deployment.by_address[word.partition(':')[0]].address if str(word).startswith('10.') else word
-                         for word in verb.words]
+        for _ in range(3):
+            with contextlib.suppress(AssertionError, KeyError, *NO_ANSWER):
+                return trial.deployment.assert_settled()
+            time.sleep(3 * trial.setup.timeout_s)
+            words = [trial.deployment.by_address[word.partition(':')[0]].address if str(word).startswith('10.') else word
+                     for word in verb.words]
+            with trial.events.during(verb.effect, verb.nodes):
                 if trial.tool.run(verb.name, *words).status == 0:
                     return
-                time.sleep(3 * trial.setup.timeout_s)
 
     interrupt_s = rng.choice([0.003, 0.02, 0.1, 0.5]) if way == 'interrupted' else None
     with trial.events.during(verb.effect, verb.nodes) as event:
         result = trial.tool.run(verb.name, *verb.words, interrupt_s=interrupt_s)
+    if verb.name == 'del-node':
+        assert_no_keys_are_stranded(trial, verb.words[1])
     if result.status != 0 and verb.effect & Effect.MEMBERS:  # A node that has half joined or left needs the operator.
         trial.round.repairs.append(repeat)
     if result.status and verb.is_valid and all(each is event for each in trial.events.select(Effect.ANY)):
@@ -80,6 +83,16 @@ def run_verb(trial, rng, verb, way):
             others = [each for each in trial.events.select(CHANGES, first=event.began - 1) if each is not event]
             if not is_done and not others and time.monotonic() < event.ended + ANSWER_S:
                 raise Violation(f'{verb.name} has not done what it says', f'{result.output}\n{trial.deployment.describe()}')
+
+
+def assert_no_keys_are_stranded(trial, node_id):
+    """Whatever its status, the verb makes no member forget a primary that has keys."""
+    node = next(node for node, each in trial.deployment.ids.items() if each == node_id)
+    with contextlib.suppress(*NO_ANSWER):
+        is_forgotten = any(node not in view.members for member, view in trial.deployment.views().items()
+                           if member in trial.deployment.members and view.owners)
+        if is_forgotten and not trial.events.select(Effect.FAULT) and node.role() == 'master' and node.call('DBSIZE'):
+            raise Violation('del-node has left keys behind', trial.deployment.describe())
 
 
 def slot_count(trial, node):
@@ -147,8 +160,9 @@ def add_node(trial, entry, node, is_replica):
 
 @verb_step(lambda setup: is_cluster(setup) and has_replicas(setup), 2, node=['replica'])
 def failover(trial, entry, node):
+    """Given a node that has become a primary meanwhile, the verb promotes that one's replica."""
     return Verb('failover', [entry.address, trial.deployment.ids[node]], Effect.PLANNED, shard_with(trial, node),
-                lambda: node.role() == 'master', True)
+                lambda: node.role() == 'master' or any(sample.is_primary for sample in node.samples), True)
 
 
 @verb_step(can_change_members, 1.5)
