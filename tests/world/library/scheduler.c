@@ -174,8 +174,17 @@ struct task *scheduler_add(struct process *process) {
 
 void scheduler_enter(struct task *task) {
     current_task = task;
+    task->tid = gettid();
+    KERNEL(futex, &task->tid, FUTEX_WAKE, 1);
     await_turn();
-    world->scheduler.running_tid = task->tid = gettid();
+    world->scheduler.running_tid = task->tid;
+}
+
+void scheduler_await_entry(struct task *task) {
+    int error = errno;
+    while (task->tid == 0)
+        KERNEL(futex, &task->tid, FUTEX_WAIT, 0, NULL);
+    errno = error;
 }
 
 void scheduler_remove(struct task *task) {

@@ -38,7 +38,7 @@ struct task {
     _Atomic uint32_t has_turn; /* The futex. */
     enum task_state state;
     struct process *process;
-    pid_t tid;
+    _Atomic pid_t tid; /* 0 until its thread has called scheduler_enter. */
     pthread_t thread;
     bool was_woken;
     bool waits_for_kernel;
@@ -85,6 +85,8 @@ void scheduler_configure(void);
 /* Creates a ready task. Its thread calls scheduler_enter, which returns when it has the turn. */
 struct task *scheduler_add(struct process *process);
 void scheduler_enter(struct task *task);
+/* A new thread touches memory as it starts, which must not overlap with a running task. */
+void scheduler_await_entry(struct task *task);
 void scheduler_remove(struct task *task);
 /* Removes the calling thread's task. The next task continues when the thread has ended. */
 void scheduler_leave(void);

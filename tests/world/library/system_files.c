@@ -77,8 +77,12 @@ static int generate(const char *path, char *out) {
         return snprintf(out, TEXT_CAP, "%d (main) S 0 0 0 0 0 0 0 0 0 0 %" PRIu64 " 0\n",
                         (int)task->tid, task->cpu_ns / (SECOND / (uint64_t)sysconf(_SC_CLK_TCK)));
     }
-    bool is_hidden =
-        starts_with(path, CGROUP) || starts_with(path, "/sys/devices/system/clocksource");
+    if (strcmp(path, "/proc/self/stat") == 0) // The last number is the resident size.
+        return snprintf(
+            out, TEXT_CAP, "%d (main) R 0 0 0 0 0 0 0 0 0 0 0 0 0 0 0 0 1 0 0 0 %" PRIu64 " 0\n",
+            (int)getpid(), system_files_anonymous_bytes() / (uint64_t)getpagesize() + FILE_PAGES);
+    bool is_hidden = strcmp(path, "/proc/self/smaps") == 0 || starts_with(path, CGROUP) ||
+                     starts_with(path, "/sys/devices/system/clocksource");
     return is_hidden ? 0 : -1;
 }
 

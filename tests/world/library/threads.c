@@ -54,11 +54,13 @@ EXPORT int pthread_create(pthread_t *out_thread, const pthread_attr_t *attribute
     task->argument = argument;
     int error = REAL(pthread_create)(out_thread, attributes, run_thread, task);
     scheduler_unpin();
-    if (error != 0)
+    if (error != 0) {
         scheduler_remove(task);
-    else
-        task->thread = *out_thread;
-    return error;
+        return error;
+    }
+    task->thread = *out_thread;
+    scheduler_await_entry(task);
+    return 0;
 }
 
 EXPORT int pthread_join(pthread_t thread, void **out_result) {

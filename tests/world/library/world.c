@@ -8,6 +8,8 @@
 /* Unused in every address space of at least 39 bits, as long as addresses are not randomized. */
 #define WORLD_ADDRESS ((void *)0x2000000000)
 
+enum { SHOWN_BYTES = 8192 }; /* Of a message, in the trace. */
+
 struct world *world;
 
 bool world_map(void) {
@@ -46,7 +48,7 @@ static uint64_t mix(uint64_t digest, uint64_t value) {
 void world_record(const char *event, uint64_t first, uint64_t second) {
     world->digest = mix(mix(mix(world->digest, world->now_ns), first), second);
     if (!world->is_traced) return;
-    char line[512];
+    char line[SHOWN_BYTES + 128];
     int len = snprintf(line, sizeof(line), "%" PRIu64 " process %d: %s %" PRIu64 " %" PRIu64 "\n",
                        world->now_ns - world->began_ns, (int)world->scheduler.running_pid, event,
                        first, second);
@@ -67,7 +69,7 @@ void world_record_bytes(const char *event, const void *data, size_t len) {
         world_record(event, len, sum);
         return;
     }
-    char shown[256];
+    char shown[SHOWN_BYTES];
     size_t used = (size_t)snprintf(shown, sizeof(shown), "%s ", event);
     for (at = 0; at < len && used + 1 < sizeof(shown); at++)
         shown[used++] = bytes[at] >= ' ' && bytes[at] <= '~' ? (char)bytes[at] : '.';
