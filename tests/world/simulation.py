@@ -6,6 +6,7 @@
 Three processes are forked. The first creates the namespaces. The second is process 1 in them, and supervises. The third, the
 driver, calls the function. The simulation has its own process ids and ports, and an empty file system at FOLDER.
 """
+import _ssl
 import contextlib
 import ctypes
 import dataclasses
@@ -139,6 +140,7 @@ def _prepare_driver(stacks):
         del os.environ[name]
     os.environ.update(TMPDIR=FOLDER, HOME=f'{FOLDER}/home',
                       OPENSSL_ia32cap='~0x10:~0')  # Otherwise OpenSSL mixes the time stamp counter into its random numbers.
+    ctypes.CDLL(_ssl.__file__).RAND_set_rand_method(native.library().world_random_method)
     tempfile.tempdir = FOLDER
     gc.freeze()
     gc.disable()  # A collection closes sockets, at a moment that depends on what the process did before.

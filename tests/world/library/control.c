@@ -98,7 +98,7 @@ double world_real_cpu_s(void) {
 void world_reseed(uint64_t seed) {
     world->choices = seed;
     world->entropy = ~seed;
-    world->driver_entropy = seed ^ UINT32_MAX;
+    world->seed = seed;
     scheduler_configure();
     scheduler_pause(0); // Begins a slice that follows from the seed.
 }

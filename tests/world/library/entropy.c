@@ -10,17 +10,48 @@
 
 enum { NAME_LETTERS = 6, NAME_ATTEMPTS = 100 };
 
+/* Python takes random numbers when it first imports or caches something. So the driver's numbers
+ * follow from the time, and what it took earlier does not matter. */
+static uint64_t *generator_of_driver(void) {
+    static uint64_t state;
+    static uint64_t origin;
+    static uint32_t restarts_seen;
+    uint64_t present = world->seed * SECOND + world->now_ns;
+    if (origin != present || world->restart_count != restarts_seen) state = origin = present;
+    restarts_seen = world->restart_count;
+    return &state;
+}
+
 EXPORT ssize_t getrandom(void *out, size_t len, unsigned flags) {
     if (!is_simulated()) return REAL(getrandom)(out, len, flags);
-    world_fill_random(out, len);
+    bool is_driver = current_task->process->is_driver;
+    world_fill_random(is_driver ? generator_of_driver() : &world->entropy, out, len);
     return (ssize_t)len;
 }
 
 EXPORT int getentropy(void *out, size_t len) {
     if (!is_simulated()) return REAL(getentropy)(out, len);
-    world_fill_random(out, len);
-    return 0;
+    return getrandom(out, len, 0) < 0 ? -1 : 0;
 }
+
+static int generate_for_openssl(unsigned char *out, int len) {
+    return getentropy(out, (size_t)len) == 0;
+}
+
+static int is_seeded(void) {
+    return 1;
+}
+
+/* A RAND_METHOD for the driver's OpenSSL, whose own generator has a state from before the simulation. */
+EXPORT const struct {
+    void *seed;
+    int (*bytes)(unsigned char *out, int len);
+    void *cleanup;
+    void *add;
+    int (*pseudorand)(unsigned char *out, int len);
+    int (*status)(void);
+} world_random_method = {
+    .bytes = generate_for_openssl, .pseudorand = generate_for_openssl, .status = is_seeded};
 
 /* The C library's own functions would also bypass the disk's rules and trace. */
 static int create_unique(char *name, int suffix_len, int flags, bool is_folder) {

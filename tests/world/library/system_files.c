@@ -115,7 +115,7 @@ EXPORT FILE *fopen(const char *path, const char *mode) {
     int fd;
     if (path != NULL && strcmp(path, "/dev/urandom") == 0 && is_simulated()) {
         char bytes[RANDOM_BYTES];
-        world_fill_random(bytes, sizeof(bytes));
+        world_fill_random(&world->entropy, bytes, sizeof(bytes));
         return fdopen(open_text(bytes, sizeof(bytes), O_CLOEXEC), mode);
     }
     // stdio would close the descriptor of statm unseen.

@@ -32,8 +32,7 @@ uint64_t world_draw(uint64_t bound) {
     return bound <= 1 ? 0 : next_random(&world->choices) % bound;
 }
 
-void world_fill_random(void *out, size_t len) {
-    uint64_t *state = current_task->process->is_driver ? &world->driver_entropy : &world->entropy;
+void world_fill_random(uint64_t *state, void *out, size_t len) {
     for (size_t at = 0; at < len; at += sizeof(uint64_t)) {
         uint64_t word = next_random(state);
         memcpy((char *)out + at, &word, smaller(sizeof(word), len - at));

@@ -30,9 +30,9 @@ enum reserved_fd {
 struct world {
     uint64_t now_ns; /* The monotonic clock. */
     uint64_t began_ns;
-    uint64_t choices;        /* The state of the generator for the simulation's own decisions. */
-    uint64_t entropy;        /* The state of the generator for getrandom. */
-    uint64_t driver_entropy; /* Python takes some whenever it first imports certain modules. */
+    uint64_t choices; /* The state of the generator for the simulation's own decisions. */
+    uint64_t entropy; /* The state of the generator for getrandom. */
+    uint64_t seed;
     uint64_t digest;
     _Atomic uint32_t restart_count;
     bool is_traced;
@@ -60,7 +60,7 @@ static inline bool is_simulated(void) {
 
 /* A number below `bound`, which follows from the seed. */
 uint64_t world_draw(uint64_t bound);
-void world_fill_random(void *out, size_t len);
+void world_fill_random(uint64_t *state, void *out, size_t len);
 
 /* Adds an event to the digest and to the trace. */
 void world_record(const char *event, uint64_t first, uint64_t second);
