@@ -9,9 +9,7 @@ if get_option('b_sanitize') == 'none' and not is_glibc_old and cc.has_header_sym
     'library/sockets.c', 'library/supervisor.c', 'library/system_files.c', 'library/tcp.c', 'library/threads.c',
     'library/world.c', 'library/counter.c', 'library/restrictions.c',
     # Both macros rename functions that the library defines. The replacement of vfork needs a tail call.
-    c_args: ['-U_FILE_OFFSET_BITS', '-U_FORTIFY_SOURCE', '-O2',
-             cc.get_supported_arguments('-Wno-missing-attributes', '-fno-delete-null-pointer-checks', '-Wno-nonnull-compare',
-                                        '-Wno-tautological-pointer-compare', '-fno-sanitize-coverage=trace-pc')],
+    c_args: ['-U_FILE_OFFSET_BITS', '-U_FORTIFY_SOURCE', '-O2', cc.get_supported_arguments('-fno-sanitize-coverage=trace-pc')],
     link_args: ['-Wl,-z,initfirst', '-Wl,-z,now', '-Wl,-Bsymbolic-functions', '-Wl,--no-undefined'],
     gnu_symbol_visibility: 'hidden', include_directories: include_directories('../..'), dependencies: threads_dep)
 endif

@@ -255,7 +255,7 @@ EXPORT ssize_t writev(int fd, const struct iovec *pieces, int count) {
 }
 
 /* The variants that _FORTIFY_SOURCE selects. */
-// NOLINTBEGIN(bugprone-reserved-identifier)
+// NOLINTBEGIN(bugprone-reserved-identifier,readability-identifier-naming)
 EXPORT ssize_t __read_chk(int fd, void *out, size_t len, size_t size);
 EXPORT ssize_t __read_chk(int fd, void *out, size_t len, size_t size) {
     return len > size ? fail_with(EFAULT) : read(fd, out, len);
@@ -265,7 +265,7 @@ EXPORT ssize_t __recv_chk(int fd, void *out, size_t len, size_t size, int flags)
 EXPORT ssize_t __recv_chk(int fd, void *out, size_t len, size_t size, int flags) {
     return len > size ? fail_with(EFAULT) : recv(fd, out, len, flags);
 }
-// NOLINTEND(bugprone-reserved-identifier)
+// NOLINTEND(bugprone-reserved-identifier,readability-identifier-naming)
 
 /* liburing makes its system calls without the C library. A ring would see only placeholders. */
 EXPORT int io_uring_queue_init_params(unsigned entries, void *ring, void *parameters);

@@ -15,7 +15,7 @@
 #define EXPORT __attribute__((visibility("default")))
 /* A second name for a replacement, such as open64 for open. */
 #define EXPORT_ALIAS(alias_name, name)                                                             \
-    EXPORT extern __typeof__(alias_name) alias_name __attribute__((alias(#name)))
+    EXPORT extern __typeof__(alias_name)(alias_name) __attribute__((alias(#name)))
 /* Other models can allocate memory at the first access, and the allocator calls this library. */
 #define THREAD_LOCAL __thread __attribute__((tls_model("initial-exec")))
 

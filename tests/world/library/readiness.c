@@ -311,9 +311,9 @@ EXPORT int epoll_wait(int fd, struct epoll_event *out, int most, int ms) {
 }
 
 /* The variant that _FORTIFY_SOURCE selects. */
-// NOLINTBEGIN(bugprone-reserved-identifier)
+// NOLINTBEGIN(bugprone-reserved-identifier,readability-identifier-naming)
 EXPORT int __poll_chk(struct pollfd *fds, nfds_t count, int ms, size_t size);
 EXPORT int __poll_chk(struct pollfd *fds, nfds_t count, int ms, size_t size) {
     return count > size / sizeof(*fds) ? fail_with(EFAULT) : poll(fds, count, ms);
 }
-// NOLINTEND(bugprone-reserved-identifier)
+// NOLINTEND(bugprone-reserved-identifier,readability-identifier-naming)

@@ -71,7 +71,7 @@ void world_record_bytes(const char *event, const void *data, size_t len) {
     char shown[SHOWN_BYTES];
     size_t used = (size_t)snprintf(shown, sizeof(shown), "%s ", event);
     for (at = 0; at < len && used + 1 < sizeof(shown); at++)
-        shown[used++] = bytes[at] >= ' ' && bytes[at] <= '~' ? (char)bytes[at] : '.';
+        shown[used++] = (char)(bytes[at] >= ' ' && bytes[at] <= '~' ? bytes[at] : '.');
     shown[used] = '\0';
     world_record(shown, len, sum);
 }
