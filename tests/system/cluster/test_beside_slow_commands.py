@@ -94,7 +94,8 @@ def test_slow_reads_of_the_moving_slot_without_a_pause_do_not_prevent_an_atomic_
 
 def test_the_pause_of_a_hand_over_ends_no_script_half_done(lab):
     cluster, source, target = two_shards(lab)
-    script = "for _ = 1, 3000 do redis.call('INCR', KEYS[1]) end"
+    # With writes alone, a slow target would catch up only after the writers had used up their burst of 16 MB.
+    script = "for _ = 1, 300 do redis.call('INCR', KEYS[1]) for _ = 1, 9 do redis.call('GET', KEYS[1]) end end"
     count = 0
     for giver, taker in [(source, target), (target, source)] * 4:
         giver.call('CONFIG', 'SET', 'offload-threshold', -1)  # The pause waits for offloaded scripts.
@@ -107,7 +108,7 @@ def test_the_pause_of_a_hand_over_ends_no_script_half_done(lab):
                     client.send('EVAL', script, 1, '{f}count')
                 replies = [client.read() for client in [first, second] * 4]
                 errors = [reply for reply in replies if isinstance(reply, ReplyError)]
-                count += 3000 * (len(replies) - len(errors))
+                count += 300 * (len(replies) - len(errors))
         assert all(error.code == 'MOVED' for error in errors), errors
         wait_for(lambda each=taker: cluster.owner_of(MOVING) is each, 'the slot has moved')
         cluster.wait_ok()
