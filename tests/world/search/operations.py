@@ -244,3 +244,10 @@ def move_keys(trial, rng, target, batches, pause_s):
         trial.note(f'the move of slot {slot} is interrupted: {error!r:.200}')
     finally:
         trial.tool.operator.release()
+
+
+@step('fault', arguments(target=['other primary'], batches=[0, 2, 2], seconds=[1]), needs=has_shards, weight=3)
+def open_slot(trial, rng, target, batches, seconds):
+    """A move that was interrupted earlier is a condition, in which the round's changes happen."""
+    move_keys(trial, rng, target, batches, 0)
+    time.sleep(seconds)

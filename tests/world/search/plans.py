@@ -10,7 +10,7 @@ from world.search.setups import Setup, draw_setup
 # A condition lasts, and changes happen within it. These are the weights of their groups in each kind of run.
 CONDITIONS = [{'load': 1, 'fault': 1}] * 3 + [{'load': 1}] * 2 + [{'fault': 1}]
 CHANGES = [{'process': 3, 'operation': 4, 'verb': 2}] * 4 + [{'process': 1}, {'operation': 1}, {'process': 1, 'operation': 1},
-                                                             {'operation': 1, 'verb': 1}]
+                                                             {'operation': 1, 'verb': 1}, {'verb': 1}]
 CALM_SHARE = 0.06  # Of the runs: they have load, and neither faults nor changes.
 USUAL_S = 0.3  # The assumed duration of a step that has none.
 
