@@ -138,7 +138,7 @@ class Stage:
                 self.result.read_meson(report)
 
     def pytest(self, build: Build, selection: Sequence[str], jobs: int = 0, **environment: str) -> None:
-        """The tests run on the real kernel unless `environment` has DUNLIN_SIMULATE=yes."""
+        """DUNLIN_SIMULATE is no by default. With auto or yes the markers decide, and with yes a job gets whole files."""
         report = LOGS / f'{self.result.stage}.xml'
         environment = {'DUNLIN_BUILD': build.folder, 'PYTHONDONTWRITEBYTECODE': '', 'DUNLIN_SIMULATE': 'no', **environment}
         is_simulated = environment['DUNLIN_SIMULATE'] == 'yes'

@@ -88,7 +88,7 @@ def simulate(stage: Stage, path: str) -> None:
     if reason := obstacle(stage):
         print(f'{stage.result.stage} uses the real clock, because {reason}\n', end='', flush=True)
         if stage.build(PLAIN, *PROGRAMS, LIBRARY):
-            stage.pytest(PLAIN, selection, SYSTEM_JOBS)
+            stage.pytest(PLAIN, selection, SYSTEM_JOBS, DUNLIN_SIMULATE='auto')
     elif stage.build(METERED, *PROGRAMS, LIBRARY):
         stage.pytest(METERED, selection, CORES, DUNLIN_SIMULATE='yes',
                      DUNLIN_REPLAY=os.environ.get('DUNLIN_REPLAY', REPLAY_PERIOD))
@@ -100,7 +100,8 @@ def system(stage: Stage) -> None:
 
 def kernel(stage: Stage) -> None:
     if stage.build(PLAIN, *PROGRAMS, LIBRARY):
-        stage.pytest(PLAIN, ['tests/system', '-m', 'not deep and real_kernel'], REPEAT_JOBS, DUNLIN_PORTS=OTHER_PORTS)
+        stage.pytest(PLAIN, ['tests/system', '-m', 'not deep and real_kernel'], SYSTEM_JOBS, DUNLIN_PORTS=OTHER_PORTS,
+                     DUNLIN_SIMULATE='auto')
         stage.pytest(PLAIN, [*system_files(['failover']), *NOT_DEEP, '-k', FAILOVER_SAMPLE], DUNLIN_PORTS=OTHER_PORTS)
 
 
@@ -133,10 +134,11 @@ def keys(stage: Stage) -> None:
 
 
 def together(stage: Stage) -> None:
-    if stage.build(PLAIN, *PROGRAMS, LIBRARY):
+    build, mode = (PLAIN, []) if obstacle(stage) else (METERED, ['--simulate'])
+    if stage.build(build, *PROGRAMS, LIBRARY):
         # Without further peers, which would give the seeds other layouts.
-        stage.check(sys.executable, 'tests/together/run.py', '--all-coincidences', *map(str, TOGETHER_SEEDS),
-                    DUNLIN_BUILD=PLAIN.folder, VALKEY_SERVER='', REDIS88_SERVER='', DUNLIN_PORTS=OTHER_PORTS)
+        stage.check(sys.executable, 'tests/together/run.py', *mode, '--all-coincidences', *map(str, TOGETHER_SEEDS),
+                    DUNLIN_BUILD=build.folder, VALKEY_SERVER='', REDIS88_SERVER='', DUNLIN_PORTS=OTHER_PORTS)
 
 
 def quick(stage: Stage) -> None:
@@ -153,7 +155,7 @@ def test_area(area: str, stage: Stage) -> None:
         simulate(stage, f'tests/system/{area}')
         on_kernel = [f'tests/system/{area}', '-m', 'not deep and real_kernel']
         if stage.run(*PYTEST, '--collect-only', *on_kernel).status != NO_TESTS:
-            stage.pytest(PLAIN, on_kernel, SYSTEM_JOBS)
+            stage.pytest(PLAIN, on_kernel, SYSTEM_JOBS, DUNLIN_SIMULATE='auto')
 
 
 STAGES: dict[str, Callable[[Stage], None]] = {
