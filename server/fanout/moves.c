@@ -1,6 +1,7 @@
 #include "server/fanout/moves.h"
 
 #include "server/base/clock.h"
+#include "server/base/slot_set.h"
 #include "server/fanout/engine.h"
 
 void fanout_note_routes(struct fanout *fanout) {
@@ -22,4 +23,11 @@ bool fanout_is_counting(const struct fanout *fanout) {
 
 void fanout_note_departure(struct fanout *fanout, uint16_t slot) {
     departures_note(fanout->departures, slot, clock_monotonic_us());
+}
+
+void fanout_note_departures(struct fanout *fanout, const struct slot_set *slots) {
+    ASSERT_PARKED();
+    uint64_t now_us = clock_monotonic_us();
+    SLOT_SET_FOR_EACH (slot, slots)
+        departures_note(fanout->departures, slot, now_us);
 }

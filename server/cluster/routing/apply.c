@@ -143,9 +143,9 @@ void routes_take_former(struct cluster *cluster, struct applied_view former) {
     cluster_unlock(cluster);
 }
 
-static void notify_fanout(const struct cluster *cluster, uint16_t slot, const struct route *route) {
+static bool is_departure(const struct cluster *cluster, uint16_t slot, const struct route *route) {
     const struct route *old = cluster_route(cluster, slot);
-    if (old == route) return;
+    if (old == route) return false;
     const struct route_change change = {
         .me = route_find_node(cluster, &cluster->view.applied.nodes[0].view.id),
         .old_owner = owner_of(old),
@@ -154,8 +154,7 @@ static void notify_fanout(const struct cluster *cluster, uint16_t slot, const st
         .new_target = route == NULL ? NULL : route->migrating_to,
         .has_keys = databases_slot_keys(cluster->made_of.databases, slot) > 0,
     };
-    if (route_change_is_departure(&change))
-        fanout_note_departure(cluster->made_of.modules->fanout, slot);
+    return route_change_is_departure(&change);
 }
 
 /* The lock is held. */
@@ -168,12 +167,14 @@ static void update_routes(struct cluster *cluster) {
     if (!cluster->pending.has_changed_slots && !cluster->pending.has_changed_nodes) return;
     if (cluster->pending.has_changed_nodes) refresh_nodes(cluster);
     fanout_note_routes(cluster->made_of.modules->fanout);
+    struct slot_set departed = {0};
     SLOT_SET_FOR_EACH (slot, &cluster->pending.changed_slots) {
         const struct route *route = make_route(cluster, (uint16_t)slot);
-        notify_fanout(cluster, (uint16_t)slot, route);
+        if (is_departure(cluster, (uint16_t)slot, route)) slot_set_add(&departed, (uint16_t)slot);
         transfers_note_route(cluster, (uint16_t)slot, route);
         set_route(cluster, (uint16_t)slot, route);
     }
+    fanout_note_departures(cluster->made_of.modules->fanout, &departed);
     cluster->pending.changed_slots = (struct slot_set){0};
     if (cluster->pending.has_changed_nodes) drop_unknown_nodes(cluster);
     cluster->pending.has_changed_slots = cluster->pending.has_changed_nodes = false;
