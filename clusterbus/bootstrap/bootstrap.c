@@ -11,8 +11,9 @@
  *      planner takes all slots in one durable step, so there is never half a plan.
  *   3. It then sends each other primary an *order* to take a range of slots, each with a config
  *      epoch of its own. The receiver claims the range as after any reshard. The remaining work
- *      follows from the slots' owners, so the planner resumes after a crash, and a second order for
- *      a range is harmless.
+ *      follows from the slots' owners, so the planner resumes after a crash. Orders are given in
+ *      *rounds*. A round begins with a config epoch of the planner that outranks all earlier orders,
+ *      so only the latest order for a range can succeed.
  *   4. Then the owners agree on the cluster's id (cluster_id.c). None of them serves clients before
  *      that, so only empty slots change their owner.
  *   5. Each remaining spare becomes a replica (pairing.c). This continues for the cluster's
@@ -27,11 +28,10 @@
 
 #include "server/base/mem.h"
 
-#define ORDER_MS 2000u        /* After this, the range is offered to another node. */
-#define ORDER_MS_PER_NODE 50u /* Added for each node, since each claim goes to all nodes. */
-#define ORDER_REPEAT_MS 300u  /* An order is repeated, since packets may be lost. */
+#define ORDER_REPEAT_MS 300u /* An order is repeated while its receiver answers without a claim. */
+#define ORDER_ANSWERS_MAX 7u /* After so many such answers, the order expires. */
 #define FORGET_CHECKS_PER_TICK 64u
-#define SETTLE_MS 1000u /* A spare chooses a primary after this long without a new node. */
+#define SETTLE_MS 1000u /* A spare chooses a primary when the members are stable for so long. */
 #define RANK_MS 1000u   /* Added for each spare that chooses before this one. */
 #define LOG_EVERY_MS 10000u
 #define REBOOT_MAX_MS 30000u /* The time that a machine may need to reboot. */
@@ -82,11 +82,31 @@ void bootstrap_leave(struct bus *bus) {
 /* Abandons this node's plan, because another cluster exists already. */
 void bootstrap_note_header(struct bus *bus, struct node *sender, const struct wire_header *header) {
     sender->planner = header->planner;
-    if (!bus->plan.is_forming || !cluster_id_is_overruled(bus, header)) return;
+    if (!cluster_id_is_overruled(bus, header)) return;
+    /* Members with the agreed id have ignored the packets that proposed another one. */
+    bus->boot->must_announce |= bus->gossip->cluster.id != 0;
+    if (!bus->plan.is_forming) return;
     bus_log(bus, LOG_LEVEL_WARNING, "Another cluster was there first: this node gives its plan up");
-    *bus->boot = (struct bootstrap){0};
+    *bus->boot = (struct bootstrap){.must_announce = true};
     bus->plan = (struct bootstrap_summary){0};
     slot_assign_all(bus, bus->myself, NULL);
+}
+
+/* A node's part in the plan ends when the cluster has its id, or when the node has lost its slots
+ * because its order was replaced. In that case it is a spare again. */
+static void check_forming(struct bus *bus) {
+    bool has_slots = node_slot_count(bus, bus->myself) > 0;
+    if (has_slots && !bus->gossip->cluster.is_agreed) return;
+    bus->plan.is_forming = false;
+    bus->boot->must_announce = !has_slots;
+    bus->wants_health_check = true;
+    bus_save(bus);
+}
+
+/* The other spares would leave this one out of their pairing until its next heartbeat. */
+static void announce_spare(struct bus *bus) {
+    bus->boot->must_announce = false;
+    message_broadcast_pong(bus, false);
 }
 
 /* ---- The planner ---- */
@@ -179,56 +199,82 @@ static void add_closeness(const struct bus *bus, const struct node *primary, uin
 /* A spare that has let an order expire comes last. Otherwise the spare furthest from the primaries
  * comes first, so that no zone holds most of the votes. */
 static bool is_better_primary(const struct node *a, const struct node *b, const uint32_t *scores) {
-    if (a->order.given_ms != b->order.given_ms) return a->order.given_ms < b->order.given_ms;
+    if (a->order.expired_ms != b->order.expired_ms)
+        return a->order.expired_ms < b->order.expired_ms;
     if (scores[a->index] != scores[b->index]) return scores[a->index] < scores[b->index];
     return node_id_compare(&a->id, &b->id) < 0;
+}
+
+static bool may_get_order(const struct bus *bus, const struct node *node) {
+    return bootstrap_is_free(bus, node) && node->order.epoch == 0;
 }
 
 /* Orders the best spare to take the range. Returns false if no spare is left. */
 static bool order_range(struct bus *bus, struct slot_range range, uint32_t *scores) {
     struct node *best = NULL;
     FOR_EACH_OTHER_NODE (node, bus) {
-        if (bootstrap_is_free(bus, node) && node->order.epoch == 0 &&
-            (best == NULL || is_better_primary(node, best, scores)))
+        if (may_get_order(bus, node) && (best == NULL || is_better_primary(node, best, scores)))
             best = node;
     }
     if (best == NULL) return false;
-    /* Each order gets a new epoch. */
-    best->order = (struct slot_order){range, current_epoch_increment(bus), bus->now_ms};
+    best->order = (struct slot_order){.range = range,
+                                      .epoch = current_epoch_increment(bus),
+                                      .expired_ms = best->order.expired_ms};
     add_closeness(bus, best, scores);
     bus_save_durably(bus);
     message_send_brief(bus, best->out_link, WIRE_PING);
     return true;
 }
 
-/* `open` has the first slot of each range that needs an order. */
-static void order_ranges(struct bus *bus, const struct slot_set *open) {
+/* Replaces all earlier orders, including those from before a restart. Otherwise the cluster could form
+ * with the receiver of an earlier order, and the receiver of a later one could take the slots when
+ * they have keys. `open` has the first slot of each range that the planner has yet to give away. */
+static void begin_round(struct bus *bus, const struct slot_set *open) {
     uint32_t *scores = mem_alloc_zero(bus->table->count * sizeof(*scores));
+    epoch_bump(bus);
     FOR_EACH_NODE (node, bus) {
-        if (node_is_voting(bus, node) || node->order.epoch != 0) add_closeness(bus, node, scores);
+        node->order.epoch = 0;
+        if (node_is_voting(bus, node)) add_closeness(bus, node, scores);
     }
     for (uint32_t shard = 1; shard < shard_count(bus); shard++) {
         struct slot_range range = range_of(shard, shard_count(bus));
-        if (!slot_set_has(open, range.first) || order_range(bus, range, scores)) continue;
-        log_throttled(bus, "A new primary is missing: its slots wait for another node");
-        break;
+        if (slot_set_has(open, range.first) && !order_range(bus, range, scores)) break;
     }
     mem_free(scores);
 }
 
-/* Repeats the pending orders and removes their ranges from `open`. Cancels the other orders. */
-static void repeat_orders(struct bus *bus, struct slot_set *open) {
-    uint64_t limit_ms = ORDER_MS + (uint64_t)bus->table->count * ORDER_MS_PER_NODE;
+static bool has_spare_without_order(const struct bus *bus) {
+    FOR_EACH_OTHER_NODE (node, bus)
+        if (may_get_order(bus, node)) return true;
+    return false;
+}
+
+/* Time alone does not expire an order: a slow disk or a stall of either node also delays the claim. */
+static bool has_order_expired(const struct node *node) {
+    return node_state(node) != NODE_ALIVE || node_is(node, BUS_NODE_NOADDR) ||
+           node->order.answer_count >= ORDER_ANSWERS_MAX;
+}
+
+/* Ends the orders that are carried out or have expired, and repeats the others. Returns the number of
+ * the latter. */
+static uint32_t repeat_orders(struct bus *bus, const struct slot_set *open) {
+    uint32_t pending_count = 0;
     bool asks_again = bus->now_ms - bus->boot->asked_ms >= ORDER_REPEAT_MS;
     if (asks_again) bus->boot->asked_ms = bus->now_ms;
     FOR_EACH_OTHER_NODE (node, bus) {
-        if (!is_healthy_spare(node) || !slot_set_has(open, node->order.range.first) ||
-            bus->now_ms - node->order.given_ms >= limit_ms)
-            node->order.epoch = 0;
+        if (!slot_set_has(open, node->order.range.first)) node->order.epoch = 0;
         if (node->order.epoch == 0) continue;
-        slot_set_remove(open, node->order.range.first);
-        if (asks_again) message_send_brief(bus, node->out_link, WIRE_PING);
+        if (has_order_expired(node)) {
+            node->order = (struct slot_order){.expired_ms = bus->now_ms};
+            continue;
+        }
+        pending_count++;
+        /* Another ping would restart the node timeout of a silent node. */
+        if (!asks_again || !node_is_connected(node) || node_has_open_ping(node)) continue;
+        node->order.answer_count++;
+        message_send_brief(bus, node->out_link, WIRE_PING);
     }
+    return pending_count;
 }
 
 static void distribute_slots(struct bus *bus) {
@@ -240,8 +286,12 @@ static void distribute_slots(struct bus *bus) {
         slot_set_add(&open, first);
         open_count++;
     }
-    repeat_orders(bus, &open);
-    if (!slot_set_is_empty(&open)) order_ranges(bus, &open);
+    if (repeat_orders(bus, &open) < open_count) {
+        if (has_spare_without_order(bus))
+            begin_round(bus, &open);
+        else
+            log_throttled(bus, "A new primary is missing: its slots wait for another node");
+    }
     if (open_count > 0) {
         log_throttled(bus,
                       effects_format(bus->out, "%u of %u primaries have yet to take their slots",
@@ -257,6 +307,7 @@ static void distribute_slots(struct bus *bus) {
 void bootstrap_take_slots(struct bus *bus, const struct node *sender,
                           const struct wire_header *header) {
     if (!(header->message_flags[2] & WIRE_GIVES_SLOTS) || !is_spare(bus)) return;
+    if (bus->gossip->cluster.is_agreed) return; /* The order is late: the slots may have keys. */
     if (header->given.first > header->given.last || header->given.last >= BUS_SLOT_COUNT) return;
     for (uint32_t slot = header->given.first; slot <= header->given.last; slot++)
         if (slot_map_owner(bus->slots, (uint16_t)slot) != sender->member) return;
@@ -320,11 +371,20 @@ static struct node *choose_primary(struct bus *bus) {
     return bus->now_ms - boot->settled_ms < SETTLE_MS + (uint64_t)rank * RANK_MS ? NULL : primary;
 }
 
+/* Changes when a node comes or goes, or when another node becomes a primary with slots. */
+static uint64_t digest_of_members(const struct bus *bus) {
+    uint64_t digest = 0;
+    FOR_EACH_NODE (node, bus)
+        digest += digest_mix(hash_of(node), node_is_voting(bus, node));
+    return digest;
+}
+
 static void become_replica(struct bus *bus) {
     struct bootstrap *boot = bus->boot;
     struct bootstrap_summary *plan = &bus->plan;
-    if (boot->known_nodes != bus->table->count || !knows_all_nodes(bus)) boot->settled_ms = 0;
-    boot->known_nodes = bus->table->count;
+    uint64_t digest = digest_of_members(bus);
+    if (boot->members_digest != digest || !knows_all_nodes(bus)) boot->settled_ms = 0;
+    boot->members_digest = digest;
     if (boot->settled_ms == 0) {
         boot->settled_ms = bus->now_ms;
         boot->first_choice = 0;
@@ -410,17 +470,14 @@ void bootstrap_run(struct bus *bus) {
     struct bootstrap_summary *plan = &bus->plan;
     if (bus->log.is_busy) return;
     if (bus->config.bootstrap_expect > 0) forget_replaced(bus);
-    if (plan->is_forming && bus->gossip->cluster.is_agreed && !plan->shares) {
-        plan->is_forming = false;
-        bus->wants_health_check = true;
-        bus_save(bus);
-    }
     if (plan->shares) {
         distribute_slots(bus);
         return;
     }
+    if (plan->is_forming) check_forming(bus);
     plan->is_spare = is_spare(bus);
     if (!plan->is_spare) return;
+    if (boot->must_announce) announce_spare(bus);
     if (i_am_seeking(bus))
         choose_planner(bus);
     else if (bus->gossip->cluster.is_agreed)

@@ -5,11 +5,12 @@
 
 struct bootstrap {
     bool has_left;         /* After CLUSTER RESET, until the next restart. */
+    bool must_announce;    /* The other nodes may not know that this one is a spare. */
     uint64_t first_choice; /* node_id_hash of its primary in a fresh cluster's pairing; 0: none. */
     uint64_t next_choice_ms;
-    uint64_t asked_ms;   /* When the planner last repeated its orders. */
-    uint64_t settled_ms; /* Since when this spare has known all nodes of its cluster. */
-    uint32_t known_nodes;
+    uint64_t asked_ms;       /* When the planner last repeated its orders. */
+    uint64_t settled_ms;     /* Since when this spare has known all nodes of its cluster. */
+    uint64_t members_digest; /* Of the nodes and the owners of slots, as of the last tick. */
     uint64_t logged_ms;
 };
 

@@ -184,8 +184,9 @@ struct node { // NOLINT(clang-analyzer-optin.performance.Padding): the fields ar
     uint64_t planner;   /* node_id_hash of the node that it supports. */
     struct slot_order { /* On the planner: the node is to take these slots under this epoch. */
         struct slot_range range;
-        uint64_t epoch;    /* 0: there is no order. */
-        uint64_t given_ms; /* Stays when the order has expired. */
+        uint32_t answer_count; /* How often it has answered the order without a claim. */
+        uint64_t epoch;        /* 0: there is no order. */
+        uint64_t expired_ms;   /* When its last order expired; 0: none has. */
     } order;
 
     /* Owner: agreement/ */
