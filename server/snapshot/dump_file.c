@@ -143,13 +143,16 @@ static void dump_file_close(struct dump_file *file, enum status status) {
     mem_free(file);
 }
 
+bool dump_file_refuses_writes(const struct snapshotter *snapshotter) {
+    return snapshotter->last_failed && !snapshotter->is_failure_told &&
+           snapshotter->options.options->stops_writes_on_error &&
+           snapshotter->options.options->save_points.count > 0;
+}
+
 void dump_file_apply_options(struct snapshotter *snapshotter) {
     ASSERT_PARKED();
-    bool refuses = snapshotter->last_failed && !snapshotter->is_failure_told &&
-                   snapshotter->options.options->stops_writes_on_error &&
-                   snapshotter->options.options->save_points.count > 0;
     dispatcher_set_admission(snapshotter->options.modules->dispatcher, ADMISSION_DISK_ERROR,
-                             refuses);
+                             dump_file_refuses_writes(snapshotter));
 }
 
 /* Counts the changes that the dump file has; a younger file may have more already. */

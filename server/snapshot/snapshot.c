@@ -175,6 +175,8 @@ static bool is_due(const struct snapshotter *snapshotter) {
     if (dispatcher_is_loading(snapshotter->options.modules->dispatcher)) return false;
     bool is_early = clock_monotonic_ms() - snapshotter->last_try_ms < RETRY_AFTER_MS;
     if (snapshotter->last_failed && is_early) return false;
+    // Without writes, a save point may never be reached.
+    if (dump_file_refuses_writes(snapshotter)) return true;
     return snapshotter->is_save_scheduled || reached_point(snapshotter) != NULL;
 }
 

@@ -187,6 +187,8 @@ void snapshot_note_longest(_Atomic uint64_t *longest, uint64_t us);
 /* Sets whether writes are refused after a failed save, as the options say now. Everything is
  * parked. */
 void dump_file_apply_options(struct snapshotter *snapshotter);
+/* Whether writes get MISCONF because a background save has failed. */
+bool dump_file_refuses_writes(const struct snapshotter *snapshotter);
 /* Counts a background save that found no thread as failed. `is_told`: its client gets an error.
  * Everything is parked. */
 void dump_file_note_no_thread(struct snapshotter *snapshotter, bool is_told);

@@ -94,6 +94,18 @@ def test_options_decide_at_once_whether_writes_are_refused(lab, workers):
     assert node.call('SET', 'key', 'value') == b'OK' and persistence(node, 'rdb_last_bgsave_status') == 'ok'
 
 
+@pytest.mark.skipif(is_stand_in(), reason='a real server waits for a save point')
+def test_a_failed_save_is_retried_while_it_keeps_writes_refused(lab):
+    node = lab.node({**DEBUG, 'save': '3600 1000'})
+    restore = lose_folder(node)
+    fail_in_background(node)
+    with pytest.raises(ReplyError, match='^MISCONF'):
+        node.call('SET', 'key', 'value')
+    restore()
+    wait_for(lambda: persistence(node, 'rdb_last_bgsave_status') == 'ok', 'a save succeeds, although no save point is due')
+    assert node.call('SET', 'key', 'value') == b'OK' and node.call('PING') == b'PONG'
+
+
 def test_a_reload_may_keep_what_is_there(lab, workers):
     node = lab.node({**DEBUG, 'save': '""'}, workers=workers)
     with node.connect() as connection:
