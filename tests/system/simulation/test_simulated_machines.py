@@ -5,10 +5,11 @@ import os
 import signal
 import socket
 import time
+from pathlib import Path
 
 import pytest
 
-from harness import wait_for
+from harness import DUNLIN_SERVER, wait_for
 from simulated import LIMIT_S, duration_of, needs_simulation, running
 from world.machine import Call
 
@@ -59,6 +60,18 @@ def test_keys_expire_by_the_clock_of_their_machine(machine, lab):
     assert wait_for(lambda: node.call('TTL', 'key') == 150, 'the server has read the clock', 0.2)
     machine.set_wall_clock(101)
     assert wait_for(lambda: node.call('GET', 'key') is None, 'the key has expired', 0.2)
+
+
+def test_a_server_that_reads_the_clock_for_each_command_is_not_charged_as_spinning(lab):
+    if b'world_compute' not in Path(DUNLIN_SERVER).read_bytes():
+        pytest.skip('the server is not metered')
+    node = lab.node()
+    with node.connect() as connection:
+        connection.call('MULTI')
+        for _ in range(20000):
+            connection.send('INCR', 'n')
+        assert {connection.read() for _ in range(20000)} == {b'QUEUED'}
+        assert duration_of(connection.call, 'EXEC') < 0.1
 
 
 # -- processors and memory --

@@ -14,6 +14,8 @@
 #define HANG_MAX_NS (300 * SECOND)
 
 enum { DEFAULT_CPU_COUNT = 2, BLOCK_NS = 2, INSTRUCTION_NS = 10, BLOCKS_MAX = 4000 };
+/* A thread that runs so many basic blocks for each read of the clock is working, not spinning. */
+enum { BLOCKS_PER_WORKING_READ = 32 };
 
 struct machine *machine;
 
@@ -71,6 +73,8 @@ EXPORT int32_t world_compute(void) {
     if (!is_simulated()) return BLOCKS_MAX;
     int32_t used = granted;
     granted = 1 + (int32_t)world_draw(BLOCKS_MAX);
+    current_task->clock_reads -=
+        (uint32_t)smaller(current_task->clock_reads, (uint64_t)used / BLOCKS_PER_WORKING_READ);
     scheduler_point((uint64_t)used * BLOCK_NS);
     return granted;
 }

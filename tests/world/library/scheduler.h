@@ -44,7 +44,7 @@ struct task {
     bool waits_for_kernel;
     int nice;
     uint32_t priority;
-    uint32_t clock_reads; /* Since it last waited or did IO. */
+    uint32_t clock_reads; /* Since it last waited or did IO, less those between which it worked. */
     uint64_t waiting_since_ns;
     uint64_t cpu_ns;
     uint64_t
