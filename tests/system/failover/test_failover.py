@@ -63,7 +63,8 @@ def write_until(cluster, primary, strike):
     for writer in writers:
         writer.start()
     wait_for(lambda: all(len(w.acknowledged) == share for w in writers), 'writes are acknowledged')
-    time.sleep(0.5)
+    wait_for(lambda: all(int(value.split(b':')[1]) > 100 for w in writers for value in list(w.acknowledged.values())),
+             'each key has been overwritten')
     strike()
     for writer in writers:
         writer.stopping.set()
@@ -149,10 +150,11 @@ def test_a_manual_failover_loses_nothing(lab, workers):
 
     writer = threading.Thread(target=write, daemon=True)
     writer.start()
-    time.sleep(0.3)
+    wait_for(lambda: len(written) == len(keys), 'writes are under way')
     assert new.call('CLUSTER', 'FAILOVER') == b'OK'
     wait_for(lambda: new.role() == 'master' and old.role() == 'slave', 'the two have changed places', FAILOVER_LIMIT_S)
-    time.sleep(0.5)
+    before = dict(written)
+    wait_for(lambda: errors or all(written[key] != before[key] for key in keys), 'the new primary has taken writes')
     stopping.set()
     writer.join(15)
     assert not writer.is_alive() and not errors, errors

@@ -213,17 +213,18 @@ def test_what_was_answered_is_in_the_last_snapshot(lab, workers, words):
             pass
 
     for _ in range(5):
+        before = list(seen)
         writers = [threading.Thread(target=write, args=(number,)) for number in range(len(seen))]
         for writer in writers:
             writer.start()
-        time.sleep(0.05)
+        wait_for(lambda: all(count > first for count, first in zip(seen, before)), 'each writer has begun')
         ask(node, *words)
         assert node.process.wait(60) == 0
         for writer in writers:
             writer.join(60)
         node.start()
         for number, count in enumerate(seen):
-            assert int(node.call('GET', 'c%d' % number) or 0) >= count  # A slow writer may not have begun.
+            assert int(node.call('GET', 'c%d' % number) or 0) >= count
 
 
 class SilentReplica:

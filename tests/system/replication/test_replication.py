@@ -91,7 +91,8 @@ def test_writes_during_a_full_synchronisation_are_not_lost(pair, diskless, count
     try:
         wait_for(lambda: written[0] > 50, 'writes are under way')
         replica.follow(primary)
-        time.sleep(0.3)
+        count_at_sync = written[0]
+        wait_for(lambda: written[0] > count_at_sync + 100, 'writes have followed the snapshot')
     finally:
         stopping.set()
         writer.join(60)
