@@ -6,8 +6,6 @@ import select
 import signal
 import time
 
-from world import native
-
 WAIT_S = 20
 
 
@@ -15,7 +13,6 @@ class Terminal:
     """Runs `words` with nothing but `environment`. Use it in a `with`: the program does not outlive that."""
 
     def __init__(self, words, environment):
-        assert not native.is_simulated(), 'a controlling terminal sends signals, so the test needs the marker real_kernel'
         self.seen = b''
         self.has_ended = False
         self.pid, self.fd = pty.fork()

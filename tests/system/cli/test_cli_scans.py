@@ -206,6 +206,7 @@ def in_terminal(node, *words):
     return seen.replace(b'\r\n', b'\n').decode()
 
 
+@pytest.mark.real_kernel('a controlling terminal')
 def test_a_terminal_has_a_live_view(lab):
     node = lab.node({'maxmemory-policy': 'allkeys-lfu', 'lfu-decay-time': 0})
     count = fill(node)

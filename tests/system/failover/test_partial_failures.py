@@ -201,12 +201,16 @@ def test_check_names_a_process_that_runs_from_a_copied_directory(lab):
     copy = lab.cluster_node(OPTIONS, start=False)
     original.call('CLUSTER', 'SAVECONFIG')
     shutil.copy(os.path.join(original.folder, 'nodes.conf'), copy.folder)
-    copy.start()
+    attempts = itertools.count()
 
     def finding():
+        """The tool learns the second address only while the members disagree about it. How long that lasts depends on the phase
+        between the pings of the two processes, which a restart changes."""
+        if next(attempts) % 30 == 0:
+            copy.restart()
         done = run(DUNLIN_CLI, '--cluster', 'check', primary.address, check=False)
         return done.returncode == 1 and re.search('Node (\\S+) has the same ID as the process at (\\S+)\\. ', done.stdout)
-    assert set(wait_for(finding, 'check names the copy').groups()) == {original.address, copy.address}
+    assert set(wait_for(finding, 'check names the copy', PATIENCE_S).groups()) == {original.address, copy.address}
 
 
 def test_check_fails_until_the_copy_that_has_ended_the_log_is_stopped(lab):

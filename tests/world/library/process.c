@@ -2,6 +2,7 @@
 
 #include <linux/futex.h>
 #include <poll.h>
+#include <pty.h>
 #include <sched.h>
 #include <stdlib.h>
 #include <string.h>
@@ -199,6 +200,12 @@ bool process_finish_vfork(void) {
     if (vfork_child != 0) process_adopt(vfork_child);
     vfork_child = 0;
     return true;
+}
+
+EXPORT int forkpty(int *out_master, char *out_name, const struct termios *modes,
+                   const struct winsize *size) {
+    REQUIRE(!is_simulated(), "a program creates a controlling terminal, which is not simulated");
+    return REAL(forkpty)(out_master, out_name, modes, size);
 }
 
 EXPORT int unshare(int flags) {
