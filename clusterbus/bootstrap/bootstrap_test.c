@@ -167,7 +167,7 @@ Test(bootstrap, a_restarted_planner_replaces_its_earlier_orders) {
 
 #define FIRST_HALF_B FIXTURE_LINE(B40, "7001", "master - 0 0 1 connected 0-8191")
 
-/* Whether the next tick tells d that this node is a spare, with these further flags. */
+/* Whether the next tick reports to d that this node is a spare, with these further flags. */
 static bool announces_spare(struct fixture *f, uint8_t flags) {
     struct wire_message pong;
     flags |= WIRE_IS_SPARE;

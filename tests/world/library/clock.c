@@ -8,7 +8,7 @@
 #include "tests/world/library/machine.h"
 #include "tests/world/library/world.h"
 
-/* 2027-01-01. It lies in the past, so real file times can be told from virtual ones. */
+/* 2027-01-01. It lies in the past, so real file times differ from virtual ones. */
 #define WALL_EPOCH_NS (UINT64_C(1798761600) * SECOND)
 #define READ_NS 100
 #define SPINNING_READ_MAX_NS (50 * MICROSECOND)

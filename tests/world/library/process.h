@@ -42,7 +42,7 @@ struct process_table {
 /* Registers a process and its main task. */
 struct process *process_add(pid_t pid, struct process *parent);
 struct process *process_find(pid_t pid);
-/* Releases everything of a process that has ended, and tells its parent. */
+/* Releases everything of a process that has ended, and notifies its parent. */
 void process_remove(struct process *process);
 /* Kills another process, waits for its end and removes it. Returns the result of kill. */
 int process_kill(struct process *process);

@@ -10,8 +10,9 @@
 #include "tests/world/library/control.h"
 #include "tests/world/library/world.h"
 
-/* A thread that sleeps in the kernel with the turn is in a call that is not simulated. */
-#define BLOCKED_MAX_NS (10 * SECOND)
+/* A thread that sleeps in the kernel with the turn is in a call that is not simulated. It may do so for
+ * a twentieth of the limit of real time, and for at least this long. */
+#define BLOCKED_MIN_NS (5 * SECOND)
 
 enum { POLL_MS = 50, STACKS_MS = 200 };
 
@@ -77,12 +78,12 @@ static void read_holder_file(const char *name, char *out, size_t cap) {
     out[strcspn(out, "\n")] = '\0';
 }
 
-static bool is_holder_blocked(struct supervisor *supervisor) {
+static bool is_holder_blocked(struct supervisor *supervisor, uint64_t limit_ns) {
     char call[256] = "running";
     if (supervisor->seen_now_ns == world->now_ns) read_holder_file("syscall", call, sizeof(call));
     supervisor->seen_now_ns = world->now_ns;
     if (strcmp(call, "running") == 0) supervisor->progress_real_ns = real_ns();
-    return real_ns() - supervisor->progress_real_ns > BLOCKED_MAX_NS;
+    return real_ns() - supervisor->progress_real_ns > larger(BLOCKED_MIN_NS, limit_ns / 20);
 }
 
 static void describe_holder(const char *problem, char *out, size_t cap) {
@@ -124,7 +125,7 @@ static void supervise(pid_t driver, uint64_t limit_ns, char *out_reason, size_t 
             scheduler_pass_turn();
             continue;
         }
-        bool is_blocked = is_holder_blocked(&supervisor);
+        bool is_blocked = is_holder_blocked(&supervisor, limit_ns);
         if (is_blocked || real_ns() - began_ns > limit_ns) {
             describe_holder(is_blocked ? "a thread blocks in a call that is not simulated"
                                        : "the simulation has exceeded its limit of real time",

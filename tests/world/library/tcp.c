@@ -150,7 +150,7 @@ static void start_retransmission_timer(struct tcp_end *end) {
 }
 
 static uint64_t idle_from_ns(const struct tcp_end *end) {
-    return end->heard_ns +
+    return end->last_received_ns +
            (uint64_t)option_or(end, OPTION_KEEPALIVE_IDLE_S, KEEPALIVE_IDLE_S) * SECOND;
 }
 
@@ -168,7 +168,7 @@ static void start_keepalive_timer(struct tcp_end *end) {
 }
 
 static void note_arrival(struct tcp_end *end) {
-    end->heard_ns = world->now_ns;
+    end->last_received_ns = world->now_ns;
     end->unanswered_probes = 0;
 }
 

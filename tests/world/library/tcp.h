@@ -29,7 +29,7 @@ struct tcp_end {
     bool is_retransmitting;
     uint32_t retransmissions; /* Since the last progress. */
     uint32_t unanswered_probes;
-    uint64_t heard_ns;     /* When the last packet has arrived. */
+    uint64_t last_received_ns; /* When the last packet has arrived. */
     uint64_t keepalive_ns; /* When that timer expires, or 0. Its events at other times are stale. */
     uint64_t window_bytes; /* For what it receives, unless the socket's buffer is fixed. */
     uint64_t last_arrival_ns; /* Of its stream, whose packets stay in order. */
@@ -83,7 +83,7 @@ uint64_t tcp_run_due_events(void);
 
 /* -- faults and inspection -- */
 
-/* The host loses the state of its connections, and tells no peer. */
+/* The host loses the state of its connections, and notifies no peer. */
 void tcp_forget_host(uint32_t host);
 void tcp_reset_between(uint32_t first_host, uint32_t second_host);
 /* The sum over the connections that were accepted on `port`: the bytes that are not acknowledged,

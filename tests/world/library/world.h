@@ -38,7 +38,7 @@ struct world {
     bool is_traced;
     dev_t device;        /* Of the simulation's file system. */
     time_t real_began_s; /* On the real wall clock. */
-    char failure[128];   /* Why the simulation can't go on. */
+    char failure[128];   /* Why the simulation can't continue. */
     char library[PATH_MAX];
     struct scheduler scheduler;
     struct process_table processes;
