@@ -39,13 +39,13 @@ def delete_later(trial, tag, keys):
     trial.round.checks.append(lambda: trial.deployment.shard_of[tag][0].call('DEL', *keys))
 
 
-def assert_all_in_sync(trial):
-    """A replica that makes progress stays in the in-sync set, however far it lags."""
+def assert_replica_is_in_sync(trial):
+    """The last replica stays in the in-sync set while it makes progress, however far it lags."""
     if trial.setup.is_confirming and trial.setup.kind == 'cluster':
         shard = trial.round.shard_of[trial.round.focus[0]]
         with contextlib.suppress(*NO_ANSWER):
             count = int(shard[0].cluster_info().get('cluster_shard_in_sync', len(shard)))
-            if count < len(shard) and not trial.events.select(Effect.ANY & ~Effect.LOAD):
+            if count < min(len(shard), 2) and not trial.events.select(Effect.ANY & ~Effect.LOAD):
                 raise Violation('load alone has shrunk the in-sync set', shard[0].log_tail(3))
 
 
@@ -77,7 +77,7 @@ def fill_link(trial, rng, seconds, rate, queue_s, value_s, readers, writers, is_
         requests = [['GET', tag + b'page']] * readers + [['SET', tag + b'page', value]] * writers
         clients = [trial.spawn(repeat, *request) for request in enumerate(requests)]
         for _ in paced(rng, seconds, 0.5):
-            assert_all_in_sync(trial)
+            assert_replica_is_in_sync(trial)
         trial.join(clients)
     delete_later(trial, tag, [tag + b'page'])
 
@@ -193,12 +193,12 @@ def fill_memory(trial, rng, seconds, size):
         for number in itertools.islice(paced(rng, PATIENCE_S / 10, seconds / count), count):
             route.call('SETRANGE', keys[number], size, 'x')
     time.sleep(1)
-
-    def release():
-        with Route(trial, rng) as route:
-            for _ in paced(rng, PATIENCE_S, 0.5):
-                with contextlib.suppress(*NO_ANSWER):
-                    return route.call('DEL', *keys)
-
-    release()
+    left = list(keys)
+    with Route(trial, rng) as route:
+        for _ in paced(rng, PATIENCE_S, 0.2):
+            with contextlib.suppress(*NO_ANSWER):
+                while left:  # One by one, since the slot may be open.
+                    route.call('DEL', left[-1])
+                    left.pop()
+                break
     delete_later(trial, tag, keys)

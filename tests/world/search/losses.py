@@ -94,6 +94,7 @@ class Losses:
             causes += events.select(Effect.STOP, [primary])  # It waits for its replicas only until `shutdown-timeout`.
         if self.setup.kind == 'sentinel':  # A primary that restarts during its replacement does not know of it.
             causes += [event for event in events.select(Effect.STOP, [primary]) if event not in causes]
+            causes += events.select(Effect.DISK_FAILS, [primary])  # It answers PING with MISCONF, which counts as silence.
         return causes
 
     def is_late(self, primary, moment, cause):

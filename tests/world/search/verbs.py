@@ -113,6 +113,12 @@ def moves(trial):
     return Effect.MOVES if trial.events.select(Effect.MOVES_KEYS) else Effect.MOVES_SLOTS
 
 
+def is_too_costly(trial, node=None):
+    """Thousands of slots take a minute of real time to move key by key."""
+    return trial.events.select(Effect.MOVES_KEYS) and (
+        node is None or any(node in shard for shard in trial.round.shard_of.values()))
+
+
 @verb_step(has_shards, 3, node=['primary'], target=['other primary'], count=[4, 8, 40], is_by_keys=[False, False, True])
 def reshard(trial, entry, node, target, count, is_by_keys):
     with contextlib.suppress(*NO_ANSWER):
@@ -130,12 +136,16 @@ def rebalance(trial, entry, uses_empty):
         counts = [slot_count(trial, node) for node in owners(trial)]
         return max(counts) - min(counts) <= 0.05 * max(counts)
 
+    if is_too_costly(trial):
+        return None
     return Verb('rebalance', [entry.address, *['--cluster-use-empty-masters'] * uses_empty], moves(trial),
                 trial.deployment.nodes, is_even)
 
 
 @verb_step(lambda setup: has_shards(setup) and can_change_members(setup), node=['primary', 'other primary'])
 def drain(trial, entry, node):
+    if is_too_costly(trial, node):
+        return None
     return Verb('drain', [entry.address, trial.deployment.ids[node]], moves(trial), trial.deployment.nodes,
                 lambda: slot_count(trial, node) == 0)
 
@@ -143,7 +153,7 @@ def drain(trial, entry, node):
 @verb_step(can_change_members, 2, node=['replica', 'other primary', 'other primary', 'primary'], drains=[False, False, True])
 def del_node(trial, entry, node, drains):
     others = [member for member in trial.deployment.members if member is not node]
-    if len(others) >= 3:
+    if len(others) >= 3 and not (drains and is_too_costly(trial, node)):
         words = [(others[0] if entry is node else entry).address, trial.deployment.ids[node], *['--cluster-drain'] * drains]
         return Verb('del-node', words, Effect.MEMBERS | (moves(trial) if drains else Effect.NONE),
                     trial.deployment.nodes if drains else shard_with(trial, node),
@@ -195,13 +205,13 @@ def rolling_restart(trial, entry):
         for _ in range(LIMIT_S * 5):
             for request in sorted(folder.iterdir()):
                 with down(trial, trial.random('rolling'), trial.deployment.by_address[request.name], 'stop'):
-                    restarted.append(request.name)
+                    pass
                 request.unlink()
             time.sleep(0.2)
             if not trial.tool.operator.locked():
                 return
 
-    folder, restarted = pathlib.Path(tempfile.mkdtemp()), []
+    folder = pathlib.Path(tempfile.mkdtemp())
     server = trial.spawn(serve)
     trial.round.repairs.append(lambda: trial.join([server]))
     command = f'cd {folder}; : > $DUNLIN_HOST; for _ in $(seq 200); do [ -e $DUNLIN_HOST ] || exit 0; sleep 0.5; done; exit 1'
