@@ -6,7 +6,6 @@ import signal
 import subprocess
 import time
 
-import harness
 from world import network
 from world.machine import RULES_MAX, Call
 from world.search.catalog import any_node, arguments, data_node, duration, is_cluster, long_duration, step
@@ -237,20 +236,10 @@ def slow_disk(trial, rng, node, seconds, delay_s):
         time.sleep(seconds)
 
 
-def save_again(trial, node):
-    """After a failed background save, writes are refused until one succeeds. The runbook for a full disk starts one."""
-    def is_saved():
-        return node.info('persistence')['rdb_last_bgsave_status'] == 'ok' or not node.call('BGSAVE')
-
-    if not node.is_sentinel:
-        trial.round.repairs.append(lambda: harness.wait_for(is_saved, 'a save succeeds', PATIENCE_S, 1))
-
-
 @step('fault', arguments(node=any_node, seconds=lasting, calls=list(DISK_CALLS), files=list(FILES)), weight=1.5)
 def fail_disk(trial, rng, node, seconds, calls, files):
     with trial.events.during(Effect.DISK_FAILS, [node]), disk_rule(node, calls, files, error=errno.EIO):
         time.sleep(seconds)
-    save_again(trial, node)
 
 
 @step('fault', arguments(node=data_node, seconds=lasting, free_bytes=[0, 2_000, 50_000, 200_000, 1_000_000]), weight=1.5)
@@ -264,7 +253,6 @@ def fill_disk(trial, rng, node, seconds, free_bytes):
                           lambda values: node.machine.limit_disk(node.folder, min(values, default=0)))
     with trial.events.during(Effect.DISK_FAILS, [node]), limit:
         time.sleep(seconds)
-    save_again(trial, node)
 
 
 # -- processors and clocks --

@@ -24,7 +24,7 @@ from world.search.operations import insist
 from world.search.survey import survey
 from world.search.tool import Tool
 
-LIMIT_S = int(os.environ.get('DUNLIN_PATIENCE_S', '120'))  # Of real time. It only ends a hang.
+LIMIT_S = int(os.environ.get('DUNLIN_WORLD_LIMIT_S', '600'))  # Of real time. It only ends a hang.
 FOCUS_PAUSE_S, OTHER_PAUSE_S = 0.06, 0.4  # Between two requests of a client, on average.
 STEP_LIMIT_S = 10 * PATIENCE_S
 
