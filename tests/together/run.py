@@ -1,11 +1,13 @@
 #!/usr/bin/python3
-"""usage: tests/together/run.py [--seconds N] [--limit-mb N] [--workers N] [--offload-all] [--all-coincidences] [--simulate] [SEED...]
+"""usage: tests/together/run.py [--seconds N] [--limit-mb N] [--workers N] [--offload-all] [--all-coincidences] [--simulate]
+                             [SEED...]
 
 Tests all features at once. Each seed is one round: it draws a layout, options from the server's registry and commands
 from its command table, while an operator saves, rewrites, synchronises, moves slots, backs up and restarts.
 Failovers and slot moves also happen beside slow reads, slow scripts and hanging disks. A round fails if it misses such a
 coincidence that its layout allows.
-Without seeds, fresh ones are drawn for so many seconds. A seed repeats the choices, and with --simulate also the order of threads.
+Without seeds, fresh ones are drawn for so many seconds.
+A seed repeats the choices, and with --simulate also the order of threads.
 With --limit-mb, each round runs commands on large values in a real control group of that size; as root.
 VALKEY_SERVER and REDIS88_SERVER name further peers beside redis-server 7.0.
 """
