@@ -7,6 +7,7 @@ Three processes are forked. The first creates the namespaces. The second is proc
 driver, calls the function. The simulation has its own process ids and ports, and an empty file system at FOLDER.
 """
 import _ssl
+import concurrent.futures
 import contextlib
 import ctypes
 import dataclasses
@@ -23,6 +24,7 @@ import signal
 import socket
 import sys
 import tempfile
+import threading
 import traceback
 
 from world import native
@@ -36,6 +38,7 @@ SHARERS_MAX = 16
 # Their values differ between runs, and would change the memory layout of the programs.
 VOLATILE_VARIABLES = ('PYTEST_', 'XDG_', 'DUNLIN_PORTS', 'OLDPWD', 'SHLVL', '_')
 _LIBC = ctypes.CDLL(None, use_errno=True)
+_numbers = itertools.count()
 generation = 0  # Changes when a driver begins a job. State that is cached for one simulation uses it as its key.
 
 
@@ -134,7 +137,19 @@ def digest():
     return native.library().world_digest()
 
 
+def _hash_by_age(kind):
+    """The standard library keeps threads and futures in sets, whose order would follow from their addresses."""
+    initialize = kind.__init__
+
+    def number(self, *arguments, **more):
+        self.simulated_hash = next(_numbers)
+        initialize(self, *arguments, **more)
+    kind.__init__, kind.__hash__ = number, lambda self: vars(self).get('simulated_hash', object.__hash__(self))
+
+
 def _prepare_driver(stacks):
+    _hash_by_age(threading.Thread)
+    _hash_by_age(concurrent.futures.Future)
     faulthandler.register(signal.SIGUSR2, stacks)  # The supervisor sends it before it ends a simulation that hangs.
     for name in [name for name in os.environ if name.startswith(VOLATILE_VARIABLES)]:
         del os.environ[name]
@@ -161,12 +176,12 @@ def _clean_up():
 
 def _drive(jobs, keeps_files, results, stacks):
     """Ends after the first job whose files are to be kept."""
-    global generation
+    global generation, _numbers
     _prepare_driver(stacks)
     for index, (function, seed) in enumerate(jobs):
         if index > 0 and not _clean_up() or native.library().world_restart() != 0:
             return
-        generation += 1
+        generation, _numbers = generation + 1, itertools.count()
         os.mkdir(os.environ['HOME'])
         reseed(seed)
         outcome, began_s = Outcome(), native.library().world_real_cpu_s()
