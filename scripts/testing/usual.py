@@ -12,9 +12,11 @@ from stage import CORES, PYTEST, Build, Stage
 
 LINES_ONLY = '-Dc_args=-g1'  # All that a stack trace needs, and faster to compile.
 PLAIN = Build('build-test', ('-Dunit-tests=enabled', '-Dwerror=true', LINES_ONLY, '-Doptimization=1'))
-# In a simulation, the computation of these programs takes virtual time.
+# In a simulation, the computation of these programs takes virtual time. Their local variables are filled, because the stack
+# holds random bytes, such as canaries, and the time that LZF takes depends on its uninitialised table.
 METER = ROOT / 'tests/world/meter.c'  # Ninja does not know that it is an input, so its checksum is among the options.
-METERED = Build('build-world', ('-Dunit-tests=disabled', '-Doptimization=1', f'{LINES_ONLY} -fsanitize-coverage=trace-pc',
+METERED = Build('build-world', ('-Dunit-tests=disabled', '-Doptimization=1',
+                                f'{LINES_ONLY} -fsanitize-coverage=trace-pc -ftrivial-auto-var-init=pattern',
                                 '-Dc_link_args=-O2 -fPIC -fno-sanitize-coverage=trace-pc -Wl,--wrap=lua_sethook '
                                 f'-DCHECKSUM={zlib.crc32(METER.read_bytes())} {METER}'))
 PROGRAMS = ('server/dunlin-server', 'tools/cli/dunlin-cli', 'tools/benchmark/dunlin-benchmark', 'tools/check/dunlin-check-aof',

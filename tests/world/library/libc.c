@@ -16,6 +16,10 @@ void *libc_find(const char *name) {
     return found;
 }
 
+__typeof__(syscall) *libc_syscall(void) {
+    return REAL(syscall);
+}
+
 void libc_abort(const char *text) {
     if (world == NULL || getpid() == 1) {
         dprintf(STDERR_FILENO, "libdunlin-world: %s\n", text);

@@ -25,7 +25,8 @@
         if (next_ == NULL) next_ = (__typeof__(name) *)libc_find(#name);                           \
         (__typeof__(name) *)next_;                                                                 \
     })
-#define KERNEL(name, ...) REAL(syscall)(SYS_##name, ##__VA_ARGS__)
+/* Code that runs without the turn uses only this. A first REAL would touch memory at a random moment. */
+#define KERNEL(name, ...) libc_syscall()(SYS_##name, ##__VA_ARGS__)
 
 #define REQUIRE(claim, text) ((claim) ? (void)0 : libc_abort(text))
 #define COUNT_OF(array) (sizeof(array) / sizeof((array)[0]))
@@ -37,6 +38,8 @@
 
 /* The next definition of the symbol after this library's. Keeps errno. */
 void *libc_find(const char *name);
+
+__typeof__(syscall) *libc_syscall(void);
 
 /* For a broken invariant or an exhausted table. The supervisor reports `text`. */
 _Noreturn void libc_abort(const char *text);

@@ -22,7 +22,9 @@ static uint64_t anonymous_pages(int statm) {
     char *at = REAL(pread)(statm, text, sizeof(text) - 1, 0) > 0 ? strchr(text, ' ') : NULL;
     if (at == NULL) return 0;
     uint64_t resident = strtoull(at, &at, 10);
-    return resident - strtoull(at, NULL, 10);
+    uint64_t pages = resident - strtoull(at, NULL, 10);
+    world_record("has anonymous pages", pages, 0);
+    return pages;
 }
 
 uint64_t system_files_anonymous_bytes(void) {
