@@ -59,7 +59,8 @@ struct file *descriptors_create(int fd, enum file_kind kind, bool is_nonblocking
 
 void descriptors_copy(struct descriptor_table *to, const struct descriptor_table *from) {
     for (int fd = 0; fd < from->end; fd++)
-        assign(to, fd, from->files[fd]);
+        if (from->files[fd] != NULL && KERNEL(fcntl, fd, F_GETFD) >= 0)
+            assign(to, fd, from->files[fd]);
 }
 
 void descriptors_close_all(struct descriptor_table *table) {

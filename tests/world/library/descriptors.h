@@ -70,6 +70,7 @@ struct file *descriptors_create(int fd, enum file_kind kind, bool is_nonblocking
 /* Returns false if that was the last reference, and the file is gone. */
 bool file_release(struct file *file);
 
+/* After fork, in the child. Leaves out what a handler of pthread_atfork has closed. */
 void descriptors_copy(struct descriptor_table *to, const struct descriptor_table *from);
 /* After exec: replaces the entries by the sockets that the calling process has inherited. */
 void descriptors_discover(struct descriptor_table *table);

@@ -123,7 +123,13 @@ static void begin_running(struct process *process) {
     current_task->thread = pthread_self();
 }
 
+/* The other handlers of pthread_atfork run after this one, at the same time as the parent. */
+static void forget_parents_task(void) {
+    current_task = NULL;
+}
+
 void process_join_as_driver(void) {
+    pthread_atfork(NULL, NULL, forget_parents_task);
     begin_running(await_registration());
 }
 
@@ -159,6 +165,7 @@ __attribute__((constructor)) static void attach(int count, char **arguments, cha
     process->is_driver = false;
     descriptors_discover(process->descriptors);
     io_replace_stdio();
+    pthread_atfork(NULL, NULL, forget_parents_task);
     if (process->state == PROCESS_LOADING)
         begin_running(process);
     else
@@ -173,7 +180,6 @@ EXPORT pid_t fork(void) {
     scheduler_unpin();
     if (pid > 0) process_adopt(pid);
     if (pid != 0) return pid;
-    current_task = NULL;
     struct process *process = await_registration();
     descriptors_copy(process->descriptors, parent->descriptors);
     process->handles_children = parent->handles_children;
