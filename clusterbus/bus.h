@@ -851,10 +851,11 @@ struct bus_position bus_restored_position(const struct bus *bus, struct bus_posi
 
 bool bus_has_log(const struct bus *bus);
 
-/* This node may be shown as the primary, but does not serve yet. A manual failover has proposed its
+/* This node may be shown as the primary, but does not serve. A manual failover has proposed its
  * election; or it was elected, and waits for the old primary's lease to end or for the other
- * primaries to answer its ping. This ends in a bounded time. */
-bool bus_is_taking_over(const struct bus *bus);
+ * primaries to answer its ping; or it has paused for a manual failover, and has heard of its successor
+ * before the log has shown it. This ends in a bounded time. */
+bool bus_is_changing_primary(const struct bus *bus);
 
 enum bus_move_state {
     BUS_MOVE_OPEN,

@@ -19,7 +19,7 @@ static void start_manual_failover(struct fixture *f) {
     header.message_flags[1] |= WIRE_SPEAKS_LOG;
     header.repl_offset = 100;
     fixture_receive_pause(f, header);
-    cr_assert(bus_is_taking_over(f->bus));
+    cr_assert(bus_is_changing_primary(f->bus));
 }
 
 static bool wins(struct fixture *f) {
@@ -32,7 +32,7 @@ static void assert_declines(struct fixture *f) {
     struct bus_member_view me;
     struct node_id id = fixture_id('a');
     cr_assert(!wins(f));
-    cr_assert(!bus_is_taking_over(f->bus));
+    cr_assert(!bus_is_changing_primary(f->bus));
     fixture_commit(f, TOPOLOGY_RESTART, 'a', 'a', false);
     cr_assert(bus_member_view(f->bus, &id, &me));
     cr_assert_str_eq(me.standing, "restarted");
@@ -272,7 +272,7 @@ Test(candidacy, a_failed_primary_is_awaited_once_the_log_shows_its_restart) {
     fixture_live(&f, FIXTURE_NT + 200, "d");
     fixture_receive_fail(&f, 'b', 'd');
     fixture_commit(&f, TOPOLOGY_RESTART, 'd', 'd', false);
-    bool proposes = bus_is_taking_over(f.bus);
+    bool proposes = bus_is_changing_primary(f.bus);
     int ticks = 0;
     for (; !proposes && ticks < 50; ticks++) {
         fixture_tick(&f);
@@ -408,6 +408,48 @@ Test(candidacy, a_takeover_that_was_deferred_during_a_manual_failover_runs_after
     fixture_commit(&f, TOPOLOGY_ELECT, 'd', 'd', false);
     cr_assert(!bus_epochs_view(f.bus).is_primary);
     fixture_tick(&f);
-    cr_assert(bus_is_taking_over(f.bus));
+    cr_assert(bus_is_changing_primary(f.bus));
+    fixture_end(&f);
+}
+
+/* d reports that it leads the shard, from an entry that this node's log has yet to get. */
+static void hear_of_successor(struct fixture *f) {
+    uint8_t
+        extensions[WIRE_EXTENSION_SIZE(WIRE_LOG_STATUS_LEN) + WIRE_EXTENSION_SIZE(NODE_ID_LENGTH)];
+    struct wire_log_status status = fixture_log_status('d');
+    struct wire_header header;
+    struct bus_node_view me;
+    cr_assert(fixture_view(f, 'a', &me));
+    status.flags |= WIRE_LOG_LEADS;
+    status.term = status.applied_index = 1000;
+    fixture_header(f, 'd', WIRE_PING, &header);
+    header.replica_of = (struct node_id){0};
+    header.extension_count = 2;
+    wire_put_extension(wire_put_log_status(extensions, &status), WIRE_EXTENSION_SHARD_ID,
+                       bytes_of(me.shard_id.text, NODE_ID_LENGTH));
+    fixture_receive(f, BUS_LINK_NONE, &header, bytes_of(extensions, sizeof(extensions)));
+    fixture_tick(f);
+    cr_assert(bus_awaits_successor(f->bus));
+}
+
+Test(candidacy, requests_wait_on_a_paused_primary_that_hears_of_its_successor_before_the_log) {
+    struct fixture f;
+    struct wire_header header;
+    fixture_start_with_log(&f, 'a');
+    fixture_header(&f, 'd', WIRE_MFSTART, &header);
+    fixture_receive(&f, BUS_LINK_NONE, &header, BYTES_LITERAL(""));
+    cr_assert(!bus_is_changing_primary(f.bus), "reads go on during the pause");
+    hear_of_successor(&f);
+    cr_assert(bus_is_changing_primary(f.bus));
+    fixture_commit(&f, TOPOLOGY_ELECT, 'd', 'd', false);
+    cr_assert(!bus_is_changing_primary(f.bus));
+    fixture_end(&f);
+}
+
+Test(candidacy, requests_do_not_wait_on_a_primary_that_was_replaced_without_a_pause) {
+    struct fixture f;
+    fixture_start_with_log(&f, 'a');
+    hear_of_successor(&f);
+    cr_assert(!bus_is_changing_primary(f.bus), "nothing bounds the time until its log catches up");
     fixture_end(&f);
 }

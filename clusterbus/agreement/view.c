@@ -14,8 +14,10 @@ bool bus_has_log(const struct bus *bus) {
     return log_is_held(bus);
 }
 
-bool bus_is_taking_over(const struct bus *bus) {
-    if (i_am_primary(bus)) return health_awaits_pongs(bus);
+bool bus_is_changing_primary(const struct bus *bus) {
+    if (i_am_primary(bus))
+        return health_awaits_pongs(bus) ||
+               (manual_failover_pauses_writes(bus) && bus_awaits_successor(bus));
     if (!is_current(bus)) return false;
     if (manual_failover_is_electing(bus)) return true;
     return member_of(bus, &bus->myself->id) != NULL &&

@@ -63,8 +63,9 @@ void cluster_renew_certainty(struct cluster *cluster) {
     atomic_store(&cluster->shared.replica_reasons, cluster->step.replica_readiness.reasons);
     cluster_set_awaits_successor(cluster, bus_awaits_successor(cluster->bus));
     atomic_store(&cluster->shared.certain_until_ms, bus_certain_until_mono_ms(cluster->bus));
-    if (!atomic_load(&cluster->shared.is_taking_over) || bus_is_taking_over(cluster->bus)) return;
-    atomic_store(&cluster->shared.is_taking_over, false);
+    if (!atomic_load(&cluster->shared.is_changing_primary) || bus_is_changing_primary(cluster->bus))
+        return;
+    atomic_store(&cluster->shared.is_changing_primary, false);
     session_host_wake(cluster->made_of.modules->host, WAKE(WAIT_TOPOLOGY));
 }
 

@@ -193,7 +193,7 @@ struct cluster_shared {
     _Atomic uint64_t certain_until_ms; /* Monotonic. After it, the cluster counts as down. */
     _Atomic uint64_t fenced_since_ms;  /* Monotonic; 0: the fence is down. See losses.c. */
     _Atomic uint64_t follow_number;    /* The last change of primary that was applied. */
-    _Atomic bool is_taking_over;       /* bus_is_taking_over, until the promotion is applied. */
+    _Atomic bool is_changing_primary;  /* bus_is_changing_primary, until the new role is applied. */
     _Atomic bool awaits_successor;     /* Until a replica has taken over, or none can. */
     _Atomic bool is_needed_spare;      /* This node has no shard, and some shard lacks a node. */
     _Atomic uint32_t replica_reasons;  /* `replica_readiness` of the last applied step. */

@@ -229,8 +229,8 @@ enum bus_result cluster_step(struct cluster *cluster, const struct bus_input *in
     replication_end_decision(replication, bus_epochs_view(cluster->bus).is_primary);
     losses_note_step(cluster, input);
     cluster->drivers->publish(cluster->confirmation);
-    if (bus_is_taking_over(cluster->bus) || cluster_awaits_promotion(cluster))
-        atomic_store(&cluster->shared.is_taking_over, true);
+    if (bus_is_changing_primary(cluster->bus) || cluster_awaits_promotion(cluster))
+        atomic_store(&cluster->shared.is_changing_primary, true);
     if (input->type != BUS_INPUT_PUBLISH)
         cluster->step.replica_readiness = cluster_judge_replica(cluster, &facts);
     if (input->type == BUS_INPUT_TICK)

@@ -272,7 +272,7 @@ void sim_watch_log(struct sim *sim, uint32_t node) {
     if (!is_update || !sim_log_is_in_force(sim, node)) return;
     log->top_index = view.applied_index;
     /* A winner shows its slots only when its last grant has run out. */
-    log->has_old_owners = bus_is_taking_over(machine->bus);
+    log->has_old_owners = bus_is_changing_primary(machine->bus);
     take_latest_view(sim, node);
 }
 

@@ -100,7 +100,7 @@ static void add_views(uint64_t *digest, const struct bus *bus) {
         position.term_id,
         position.offset,
         bus_awaits_successor(bus),
-        bus_is_taking_over(bus),
+        bus_is_changing_primary(bus),
         bus_is_awaited(bus),
         bus_certain_until_mono_ms(bus),
         bus_primary_proven_mono_ms(bus),

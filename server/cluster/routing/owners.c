@@ -32,7 +32,7 @@ bool cluster_refuses_reads(const struct cluster *cluster) {
 }
 
 static bool serves_reads(const struct cluster *cluster) {
-    return cluster->routing.is_primary && !atomic_load(&cluster->shared.is_taking_over) &&
+    return cluster->routing.is_primary && !atomic_load(&cluster->shared.is_changing_primary) &&
            !cluster_refuses_reads(cluster);
 }
 

@@ -291,8 +291,8 @@ static bool refuse_incomplete(const struct cluster *cluster, struct command_cont
     return false;
 }
 
-/* This node may already be shown as the primary, here or by another node. A client that relies on
- * that must get neither MOVED nor CLUSTERDOWN. */
+/* During a failover this node may be shown as the primary, here or by another node, while it does not
+ * serve. A client that relies on that must get neither a premature MOVED nor CLUSTERDOWN. */
 bool cluster_is_arriving(const struct cluster *cluster, const struct command_context *context,
                          uint64_t flags, uint16_t slot) {
     bool is_asking = context->session->is_asking || (flags & COMMAND_ASKING) != 0;
@@ -300,7 +300,7 @@ bool cluster_is_arriving(const struct cluster *cluster, const struct command_con
     if (UNLIKELY(cluster->standby.guards_slots) &&
         slot_set_has(&cluster->standby.installing, slot) && uses_keys(context))
         return true;
-    if (LIKELY(!atomic_load(&cluster->shared.is_taking_over))) return false;
+    if (LIKELY(!atomic_load(&cluster->shared.is_changing_primary))) return false;
     const struct route *route = databases_slot(context->databases, slot)->route;
     bool is_replica_read = context->session->is_readonly && (flags & COMMAND_WRITE) == 0;
     if (route == NULL || route->owner == NULL) return false;
