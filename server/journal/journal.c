@@ -167,6 +167,7 @@ void journal_unit_add_effects(struct journal_unit *unit, const struct journal_un
         buffer_append(bytes_of_unit(unit), from->bytes.data + at, from->effects[i].end - at);
         end_effect(unit, from->effects[i].db);
         unit->effects[unit->count - 1].targets = from->effects[i].targets;
+        unit->effects[unit->count - 1].is_message = from->effects[i].is_message;
     }
 }
 
@@ -179,6 +180,17 @@ void journal_unit_restrict(struct journal_unit *unit, uint32_t count, unsigned t
 void journal_unit_mark_own(struct journal_unit *unit, uint32_t count) {
     for (uint32_t i = count; i < unit->count; i++)
         unit->effects[i].is_servers_own = true;
+}
+
+void journal_unit_mark_message(struct journal_unit *unit, uint32_t count) {
+    for (uint32_t i = count; i < unit->count; i++)
+        unit->effects[i].is_message = true;
+}
+
+bool journal_unit_changes_data(const struct journal_unit *unit) {
+    for (uint32_t i = 0; i < unit->count; i++)
+        if (!unit->effects[i].is_message) return true;
+    return false;
 }
 
 void journal_unit_clear(struct journal_unit *unit) {

@@ -44,6 +44,7 @@ struct journal_effect {
     size_t end; /* End of the effect in `bytes`; it begins at the end of the one before. */
     uint8_t targets;
     bool is_servers_own; /* Not a command's, so it goes to all targets. */
+    bool is_message;     /* It is for subscribers, and changes no data. */
 };
 
 struct journal_unit {
@@ -67,6 +68,8 @@ void journal_unit_add_effects(struct journal_unit *unit, const struct journal_un
 void journal_unit_restrict(struct journal_unit *unit, uint32_t count, unsigned targets);
 /* The server's own decision (a key expired): limits on a command's targets do not apply. */
 void journal_unit_mark_own(struct journal_unit *unit, uint32_t count);
+void journal_unit_mark_message(struct journal_unit *unit, uint32_t count);
+bool journal_unit_changes_data(const struct journal_unit *unit);
 void journal_unit_clear(struct journal_unit *unit); /* Empties the unit and keeps its memory. */
 void journal_unit_deinit(struct journal_unit *unit);
 

@@ -131,7 +131,9 @@ static uint64_t send_from_here(struct command_context *context, struct bytes cha
         // For a held message, the context's own arguments are those of the script.
         const struct bytes argv[] = {
             is_shard ? BYTES_LITERAL("SPUBLISH") : BYTES_LITERAL("PUBLISH"), channel, message};
+        uint32_t effects_before = context->unit->count;
         context_propagate_to_replicas(context, argv, ARRAY_COUNT(argv));
+        journal_unit_mark_message(context->unit, effects_before);
         if (is_forwarded) context_commit(context);
     } else if (is_forwarded) {
         scripted_note_push(context_modules(context)->dispatcher);

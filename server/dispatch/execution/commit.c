@@ -33,7 +33,10 @@ void dispatch_commit_unit(struct dispatch_worker *worker, struct session *sessio
     session->write_offset = mark.offset;
     // A write that is not logged must not wait for the last fsync of a log that was switched off.
     if (journal_is_logged(journal)) session->write_position = mark.log_position;
-    if (UNLIKELY((admission & (ADMISSION_GATE | ADMISSION_ACKS)) != 0)) {
+    // A message is not refused without replicas, so its reply must not wait for them either. Sentinels
+    // publish on the connection that carries their pings.
+    if (UNLIKELY((admission & (ADMISSION_GATE | ADMISSION_ACKS)) != 0) &&
+        journal_unit_changes_data(&worker->unit)) {
         mark_slots(worker, &mark);
         if (targets == JOURNAL_FOR_ALL) session->needs.written = mark.offset;
         // An acknowledgement of later bytes shows that this node was the primary during the reads.

@@ -30,6 +30,26 @@ def test_without_replicas_writes_are_refused_and_reads_are_answered(lab, workers
     assert node.call('SET', 'key', 'value') == b'OK'
 
 
+@pytest.mark.parametrize('lines', [
+    [('PUBLISH', 'channel', 'text')], [('MULTI',), ('PUBLISH', 'channel', 'text'), ('EXEC',)],
+    [('EVAL', 'return redis.call("PUBLISH", "channel", "text")', 0)],
+], ids=['command', 'transaction', 'script'])
+def test_a_message_waits_for_no_missing_replica(lab, lines):
+    """A sentinel sends its hello and its ping over one connection, and would find the primary silent."""
+    primary, replica = make_pair(lab, 2, {**OPTIONS, 'min-replicas-to-ack-timeout': 0})
+    replica.kill()
+    wait_for(lambda: primary.info('replication')['connected_slaves'] == '0', 'the replica is gone')
+    with primary.connect() as client:
+        assert client.call_all([*lines, ('PING',)])[-2:] in ([0, b'PONG'], [[0], b'PONG'])
+
+
+def test_a_message_delays_no_read(lab):
+    primary, replica = make_pair(lab, 2, {**OPTIONS, 'min-replicas-to-ack-timeout': 0, 'min-replicas-max-lag': 600})
+    replica.pause()
+    assert primary.call('PUBLISH', 'channel', 'text') == 0
+    assert primary.call('GET', 'first') == b'write'
+
+
 def test_replies_wait_for_the_replica_in_order_while_others_are_served(lab, workers):
     primary, replica = make_pair(lab, workers, {**OPTIONS, 'min-replicas-to-ack-timeout': 0, 'min-replicas-max-lag': 600})
     writer, reader, careless = (primary.connect() for _ in range(3))
