@@ -288,7 +288,14 @@ static bool reaches_other_keys(const struct command *row) {
     return row->databases != DATABASES_SELECTED && row->databases != DATABASES_ALL;
 }
 
-/* Such a command waits for all held keys; in a cluster, for those of its slot. */
+/* In a cluster, only a script with the serial lock or the world can go beyond its declared slots. */
+static bool keeps_to_one_slot(const struct command_context *context) {
+    const struct guard *guard = &context->worker->guard;
+    return databases_is_cluster(context->databases) && !guard->has_serial &&
+           guard->kind != GUARD_WORLD;
+}
+
+/* Such a command waits for all held keys that it can reach. */
 static enum outcome check_holds(const struct command_context *context, const struct plan *plan) {
     struct holds *holds = &context->worker->dispatcher->holds;
     const struct session *session = context->session;
@@ -299,7 +306,7 @@ static enum outcome check_holds(const struct command_context *context, const str
     bool reaches = is_flush || reaches_other_keys(context->command);
     for (uint32_t i = 0; !reaches && i < transaction_queued(session); i++)
         reaches = reaches_other_keys(session->transaction->commands[i].entry->row);
-    uint32_t slot = databases_is_cluster(context->databases) ? plan->slot : SLOT_COUNT;
+    uint32_t slot = keeps_to_one_slot(context) ? plan->slot : SLOT_COUNT;
     return defer_if(reaches && holds_block_slot(holds, slot), context, WAIT_HELD_KEY);
 }
 

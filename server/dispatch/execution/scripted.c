@@ -323,7 +323,7 @@ static const char *refuse_keys(struct scripted *scripted, struct command_context
     if (UNLIKELY((admission_now(dispatcher) & ADMISSION_SLOTS_LEAVE) != 0) && !are_own &&
         dispatcher->hooks.is_leaving(context_modules(context)->cluster, keys, count, 0))
         return "ERR Script attempted to access a key of a slot that is on its way to another node";
-    // The script has waited for the held keys of its own slot only.
+    // The script has waited for all held keys, unless the analysis has wrongly kept it to its slot.
     if (UNLIKELY((admission_now(dispatcher) & ADMISSION_HOLD) != 0) && is_write &&
         holds_block(&dispatcher->holds, scripted->session.db, keys, count, NULL))
         return "ERR Script attempted to write a key that is on its way to another node";

@@ -59,6 +59,30 @@ def test_indirect_writes_to_a_key_on_its_way_are_kept(lab, commands):
     assert source.call('GET', 'key') == b'new'
 
 
+@pytest.mark.parametrize('in_transaction', [False, True])
+def test_a_script_waits_for_a_key_on_its_way_in_a_slot_that_it_does_not_declare(lab, in_transaction):
+    source, target = lab.cluster_node(workers=4), lab.node()
+    source.call('CLUSTER', 'ADDSLOTSRANGE', 0, 16383)
+    wait_for(lambda: source.call('SET', 'credit', 5), 'the node serves')
+    script = ('EVAL', "redis.call('DECR', KEYS[1]) return redis.call('INCR', ARGV[1])", 1, 'debit', 'credit')
+    local = ('EVAL', "return redis.call('INCR', KEYS[1])", 1, 'other')
+    source.call(*local)
+    commands = [('MULTI',), script, ('EXEC',)] if in_transaction else [script]
+    target.pause()
+    with source.connect() as mover, source.connect() as writer:
+        mover.send('MIGRATE', '127.0.0.1', target.port, 'credit', 0, 60000, 'COPY')
+        wait_for(lambda: source.info('clients')['blocked_clients'] == '1', 'MIGRATE waits')
+        for words in commands:
+            writer.send(*words)
+        wait_for(lambda: source.info('clients')['blocked_clients'] == '2', 'the script waits')
+        assert source.call('GET', 'debit') is None
+        assert source.call(*local) == 2, 'a script that keeps to its slot goes on'
+        target.resume()
+        assert mover.read() == b'OK'
+        assert [writer.read() for _ in commands][-1] == ([6] if in_transaction else 6)
+    assert source.call('GET', 'debit') == b'-1'
+
+
 def test_big_values_are_encoded_in_steps_into_one_payload(lab):
     debug = {'enable-debug-command': 'yes'}
     source, target = lab.node(debug), lab.node(debug, binary=REDIS_SERVER)
