@@ -9,8 +9,8 @@ from resp import ReplyError
 from values import pairs
 from world.search.clients import SPLIT_SCRIPT, Receipt
 from world.search.events import Effect, Violation
-from world.search.losses import Losses
-from world.search.nodes import PATIENCE_S, generalized
+from world.search.losses import IN_FLIGHT_S, Losses
+from world.search.nodes import PATIENCE_S, SAMPLE_S, generalized
 
 ALWAYS_ALLOWED = ('MOVED', 'ASK', 'TRYAGAIN')
 UNAVAILABLE = Effect.FAULT | Effect.MEMBERS
@@ -31,6 +31,22 @@ def described(what, origin):
     return f'{what!r:.200}' + (f' at {what.began - origin:.3f}' if hasattr(what, 'began') else '')
 
 
+def assert_copies_agree(primary, replicas):
+    """A budget can still be evicting when the clients rest. The comparison is then repeated."""
+    for _ in range(PATIENCE_S):
+        evicted = primary.info('stats')['evicted_keys']
+        primary.wait_replicated(*replicas, timeout=PATIENCE_S)
+        # The digests are cheap, but also differ by keys that are about to expire.
+        if len({repr([node.call('DEBUG', 'DIGEST'), node.call('FUNCTION', 'LIST')]) for node in (primary, *replicas)}) == 1:
+            return
+        data, *copies = map(contents.read, (primary, *replicas))
+        if evicted == primary.info('stats')['evicted_keys']:
+            break
+        time.sleep(1)
+    for replica, copy in zip(replicas, copies):
+        contents.assert_equal(data, copy, f'the replica {replica} of {primary}')
+
+
 class Checks:
     def __init__(self, trial):
         self.trial, self.setup, self.events, self.round = trial, trial.setup, trial.events, trial.round
@@ -38,8 +54,8 @@ class Checks:
         self.losses = self.round.losses = Losses(trial)
 
     def all(self):
-        for check in (self.lists, self.banks, self.untouched_keys, self.errors, self.waits, self.service, self.fencing,
-                      self.roles, self.copies, self.budgets):
+        for check in (self.lists, self.replication, self.banks, self.untouched_keys, self.errors, self.waits, self.service,
+                      self.fencing, self.roles, self.copies, self.budgets):
             yield from check()
 
     def owner(self, tag):
@@ -71,6 +87,31 @@ class Checks:
             for kind, what in found:
                 if kind not in allowed:
                     yield Violation(kind, f'{key}: {described(what, self.trial.began)}')
+
+    def replication(self):
+        """The replicas had each write when they were bound to have it, although no crash may have come to show that."""
+        tag = self.round.focus[0]
+        primary, *replicas = shard = self.round.shard_of[tag]
+        receipts = [self.trial.receipts[each.value] for each in self.round.histories[tag]
+                    if getattr(each, 'outcome', None) == ACKNOWLEDGED]
+        for asked, answered, lengths in self.round.inspections:
+            if (self.events.select(Effect.CHANGES | Effect.RESYNC, shard, last=answered)
+                    or any(sample.asked <= answered + SAMPLE_S and not sample.is_linked
+                           for replica in replicas for sample in replica.samples)):
+                return
+            # The in-sync set keeps its last replica while that one makes progress.
+            is_guarded = not self.events.select(Effect.FAULT & ~Effect.SLOW, last=answered)
+            for receipt in receipts:
+                if receipt.length <= min(lengths) or receipt.time > asked:
+                    continue
+                detail = f'{primary} acknowledged {receipt.length} appends by {receipt.time - self.trial.began:.3f}; ' \
+                         f'{replicas} had {lengths} at {asked - self.trial.began:.3f}'
+                if receipt.is_confirmed and is_guarded and receipt.length > max(lengths):
+                    yield Violation('a write is confirmed that no replica has', detail)
+                elif receipt.waited_for == 'WAIT' and receipt.waited_until < asked:
+                    yield Violation('WAIT counts a replica that lacks the write', detail)
+                elif receipt.time + IN_FLIGHT_S < asked and self.losses.is_replicating(primary, answered):
+                    yield Violation('a healthy replica does not get acknowledged writes', detail)
 
     def may_lose_old_keys(self, tag):
         return self.losses.is_allowed(tag, Receipt(None, self.trial.filled_at[tag], self.setup.is_confirming))
@@ -107,13 +148,7 @@ class Checks:
     def copies(self):
         for primary, *replicas in self.deployment.shards:
             try:
-                primary.wait_replicated(*replicas, timeout=PATIENCE_S)
-                # The digests are cheap, but also differ by keys that are about to expire.
-                digests = {repr([node.call('DEBUG', 'DIGEST'), node.call('FUNCTION', 'LIST')]) for node in (primary, *replicas)}
-                if len(digests) > 1:
-                    data = contents.read(primary)
-                    for replica in replicas:
-                        contents.assert_equal(data, contents.read(replica), f'the replica {replica} of {primary}')
+                assert_copies_agree(primary, replicas)
             except AssertionError as error:
                 yield Violation('a replica differs from its primary', str(error))
 
@@ -138,6 +173,7 @@ class Checks:
                 continue
             if not self.events.select(CAUSES.get(code, Effect.NONE), last=ended):
                 text = generalized(str(error).partition(' script:')[0]) if code != 'closed' else 'a closed connection'
+                text += ' (during a slot move)' * bool(code == 'OOM' and self.events.select(Effect.MOVES, None, began, ended))
                 yield Violation(f'error without a cause: {text}', f'{node} at {ended - self.trial.began:.3f}: {error!r}')
 
     def waits(self):
@@ -179,12 +215,13 @@ class Checks:
                     yield Violation('an isolated primary goes on serving', f'{tag}, for {last - event.began:.1f} s')
 
     def roles(self):
-        """Load alone changes no role."""
-        if not self.events.select(Effect.FAULT | Effect.PLANNED | Effect.MOVES | Effect.MEMBERS):
-            for _, *replicas in self.round.shards:
-                for replica in replicas:
-                    if self.losses.was_primary(replica):
-                        yield Violation('a failover without a fault', f'{replica} took over')
+        """Neither load nor a fault of its replicas deposes a primary."""
+        for _, *replicas in self.round.shards:
+            others = [node for node in self.deployment.nodes + self.deployment.sentinels if node not in replicas]
+            if not (self.events.select(Effect.FAULT, others) or self.events.select(Effect.CHANGES & ~Effect.DOWN)):
+                cause = 'after a fault of a replica' if self.events.select(Effect.FAULT) else 'without a fault'
+                for replica in filter(self.losses.was_primary, replicas):
+                    yield Violation(f'a failover {cause}', f'{replica} took over')
 
 
 def check_restart_of_all(trial, way):
@@ -193,10 +230,9 @@ def check_restart_of_all(trial, way):
     primaries = [shard[0] for shard in deployment.shards]
     replicas = [node for node in deployment.members if node not in primaries]
     time.sleep(3)  # For `appendfsync everysec`.
-    if not all(node.has_aof and node.configured('appendonly') == 'yes' for node in deployment.members):
-        if way != 'stop' or not trial.setup.option('save') or any(node.configured('appendonly') == 'yes' for node in primaries):
-            return
-    if way == 'power' and trial.setup.option('appendfsync') == 'no':
+    is_logged = all(node.has_aof and node.configured('appendonly') == 'yes' for node in deployment.members)
+    is_saved = way == 'stop' and trial.setup.option('save')
+    if not (is_logged or is_saved) or way == 'power' and trial.setup.option('appendfsync') == 'no':
         return
 
     def read_all():

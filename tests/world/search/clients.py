@@ -3,22 +3,25 @@ import collections
 import contextlib
 import re
 import select
+import socket
 import time
 
 import bank
 from list_history import ACKNOWLEDGED, Append, Read, outcome_of
 from resp import Closed, Connection, ReplyError, encode
-from world.search.events import Violation
+from world.search.events import Effect, Violation
 from world.search.nodes import NO_ANSWER, PATIENCE_S, PORT
 from world.search.setups import FORWARDING_PORT
 
 REDIRECTIONS_MAX = 4
 IMPATIENT_S = 0.5
+KEEPALIVE_S = 5
 SPLIT_SCRIPT = re.compile('non local key|cluster is down|readonly replica|read only replica', re.I)
 
 # `node` is None behind a forwarding port. `waited_for` is WAITAOF if that has found the write on the disk, and WAIT if
-# that has found it on all replicas.
-Receipt = collections.namedtuple('Receipt', 'node time is_confirmed waited_for', defaults=[None])
+# that has found it on all replicas, by the time `waited_until`. `length` is that of the list after the write.
+Receipt = collections.namedtuple('Receipt', 'node time is_confirmed waited_for waited_until length', defaults=[None] * 3)
+Inspection = collections.namedtuple('Inspection', 'asked answered lengths')  # Of one list, on each replica.
 Problem = collections.namedtuple('Problem', 'node began ended error')  # An error reply, a closed connection, or a long wait.
 
 
@@ -46,11 +49,15 @@ class Route:
         self.node, self.connected_at = self.trial.deployment.by_address.get(address), time.monotonic()
         self.connection = Connection(self.port, address, timeout=min(self.timeout_s, 3))
         self.connection.socket.settimeout(self.timeout_s)
+        # Nothing repeats a reset that a cut link has dropped.
+        self.connection.socket.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)
+        for option in socket.TCP_KEEPIDLE, socket.TCP_KEEPINTVL:
+            self.connection.socket.setsockopt(socket.IPPROTO_TCP, option, KEEPALIVE_S)
         if self.session:
             self.connection.call_all(self.session)
 
     def await_reply(self):
-        """Gives up on a machine that has vanished, as TCP's keepalive would."""
+        """Gives up on a machine that has vanished, as TCP would after many minutes."""
         for _ in range(PATIENCE_S):
             if self.connection.buffer or select.select([self.connection.socket], [], [], 1)[0]:
                 return
@@ -125,6 +132,9 @@ class ListClient:
         self.waits = not self.is_forwarded and rng.random() < 0.4
         self.route = Route(trial, rng, PATIENCE_S if is_patient else IMPATIENT_S, session, self.is_forwarded, is_watched=True)
 
+    def close(self):
+        self.route.close()
+
     def wait_for_copies(self):
         setup, count = self.trial.setup, len(self.trial.round.shard_of[self.tag]) - 1
         with contextlib.suppress(*NO_ANSWER):
@@ -145,14 +155,41 @@ class ListClient:
             return
         value = b'%d' % next(self.trial.numbers)
         try:
-            self.route.call('RPUSH', self.key, value)
+            length = self.route.call('RPUSH', self.key, value)
         except NO_ANSWER as error:
             history.append(Append(began, time.monotonic(), value, outcome_of(error)))
             return
         node, ended = None if self.is_forwarded else self.route.node, time.monotonic()
         history.append(Append(began, ended, value, ACKNOWLEDGED))
         current.served[self.tag].append((began, ended, node))
-        self.trial.receipts[value] = Receipt(node, ended, self.is_confirmed, self.wait_for_copies())
+        self.trial.receipts[value] = Receipt(node, ended, self.is_confirmed, self.wait_for_copies(), time.monotonic(), length)
+
+
+class ReplicaInspector:
+    """Records how much of a list the replicas have. That shows what a crash would lose at this moment, without the crash."""
+
+    def __init__(self, trial, rng, tag):
+        self.trial, self.rng, self.tag, self.connections = trial, rng, tag, {}
+
+    def close(self):
+        while self.connections:
+            self.connections.popitem()[1].close()
+
+    def length_on(self, replica):
+        if replica not in self.connections:
+            self.connections[replica] = replica.connect(IMPATIENT_S)
+        lines = [['READONLY']] * (self.trial.setup.kind == 'cluster') + [['LLEN', self.trial.round.list_key(self.tag)]]
+        return self.connections[replica].call_all(lines)[-1]
+
+    def step(self):
+        current, asked = self.trial.round, time.monotonic()
+        if self.trial.events.select(Effect.CHANGES, current.shard_of[self.tag]):
+            return
+        try:
+            lengths = [self.length_on(replica) for replica in current.shard_of[self.tag][1:]]
+            current.inspections.append(Inspection(asked, time.monotonic(), lengths))
+        except NO_ANSWER:
+            self.close()
 
 
 class BankClient:
@@ -161,6 +198,9 @@ class BankClient:
     def __init__(self, trial, rng, tags, padding=0):
         self.trial, self.rng, self.tags, self.padding = trial, rng, tags, padding
         self.route = Route(trial, rng, is_watched=True)
+
+    def close(self):
+        self.route.close()
 
     def transfer(self):
         tags = self.rng.sample(self.tags, self.rng.randint(1, len(self.tags)))

@@ -7,6 +7,7 @@ import bank
 import contents
 import harness
 from list_history import ACKNOWLEDGED
+from world import network
 from world.search.catalog import data_node, step
 from world.search.deployments import COMMON, RECOVERY_S
 from world.search.events import Effect, Violation
@@ -14,6 +15,7 @@ from world.search.operations import insist, wait_until
 from world.search.verbs import Verb, verb_step
 
 HEAD_START_S = 1  # The step lasts this long, and its program until the end of the round.
+STANDBY_DELAY_NS = 200_000_000  # A distant standby gets fewer batches. Planning one costs the follower a pass over all slots.
 
 
 def new_cluster(trial):
@@ -103,6 +105,7 @@ def follow(trial, rng):
         retire(standby)
 
     standby = new_cluster(trial)
+    network.Link(network.TEST_HOST, standby.host).delay_ns = STANDBY_DELAY_NS
     follower = trial.tool.start('follow', standby.address, '--cluster-from', source_address(trial))
     trial.round.checks.append(check)
     time.sleep(HEAD_START_S)

@@ -7,7 +7,7 @@ import time
 import harness
 from resp import Connection, slot_of
 from values import pairs
-from world.search.events import Violation
+from world.search.events import Effect, Violation
 from world.search.nodes import NO_ANSWER, PORT, Node, generalized
 
 GROUP = 'group'  # The name under which the sentinels monitor the primary.
@@ -214,6 +214,22 @@ class Cluster(Deployment):
         return any(view.open_slots for node, view in self.views().items() if node in self.members)
 
     def repair(self):
+        if self.trial.events.select(Effect.MOVES):
+            self.close_slots()
+            self.settle()
+        self.delete_stray_keys()
+
+    def delete_stray_keys(self):
+        """A node that restarts from older files can have keys of slots that have moved since."""
+        for primary, *_ in self.shards:
+            with contextlib.suppress(*NO_ANSWER):
+                if primary.cluster_info()['cluster_stray_keys'] == '0':
+                    continue
+                if not self.trial.events.select(Effect.FAULT):
+                    raise Violation('stray keys without a fault', f'{primary}:\n{primary.log_tail(8)}')
+                primary.call('CLUSTER', 'TRIMSLOTS')
+
+    def close_slots(self):
         """An interrupted move of single keys needs `fix`."""
         for _ in range(5):
             if not self.has_open_slots():

@@ -89,7 +89,7 @@ def cut_power(trial, rng, node, seconds, has_holes):
     stay_down(trial, rng, node, 'power', seconds, has_holes)
 
 
-@step('process', arguments(way=['kill', 'stop'], seconds=downtime), weight=0.7)
+@step('process', arguments(way=['kill', 'stop', 'power'], seconds=downtime))
 def restart_shard(trial, rng, way, seconds):
     """All its nodes are down at the same time. The replicas end first, as the manual advises."""
     shard = trial.round.shard_of[trial.round.focus[0]]

@@ -119,7 +119,7 @@ def slow_request(trial, rng, node, seconds, form, is_write):
 def busy_transfers(trial, rng, seconds, padding, count):
     """Scripts and transactions run for most of the time, so that any other step meets one of them."""
     def repeat(client):
-        with client.route:
+        with contextlib.closing(client):
             for _ in paced(client.rng, seconds, 0.002):
                 client.step()
 

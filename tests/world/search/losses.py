@@ -67,11 +67,14 @@ class Losses:
         is_orderly = all(node in self.shard_of[primary] for event in self.events.select(Effect.ANY) for node in event.nodes)
         return healthy if healthy and is_orderly and not self.events.select(Effect.SLOW | Effect.LOAD, [primary]) else peers
 
+    def is_replicating(self, primary, until):
+        """Whether nothing up to that time may delay the writes on their way to the replicas."""
+        return not (self.events.select(Effect.ANY & ~Effect.MOVES, self.peers(primary), last=until)
+                    or self.events.select(Effect.ANY & ~(Effect.MOVES | Effect.BUSY | Effect.MUTE), [primary], last=until))
+
     def replicated_at(self, primary, moment):
         """The time by which all candidates must have had a write that the primary acknowledged at that moment."""
-        earlier = {'last': moment + IN_FLIGHT_S}
-        if not (self.events.select(Effect.ANY & ~Effect.MOVES, self.peers(primary), **earlier)
-                or self.events.select(Effect.ANY & ~(Effect.MOVES | Effect.BUSY | Effect.MUTE), [primary], **earlier)):
+        if self.is_replicating(primary, moment + IN_FLIGHT_S):
             return moment + IN_FLIGHT_S
         own = next((sample for sample in primary.samples if sample.asked >= moment), None)
         if not own or not own.is_primary or self.events.select(Effect.DOWN, [primary], moment, own.answered):

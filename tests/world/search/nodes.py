@@ -132,7 +132,8 @@ class Node(harness.Node):
         status = self.process.returncode
         if self.machine.state.oom_kills:
             raise Violation('killed at the memory limit', f'{self}:\n{self.log_tail(8)}')
-        if status == 0 and is_expected or status > 0 and self.trial.events.select(Effect.DISK_FAILS, [self]):
+        has_bad_disk = self.trial.events.select(Effect.DISK_FAILS, [self], first=self.booted_at)
+        if status == 0 and is_expected or status > 0 and has_bad_disk:
             return
         lines = self.log_tail(150 if status < 0 else 1).splitlines() or ['']
         line = next((line for line in lines if LAST_WORDS.search(line)), lines[-1])

@@ -210,8 +210,9 @@ def move_slots(trial, rng, target, width, times):
                 return
             if not wait_until(has_ended, PATIENCE_S):
                 raise Violation('a slot move does not end', f'{order(trial, source, "CLUSTER", "GETSLOTMIGRATIONS")}')
+            # A primary that has given away its last slot can become a replica.
             if trial.events.select(Effect.ANY) == [event] and not trial.setup.has_budgets and not wait_until(
-                    lambda: target.call('EXISTS', trial.round.focus[0]) == 0, 3):
+                    lambda: target.role() == 'slave' or target.call('EXISTS', trial.round.focus[0]) == 0, 3):
                 raise Violation('a slot move fails in a healthy cluster', f'{source.call("CLUSTER", "GETSLOTMIGRATIONS")}')
             source, target = target, source
             time.sleep(rng.uniform(0, 0.2))

@@ -12,6 +12,7 @@ CONDITIONS = [{'load': 1, 'fault': 1}] * 3 + [{'load': 1}] * 2 + [{'fault': 1}]
 CHANGES = [{'process': 3, 'operation': 4, 'verb': 2}] * 4 + [{'process': 1}, {'operation': 1}, {'process': 1, 'operation': 1},
                                                              {'operation': 1, 'verb': 1}, {'verb': 1}]
 CALM_SHARE = 0.06  # Of the runs: they have load, and neither faults nor changes.
+SAME_NODE_ATTEMPTS = 6
 USUAL_S = 0.3  # The assumed duration of a step that has none.
 
 
@@ -23,10 +24,10 @@ class Plan:
     ending: str = ''  # How all nodes are restarted at rest, in the end: 'stop', 'kill' or 'power'.
 
     def __str__(self):
-        """Python source."""
+        """Python source. It keeps the order of the options, which affects the schedule."""
         setup = {name: value for name, value in vars(self.setup).items() if value != getattr(Setup(), name)}
-        fields = ',\n          '.join(f'{name}=' + pprint.pformat(value, width=100, compact=True).replace('\n', '\n' + ' ' * 18)
-                                      for name, value in setup.items())
+        texts = {name: pprint.pformat(value, width=100, compact=True, sort_dicts=False) for name, value in setup.items()}
+        fields = ',\n          '.join(f'{name}=' + text.replace('\n', '\n' + ' ' * 18) for name, text in texts.items())
         rounds = ',\n     '.join('[' + ',\n      '.join(map(repr, steps)) + ']' for steps in self.rounds)
         return f'Plan(\n    {self.seed},\n    Setup({fields}),\n    [{rounds}],\n    {self.ending!r})'
 
@@ -39,11 +40,12 @@ class Plan:
                 *(f'later:{name}' for name in self.setup.later_options), *(f'{name}={value}' for name, value in pairs)}
 
 
-def draw_time(rng, earlier):
-    """At the start of an earlier step, within it, or at its end: those are the moments at which two steps interfere."""
-    if not earlier:
-        return 0.5
-    other = rng.choice(earlier)
+def nodes_of(step):
+    return {step[name] for name in ('node', 'target') if name in step}
+
+
+def draw_time(rng, other):
+    """At the start of the other step, within it, or at its end: those are the moments at which two steps interfere."""
     share = rng.choice([0, 1, *(rng.random() for _ in range(6))])
     return round(other['at'] + share * other.get('seconds', USUAL_S) + rng.choice([0.002, 0.02, 0.2]) * rng.random(), 4)
 
@@ -60,23 +62,33 @@ class Rounds:
             possible = [kind for kind in KINDS.values() if kind.group == group and kind.needs(setup)]
             self.kinds[group] = [kind for kind in possible if rng.random() < share] or rng.sample(possible, min(len(possible), 1))
 
-    def draw_steps(self, weights, counts):
+    def draw_kinds(self, weights, counts):
         groups = [group for group in weights if self.kinds[group]]
         for _ in range(self.rng.choice(counts) if groups else 0):
             kinds = self.kinds[self.rng.choices(groups, [weights[group] for group in groups])[0]]
-            kind, = self.rng.choices(kinds, [kind.weight for kind in kinds])
-            yield {'do': kind.name, **kind.draw(self.rng, self.setup)}
+            yield from self.rng.choices(kinds, [kind.weight for kind in kinds])
+
+    def draw_beside(self, kind, earlier):
+        """A step that meets one of the earlier ones in time, and often on the same node."""
+        if not earlier:
+            return {'at': 0.5, 'do': kind.name, **kind.draw(self.rng, self.setup)}
+        other = self.rng.choice(earlier)
+        choices = [kind.draw(self.rng, self.setup) for _ in range(self.rng.choice([1, SAME_NODE_ATTEMPTS]))]
+        chosen = next((choice for choice in choices if nodes_of(choice) & nodes_of(other)), choices[0])
+        return {'at': draw_time(self.rng, other), 'do': kind.name, **chosen}
 
     def draw(self):
         steps = []
-        for step in self.draw_steps(self.conditions, [0, 1, 1, 1, 1, 2, 2, 3] if self.changes else [1, 2, 3]):
-            steps.append({'at': draw_time(self.rng, steps), **step})
+        for kind in self.draw_kinds(self.conditions, [0, 1, 1, 1, 1, 2, 2, 3] if self.changes else [1, 2, 3]):
+            steps.append(self.draw_beside(kind, steps))
         conditions = list(steps)
-        for step in self.draw_steps(self.changes, [0, 1, 1, 1, 2, 2, 2, 3] if steps else [1, 2, 2, 3]):
-            steps.append({'at': draw_time(self.rng, steps + conditions), **step})
+        counts = [2, 3, 4] if list(self.changes) == ['verb'] else [0, 1, 1, 1, 2, 2, 2, 3] if steps else [1, 2, 2, 3]
+        for kind in self.draw_kinds(self.changes, counts):
+            steps.append(self.draw_beside(kind, steps + conditions))
         end = max((step['at'] + step.get('seconds', USUAL_S) for step in steps), default=1)
-        for step in self.draw_steps({'application': 1}, [0, 0, 1, 1, 2]):  # They watch the whole round.
-            steps.append({'at': round(self.rng.uniform(0, 0.3), 4), **step, 'seconds': round(min(end + 0.5, 15), 2)})
+        for kind in self.draw_kinds({'application': 1}, [0, 0, 1, 1, 2]):  # They watch the whole round.
+            steps.append({'at': round(self.rng.uniform(0, 0.3), 4), 'do': kind.name, **kind.draw(self.rng, self.setup),
+                          'seconds': round(min(end + 0.5, 15), 2)})
         return sorted(steps, key=lambda step: step['at'])
 
 

@@ -77,8 +77,8 @@ def draw_memory(rng):
     """The keys of the checks have the last budget, which they never fill."""
     return {'maxmemory': rng.choice([12, 16, 20]) * MB,
             'maxmemory-policy': rng.choice(['allkeys-lru', 'allkeys-random', 'noeviction']),
-            'memory-budgets': f'*queue:* {rng.choice([128, 512]) << 10} refuse *cache:* {rng.choice([1, 4])}mb evict '
-                              '* 6mb refuse'}
+            'memory-budgets': f'*queue:* {rng.choice([128, 512]) << 10} refuse '
+                              f'*cache:* {rng.choice(["1mb", "30%", "65%", "65%"])} evict * 25% refuse'}
 
 
 def draw_cluster_features(rng, setup):
@@ -121,7 +121,7 @@ def draw_setup(rng):
         options.update(draw_memory(rng))
         if rng.random() < 0.6:  # The files have the values from before the budgets were introduced.
             setup.later_options = {name: options.pop(name) for name in ('maxmemory', 'memory-budgets')}
-            options['maxmemory'] = setup.later_options['maxmemory'] * rng.choice([2, 3, 4]) // 4
+            options['maxmemory'] = setup.later_options['maxmemory'] * rng.choice([2, 2, 3, 4]) // 4
     elif rng.random() < 0.1:
         setup.memory_limit = 96 * MB
     setup.options = {name: value for name, value in options.items() if name in survey().options}

@@ -16,7 +16,7 @@ from world import simulation
 from world.search import faults
 from world.search.catalog import KINDS
 from world.search.checks import Checks, check_restart_of_all
-from world.search.clients import BankClient, ListClient
+from world.search.clients import BankClient, ListClient, ReplicaInspector
 from world.search.deployments import DEPLOYMENTS, RECOVERY_S
 from world.search.events import Effect, Events, Violation
 from world.search.nodes import NO_ANSWER, PATIENCE_S, generalized
@@ -62,7 +62,7 @@ class Round:
         self.cast, self.focus = deployment.cast(rng)
         self.histories, self.served = collections.defaultdict(list), collections.defaultdict(list)  # By tag.
         self.transfers = collections.Counter()  # By tag and outcome.
-        self.problems, self.waits, self.wrong_sums = [], [], []
+        self.problems, self.waits, self.wrong_sums, self.inspections = [], [], [], []
         self.outages = []  # The events that took one node out completely.
         self.spans = []  # Of the steps: (kind, began, ended).
         self.repairs, self.checks = [], []  # Functions that steps leave for the end of the round.
@@ -76,7 +76,7 @@ class Round:
 class Trial:
     def __init__(self, plan):
         self.plan, self.setup, self.result = plan, plan.setup, Result()
-        self.has_power_cuts = plan.ending == 'power' or 'cut_power' in plan.labels()
+        self.has_power_cuts = plan.ending == 'power' or bool({'cut_power', 'way=power'} & plan.labels())
         self.began, self.is_over = time.monotonic(), False
         self.events, self.round = Events(), None
         self.deployment, self.tool = DEPLOYMENTS[self.setup.kind](self), Tool(self)
@@ -165,7 +165,7 @@ class Trial:
             primary.wait_replicated(*replicas, timeout=RECOVERY_S)
 
     def repeat(self, client, pause_s):
-        with client.route:
+        with contextlib.closing(client):
             while not self.round.is_over:
                 client.step()
                 # A long round costs less that way.
@@ -174,6 +174,8 @@ class Trial:
     def start_clients(self):
         current = self.round
         clients = [(BankClient(self, self.random('bank', current.number), current.focus), 2 * FOCUS_PAUSE_S)]
+        if current.shard_of[current.focus[0]][1:]:
+            clients.append((ReplicaInspector(self, self.random('inspector', current.number), current.focus[0]), OTHER_PAUSE_S))
         for tag in self.deployment.tags:
             self.lists[tag, current.list_key(tag)] = []
             for is_patient in (False, True) if tag in current.focus else (False,):
@@ -197,9 +199,7 @@ class Trial:
         for repair in self.round.repairs:
             repair()
         self.deployment.settle()
-        if self.events.select(Effect.MOVES):
-            self.deployment.repair()
-            self.deployment.settle()
+        self.deployment.repair()
         since = time.monotonic()
         for _ in range(RECOVERY_S * 5):
             unserved = [tag for tag in self.deployment.tags

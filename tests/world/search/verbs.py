@@ -16,7 +16,6 @@ from world.search.tool import LIMIT_S
 # 'plan' and 'simulate' are dry runs. 'interrupted' kills the tool, and runs it again when the faults have ended.
 WAYS = ['run'] * 9 + ['plan', 'plan', 'simulate', 'interrupted', 'interrupted']
 DRY_OPTIONS = {'plan': '--plan', 'simulate': '--cluster-simulate'}
-CHANGES = Effect.DOWN | Effect.PLANNED | Effect.FORCED | Effect.OVERRIDE | Effect.MOVES | Effect.MEMBERS
 ANSWER_S = 0.2  # A node that takes longer may have changed since the verb's end.
 
 # `is_done` is asked after an exit with 0. `is_valid` says that the verb must succeed if nothing else happens.
@@ -80,7 +79,8 @@ def run_verb(trial, rng, verb, way):
     if result.status == 0 and verb.is_done:
         with contextlib.suppress(*NO_ANSWER):
             is_done = verb.is_done()
-            others = [each for each in trial.events.select(CHANGES, first=event.began - 1) if each is not event]
+            others = [each for each in trial.events.select(Effect.CHANGES, first=event.began - 1) if each is not event]
+            others += trial.events.select(Effect.DEAF | Effect.MUTE, verb.nodes, first=event.began - 1)  # They cause failovers.
             if not is_done and not others and time.monotonic() < event.ended + ANSWER_S:
                 raise Violation(f'{verb.name} has not done what it says', f'{result.output}\n{trial.deployment.describe()}')
 
