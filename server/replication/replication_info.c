@@ -32,7 +32,6 @@ struct replication_memory replication_memory(struct replication *replication) {
 static const char *link_text(int state) {
     switch (state) {
     case LINK_NONE:
-        return "none";
     case LINK_DUE:
         return "connect";
     case LINK_CONNECTING:
@@ -49,18 +48,24 @@ static const char *link_text(int state) {
     }
 }
 
+const struct replication_target *replication_shown_primary(const struct replication *replication) {
+    if (atomic_load(&replication->is_replica)) return &replication->upstream->target;
+    return replication->options->target.host[0] != '\0' ? &replication->options->target : NULL;
+}
+
 void replication_command_role(struct command_context *context) {
     struct replication *replication = context_modules(context)->replication;
     struct reply_writer *reply = context->reply;
     int64_t offset = (int64_t)journal_offset(replication->journal);
     // The forwarding port presents a primary without replicas on every node.
     bool is_alone = context->session->forwarding != FORWARDING_NONE;
-    if (atomic_load(&replication->is_replica) && !is_alone) {
+    const struct replication_target *primary = replication_shown_primary(replication);
+    if (primary != NULL && !is_alone) {
         int state = atomic_load(&replication->primary.state);
         reply_array(reply, 5);
         reply_bulk_text(reply, "slave");
-        reply_bulk_text(reply, replication->upstream->target.host);
-        reply_integer(reply, replication->upstream->target.port);
+        reply_bulk_text(reply, primary->host);
+        reply_integer(reply, primary->port);
         reply_bulk_text(reply, link_text(state));
         reply_integer(reply, state == LINK_CONNECTED ? offset : -1);
         return;

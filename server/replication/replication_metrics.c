@@ -57,8 +57,6 @@ static void read_link(struct replication *replication, struct primary_sample *sa
     uint64_t now_ms = clock_monotonic_ms();
     uint64_t heard_ms = atomic_load(&primary->heard_ms);
     uint64_t lost_ms = atomic_load(&primary->lost_ms);
-    snprintf(sample->host, sizeof(sample->host), "%s", replication->upstream->target.host);
-    sample->port = replication->upstream->target.port;
     sample->is_linked = state == LINK_CONNECTED;
     sample->is_down = !sample->is_linked;
     sample->is_receiving = state == LINK_RECEIVING || state == LINK_LOADING;
@@ -80,9 +78,14 @@ static void read_primary(void *state, struct metric_samples *out) {
     struct replication *replication = state;
     const struct replication_options *options = replication->options;
     struct primary_sample *sample = metric_samples_add(out, NULL);
-    sample->is_replica = atomic_load(&replication->is_replica);
-    sample->role = sample->is_replica ? "slave" : "master";
-    if (sample->is_replica) read_link(replication, sample);
+    const struct replication_target *primary = replication_shown_primary(replication);
+    sample->is_replica = primary != NULL;
+    sample->role = primary != NULL ? "slave" : "master";
+    if (primary != NULL) {
+        snprintf(sample->host, sizeof(sample->host), "%s", primary->host);
+        sample->port = primary->port;
+        read_link(replication, sample);
+    }
     sample->priority = (int64_t)options->priority;
     sample->is_read_only = options->is_read_only;
     sample->is_announced = options->is_announced;

@@ -167,3 +167,17 @@ def test_clients_wait_only_so_long(lab):
     assert isinstance(first, ReplyError) and first.code == 'LOADING'
     node.call('CONFIG', 'SET', 'key-load-delay', 0)
     wait_for(lambda: asks(node, 'DBSIZE') == 20000, 'all is there')
+
+
+def test_a_replica_does_not_call_itself_a_primary_while_it_loads(lab):
+    primary = lab.node()
+    node = lab.node({'save': '""', 'loading-wait': 0, 'key-load-delay': 2000, 'enable-debug-command': 'yes'})
+    node.call('DEBUG', 'POPULATE', 20000, 'key', 50)
+    node.call('SAVE')
+    node.stop()
+    node.spawn(node.conf_path, '--replicaof', '127.0.0.1', str(primary.port))
+    wait_for(lambda: asks(node, 'PING'), 'it listens', every=0.005)
+    role, info = node.call('ROLE'), node.info('replication')
+    assert node.info('persistence')['loading'] == '1'
+    assert role == [b'slave', b'127.0.0.1', primary.port, b'connect', -1]
+    assert (info['role'], info['master_port'], info['master_link_status']) == ('slave', str(primary.port), 'down')
