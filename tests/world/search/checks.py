@@ -18,7 +18,8 @@ UNAVAILABLE = Effect.FAULT | Effect.MEMBERS
 CAUSES = {
     'CLUSTERDOWN': UNAVAILABLE, 'LOADING': UNAVAILABLE | Effect.PLANNED, 'MASTERDOWN': UNAVAILABLE, 'UNCERTAIN': UNAVAILABLE,
     **dict.fromkeys(['NOREPLICAS', 'READONLY', 'UNBLOCKED'], UNAVAILABLE | Effect.PLANNED),
-    'closed': UNAVAILABLE | Effect.PLANNED | Effect.MEMORY_FULL, 'BUSY': Effect.BUSY,
+    'closed': UNAVAILABLE | Effect.PLANNED | Effect.MEMORY_FULL,
+    'BUSY': Effect.BUSY | Effect.DEAF | Effect.MUTE,  # A script's time also passes while its process is frozen.
     'MISCONF': Effect.DISK_FAILS | Effect.MUTE | Effect.SLOW, 'OOM': Effect.MEMORY_FULL,
 }
 STALLING = Effect.DEAF | Effect.MUTE | Effect.SLOW | Effect.BUSY | Effect.LOAD
@@ -110,7 +111,7 @@ class Checks:
                     yield Violation('a write is confirmed that no replica has', detail)
                 elif receipt.waited_for == 'WAIT' and receipt.waited_until < asked:
                     yield Violation('WAIT counts a replica that lacks the write', detail)
-                elif receipt.time + IN_FLIGHT_S < asked and self.losses.is_replicating(primary, answered):
+                elif receipt.time + IN_FLIGHT_S < asked and self.losses.is_on_its_way(primary, receipt.time, answered):
                     yield Violation('a healthy replica does not get acknowledged writes', detail)
 
     def may_lose_old_keys(self, tag):
@@ -244,5 +245,5 @@ def check_restart_of_all(trial, way):
     deployment.settle()
     try:
         contents.assert_equal(before, read_all(), f'the data after a restart of all nodes ({way})')
-    except AssertionError as error:
+    except (AssertionError, ReplyError) as error:  # A key of a slot that has moved is redirected.
         raise Violation('the files differ from the memory', str(error)) from None

@@ -49,7 +49,7 @@ def assert_replica_is_in_sync(trial):
                 raise Violation('load alone has shrunk the in-sync set', shard[0].log_tail(3))
 
 
-@step('load', arguments(seconds=lambda rng, setup: rng.choice([4, 8, 12]) * setup.timeout_s, rate=[250_000, 500_000],
+@step('load', arguments(seconds=lambda rng, setup: rng.choice([4, 8, 12]) * setup.timeout_s, rate=[400_000, 600_000],
                         queue_s=[0.05, 0.2, 0.45], value_s=[0.04, 0.04, 0.3, 0.8], readers=[0, 0, 4, 16], writers=[0, 1, 1, 6],
                         is_everywhere=[False, True]), needs=lambda setup: not setup.has_budgets, weight=3)
 def fill_link(trial, rng, seconds, rate, queue_s, value_s, readers, writers, is_everywhere):
@@ -66,7 +66,8 @@ def fill_link(trial, rng, seconds, rate, queue_s, value_s, readers, writers, is_
     nodes = trial.deployment.nodes if is_everywhere else trial.round.shard_of[tag]
     # One value from each client must pass well within a node timeout. Otherwise the link is too slow for the deployment.
     value = rng.randbytes(int(rate * min(value_s, 0.45 * timeout_s / max(readers + writers * trial.setup.replicas, 1))))
-    limit = rate, int(rate * min(queue_s, timeout_s / 5))
+    # A full queue drops packets, and a few retransmissions must not add up to a silence. A sentinel has only one connection.
+    limit = rate, int(rate * min(queue_s, timeout_s / (12 if trial.setup.kind == 'sentinel' else 5)))
     with contextlib.ExitStack() as stack:
         stack.enter_context(trial.events.during(Effect.LOAD, nodes))
         for node in nodes:
@@ -104,15 +105,20 @@ def slow_request(trial, rng, node, seconds, form, is_write):
             writer.call('MSET', keys[0], 'abc' * 400, keys[1], 'acbd' * (size // 4))
         time.sleep(0.01)
 
+    def run(size):
+        trial.round.blockings.append((node, time.monotonic()))
+        route.exchange(lines(size))
+        trial.round.blockings.append((node, time.monotonic()))  # Another one may have waited for this one.
+
     with contextlib.suppress(*NO_ANSWER), Route(trial, rng, session=[['READONLY']] * (trial.setup.kind == 'cluster')) as route:
         prepare(200)
         route.connect(node.host.address)
         with slowed(trial, node, SLOWDOWN), trial.events.during(Effect.BUSY | Effect.MUTE, [node]):
             began = time.monotonic()
-            route.exchange(lines(200))
+            run(200)
             size = max(min(int(200 * seconds / (time.monotonic() - began)), SIZE_MAX), 201)
             prepare(size)
-            route.exchange(lines(size))
+            run(size)
 
 
 @step('load', arguments(seconds=[1, 2], padding=[0, 30, 100], count=[1, 3]), weight=2)

@@ -9,6 +9,7 @@ from world.search.events import Effect
 from world.search.nodes import SAMPLE_S
 
 IN_FLIGHT_S = 0.5  # A healthy replica has a write this long after its acknowledgement, at the latest.
+BLOCKED_S = 0.05  # A worker that blocks keeps the writes of its last moment. The server allows 5 ms, on a fast processor.
 LATE_S = 1  # By then a primary that is not cut off has heard of its successor.
 SILENCE = 0.6  # In node timeouts. A node's last heartbeat can precede its fault by the rest.
 DISTURBED = Effect.FAULT | Effect.MEMBERS | Effect.MEMORY_FULL
@@ -67,14 +68,16 @@ class Losses:
         is_orderly = all(node in self.shard_of[primary] for event in self.events.select(Effect.ANY) for node in event.nodes)
         return healthy if healthy and is_orderly and not self.events.select(Effect.SLOW | Effect.LOAD, [primary]) else peers
 
-    def is_replicating(self, primary, until):
-        """Whether nothing up to that time may delay the writes on their way to the replicas."""
+    def is_on_its_way(self, primary, moment, until):
+        """Whether nothing before `until` may delay the replicas' copies of a write that was acknowledged at that moment."""
+        if any(node is primary and abs(blocked_at - moment) < BLOCKED_S for node, blocked_at in self.round.blockings):
+            return False
         return not (self.events.select(Effect.ANY & ~Effect.MOVES, self.peers(primary), last=until)
                     or self.events.select(Effect.ANY & ~(Effect.MOVES | Effect.BUSY | Effect.MUTE), [primary], last=until))
 
     def replicated_at(self, primary, moment):
         """The time by which all candidates must have had a write that the primary acknowledged at that moment."""
-        if self.is_replicating(primary, moment + IN_FLIGHT_S):
+        if self.is_on_its_way(primary, moment, moment + IN_FLIGHT_S):
             return moment + IN_FLIGHT_S
         own = next((sample for sample in primary.samples if sample.asked >= moment), None)
         if not own or not own.is_primary or self.events.select(Effect.DOWN, [primary], moment, own.answered):

@@ -98,7 +98,8 @@ class Node(harness.Node):
         events, now = self.trial.events, time.monotonic()
         loads_aof = self.configured('appendonly') == 'yes'
         if way == 'stop' and self.trial.setup.option('save'):
-            self.saved_at = now
+            if any(sample.is_primary for sample in self.samples[-1:]):  # A replica saves only what has reached it.
+                self.saved_at = now
         elif loads_aof and self.has_aof:
             troubles = events.select(Effect.DISK_FAILS, [self])
             if way == 'power' and self.trial.setup.option('appendfsync') != 'always':

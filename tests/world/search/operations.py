@@ -66,8 +66,8 @@ def configure(trial, rng, node):
 
 @step('operation', arguments(node=data_node, seconds=duration, mode=['WRITE', 'WRITE', 'ALL']), weight=0.7)
 def pause_clients(trial, rng, node, seconds, mode):
-    # The sentinels are clients, and a paused replica applies nothing.
-    with trial.events.during(Effect.BUSY | (Effect.DEAF if trial.setup.kind == 'sentinel' else Effect.NONE), [node]):
+    is_silent = trial.setup.kind == 'sentinel' and mode == 'ALL'  # The sentinels are clients.
+    with trial.events.during(Effect.BUSY | (Effect.DEAF if is_silent else Effect.NONE), [node]):
         order(trial, node, 'CLIENT', 'PAUSE', int(seconds * 1000), mode)
         time.sleep(seconds)
 

@@ -64,6 +64,7 @@ class Round:
         self.transfers = collections.Counter()  # By tag and outcome.
         self.problems, self.waits, self.wrong_sums, self.inspections = [], [], [], []
         self.outages = []  # The events that took one node out completely.
+        self.blockings = []  # (node, time) at which a slow request may have begun to block a worker.
         self.spans = []  # Of the steps: (kind, began, ended).
         self.repairs, self.checks = [], []  # Functions that steps leave for the end of the round.
         self.losses = None  # For those checks.
