@@ -117,6 +117,13 @@ static void lock_order(struct pubsub *pubsub) {
     pthread_mutex_lock(&pubsub->forward_lock);
 }
 
+/* Only a sentinel's hello runs during a pause, when the replication offset must not change. The sentinel
+ * sends it to each replica, too. */
+static bool has_passed_pause(const struct command_context *context) {
+    return context->session->kind == SESSION_NORMAL && !context->in_transaction &&
+           !context->in_script && dispatcher_writes_paused(context_modules(context)->dispatcher);
+}
+
 /* In a cluster the bus carries it to the other nodes, else the stream carries it to replicas. */
 static uint64_t send_from_here(struct command_context *context, struct bytes channel,
                                struct bytes message, bool is_shard) {
@@ -127,7 +134,7 @@ static uint64_t send_from_here(struct command_context *context, struct bytes cha
     if (is_forwarded) lock_order(pubsub);
     uint64_t receivers = pubsub_enqueue(pubsub, &batch, channel, message, is_shard,
                                         is_shard ? MESSAGE_ORIGINAL : MESSAGE_EVERYWHERE);
-    if (cluster == NULL) {
+    if (cluster == NULL && !has_passed_pause(context)) {
         // For a held message, the context's own arguments are those of the script.
         const struct bytes argv[] = {
             is_shard ? BYTES_LITERAL("SPUBLISH") : BYTES_LITERAL("PUBLISH"), channel, message};
@@ -135,7 +142,7 @@ static uint64_t send_from_here(struct command_context *context, struct bytes cha
         context_propagate_to_replicas(context, argv, ARRAY_COUNT(argv));
         journal_unit_mark_message(context->unit, effects_before);
         if (is_forwarded) context_commit(context);
-    } else if (is_forwarded) {
+    } else if (cluster != NULL && is_forwarded) {
         scripted_note_push(context_modules(context)->dispatcher);
         pubsub->tell_cluster(cluster, channel, message, is_shard);
     }

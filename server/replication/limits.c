@@ -2,6 +2,7 @@
 #include "server/aof/aof.h"
 #include "server/base/ledger.h"
 #include "server/base/pressure/pressure.h"
+#include "server/base/sentinel_channel.h"
 #include "server/dispatch/sizing.h"
 #include "server/pubsub/pubsub.h"
 #include "server/replication/replication_internal.h"
@@ -13,7 +14,7 @@ bool replication_is_volatile(const struct replication *replication) {
 
 bool replication_has_sentinels(const struct replication *replication) {
     return pubsub_listener_count(replication->modules->pubsub, SUBSCRIPTION_CHANNEL,
-                                 BYTES_LITERAL("__sentinel__:hello")) > 0;
+                                 BYTES_LITERAL(SENTINEL_HELLO_CHANNEL)) > 0;
 }
 
 bool replication_removes_sync_files(const struct replication *replication) {

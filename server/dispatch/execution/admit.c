@@ -1,6 +1,7 @@
 #include <stdio.h>
 
 #include "server/base/number.h"
+#include "server/base/sentinel_channel.h"
 #include "server/command/value_bytes.h"
 #include "server/dispatch/execution/admit_internal.h"
 #include "server/dispatch/execution/budget_check.h"
@@ -400,6 +401,13 @@ static enum outcome queue(const struct command_context *context, const struct pl
     return OUTCOME_QUEUED;
 }
 
+/* A sentinel's pings follow its hello on one connection. If that waited while writes do, the sentinels
+ * would find this node silent, and replace it by a replica that may lack writes. */
+static bool is_sentinel_hello(const struct command_context *context) {
+    return context->session->kind == SESSION_NORMAL && is_named(context->command, "publish") &&
+           bytes_equal_text(context->argv[1], SENTINEL_HELLO_CHANNEL);
+}
+
 /* The state that `bit` names is present, and it concerns the command. */
 static inline enum outcome check(struct command_context *context, const struct plan *plan,
                                  uint32_t bit) {
@@ -459,8 +467,10 @@ static inline enum outcome check(struct command_context *context, const struct p
     case ADMISSION_BUS_FULL:
         return defer(context, WAIT_BUS);
     case ADMISSION_AWAITS_REPLICAS:
-        return defer(context, WAIT_REPLICAS);
-    default: // HOLD_ALL, STALLED and the pauses.
+        return defer_if(!is_sentinel_hello(context), context, WAIT_REPLICAS);
+    case ADMISSION_PAUSE_WRITES:
+        return defer_if(!is_sentinel_hello(context), context, WAIT_PAUSE);
+    default: // HOLD_ALL, STALLED and PAUSE_ALL.
         return defer(context, WAIT_PAUSE);
     }
 }

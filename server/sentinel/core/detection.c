@@ -22,8 +22,9 @@ static bool is_useless_primary(const struct instance *primary) {
     uint64_t role_ms = shard->options.down_after_ms;
     if (node->has_led) role_ms += 2 * s->periods_ms[PERIOD_INFO];
     uint64_t reboot_ms = shard->options.reboot_down_after_ms;
-    bool is_stuck = node->info.is_handing_over &&
-                    node->info_ms - node->handing_over_ms > shard->options.down_after_ms;
+    // While it still reports its role, its replica lacks writes. See abort_long_wait.
+    bool is_stuck = node->info.is_handing_over && !node->reports_primary &&
+                    node->info_ms - node->role_ms > shard->options.down_after_ms;
     return is_stuck || (!node->reports_primary && age_ms(s, node->role_ms) > role_ms) ||
            (node->reboot_ms != 0 && reboot_ms > 0 && age_ms(s, node->reboot_ms) > reboot_ms) ||
            node->lost_keys > 0 || (shard->options.fast_failover && primary->link->is_refused);

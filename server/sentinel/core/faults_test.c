@@ -67,10 +67,25 @@ Test(sentinel_faults, a_fence_ends_when_the_primary_no_longer_writes_alone) {
 
 Test(sentinel_faults, a_stuck_failover_is_aborted_when_no_replica_can_take_over) {
     struct fixture fixture;
-    start(&fixture, ALONE, LEADS("a", "90", LISTS("9") HANDS_OVER KEYS("5")), NULL);
+    start(&fixture, ALONE, LEADS("a", "90", LISTS("9") KEYS("5")), NULL);
+    fixture_say(&fixture, 7000, FOLLOWS("a", "7001", "down", "90", HANDS_OVER KEYS("5")));
+    fixture_run(&fixture, 10000);
+    fixture_sent(&fixture);
+    fixture_run(&fixture, 5000);
     const char *sent = fixture_sent(&fixture);
     cr_expect(has(sent, "7000 MULTI\n7000 FAILOVER ABORT\n7000 SLAVEOF NO ONE\n"));
     cr_expect_not(has(sent, "7000 PUBLISH"), "it would block the link");
+    fixture_end(&fixture);
+}
+
+Test(sentinel_faults, a_primary_that_waits_for_a_lagging_replica_resumes_and_is_not_replaced) {
+    struct fixture fixture;
+    start(&fixture, ALONE,
+          LEADS("a", "90", LISTS("0") "master_failover_state:waiting-for-sync\r\n" KEYS("5")),
+          FOLLOWS("b", "7000", "up", "50", KEYS("3")));
+    const char *sent = fixture_sent(&fixture);
+    cr_expect(has(sent, "7000 FAILOVER ABORT\n"));
+    cr_expect_not(has(sent, "SLAVEOF"), "%s", sent);
     fixture_end(&fixture);
 }
 

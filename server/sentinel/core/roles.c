@@ -247,9 +247,27 @@ static void watch_reconf(struct instance *instance) {
     }
 }
 
+/* The primary's FAILOVER keeps writes paused for a replica that does not catch up. Replacing the primary
+ * would lose what the replicas lack, so it resumes instead. A sentinel's FAILOVER has its own timeout. */
+static void abort_long_wait(struct instance *primary) {
+    const struct shard *shard = primary->shard;
+    const struct data_node *node = &primary->node;
+    bool may_be_ordered =
+        shard->failover.state != FAILOVER_NONE || shard->failover.retry_ms > node->info_ms;
+    if (!node->info.is_handing_over || !node->reports_primary || may_be_ordered ||
+        node->info_ms - node->handing_over_ms <= shard->options.down_after_ms)
+        return;
+    effect_log(shard->sentinel, LOG_LEVEL_WARNING,
+               "Aborting the FAILOVER command of the primary of %s: no replica has caught up",
+               shard->name);
+    link_request(primary, TAG_IGNORED,
+                 (const char *const[]){command_name(shard, "FAILOVER"), "ABORT", NULL});
+}
+
 static void put_right(struct instance *instance) {
     struct shard *shard = instance->shard;
     const struct failover *failover = &shard->failover;
+    if (instance->kind == KIND_PRIMARY) abort_long_wait(instance);
     if (instance->kind == KIND_PRIMARY || instance->node.is_stranger) return;
     // A node in the middle of a FAILOVER may call itself a replica, but still acts as the primary.
     if (instance->node.reports_primary || instance->node.info.is_handing_over) {

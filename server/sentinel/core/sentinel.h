@@ -37,6 +37,7 @@
 #include "server/base/bytes.h"
 #include "server/base/log.h"
 #include "server/base/rng.h"
+#include "server/base/sentinel_channel.h"
 #include "server/base/status.h"
 
 #define SENTINEL_ID_LENGTH 40u
@@ -105,8 +106,6 @@ enum sentinel_input_type {
     SENTINEL_INPUT_SCRIPT_STARTED,   /* script, pid */
     SENTINEL_INPUT_SCRIPT_ENDED,     /* script, exit_status, signal */
 };
-
-#define SENTINEL_HELLO_CHANNEL "__sentinel__:hello"
 
 /* A reply, without what the sentinel has no use for. Nested arrays may be given without items. */
 enum sentinel_reply_kind {

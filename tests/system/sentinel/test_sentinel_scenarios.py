@@ -341,16 +341,34 @@ def test_a_primary_that_dies_while_it_hands_over_is_replaced(lab):
     assert wait_switched([sentinel], primary) == replica.port
 
 
-@pytest.mark.parametrize('order', [(), ('TIMEOUT', 10, 'FORCE')], ids=['waiting', 'forced'])
-def test_a_primary_whose_failover_hangs_is_replaced_and_follows(lab, order):
+def test_a_primary_whose_failover_waits_in_vain_keeps_its_role_and_resumes(lab):
+    primary, (frozen, _), sentinels = start_fleet(lab, [DUNLIN_SERVER] * 2)
+    frozen.pause()
+    primary.call('SET', 'before', 1)
+    with primary.connect() as writer:
+        assert writer.call('FAILOVER', 'TO', '127.0.0.1', frozen.port) == b'OK'
+        assert writer.call('SET', 'paused', 1) == b'OK'
+    assert primary.info('replication')['master_failover_state'] == 'no-failover' and primary.role() == 'master'
+    assert not [sentinel for sentinel in sentinels if '+sdown master' in sentinel.log_text()]
+
+
+def test_a_pause_of_writes_does_not_make_the_primary_look_silent(lab):
+    primary, _, sentinels = start_fleet(lab, [DUNLIN_SERVER] * 2)
+    primary.call('CLIENT', 'PAUSE', 8000, 'WRITE')
+    offset = primary.info('replication')['master_repl_offset']
+    assert primary.call('PUBLISH', '__sentinel__:hello', 'text') >= len(sentinels)
+    assert primary.info('replication')['master_repl_offset'] == offset
+    assert primary.call('SET', 'key', 1) == b'OK', 'after the pause'
+    assert not [sentinel for sentinel in sentinels if '+sdown master' in sentinel.log_text()]
+
+
+def test_a_primary_whose_forced_failover_hangs_is_replaced_and_follows(lab):
     primary, (frozen, spare), sentinels = start_fleet(lab, [DUNLIN_SERVER] * 2)
-    for sentinel in sentinels:  # A hello message that the pause holds back blocks the link until it is dialled anew.
-        sentinel.ask('DEBUG', 'min-link-reconnect-period', 1000)
     frozen.pause()
     primary.call('SET', 'before', 1)
     primary.wait_replicated(spare)
     with primary.connect() as writer:  # In one packet, so that the write comes before a forced change of role.
-        writer.send_raw(encode('FAILOVER', 'TO', '127.0.0.1', frozen.port, *order) + encode('SET', 'paused', 1))
+        writer.send_raw(encode('FAILOVER', 'TO', '127.0.0.1', frozen.port, 'TIMEOUT', 10, 'FORCE') + encode('SET', 'paused', 1))
         assert writer.read() == b'OK'
         assert wait_switched(sentinels, primary) == spare.port
         wait_for(lambda: primary.info('replication').get('master_port') == str(spare.port), 'the old primary follows', 40)
