@@ -30,17 +30,18 @@ class Deployment:
         self.by_address = {}  # Also by former addresses.
         self.nodes, self.sentinels, self.shards, self.shard_of = [], [], [], {}
 
-    def add_node(self, name, options, arguments=()):
+    def add_node(self, name, options, arguments=(), memory_limit=0):
         address = next(self.addresses)
         node = self.by_address[address] = Node(self.trial, name, address, options, arguments)
-        node.machine.limit_memory(self.setup.memory_limit)
+        node.machine.limit_memory(memory_limit)
         node.boot()
         self.trial.spawn(node.supervise)
         return node
 
     def add_server(self, options=(), arguments=()):
         lines = {name: f'"{value}"' if isinstance(value, str) else value for name, value in self.setup.options.items()}
-        self.nodes.append(self.add_node(f'n{len(self.nodes) + 1}', {**COMMON, **lines, **dict(options)}, arguments))
+        self.nodes.append(self.add_node(f'n{len(self.nodes) + 1}', {**COMMON, **lines, **dict(options)}, arguments,
+                                        self.setup.memory_limit))
 
     @staticmethod
     def spare_tag(tag, index=0):

@@ -93,8 +93,21 @@ static bool read_open_slots_mark(struct executor *executor, uint64_t *mark) {
     return true;
 }
 
-static bool is_saved(const struct cluster_node *node) {
-    return !node->is_replica && (node->is_reachable || slot_set_count(&node->slots) > 0);
+/* A primary that is cut off from the other nodes still claims the slots of its successor. */
+static bool is_replaced(const struct executor *executor, const struct cluster_node *node) {
+    if (slot_set_is_empty(&node->slots)) return false;
+    for (size_t i = 0; i < executor->nodes.count; i++) {
+        const struct cluster_node *other = executor->nodes.items[i];
+        if (!other->is_replica && other->config_epoch > node->config_epoch &&
+            slot_set_contains(&other->slots, &node->slots))
+            return true;
+    }
+    return false;
+}
+
+static bool is_saved(const struct executor *executor, const struct cluster_node *node) {
+    return !node->is_replica && (node->is_reachable || slot_set_count(&node->slots) > 0) &&
+           !is_replaced(executor, node);
 }
 
 static void drop_files(struct backup *backup) {
@@ -110,7 +123,7 @@ static void drop_outdated(struct backup *backup) {
     for (size_t i = 0; i < manifest->count; i++) {
         const struct backup_file *file = &manifest->files[i];
         const struct cluster_node *node = node_list_find(&backup->executor->nodes, file->node_id);
-        if (node != NULL && is_saved(node) && backup_file_is_of(file, node)) {
+        if (node != NULL && is_saved(backup->executor, node) && backup_file_is_of(file, node)) {
             manifest->files[kept++] = *file;
         } else {
             backup_folder_drop(backup->folder, file->name);
@@ -133,7 +146,7 @@ static void tell_primaries(struct backup *backup, const char *command) {
     struct executor *executor = backup->executor;
     for (size_t i = 0; i < executor->nodes.count; i++) {
         const struct member *member = &executor->members[i];
-        if (is_saved(member->node) && member->client != NULL &&
+        if (is_saved(executor, member->node) && member->client != NULL &&
             client_send_raw(member->client, bytes_of_text(command)) != STATUS_OK)
             continue; /* An error shows when the reply is read. */
     }
@@ -147,7 +160,7 @@ static bool command_primaries(struct backup *backup, const char *command) {
     for (size_t i = 0; i < executor->nodes.count; i++) {
         const struct member *member = &executor->members[i];
         struct reply *reply = NULL;
-        if (!is_saved(member->node) || member->client == NULL) continue;
+        if (!is_saved(executor, member->node) || member->client == NULL) continue;
         if (client_read(member->client, &reply) != STATUS_OK) reply = NULL;
         is_done &= executor_expect_ok(executor, member->node, member->client, reply);
     }
@@ -281,7 +294,7 @@ static bool fetch_files(struct backup *backup) {
     struct backup_fetch *fetch = backup_fetch_create(executor, backup->folder);
     for (size_t i = 0; i < executor->nodes.count; i++) {
         const struct cluster_node *node = executor->nodes.items[i];
-        if (is_saved(node) && backup_manifest_find(&backup->manifest, node->id) == NULL)
+        if (is_saved(executor, node) && backup_manifest_find(&backup->manifest, node->id) == NULL)
             add_job(backup, fetch, node);
     }
     executor_flush(executor);
@@ -356,7 +369,7 @@ static void describe(struct backup *backup) {
     struct executor *executor = backup->executor;
     for (size_t i = 0; i < executor->nodes.count; i++) {
         const struct cluster_node *node = executor->nodes.items[i];
-        if (!is_saved(node)) continue;
+        if (!is_saved(executor, node)) continue;
         report_plain(&executor->report, "To be saved: %s:%d, %zu slots\n", node->host, node->port,
                      slot_set_count(&node->slots));
     }
@@ -378,8 +391,8 @@ static bool collect(struct backup *backup) {
         bool has_moved = backup->manifest.count < count;
         for (size_t i = 0; i < executor->nodes.count; i++) {
             const struct cluster_node *node = executor->nodes.items[i];
-            has_moved |=
-                is_saved(node) && backup_manifest_find(&backup->manifest, node->id) == NULL;
+            has_moved |= is_saved(executor, node) &&
+                         backup_manifest_find(&backup->manifest, node->id) == NULL;
         }
         if (!is_paused && !read_open_slots_mark(executor, &marks[1])) return false;
         backup->manifest.is_exact = (is_paused ? open_count : count_open_slots(executor)) == 0;
@@ -456,7 +469,7 @@ static bool can_reach_all(struct executor *executor) {
     bool can_reach = true;
     for (size_t i = 0; i < executor->nodes.count; i++) {
         const struct cluster_node *node = executor->nodes.items[i];
-        if (!is_saved(node) || node->is_reachable) continue;
+        if (!is_saved(executor, node) || node->is_reachable) continue;
         report_error(&executor->report,
                      "[ERR] Node %s:%d has %zu slots and can't be reached: they would be missing\n",
                      node->host, node->port, slot_set_count(&node->slots));

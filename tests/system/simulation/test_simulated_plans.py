@@ -1,0 +1,20 @@
+"""Faults that the search has found, as plans that state their steps. docs/internals/fault-search.md describes plans."""
+import pytest
+
+from simulated import needs_simulation
+from world.search import trial
+from world.search.plans import Plan, Setup
+
+pytestmark = [needs_simulation, pytest.mark.real_kernel('it starts simulations of its own')]
+OPTIONS = {'save': '', 'repl-diskless-sync-delay': 0, 'worker-threads': 2}
+
+
+def test_a_backup_leaves_out_a_replaced_primary_that_is_cut_off():
+    trial.assert_passes(Plan(1, Setup('cluster', shards=3, replicas=1, timeout_s=1, options=OPTIONS),
+                             [[{'at': 0.5, 'do': 'isolate', 'node': 'primary', 'seconds': 7, 'direction': 'both'},
+                               {'at': 6, 'do': 'backup', 'way': 'run', 'node': 'primary', 'pauses': False}]]))
+
+
+def test_sentinels_keep_a_primary_whose_confirming_replica_is_cut_off():
+    setup = Setup('sentinel', replicas=2, timeout_s=1, options={**OPTIONS, 'min-replicas-to-ack': 2})
+    trial.assert_passes(Plan(1, setup, [[{'at': 0.5, 'do': 'isolate', 'node': 'replica', 'seconds': 7, 'direction': 'both'}]]))
