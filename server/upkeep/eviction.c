@@ -347,6 +347,7 @@ bool eviction_make_room(void *state, struct dispatch_worker *worker, uint64_t wr
     uint64_t limit = pressure_share(LEDGER_DATA);
     if (demand.incoming_bytes >= limit) return false; // It would not fit even without any key.
     uint64_t expected = expected_bytes(demand);
+    if (demand.is_write) pressure_review_growth(expected - demand.incoming_bytes);
     note_exceeded(eviction, expected - demand.incoming_bytes > limit);
     if (expected <= limit) {
         follow_level(&eviction->data_level, expected);

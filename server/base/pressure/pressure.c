@@ -15,7 +15,7 @@
 enum {
     LEVEL_BITS = 3,
     BRAKE_BIT = 4,
-    GROWTH_BYTES_PER_US = 4096, /* The process is assumed to grow no faster. */
+    GROWTH_BYTES_PER_US = 4096, /* All but data is assumed to grow no faster. */
     REVIEW_MIN_US = 1000,
     REVIEW_MAX_US = 100 * 1000,
     REPORT_MS = 50,
@@ -40,6 +40,7 @@ static struct {
     _Atomic uint64_t vain_until_us, quiet_until_ms, unmet_until_ms;
     pthread_mutex_t lock; /* For a review, which alone writes the members below. */
     _Atomic uint64_t request_bytes, claimed_bytes, kernel_bytes, reviewed_us, period_us;
+    _Atomic uint64_t due_data_bytes; /* With more data the next review is due before its time. */
     _Atomic unsigned remedies;
     _Atomic uint64_t socket_rebate; /* What this kernel charges less than SOCKET_BYTES. */
     uint64_t kernel_at_us;
@@ -215,7 +216,9 @@ static void review(void) {
     process.remedies = (plan.is_wasteful ? REMEDY_FLUSH_CACHES : 0u) |
                        (is_urgent ? REMEDY_COMPRESS : 0u) |
                        (facts.fragmented_bytes > 0 ? defrag : 0u);
-    uint64_t safe_us = rules_headroom(&facts, PRESSURE_FINISH) / GROWTH_BYTES_PER_US;
+    uint64_t headroom = rules_headroom(&facts, PRESSURE_FINISH);
+    process.due_data_bytes = facts.totals.bytes[LEDGER_DATA] + headroom / 2;
+    uint64_t safe_us = headroom / GROWTH_BYTES_PER_US;
     process.period_us = min_u64(max_u64(safe_us, REVIEW_MIN_US), REVIEW_MAX_US);
     process.reviewed_us = now_us;
 }
@@ -229,6 +232,10 @@ unsigned pressure_review(bool is_forced) {
     if (is_forced || clock_monotonic_us() >= process.reviewed_us + process.period_us) review();
     pthread_mutex_unlock(&process.lock);
     return process.remedies;
+}
+
+void pressure_review_growth(uint64_t data_bytes) {
+    if (process.is_limited && data_bytes > process.due_data_bytes) pressure_review(true);
 }
 
 uint64_t pressure_review_period_us(void) {

@@ -94,6 +94,9 @@ enum pressure_remedy {
 
 /* Makes a new plan if one is due or `is_forced`. Returns the remedies that the process needs. */
 unsigned pressure_review(bool is_forced);
+/* Makes a new plan if data, which is `data_bytes` now, has taken half of the last one's headroom.
+ * Short requests such as SETRANGE can add data faster than the period of reviews allows for. */
+void pressure_review_growth(uint64_t data_bytes);
 uint64_t pressure_review_period_us(void);
 /* All fragmentation, after the calling thread has given its cache back. */
 uint64_t pressure_gap_bytes(void);
