@@ -104,7 +104,8 @@ static NOINLINE enum outcome make_room(struct dispatch_worker *worker, struct se
     if (worker->has_found_no_room && (plan->flags & COMMAND_READONLY) != 0 &&
         plan->class == COMMAND_CLASS_KEYS && session->transaction == NULL)
         return OUTCOME_RUN;
-    bool may_brake = session->kind == SESSION_NORMAL && session->id != 0 && request->wire.len > 0 &&
+    bool is_writer = session->kind == SESSION_NORMAL || session->kind == SESSION_IMPORTER;
+    bool may_brake = is_writer && session->id != 0 && request->wire.len > 0 &&
                      worker->room.waited_ms < BRAKE_WAIT_MAX_MS &&
                      (plan->flags & COMMAND_BLOCKING) == 0;
     for (;;) {

@@ -67,12 +67,17 @@ static bool is_ahead_of_owners(const struct client *client) {
            client->in.len > BEHIND_OWNERS_MAX && !client_must_read_first(client, client->in.len);
 }
 
+/* The input of a slot move asks for no memory, so it stays in the socket while writers are slowed. */
+static bool is_braked_import(const struct client *client) {
+    return client->wait == WAIT_BRAKE && client->session.kind == SESSION_IMPORTER;
+}
+
 /* Reads into the client's own buffer. False: nothing arrived, or the connection is being closed. */
 bool client_receive(struct client *client) {
     // Input that piles up because of the server must not cost the client its connection.
     if ((client->in.len + 2 * (size_t)READ_BUFFER > client_input_limit(client) &&
          client_waits_for_server(client)) ||
-        is_ahead_of_owners(client)) {
+        is_ahead_of_owners(client) || is_braked_import(client)) {
         transport_watch_input(&client->transport, false); // Until client_resume.
         return false;
     }

@@ -466,10 +466,12 @@ static bool overfills_data(const struct command *row) {
 
 bool room_brake_delays(const struct client *client, const struct command_request *request) {
     const struct session *session = &client->session;
+    // The source of a slot move sends only a window ahead, so it waits like any other writer.
+    bool is_import = session->kind == SESSION_IMPORTER;
     // The writes of a forwarding client run in other sessions. A large request frees memory by running.
-    if (request->entry == NULL || session->kind != SESSION_NORMAL || exclusive_is_mine() ||
-        session->forwarding == FORWARDING_CLIENT || wait_is_for_memory(client->last_wait) ||
-        client->room.has_overdraft)
+    if (request->entry == NULL || (session->kind != SESSION_NORMAL && !is_import) ||
+        exclusive_is_mine() || session->forwarding == FORWARDING_CLIENT ||
+        wait_is_for_memory(client->last_wait) || client->room.has_overdraft)
         return false;
     uint64_t flags = command_memory_flags(request->entry->row->flags);
     if (session->transaction != NULL) {
@@ -481,7 +483,8 @@ bool room_brake_delays(const struct client *client, const struct command_request
     bool adds_data = (flags & COMMAND_DENY_OOM) != 0 ||
                      (flags & (COMMAND_MAY_REPLICATE | COMMAND_PUBSUB)) == COMMAND_MAY_REPLICATE;
     // A long request asks for its memory, and frees as much by running.
-    uint32_t rate = pressure_write_rate(adds_data && request->wire.len < ROOM_LARGE_BYTES);
+    size_t long_bytes = is_import ? COMMAND_ROOM_STEP : ROOM_LARGE_BYTES;
+    uint32_t rate = pressure_write_rate(adds_data && request->wire.len < long_bytes);
     if (rate == BRAKE_FULL_RATE) return false;
     uint64_t now_ms = clock_monotonic_ms();
     return brake_delays(rate, now_ms,
