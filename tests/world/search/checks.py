@@ -97,6 +97,7 @@ class Checks:
                     if getattr(each, 'outcome', None) == ACKNOWLEDGED]
         for asked, answered, lengths in self.round.inspections:
             if (self.events.select(Effect.CHANGES | Effect.RESYNC, shard, last=answered)
+                    or self.events.select(Effect.MEMBERS, last=answered)  # A new replica counts, and is not inspected.
                     or any(sample.asked <= answered + SAMPLE_S and not sample.is_linked
                            for replica in replicas for sample in replica.samples)):
                 return
