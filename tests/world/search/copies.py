@@ -82,7 +82,7 @@ def source_address(trial):
 
 def is_undisturbed(trial):
     """Whether a program that reads the replication streams has no reason to end, or to leave a gap."""
-    others = Effect.PLANNED if trial.setup.kind == 'standalone' else Effect.NONE
+    others = Effect.UNREACHABLE | (Effect.PLANNED if trial.setup.kind == 'standalone' else Effect.NONE)
     return not trial.events.select(Effect.FAULT & ~Effect.BUSY | Effect.MEMBERS | Effect.MEMORY_FULL | others)
 
 

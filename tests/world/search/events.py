@@ -14,6 +14,7 @@ class Effect(enum.Flag):
     MUTE = enum.auto()  # The node may fall silent, but it hears the others.
     SLOW = enum.auto()  # Its links, disk or processors are slow.
     BUSY = enum.auto()  # It runs a slow request, or its clients are paused.
+    UNREACHABLE = enum.auto()  # For the clients and the tool. It comes with BUSY.
     LOAD = enum.auto()  # Clients saturate it or its link. That is no fault.
     DISK_FAILS = enum.auto()
     MEMORY_FULL = enum.auto()

@@ -183,7 +183,7 @@ def partition(trial, rng, node, seconds):
 def cut_clients(trial, rng, node, seconds):
     """The clients and the tool cannot reach the node."""
     pairs = [(node.host, network.TEST_HOST), (network.TEST_HOST, node.host)]
-    with trial.events.during(Effect.BUSY, [node]), impaired(trial, pairs, 'is_cut', True):
+    with trial.events.during(Effect.BUSY | Effect.UNREACHABLE, [node]), impaired(trial, pairs, 'is_cut', True):
         time.sleep(seconds)
 
 

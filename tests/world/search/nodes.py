@@ -78,6 +78,7 @@ class Node(harness.Node):
     def boot(self):
         """Does not wait until the process answers."""
         self.booted_at = time.monotonic()
+        self.has_found_dump = os.path.exists(f'{self.folder}/dump.rdb')  # A full synchronization leaves one too.
         with open(self.log_path, 'ab') as log:
             self.process = subprocess.Popen([self.binary, self.conf_path, *self.start_arguments], env=self.machine.environment,
                                             cwd=self.folder, stdin=subprocess.DEVNULL, stdout=log, stderr=log)
