@@ -371,11 +371,14 @@ void run_reconfig_script(struct shard *shard, const char *role, const struct add
                                      address_shown(to, s->announces_names), ports[1], NULL});
 }
 
-/* Disconnects the node's clients, so that they ask again which node is the primary. */
-static void send_clients_away(struct instance *instance, enum tag_kind last_kind) {
+/* After a handover the node saves its new role, or a restart would undo it. It also disconnects its
+ * clients, so that they ask again which node is the primary. */
+static void conclude_hand_over(struct instance *instance, enum tag_kind last_kind) {
     const struct shard *shard = instance->shard;
     const char *client = command_name(shard, "CLIENT");
     struct batch batch = {.count = 0};
+    batch_add(shard->sentinel, &batch, tag_of(shard, TAG_IGNORED),
+              (const char *const[]){command_name(shard, "CONFIG"), "REWRITE", NULL});
     batch_add(shard->sentinel, &batch, tag_of(shard, TAG_IGNORED),
               (const char *const[]){client, "KILL", "TYPE", "normal", NULL});
     batch_add(shard->sentinel, &batch, tag_of(shard, last_kind),
@@ -387,7 +390,7 @@ void unpause_again(struct instance *instance) {
     const struct shard *shard = instance->shard;
     if (instance->node.unpause_until_ms <= shard->sentinel->now_ms) return;
     if (!address_equal(&instance->address, shard_current_address(shard)))
-        send_clients_away(instance, TAG_IGNORED);
+        conclude_hand_over(instance, TAG_IGNORED);
     send_unpause(instance);
 }
 
@@ -397,7 +400,7 @@ static void clear_promoted(struct failover *failover) {
     uint64_t wire = failover->promoted->link->commands.number;
     if (failover->kill_wire == wire) return;
     failover->kill_wire = wire;
-    send_clients_away(failover->promoted, TAG_KILL);
+    conclude_hand_over(failover->promoted, TAG_KILL);
     send_info(failover->promoted); // Its reply leads to on_promoted again.
 }
 
@@ -417,7 +420,7 @@ void on_promoted(struct shard *shard) {
     event(shard->primary, LOG_LEVEL_WARNING, "+failover-state-reconf-slaves");
     run_reconfig_script(shard, "leader", &promoted->address);
     if (failover->way == WAY_COORDINATED) {
-        send_clients_away(shard->primary, TAG_IGNORED);
+        conclude_hand_over(shard->primary, TAG_IGNORED);
     } else if (is_reachable(shard->primary)) {
         send_role(shard->primary, &promoted->address, TAG_IGNORED);
     }

@@ -280,7 +280,8 @@ Test(sentinel_members, a_new_primary_is_named_after_it_has_disconnected_its_clie
     fixture.unanswered = "7001 CLIENT KILL";
     fixture_run(&fixture, 500);
     const char *sent = fixture_sent(&fixture);
-    cr_expect(has(sent, "7001 CLIENT KILL TYPE normal\n7001 CLIENT KILL TYPE pubsub\n"));
+    cr_expect(has(sent, "7001 CONFIG REWRITE\n7001 CLIENT KILL TYPE normal\n"
+                        "7001 CLIENT KILL TYPE pubsub\n"));
     cr_expect_not(has(sent, "7000 CLIENT KILL") || has(sent, "UNPAUSE"), "%s", sent);
     cr_expect(has(fixture_command(&fixture, "GET-MASTER-ADDR-BY-NAME m"), "7000"));
     fixture_run(&fixture, 500);

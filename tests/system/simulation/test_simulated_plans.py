@@ -18,3 +18,9 @@ def test_a_backup_leaves_out_a_replaced_primary_that_is_cut_off():
 def test_sentinels_keep_a_primary_whose_confirming_replica_is_cut_off():
     setup = Setup('sentinel', replicas=2, timeout_s=1, options={**OPTIONS, 'min-replicas-to-ack': 2})
     trial.assert_passes(Plan(1, setup, [[{'at': 0.5, 'do': 'isolate', 'node': 'replica', 'seconds': 7, 'direction': 'both'}]]))
+
+
+def test_the_former_primary_of_a_coordinated_failover_restarts_as_a_replica():
+    setup = Setup('sentinel', replicas=1, timeout_s=3, options={**OPTIONS, 'appendonly': 'yes', 'appendfsync': 'always'})
+    trial.assert_passes(Plan(1, setup, [[{'at': 0.5, 'do': 'sentinel_failover', 'node': 'sentinel', 'mode': 'COORDINATED'}],
+                                        [{'at': 0.5, 'do': 'kill', 'node': 'replica', 'seconds': 0.01}]]))
