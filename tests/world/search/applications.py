@@ -1,5 +1,6 @@
 """Clients that use the server as applications do. Each knows what must hold for its own keys."""
 import contextlib
+import math
 import time
 import types
 
@@ -11,12 +12,16 @@ from world.search.catalog import arguments, data_node, step
 from world.search.clients import Route
 from world.search.events import Effect, Violation
 from world.search.loads import paced
-from world.search.nodes import NO_ANSWER
+from world.search.nodes import NO_ANSWER, PATIENCE_S
+from world.search.operations import wait_until
 from world.search.survey import survey
 
 FEATURES = ('field expiry', 'field persist', 'newer streams', 'arrays', 'vector sets', 'JSON and sketches', 'time series')
 DAY_S = 86400
 CLOCK_ERROR_S = 3600  # More than all steps of the clocks together, and than a round.
+# A command that blocks, and one that serves it.
+BLOCKING = {'BLPOP': ('BLPOP KEY 0', 'RPUSH KEY 1'), 'BZPOPMIN': ('BZPOPMIN KEY 0', 'ZADD KEY 1 member'),
+            'XREAD': ('XREAD BLOCK 0 STREAMS KEY 0', 'XADD KEY * field 1')}
 
 
 def may_lose(trial, tag):
@@ -71,6 +76,38 @@ def consume_queue(trial, rng, seconds, count):
                 sent.append(b'%d' % number)
     trial.join(consumers)
     trial.round.checks.append(check)
+
+
+@step('application', arguments(command=list(BLOCKING)), weight=1.5)
+def await_signal(trial, rng, seconds, command):
+    """A client blocks without a timeout. After the round it must get an element, whichever node has the key by then."""
+    def listen():
+        with Route(trial, rng) as route:
+            for _ in paced(rng, math.inf, 0.2):
+                try:
+                    return route.request([with_key(BLOCKING[command][0])], follows_ask=False)
+                except NO_ANSWER:
+                    route.close()
+
+    def is_served():
+        """Each call adds an element, since a connection that the client has lost can take one."""
+        trial.deployment.shard_of[tag][0].call(*with_key(BLOCKING[command][1]))
+        listener.join(1)
+        return not listener.is_alive()
+
+    def check():
+        if not wait_until(is_served, PATIENCE_S * 2 / 3):  # Keepalive needs most of that to detect a lost connection.
+            raise Violation('a blocked client is neither served nor redirected', f'{command} {key}')
+        trial.deployment.shard_of[tag][0].call('DEL', key)
+
+    def with_key(line):
+        return [key if word == 'KEY' else word for word in line.split()]
+
+    tag = rng.choice(trial.round.focus)
+    key = tag + b'signal:%d' % next(trial.numbers)
+    listener = trial.spawn(listen)
+    trial.round.checks.append(check)
+    time.sleep(seconds)
 
 
 @step('application', needs=lambda setup: setup.replicas > 0)
