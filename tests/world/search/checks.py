@@ -226,8 +226,16 @@ class Checks:
                     yield Violation(f'a failover {cause}', f'{replica} took over')
 
 
+def write_durably(shard, tag):
+    """Returns whether WAITAOF has found the write on the disks of all nodes of the shard."""
+    with shard[0].connect() as connection:
+        connection.call('SET', tag + b'last', 1)
+        local, replicas = connection.call('WAITAOF', 1, len(shard) - 1, 5000)
+    return local == 1 and replicas >= len(shard) - 1
+
+
 def check_restart_of_all(trial, way):
-    """At rest, the files have all that is in memory."""
+    """At rest, the files have all that is in memory. A power cut directly follows a write that WAITAOF has confirmed."""
     deployment = trial.deployment
     primaries = [shard[0] for shard in deployment.shards]
     replicas = [node for node in deployment.members if node not in primaries]
@@ -241,6 +249,9 @@ def check_restart_of_all(trial, way):
         return {name: value for shard in deployment.shards for name, value in contents.read(shard[0]).items()
                 if name[0] == 'library' or b'cache:' not in name[1]}
 
+    tag = trial.round.focus[0]
+    if way == 'power' and not write_durably(deployment.shard_of[tag], tag):
+        raise Violation('WAITAOF confirms nothing at rest', deployment.describe())
     before = read_all()
     trial.restart_all(deployment.sentinels + replicas + primaries, way)
     deployment.settle()
