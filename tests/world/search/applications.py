@@ -217,7 +217,7 @@ def search_indexes(trial, rng, seconds):
             for node in trial.deployment.members:
                 assert node.call('DEBUG', 'VERIFY-INDEXES') == b'OK'
             with trial.deployment.shard_of[trial.round.focus[0]][0].connect() as connection:
-                indexes.assert_all_hashes_are_found(connection, 0, data)
+                indexes.assert_all_hashes_are_found(connection, trial.setup.database, data)
         except AssertionError as error:
             raise Violation('an index differs from the keys', str(error)) from None
 

@@ -29,7 +29,8 @@ class Route:
     """A connection that stays with a node while that one answers, and follows redirections, as client libraries do."""
 
     def __init__(self, trial, rng, timeout_s=PATIENCE_S, session=(), is_forwarded=False, is_watched=False):
-        self.trial, self.rng, self.timeout_s, self.session, self.is_watched = trial, rng, timeout_s, list(session), is_watched
+        self.trial, self.rng, self.timeout_s, self.is_watched = trial, rng, timeout_s, is_watched
+        self.session = [['SELECT', trial.setup.database]] * bool(trial.setup.database) + list(session)
         self.port = FORWARDING_PORT if is_forwarded else PORT
         self.connection = self.node = None
 

@@ -64,7 +64,12 @@ class Node(harness.Node):
         return f'{self.host.address}:{PORT}'
 
     def connect(self, timeout=PATIENCE_S):
-        return Connection(PORT, path=self.socket_path, timeout=timeout)
+        with contextlib.ExitStack() as stack:
+            connection = stack.enter_context(Connection(PORT, path=self.socket_path, timeout=timeout))
+            if self.trial.setup.database and not self.is_sentinel:
+                connection.call('SELECT', self.trial.setup.database)
+            stack.pop_all()
+        return connection
 
     def call(self, *words, timeout=PATIENCE_S):
         with self.connect(timeout) as connection:

@@ -230,6 +230,7 @@ def move_keys(trial, rng, target, batches, pause_s):
         with source.connect() as giver, target.connect() as taker:
             taker.call('CLUSTER', 'SETSLOT', slot, 'IMPORTING', ids[source])
             giver.call('CLUSTER', 'SETSLOT', slot, 'MIGRATING', ids[target])
+            giver.call('SELECT', database)
             for _ in range(batches):
                 if not (keys := giver.call('CLUSTER', 'GETKEYSINSLOT', slot, 10)) and database + 1 < trial.setup.database_count:
                     database += 1

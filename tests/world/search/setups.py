@@ -45,6 +45,7 @@ class Setup:
     timeout_s: float = 2  # cluster-node-timeout, or down-after-milliseconds.
     spare: str = ''  # One more node, which starts 'outside' the cluster or as an 'empty primary'.
     memory_limit: int = 0  # Of each machine.
+    uses_last_database: bool = False  # The clients use it instead of the first one.
     options: dict = dataclasses.field(default_factory=dict)  # Of the configuration files.
     later_options: dict = dataclasses.field(default_factory=dict)  # Set once the deployment runs; for good.
 
@@ -59,6 +60,11 @@ class Setup:
     def database_count(self):
         """Those that the clients use."""
         return self.option('cluster-databases', 1) if self.kind == 'cluster' else 2
+
+    @property
+    def database(self):
+        """The one that each connection selects."""
+        return self.database_count - 1 if self.uses_last_database else 0
 
     @property
     def is_sharing(self):
@@ -124,5 +130,6 @@ def draw_setup(rng):
             options['maxmemory'] = setup.later_options['maxmemory'] * rng.choice([2, 2, 3, 4]) // 4
     elif rng.random() < 0.1:
         setup.memory_limit = 96 * MB
+    setup.uses_last_database = setup.database_count > 1 and rng.random() < 0.5
     setup.options = {name: value for name, value in options.items() if name in survey().options}
     return setup

@@ -157,9 +157,10 @@ class Trial:
         for tag in self.deployment.tags:
             if self.transfer_counts[tag] is None:
                 primary = self.deployment.shard_of[tag][0]
+                other_database = self.setup.database_count - 1 - self.setup.database
                 with primary.connect() as connection:
                     connection.call_all([*bank.opening(tag), *replacing(contents.untouched_keys(tag)),
-                                         ['SELECT', self.setup.database_count - 1], *replacing(other_types(tag))])
+                                         ['SELECT', other_database], *replacing(other_types(tag))])
                 self.transfer_counts[tag], self.filled_at[tag] = 0, time.monotonic()
                 self.untouched[tag] = contents.read(primary, tag + b'untouched:*')
         for primary, *replicas in self.deployment.shards:
