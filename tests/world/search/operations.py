@@ -48,14 +48,22 @@ def save(trial, rng, node, command):
         node.saved_at = began
 
 
-@step('operation', arguments(node=data_node, is_rewritten=[False, True]), weight=2)
-def switch_aof(trial, rng, node, is_rewritten):
-    """Without `is_rewritten`, the configuration file keeps the former value."""
+@step('operation', arguments(node=data_node, is_rewritten=[False, True], times=[1, 1, 2, 3]), weight=2)
+def switch_aof(trial, rng, node, is_rewritten, times=1):
+    """Without `is_rewritten`, the configuration file keeps the former value. A further switch can meet the first rewrite."""
+    def check():
+        option, state = node.call('CONFIG', 'GET', 'appendonly')[1], node.info('persistence')['aof_enabled']
+        if (option == b'yes') != (state == '1'):
+            raise Violation('the append-only file does not follow its option', f'{node}: {option}, and aof_enabled:{state}')
+
+    trial.round.checks.append(check)
     with trial.events.during(Effect.FILES, [node]):
-        if reply := order(trial, node, 'CONFIG', 'GET', 'appendonly'):
-            node.has_aof = False
-            if order(trial, node, 'CONFIG', 'SET', 'appendonly', 'no' if reply[1] == b'yes' else 'yes') and is_rewritten:
-                order(trial, node, 'CONFIG', 'REWRITE')
+        for number in range(times):
+            time.sleep(rng.choice([0, 0.01, 0.1]) if number else 0)
+            if reply := order(trial, node, 'CONFIG', 'GET', 'appendonly'):
+                node.has_aof = False
+                if order(trial, node, 'CONFIG', 'SET', 'appendonly', 'no' if reply[1] == b'yes' else 'yes') and is_rewritten:
+                    order(trial, node, 'CONFIG', 'REWRITE')
 
 
 @step('operation', arguments(node=data_node))
