@@ -26,6 +26,7 @@ EVERYSEC_S = 2.5  # What a power cut may lose with `appendfsync everysec` on a h
 FIELDS = re.compile(rb'^(role|master_host|master_link_status|master_replid|master_repl_offset|aof_enabled|aof_rewrite_in_progress'
                     rb'|aof_rewrite_scheduled|aof_last_write_status|aof_last_bgrewrite_status):(\S*)', re.M)
 LAST_WORDS = re.compile(r'assert|panic|signal', re.I)
+CRASH_LINES = 50
 
 # `primary` is the node that it follows, or None.
 Sample = collections.namedtuple('Sample', 'asked answered is_primary primary is_linked history offset')
@@ -134,6 +135,12 @@ class Node(harness.Node):
         elif is_idle and info['aof_last_write_status'] == info['aof_last_bgrewrite_status'] == 'ok':
             self.has_aof = not self.trial.events.select(Effect.FILES, [self], first=asked)
 
+    def crash_lines(self):
+        """The log from shortly before its crash report, which has hundreds of lines. Without a report, the end of the log."""
+        lines = self.log_text().splitlines() or ['']
+        start = next((index for index, line in enumerate(lines) if 'CRASH REPORT START' in line), None)
+        return lines[-CRASH_LINES:] if start is None else lines[max(start - 3, 0):]
+
     def check_exit(self, is_expected):
         """A server may exit with an error if its disk fails, but it may never crash."""
         status = self.process.returncode
@@ -142,10 +149,11 @@ class Node(harness.Node):
         has_bad_disk = self.trial.events.select(Effect.DISK_FAILS, [self], first=self.booted_at)
         if status == 0 and is_expected or status > 0 and has_bad_disk:
             return
-        lines = self.log_tail(150 if status < 0 else 1).splitlines() or ['']
+        lines = self.crash_lines() if status < 0 else self.log_tail(1).splitlines() or ['']
         line = next((line for line in lines if LAST_WORDS.search(line)), lines[-1])
         cause = generalized(re.sub(r'^\d+:\w .*?\d\.\d{3} \S ', '', line))
-        raise Violation(f'{"crash" if status < 0 else "exit"}: {cause}', f'{self} ended with {status}:\n{self.log_tail(25)}')
+        detail = '\n'.join(lines[:CRASH_LINES]) if status < 0 else self.log_tail(25)
+        raise Violation(f'{"crash" if status < 0 else "exit"}: {cause}', f'{self} ended with {status}:\n{detail}')
 
     def restart_after_exit(self):
         with self.lock, self.trial.events.during(Effect.CRASH, [self]) as event:
