@@ -171,6 +171,15 @@ def cut_link(trial, rng, node, target, seconds):
             time.sleep(seconds)
 
 
+@step('fault', arguments(node=['replica'], seconds=long_duration),
+      needs=lambda setup: not is_cluster(setup) and setup.replicas > 1, weight=10)
+def starve_replica(trial, rng, node, seconds):
+    """One replica falls behind, but stays eligible. Only replication uses this link, so the primary has no fault."""
+    with trial.events.during(Effect.DEAF, [node]), \
+            impaired(trial, links_between([node], [trial.round.cast['primary']]), 'is_cut', True):
+        time.sleep(seconds)
+
+
 @step('fault', arguments(node=data_node, seconds=duration), needs=lambda setup: setup.kind != 'standalone', weight=1.5)
 def partition(trial, rng, node, seconds):
     """Two sides, of which the node's is about a third."""
