@@ -14,7 +14,8 @@ def path():
     """Sanitizer builds and releases have no library, so it can come from another build than the programs."""
     if 'DUNLIN_WORLD_LIBRARY' in os.environ:
         return os.environ['DUNLIN_WORLD_LIBRARY']
-    candidates = [ROOT / folder / FILE for folder in (os.environ.get('DUNLIN_BUILD', 'build-test'), 'build-test', 'build')]
+    folders = os.environ.get('DUNLIN_BUILD', 'build-test'), 'build-test', 'build-world', 'build'
+    candidates = [ROOT / folder / FILE for folder in folders]
     for candidate in candidates:
         if candidate.exists():
             return str(candidate)

@@ -192,6 +192,8 @@ def partition(trial, rng, node, seconds):
 def cut_clients(trial, rng, node, seconds):
     """The clients and the tool cannot reach the node."""
     pairs = [(node.host, network.TEST_HOST), (network.TEST_HOST, node.host)]
+    # Otherwise TCP could deliver an abandoned request in the next round.
+    trial.round.repairs.append(lambda: network.reset_connections(node.host, network.TEST_HOST))
     with trial.events.during(Effect.BUSY | Effect.UNREACHABLE, [node]), impaired(trial, pairs, 'is_cut', True):
         time.sleep(seconds)
 
