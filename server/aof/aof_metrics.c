@@ -1,6 +1,7 @@
 /* What INFO tells about the append-only file. */
 #include "server/aof/aof_internal.h"
 #include "server/base/clock.h"
+#include "server/base/minmax.h"
 
 struct aof_sample {
     bool is_on;
@@ -27,7 +28,7 @@ static void read_aof(void *state, struct metric_samples *out) {
     const struct aof *aof = state;
     struct aof_sample *sample = metric_samples_add(out, NULL);
     bool is_rewriting = atomic_load(&aof->is_rewriting);
-    uint64_t passed_ms = clock_monotonic_ms() - atomic_load(&aof->rewrite_began_ms);
+    uint64_t passed_ms = sub_or_zero(clock_monotonic_ms(), atomic_load(&aof->rewrite_began_ms));
     *sample = (struct aof_sample){
         .is_on = aof_is_on(aof),
         .is_rewriting = is_rewriting,

@@ -10,6 +10,7 @@
 #include "server/base/lock_order.h"
 #include "server/base/log.h"
 #include "server/base/mem.h"
+#include "server/base/minmax.h"
 #include "server/base/number.h"
 #include "server/command/command_words.h"
 #include "server/snapshot/skipped_keys.h"
@@ -130,7 +131,8 @@ double snapshot_loaded_percent(const struct snapshotter *snapshotter) {
 
 /* Estimated from the speed so far. */
 uint64_t snapshot_loading_seconds_left(const struct snapshotter *snapshotter) {
-    uint64_t passed_ms = clock_monotonic_ms() - atomic_load(&snapshotter->loading_began_ms);
+    uint64_t passed_ms =
+        sub_or_zero(clock_monotonic_ms(), atomic_load(&snapshotter->loading_began_ms));
     double percent = snapshot_loaded_percent(snapshotter);
     if (passed_ms < 1000 || percent <= 0) return 1;
     return (uint64_t)((double)passed_ms / 1000 * (100 - percent) / percent);

@@ -13,6 +13,7 @@
 #include "server/base/clock.h"
 #include "server/base/ledger.h"
 #include "server/base/log.h"
+#include "server/base/minmax.h"
 #include "server/base/page_cache.h"
 #include "server/base/pressure/pressure.h"
 #include "server/replication/primary/primary_internal.h"
@@ -480,11 +481,11 @@ static void tick_posted(struct session *session, void *arg) {
     if (replica->state == REPLICA_WAITING || replica->state == REPLICA_SAVING)
         buffer_append_u8(&replica->head, '\n');
     bool is_silent = replica->state == REPLICA_ONLINE && replica_can(replica, CAPA_PSYNC) &&
-                     now_ms - replica->ack.heard_ms > timeout_ms;
+                     sub_or_zero(now_ms, replica->ack.heard_ms) > timeout_ms;
     // While its channel is at work, a main link has no timeout of its own.
     bool is_alone = replica->state == REPLICA_AWAITING && replica->pair.state != PAIR_JOINED;
     bool is_stuck = (replica->state == REPLICA_RECEIVING || is_alone) &&
-                    now_ms - replica->sync.progress_ms > timeout_ms;
+                    sub_or_zero(now_ms, replica->sync.progress_ms) > timeout_ms;
     if (is_silent || is_stuck) {
         log_warning("Disconnecting timedout replica (%s sync): %s",
                     is_silent ? "streaming" : "full", replica_name(replica).text);

@@ -4,6 +4,7 @@
 
 #include "server/base/clock.h"
 #include "server/base/log.h"
+#include "server/base/minmax.h"
 #include "server/dispatch/stats/slot_costs.h"
 #include "server/replication/primary/primary_internal.h"
 #include "server/waiting/session_host.h"
@@ -208,9 +209,9 @@ static uint32_t count_good(struct replication *replication, bool counts_readers)
     uint64_t lag_ms = replication->options->min_replicas_max_lag_s * SECOND_MS + SECOND_MS - 1;
     uint64_t now_ms = clock_monotonic_ms();
     uint32_t count = 0;
-    pthread_mutex_lock(&replication->lock);
+    pthread_mutex_lock(&replication->lock); // Another worker may note a later time before that.
     for (REPLICAS_EACH(replica, replication))
-        count += replica_has(replica, 0) && now_ms - replica->ack.heard_ms <= lag_ms &&
+        count += replica_has(replica, 0) && sub_or_zero(now_ms, replica->ack.heard_ms) <= lag_ms &&
                  (counts_readers || replica_can_take_over(replica));
     pthread_mutex_unlock(&replication->lock);
     return count;

@@ -245,3 +245,12 @@ def test_every_way_to_read_an_unconfirmed_write_waits(lab, workers):
     replica.resume()
     for reader in readers:
         assert not isinstance(reader.read(), ReplyError)
+
+
+def test_an_acknowledgement_that_overtakes_the_count_of_replicas_refuses_no_write(machine, lab):
+    """A thread that counts has read the clock, and stalls. Another one then notes a later acknowledgement."""
+    primary, _ = make_pair(lab, 4, {**OPTIONS, 'min-replicas-to-ack-timeout': 0, 'min-replicas-max-lag': 600})
+    machine.stall_threads(0.00002, 0.005)
+    with primary.connect() as client:
+        for number in range(3000):
+            assert client.call('SET', 'key', number) == b'OK'
