@@ -280,7 +280,11 @@ struct cluster *cluster_create(const struct cluster_create_options *options, cha
     // They belong to an earlier node.
     if (cluster->startup.is_new_node) moved_keys_forget(cluster->moved_keys);
     struct bus_node_view me;
+    struct bus_node_view primary;
     bus_node_view_at(cluster->bus, 0, &me);
+    if (me.has_primary &&
+        bus_node_find(cluster->bus, bytes_of(me.primary_id.text, NODE_ID_LENGTH), &primary))
+        replication_expect_primary(options->modules->replication, primary.ip, primary.tcp_port);
     cluster_lock(cluster);
     applied_view_update(cluster);
     cluster_unlock(cluster);
@@ -335,6 +339,7 @@ static void enter_phase(struct cluster *cluster, enum cluster_phase phase) {
 
 bool cluster_start(struct cluster *cluster, char *error, size_t cap) {
     if (!links_listen(cluster, error, cap)) return false;
+    replication_expect_primary(cluster->made_of.modules->replication, "", 0);
     departed_delete(cluster);
     cluster->migration->start(cluster->moves);
     sharing_start(cluster->sharing);

@@ -175,7 +175,10 @@ bool replication_is_held_up(const struct replication *replication);
  * `ip` is copied. Everything parked. */
 void replication_follow(struct replication *replication, const char *ip, uint16_t port,
                         bool full_resync);
-/* The same in a cluster, where the bus also chooses the transport. Another transport is a change. */
+/* Names the primary that a node of a cluster will follow after it has loaded its files. INFO and ROLE
+ * show it meanwhile. An empty `ip` ends that. Before the workers start, or with everything parked. */
+void replication_expect_primary(struct replication *replication, const char *ip, uint16_t port);
+/* replication_follow in a cluster, where the bus also chooses the transport. Another transport is a change. */
 void replication_follow_member(struct replication *replication, const char *ip, uint16_t port,
                                bool uses_tls, bool full_resync);
 

@@ -50,7 +50,16 @@ static const char *link_text(int state) {
 
 const struct replication_target *replication_shown_primary(const struct replication *replication) {
     if (atomic_load(&replication->is_replica)) return &replication->upstream->target;
-    return replication->options->target.host[0] != '\0' ? &replication->options->target : NULL;
+    const struct replication_target *next = replication->modules->cluster != NULL
+                                                ? &replication->upstream->expected
+                                                : &replication->options->target;
+    return next->host[0] != '\0' ? next : NULL;
+}
+
+void replication_expect_primary(struct replication *replication, const char *ip, uint16_t port) {
+    struct replication_target *expected = &replication->upstream->expected;
+    bytes_to_text(bytes_of_text(ip), expected->host, sizeof(expected->host));
+    expected->port = port;
 }
 
 void replication_command_role(struct command_context *context) {

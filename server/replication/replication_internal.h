@@ -398,7 +398,7 @@ void replication_command_failover(struct command_context *context);
 
 /* -- replication_info.c -- */
 
-/* The primary that INFO and ROLE name, or NULL. A server with `replicaof` is shown as a replica while it
+/* The primary that INFO and ROLE name, or NULL. A replica is shown as one while it
  * loads its files, although it follows only afterwards. */
 const struct replication_target *replication_shown_primary(const struct replication *replication);
 void replication_command_role(struct command_context *context);

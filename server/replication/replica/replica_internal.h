@@ -6,13 +6,14 @@
 
 /* What this node keeps about following a primary, across its links. */
 struct upstream {
-    struct replication_target target; /* Followed at present. Everything parked. */
-    bool member_uses_tls;             /* The cluster has chosen TLS for `target`. */
-    struct failback_plan failback;    /* All zero: none. */
-    uint64_t failback_end_ms;         /* 0: it has not begun. */
-    pthread_mutex_t deciding;         /* See replication_begin_decision. */
-    bool is_decided_primary;          /* Under that lock. */
-    void (*link_changed)(void *arg);  /* NULL: nobody needs these calls. */
+    struct replication_target target;   /* Followed at present. Everything parked. */
+    struct replication_target expected; /* See replication_expect_primary. */
+    bool member_uses_tls;               /* The cluster has chosen TLS for `target`. */
+    struct failback_plan failback;      /* All zero: none. */
+    uint64_t failback_end_ms;           /* 0: it has not begun. */
+    pthread_mutex_t deciding;           /* See replication_begin_decision. */
+    bool is_decided_primary;            /* Under that lock. */
+    void (*link_changed)(void *arg);    /* NULL: nobody needs these calls. */
     void *link_changed_arg;
     struct loader *loaders; /* Loads whose threads may still be running. Worker 0. */
 };

@@ -4,7 +4,7 @@ import time
 import pytest
 
 from harness import wait_for
-from resp import Closed, Connection, ReplyError
+from resp import Closed, Connection, ReplyError, slot_of
 
 
 def asks(node, *words):
@@ -181,3 +181,19 @@ def test_a_replica_does_not_call_itself_a_primary_while_it_loads(lab):
     assert node.info('persistence')['loading'] == '1'
     assert role == [b'slave', b'127.0.0.1', primary.port, b'connect', -1]
     assert (info['role'], info['master_port'], info['master_link_status']) == ('slave', str(primary.port), 'down')
+
+
+def test_a_replica_of_a_cluster_does_not_call_itself_a_primary_while_it_loads(lab):
+    cluster = lab.cluster(3, 1, {'save': '""', 'loading-wait': 0})
+    node = next(node for node in cluster.nodes if node.role() == 'slave')
+    primary = next(each for each in cluster.nodes if str(each.port) == node.info('replication')['master_port'])
+    tag = next(b'{%d}' % number for number in range(100) if cluster.owner_of(slot_of(b'%d' % number)) is primary)
+    primary.call('MSET', *(word for number in range(2000) for word in (tag + b'%d' % number, 1)))
+    primary.wait_replicated(node)
+    node.call('SAVE')
+    node.stop()
+    node.spawn(node.conf_path, '--key-load-delay', '2000')
+    wait_for(lambda: asks(node, 'PING'), 'it listens', every=0.005)
+    info = node.info('replication')
+    assert node.info('persistence')['loading'] == '1'
+    assert (info['role'], info['master_port']) == ('slave', str(primary.port))
