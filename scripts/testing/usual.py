@@ -27,7 +27,7 @@ REPEAT_JOBS = CORES + 1
 OTHER_PORTS = '16000-16999'
 NOT_DEEP = ('-m', 'not deep')
 REPLAY_PERIOD = '40'  # One simulated test in so many runs twice, and must have the same digest.
-SEARCH_SEEDS = (10, 12, 14, 16, 3, 6, 11, 26, 27, 29, 33, 35, 36, 37, 40, 42, 43, 45, 46, 48)
+SEARCH_SEEDS = (1, 25, 2, 6, 7, 13, 16, 24, 26, 27, 30, 32, 33, 34)  # The first two are replayed.
 # These run simulated, and on the real kernel too.
 FAILOVER_SAMPLE = 'test_a_replica_takes_over_with_every_acknowledged_write or test_a_manual_failover_loses_nothing'
 KEYS_SEED = 1  # Fixed, so that a change is not blamed for an older bug. scripts/check-deep uses fresh seeds.
