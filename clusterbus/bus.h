@@ -853,7 +853,7 @@ bool bus_has_log(const struct bus *bus);
 
 /* This node may be shown as the primary, but does not serve. A manual failover has proposed its
  * election; or it was elected, and waits for the old primary's lease to end or for the other
- * primaries to answer its ping; or it has paused for a manual failover, and has heard of its successor
+ * primaries to answer its ping; or it has paused for a manual failover, and knows of its successor
  * before the log has shown it. This ends in a bounded time. */
 bool bus_is_changing_primary(const struct bus *bus);
 

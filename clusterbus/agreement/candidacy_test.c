@@ -413,7 +413,7 @@ Test(candidacy, a_takeover_that_was_deferred_during_a_manual_failover_runs_after
 }
 
 /* d reports that it leads the shard, from an entry that this node's log has yet to get. */
-static void hear_of_successor(struct fixture *f) {
+static void learn_of_successor(struct fixture *f) {
     uint8_t
         extensions[WIRE_EXTENSION_SIZE(WIRE_LOG_STATUS_LEN) + WIRE_EXTENSION_SIZE(NODE_ID_LENGTH)];
     struct wire_log_status status = fixture_log_status('d');
@@ -432,14 +432,14 @@ static void hear_of_successor(struct fixture *f) {
     cr_assert(bus_awaits_successor(f->bus));
 }
 
-Test(candidacy, requests_wait_on_a_paused_primary_that_hears_of_its_successor_before_the_log) {
+Test(candidacy, requests_wait_on_a_paused_primary_that_learns_of_its_successor_before_the_log) {
     struct fixture f;
     struct wire_header header;
     fixture_start_with_log(&f, 'a');
     fixture_header(&f, 'd', WIRE_MFSTART, &header);
     fixture_receive(&f, BUS_LINK_NONE, &header, BYTES_LITERAL(""));
-    cr_assert(!bus_is_changing_primary(f.bus), "reads go on during the pause");
-    hear_of_successor(&f);
+    cr_assert(!bus_is_changing_primary(f.bus), "reads continue during the pause");
+    learn_of_successor(&f);
     cr_assert(bus_is_changing_primary(f.bus));
     fixture_commit(&f, TOPOLOGY_ELECT, 'd', 'd', false);
     cr_assert(!bus_is_changing_primary(f.bus));
@@ -449,7 +449,7 @@ Test(candidacy, requests_wait_on_a_paused_primary_that_hears_of_its_successor_be
 Test(candidacy, requests_do_not_wait_on_a_primary_that_was_replaced_without_a_pause) {
     struct fixture f;
     fixture_start_with_log(&f, 'a');
-    hear_of_successor(&f);
+    learn_of_successor(&f);
     cr_assert(!bus_is_changing_primary(f.bus), "nothing bounds the time until its log catches up");
     fixture_end(&f);
 }
