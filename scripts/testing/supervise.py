@@ -2,7 +2,7 @@
 
 Runs a command the same way however the caller was started, and outlives everything that the command starts. The status
 is the command's; it is 1 if the command ran for more than SECONDS or left a process behind. Such processes are killed.
-With --background the command gets only the CPU time that others leave.
+With --background the command runs at a lower priority.
 """
 import contextlib
 import ctypes
@@ -15,7 +15,7 @@ import time
 PR_SET_PDEATHSIG = 1
 PR_SET_CHILD_SUBREAPER = 36
 GRACE_S = 5  # For processes that have been told to end.
-LOWEST_PRIORITY = 19
+BACKGROUND_NICENESS = 3  # Half of a usual share. At the lowest priority, a busy machine would keep it beyond its time limit.
 
 
 def reset_inherited_state() -> None:
@@ -27,10 +27,10 @@ def reset_inherited_state() -> None:
 
 
 def lower_priority() -> None:
-    os.nice(LOWEST_PRIORITY)
+    os.nice(BACKGROUND_NICENESS)
     # Where the kernel shares the CPU among sessions, the session's own nice value decides.
     with contextlib.suppress(OSError), open('/proc/self/autogroup', 'w') as group:
-        group.write(str(LOWEST_PRIORITY))
+        group.write(str(BACKGROUND_NICENESS))
 
 
 def descendants() -> dict[int, str]:
