@@ -417,6 +417,7 @@ void cluster_destroy(struct cluster *cluster) {
     if (cluster->loop != NULL) {
         loop_timer_destroy(cluster->io.timer);
         loop_timer_destroy(cluster->io.early_timer);
+        loop_timer_destroy(cluster->io.stalls.release_timer);
         names_deinit(cluster);
         links_deinit(cluster);
         loop_destroy(cluster->loop);

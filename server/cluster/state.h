@@ -119,8 +119,10 @@ struct cluster_view {
 
 /* See stalls.c. Other threads write the atomics. */
 struct stall_watch {
-    _Atomic uint32_t unanswered;       /* Workers that have not run the last probe. */
-    _Atomic bool is_excused;           /* A worker has stopped the world and waits for the bus. */
+    struct loop_timer
+        *release_timer;          /* Ends the deferral of writes. NULL before the first stall. */
+    _Atomic uint32_t unanswered; /* Workers that have not run the last probe. */
+    _Atomic bool is_excused;     /* A worker has stopped the world and waits for the bus. */
     _Atomic uint64_t excused_until_ms; /* See stopping.c. */
     uint64_t progress_ms;              /* The last probe, or later progress in a stopped world. */
     uint64_t stopped_world_progress;

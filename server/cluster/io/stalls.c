@@ -85,6 +85,19 @@ static void hold_writes(struct cluster *cluster, bool is_held) {
     if (!is_held) session_host_wake(modules->host, WAKE(WAIT_PAUSE));
 }
 
+static void release_writes(void *cluster) {
+    hold_writes(cluster, false);
+}
+
+/* A forced failover may have replaced this node even during a short stall. So the bus first reads the
+ * messages that have arrived meanwhile. */
+static void release_writes_soon(struct cluster *cluster) {
+    struct stall_watch *watch = &cluster->io.stalls;
+    if (watch->release_timer == NULL)
+        watch->release_timer = loop_timer_create(cluster->loop, release_writes, cluster);
+    loop_timer_start(watch->release_timer, POLL_MS, 0);
+}
+
 void stalls_wait(struct cluster *cluster) {
     const struct stall_watch *watch = &cluster->io.stalls;
     if (!is_stalled(cluster)) return;
@@ -107,5 +120,5 @@ void stalls_wait(struct cluster *cluster) {
         }
         nanosleep(&(struct timespec){.tv_nsec = POLL_MS * 1000000L}, NULL);
     } while (is_stalled(cluster));
-    if (can_be_replaced) hold_writes(cluster, false);
+    if (can_be_replaced) release_writes_soon(cluster);
 }

@@ -24,3 +24,11 @@ def test_the_former_primary_of_a_coordinated_failover_restarts_as_a_replica():
     setup = Setup('sentinel', replicas=1, timeout_s=3, options={**OPTIONS, 'appendonly': 'yes', 'appendfsync': 'always'})
     trial.assert_passes(Plan(1, setup, [[{'at': 0.5, 'do': 'sentinel_failover', 'node': 'sentinel', 'mode': 'COORDINATED'}],
                                         [{'at': 0.5, 'do': 'kill', 'node': 'replica', 'seconds': 0.01}]]))
+
+
+@pytest.mark.parametrize('seed', [1, 2, 3])
+def test_writes_that_waited_behind_a_slow_request_are_not_acknowledged_after_a_forced_failover(seed):
+    slow = {'at': 0.5, 'do': 'slow_request', 'node': 'primary', 'seconds': 2.5, 'form': 'transaction with UNWATCH',
+            'is_write': False}
+    trial.assert_passes(Plan(seed, Setup('cluster', shards=3, replicas=1, timeout_s=5, options={**OPTIONS, 'worker-threads': 1}),
+                             [[slow, {'at': 1, 'do': 'cluster_failover', 'node': 'replica', 'mode': 'FORCE'}]]))

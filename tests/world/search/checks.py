@@ -175,7 +175,7 @@ class Checks:
                 continue
             if not self.events.select(CAUSES.get(code, Effect.NONE), last=ended):
                 text = generalized(str(error).partition(' script:')[0]) if code != 'closed' else 'a closed connection'
-                text += ' (during a slot move)' * bool(code == 'OOM' and self.events.select(Effect.MOVES, None, began, ended))
+                text += ' (during a slot move)' * bool(code == 'OOM' and self.events.select(Effect.MOVES, None, began - 1, ended))
                 yield Violation(f'error without a cause: {text}', f'{node} at {ended - self.trial.began:.3f}: {error!r}')
 
     def waits(self):
