@@ -16,6 +16,7 @@ from world.search.tool import LIMIT_S
 # 'plan' and 'simulate' are dry runs. 'interrupted' kills the tool, and runs it again when the faults have ended.
 WAYS = ['run'] * 9 + ['plan', 'plan', 'simulate', 'interrupted', 'interrupted']
 DRY_OPTIONS = {'plan': '--plan', 'simulate': '--cluster-simulate'}
+FEW_SLOTS = 200
 ANSWER_S = 0.2  # A node that takes longer may have changed since the verb's end.
 
 # `is_done` is asked after an exit with 0. `is_valid` says that the verb must succeed if nothing else happens.
@@ -115,8 +116,11 @@ def moves(trial):
 
 def is_too_costly(trial, node=None):
     """Thousands of slots take a minute of real time to move key by key."""
-    return trial.events.select(Effect.MOVES_KEYS) and (
-        node is None or any(node in shard for shard in trial.round.shard_of.values()))
+    if not trial.events.select(Effect.MOVES_KEYS):
+        return False
+    with contextlib.suppress(*NO_ANSWER):
+        return node is None or slot_count(trial, node) > FEW_SLOTS
+    return True
 
 
 @verb_step(has_shards, 3, node=['primary'], target=['other primary'], count=[4, 8, 40], is_by_keys=[False, False, True])
