@@ -37,7 +37,7 @@ jobs:
       - run: apt-get update -q && apt-get install -q -y git && git config --global --add safe.directory "$GITHUB_WORKSPACE"
       - uses: actions/checkout@v5
       - run: DUNLIN_SEED=$GITHUB_RUN_ID scripts/test system
-      - run: scripts/check-deep search
+      - run: scripts/check-deep fault-search
         if: ${{ !cancelled() }}
       - uses: actions/upload-artifact@v6
         if: failure()

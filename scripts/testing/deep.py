@@ -426,4 +426,4 @@ STAGES: dict[str, Callable[[Stage], None]] = {
     'system': system, 'forwarding': forwarding, 'tls': tls, 'compression': compression, 'tsan': tsan,
     'packages': packages, 'systemd': systemd, 'monitoring': monitoring, 'kubernetes': kubernetes, 'peers': peers, 'arm': arm,
     'portable': portable, 'debian13': debian13, 'clang': clang, 'metadata-log': metadata_log, 'routine': routine,
-    'speed': speed, 'coverage': coverage, 'search': search}
+    'speed': speed, 'coverage': coverage, 'fault-search': search}

@@ -162,9 +162,10 @@ def test_area(area: str, stage: Stage) -> None:
 
 STAGES: dict[str, Callable[[Stage], None]] = {
     'build': build, 'unit': unit, 'together': together, 'keys': keys, 'tls': tls, 'ring': ring, 'system': system,
-    'kernel': kernel, 'search': search, 'lint': lint, 'tidy': tidy, 'sim': sim, 'model': model, 'quick': quick}
+    'kernel': kernel, 'fault-search': search, 'lint': lint, 'tidy': tidy, 'sim': sim, 'model': model, 'quick': quick}
 # These only compute, and no verdict of theirs depends on time. They run beside the others, at a lower priority.
 BACKGROUND = ('lint', 'tidy', 'sim', 'model')
 # These run one after the other beside the system tests, on ports of their own.
-BESIDE_SYSTEM = ('kernel', 'together', 'keys', 'search')
+BESIDE_SYSTEM = ('kernel', 'together', 'keys', 'fault-search')
 AREAS: dict[str, Callable[[Stage], None]] = {name: functools.partial(test_area, name) for name in areas.NAMES}
+assert not STAGES.keys() & AREAS.keys(), 'scripts/test takes both as arguments'
