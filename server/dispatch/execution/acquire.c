@@ -174,11 +174,23 @@ static bool may_read_shared(struct dispatch_worker *worker, uint32_t db, const s
     return !serial_order_is_in_doubt(worker);
 }
 
+/* For so few keys, sorting and prefetching cost more than they save. False: nothing is locked. */
+static bool try_few_keys(struct dispatch_worker *worker, const struct plan *plan) {
+    enum { KEYS_MAX = 3 };
+    if (plan->lock_count == 0 || plan->lock_count > KEYS_MAX) return false;
+    uint32_t i = 0;
+    while (i < plan->lock_count && guard_try_slot(worker, plan->keys[i].slot))
+        i++;
+    if (i < plan->lock_count) guard_unlock_slots(worker, false);
+    return i == plan->lock_count;
+}
+
 /* Cache misses that need no lock come first, so that other workers don't wait for them. */
 static enum lock_result lock_keys(struct dispatch_worker *worker, struct session *session,
                                   const struct plan *plan) {
     struct databases *databases = worker->dispatcher->databases;
     bool shares = may_share(session, plan) && plan->key_count > 1;
+    if (!shares && try_few_keys(worker, plan)) return LOCKS_TAKEN;
     databases_prefetch_buckets(databases, session->db, plan->keys, plan->lock_count, shares);
     if (shares) {
         enum lock_result result = guard_share_keys(worker, session, plan);
