@@ -38,6 +38,13 @@ static uint64_t size_of(uint64_t entry) {
     return entry & ((1u << SIZE_BITS) - 1);
 }
 
+/* The smallest number of bytes with the entry's size. 0 for a free entry. */
+static uint64_t bytes_of_entry(uint64_t entry) {
+    if (entry == 0) return 0;
+    uint64_t mantissa = 1u << FRACTION_BITS | (entry & ((1u << FRACTION_BITS) - 1));
+    return mantissa << ((size_of(entry) >> FRACTION_BITS) - FRACTION_BITS);
+}
+
 static _Atomic uint64_t *set_of(struct databases *databases, uint64_t locator) {
     uint64_t set_index = (locator * UINT64_C(0x9e3779b97f4a7c15) >> 40) % SET_COUNT;
     return &databases->large_keys[set_index * SET_ENTRIES];
@@ -68,26 +75,23 @@ void large_keys_offer(struct databases *databases, uint64_t locator, uint64_t by
     offer(databases, locator, bytes, true);
 }
 
-static bool has_entry(struct databases *databases, uint64_t locator) {
+/* 0: the locator has none. */
+static uint64_t find_entry(struct databases *databases, uint64_t locator) {
     _Atomic uint64_t *set = set_of(databases, locator);
     for (unsigned i = 0; i < SET_ENTRIES; i++) {
         uint64_t entry = atomic_load_explicit(&set[i], memory_order_relaxed);
-        if (entry != 0 && entry >> SIZE_BITS == locator) return true;
+        if (entry != 0 && entry >> SIZE_BITS == locator) return entry;
     }
-    return false;
+    return 0;
 }
 
-void large_keys_correct(struct databases *databases, const struct key *key) {
-    uint64_t locator = large_keys_locator(key->slot, key->order);
-    if (!has_entry(databases, locator)) return;
-    uint64_t largest = 0;
+static bool is_name_in_use(struct databases *databases, const struct key *key) {
     DATABASES_EACH (databases, db) {
-        if (databases_slot_count(databases, db, key->slot) == 0) continue;
-        const struct record *record =
-            keyspace_find(databases_keyspace(databases, db, key->slot), key);
-        if (record != NULL) largest = max_u64(largest, key_memory_used(databases, record));
+        if (databases_slot_count(databases, db, key->slot) > 0 &&
+            keyspace_find(databases_keyspace(databases, db, key->slot), key) != NULL)
+            return true;
     }
-    large_keys_offer(databases, locator, largest);
+    return false;
 }
 
 void large_keys_note(struct databases *databases, const struct key *key,
@@ -95,6 +99,15 @@ void large_keys_note(struct databases *databases, const struct key *key,
     size_t bytes = key_memory_used(databases, record);
     if (bytes >= LARGE_KEY_MIN_BYTES)
         offer(databases, large_keys_locator(key->slot, key->order), bytes, false);
+}
+
+void large_keys_rename(struct databases *databases, const struct key *source,
+                       const struct key *target, const struct record *record) {
+    uint64_t locator = large_keys_locator(source->slot, source->order);
+    uint64_t entry = find_entry(databases, locator);
+    if (entry == 0) return large_keys_note(databases, target, record);
+    if (!is_name_in_use(databases, source)) large_keys_offer(databases, locator, 0);
+    offer(databases, large_keys_locator(target->slot, target->order), bytes_of_entry(entry), false);
 }
 
 void large_keys_clear(struct databases *databases) {

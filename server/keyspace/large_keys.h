@@ -29,8 +29,11 @@ void large_keys_offer(struct databases *databases, uint64_t locator, uint64_t by
 void large_keys_note(struct databases *databases, const struct key *key,
                      const struct record *record);
 
-/* If the name has an entry, measures its keys in all databases again. Their slot is locked. */
-void large_keys_correct(struct databases *databases, const struct key *key);
+/* The record has been renamed. It takes the size of the old name's entry along, since measuring a
+ * collection costs several cache misses. That entry stays if another database has the name. Both slots are
+ * locked. */
+void large_keys_rename(struct databases *databases, const struct key *source,
+                       const struct key *target, const struct record *record);
 
 /* For a flush or a load, since the entries of the former keys would keep smaller keys out. */
 void large_keys_clear(struct databases *databases);

@@ -73,11 +73,19 @@ Test(large_keys, stand_for_the_largest_key_of_their_name) {
     const struct key key = add_key(0, 1 << 20);
     add_key(1, LARGE_KEY_MIN_BYTES);
     cr_expect(outlasts_medium_keys(&key));
-    databases_flush(databases, 1, false);
-    large_keys_correct(databases, &key);
-    cr_expect(outlasts_medium_keys(&key));
-    add_key(1, 0);
+}
+
+Test(large_keys, follow_a_renamed_key) {
+    large_keys_clear(databases);
+    const struct key key = add_key(0, 1 << 20);
+    struct key first, second;
+    key_init(&first, databases, 0, BYTES_LITERAL("first"));
+    key_init(&second, databases, 0, BYTES_LITERAL("second"));
+    large_keys_rename(databases, &key, &first, NULL); // As in database 1, beside a namesake.
+    cr_expect(outlasts_medium_keys(&key) && outlasts_medium_keys(&first));
     databases_flush(databases, 0, false);
-    large_keys_correct(databases, &key);
+    large_keys_offer(databases, large_keys_locator(key.slot, key.order), 1 << 20);
+    large_keys_rename(databases, &key, &second, NULL);
     cr_expect_not(outlasts_medium_keys(&key));
+    cr_expect(outlasts_medium_keys(&second));
 }

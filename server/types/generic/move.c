@@ -46,10 +46,7 @@ static void rename_record(struct command_context *context, const struct key *sou
     bool may_be_large = !has_embedded_body(record);
     record = record_with_key(record, target->name);
     context_insert_take(context, target, record);
-    if (may_be_large) {
-        large_keys_correct(context->databases, source);
-        large_keys_note(context->databases, target, record);
-    }
+    if (may_be_large) large_keys_rename(context->databases, source, target, record);
     context_changed(context, source, EVENT_GENERIC, "rename_from");
     context_changed(context, target, EVENT_GENERIC, "rename_to");
     if (was_there) context_overwritten(context, target, old_type, new_type);
