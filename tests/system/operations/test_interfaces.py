@@ -1,6 +1,6 @@
 """The build has exactly the names in tests/data/interfaces, which docs/reference/stability.md promises.
 
-`DUNLIN_RECORD_INTERFACES=1 scripts/test operations` records them anew. It drops a name only if the changelog mentions it.
+`DUNLIN_RECORD_INTERFACES=1 scripts/test operations` records them anew. It drops a name only if the changelog lists it as removed.
 """
 import json
 import os
@@ -37,8 +37,9 @@ def text_of(path):
 
 
 def unannounced(removed, changelog):
-    """The names whose last word is not in the changelog's newest section."""
-    words = set(re.findall(r'[\w-]+', changelog.split('\n## ')[1].lower()))
+    """The names whose last word is not quoted as code under "Removed" in the changelog's newest section."""
+    entries = changelog.split('\n## ')[1].partition('\n### Removed\n')[2].split('\n### ')[0]
+    words = {word for code in re.findall(r'`([^`]+)`', entries.lower()) for word in re.findall(r'[\w-]+', code)}
     return sorted(name for name in removed if re.findall(r'[\w-]+', name.lower())[-1] not in words)
 
 
@@ -47,15 +48,17 @@ def expect(kind, names):
     recorded = set(path.read_text(encoding='utf-8').splitlines())
     removed, added = sorted(recorded - names), sorted(names - recorded)
     if os.environ.get('DUNLIN_RECORD_INTERFACES'):
-        assert unannounced(removed, text_of('CHANGELOG.md')) == [], 'name these in CHANGELOG.md before you remove them'
+        assert unannounced(removed, text_of('CHANGELOG.md')) == [], 'first list these under "Removed" in CHANGELOG.md'
         path.write_text(''.join(name + '\n' for name in sorted(names)), encoding='utf-8')
     else:
         assert not removed and not added, f'removed: {removed}; added: {added}; {HOW_TO_RECORD}'
 
 
 def test_a_removal_must_be_in_the_newest_section_of_the_changelog():
-    changelog = '# Changelog\n\n## 2.0\n\n`GETSET` and `--cluster-yes` are gone.\n\n## 1.0\n\n`hz` is new.\n'
-    assert unannounced(['getset', 'get', 'hz', 'dunlin-cli --cluster fix --cluster-yes'], changelog) == ['get', 'hz']
+    changelog = ('# Changelog\n\n## 2.0\n\n### Removed\n\n`GETSET` and `--cluster-yes`; get a newer client.\n\n'
+                 '### Fixed\n\n`maxmemory` holds.\n\n## 1.0\n\n### Removed\n\n`hz`\n')
+    removed = ['getset', 'get', 'hz', 'maxmemory', 'dunlin-cli --cluster fix --cluster-yes']
+    assert unannounced(removed, changelog) == ['get', 'hz', 'maxmemory']
 
 
 def keywords(arguments):
