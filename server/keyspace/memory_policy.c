@@ -1,5 +1,7 @@
 #include "server/keyspace/memory_policy.h"
 
+#include <float.h>
+
 #include "server/base/ledger.h"
 #include "server/base/minmax.h"
 #include "server/base/pressure/pressure.h"
@@ -40,25 +42,32 @@ static bool policy_may_have_keys(const struct databases *databases,
             budgets_next_slot(databases, memory_policy_group(options), 0) < SLOT_COUNT);
 }
 
+/* The higher, the sooner a budget's keys go. Above the limit it is the excess in bytes. Otherwise it is minus the
+ * unused share: by unused bytes, a small budget would lose all its keys before a large, nearly full one lost any. */
+static double eviction_rank(const struct budget_report *report) {
+    double excess = (double)report->bytes - (double)report->limit_bytes;
+    return excess >= 0 ? excess : excess / (double)report->limit_bytes;
+}
+
 enum group_choice memory_policy_next_group(const struct databases *databases,
                                            const struct memory_options *options,
                                            struct group_search *search) {
     uint64_t best_bit = 0;
     uint64_t uncounted = 0;
-    int64_t best_excess = INT64_MIN;
+    double best_rank = -DBL_MAX;
     for (uint64_t left = evicting_budgets(databases) & ~search->tried_budgets; left != 0;
          left &= left - 1) {
         uint32_t index = (uint32_t)__builtin_ctzll(left);
         const struct budget_report report = budgets_usage(databases, index);
-        int64_t excess = (int64_t)report.bytes - (int64_t)report.limit_bytes;
+        double rank = eviction_rank(&report);
         if (report.is_counting) uncounted |= UINT64_C(1) << index;
-        if ((report.keys == 0 && !report.is_counting) || excess <= best_excess) continue;
+        if ((report.keys == 0 && !report.is_counting) || rank <= best_rank) continue;
         search->group = index;
         best_bit = UINT64_C(1) << index;
-        best_excess = excess;
+        best_rank = rank;
     }
     // An incomplete sum is too low. It can prove that a budget is exceeded, but never that it is not.
-    if (best_excess <= 0) {
+    if (best_rank <= 0) {
         if (!search->has_tried_policy && policy_may_have_keys(databases, options)) {
             if (uncounted != 0) return GROUP_UNKNOWN;
             search->has_tried_policy = true;
@@ -69,7 +78,7 @@ enum group_choice memory_policy_next_group(const struct databases *databases,
         if ((uncounted & ~best_bit) != 0) return GROUP_UNKNOWN;
     }
     search->tried_budgets |= best_bit;
-    return best_excess > 0 ? GROUP_SURPLUS : GROUP_WITHIN_BUDGET;
+    return best_rank > 0 ? GROUP_SURPLUS : GROUP_WITHIN_BUDGET;
 }
 
 uint64_t memory_policy_bytes_within_budgets(const struct databases *databases) {

@@ -61,7 +61,7 @@ enum group_choice {
 };
 
 /* Sets `search->group` to the next group to evict from. The exceeded budgets come first, by their excess, then the
- * group of the policy, and then the other budgets, beginning with the one closest to its size. */
+ * group of the policy, and then the other budgets, beginning with the one that uses the largest share of its size. */
 enum group_choice memory_policy_next_group(const struct databases *databases,
                                            const struct memory_options *options,
                                            struct group_search *search);

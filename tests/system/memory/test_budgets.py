@@ -235,6 +235,17 @@ def test_keys_without_a_budget_go_before_a_cache_within_its_budget(lab, policy):
     assert existing(node, 'queue:', 1000) == 1000 and existing(node, 'cache:', 1000) == existing(node, 'other:', 4000) == 0
 
 
+def test_the_fullest_cache_goes_first_if_none_exceeds_its_budget(lab):
+    """The small cache has fewer unused bytes, but uses a smaller share of its budget."""
+    node = start(lab, 'small:* 1mb evict large:* 12mb evict', {'maxmemory-policy': 'allkeys-lru'})
+    write(node, 'small:', 50)
+    leave_room(node, 4 * MB)
+    write(node, 'large:', 8000)
+    small, large = budgets(node)[:2]
+    assert large['evictions'] > 1000 and large['bytes'] < large['limit_bytes'] - MB
+    assert small['evictions'] == 0 and existing(node, 'small:', 50) == 50
+
+
 def test_a_few_large_values_are_found_among_many_small_keys(lab):
     node = start(lab, '', {'maxmemory-policy': 'allkeys-lru'})
     node.call('DEBUG', 'POPULATE', 200_000)
