@@ -175,8 +175,8 @@ static const char *const wide_lines[] = {
     "PEXPIRE <wide> <ms>",
     "SET <wide> <value>",
     "SUNION <set> <absent> <set>",
-    "EVAL \"return {redis.pcall('INCR', KEYS[1]), redis.call('GET', KEYS[71])}\" 71 <string> "
-    "<many>",
+    ("EVAL \"return {redis.pcall('INCR', KEYS[1]), redis.call('GET', KEYS[71])}\" 71 <string> "
+     "<many>"),
 };
 
 static const char *const rare_lines[] = {
