@@ -167,6 +167,7 @@ struct network *network_create(struct network_options *options,
     network->dispatcher = modules->dispatcher;
     network->types = modules->settings.types;
     atomic_init(&network->gate, UINT64_MAX);
+    atomic_init(&network->doubted_offset, UINT64_MAX);
     network->acks = dispatcher_acks(network->dispatcher);
     network->host = (struct session_host){
         .calls = &network_host_calls,

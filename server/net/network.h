@@ -152,9 +152,11 @@ void network_recheck_held(struct network *network);
  * instead, and are closed. The world is stopped, and the tracker has no state of a later term. */
 void network_disown_held(struct network *network);
 
-/* Another node may have taken over while a worker hangs: clients whose replies wait for that worker to
- * feed its replicas get an error instead, and are closed. Any thread. */
+/* Another node may have taken over while a worker hangs: until network_end_doubt, a write that has not
+ * been sent to all replicas by now gets an error instead of its reply, and its client is closed. That includes
+ * the writes of the worker that hangs. One thread calls both. */
 void network_disown_unfed(struct network *network);
+void network_end_doubt(struct network *network);
 
 /* -- feeds: replicas -- */
 

@@ -425,12 +425,13 @@ struct network {
     const struct command_modules *modules;
     const struct data_type_options *types;
     struct worker *workers;
-    uint64_t client_memory_limit;   /* 0: none. Changed while everything is parked. */
-    _Atomic uint64_t gate;          /* Replies that need a position up to here may be sent. */
-    _Atomic bool has_gate_failed;   /* See network_fail_gate. */
-    _Atomic uint64_t feeders;       /* Bit n: worker n has the link of a replica. */
-    struct ack_tracker *acks;       /* The dispatcher's. */
-    _Atomic uint64_t release_count; /* How often replies were released. */
+    uint64_t client_memory_limit;    /* 0: none. Changed while everything is parked. */
+    _Atomic uint64_t gate;           /* Replies that need a position up to here may be sent. */
+    _Atomic bool has_gate_failed;    /* See network_fail_gate. */
+    _Atomic uint64_t feeders;        /* Bit n: worker n has the link of a replica. */
+    _Atomic uint64_t doubted_offset; /* Writes beyond it are in doubt (network_disown_unfed). */
+    struct ack_tracker *acks;        /* The dispatcher's. */
+    _Atomic uint64_t release_count;  /* How often replies were released. */
     void (*before_replies)(void *state);
     void *before_replies_state;
     void (*on_retry)(void *state);

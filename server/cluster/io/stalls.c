@@ -85,7 +85,9 @@ static void hold_writes(struct cluster *cluster, bool is_held) {
     if (!is_held) session_host_wake(modules->host, WAKE(WAIT_PAUSE));
 }
 
-static void release_writes(void *cluster) {
+static void release_writes(void *arg) {
+    struct cluster *cluster = arg;
+    network_end_doubt(cluster->made_of.modules->network);
     hold_writes(cluster, false);
 }
 

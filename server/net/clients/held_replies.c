@@ -300,16 +300,19 @@ bool network_is_gated(const struct network *network) {
     return atomic_load(&network->gate) != UINT64_MAX;
 }
 
-static void disown_unfed_posted(void *arg) {
-    struct worker *worker = arg;
-    for (struct client *client = worker->held; client != NULL; client = client->next_held)
-        client->is_disowned |= awaits_feeder(client, acknowledged_offset(&client->session));
-    held_recheck(worker);
+void network_disown_unfed(struct network *network) {
+    uint64_t feeders = atomic_load(&network->feeders);
+    uint64_t offset = feeders == 0 ? 0 : atomic_load(&network->doubted_offset);
+    for (; feeders != 0; feeders &= feeders - 1) {
+        const struct feeder *feeder = &network->workers[__builtin_ctzll(feeders)].feeder;
+        offset = min_u64(offset, atomic_load(&feeder->fed_offset));
+    }
+    atomic_store(&network->doubted_offset, offset);
+    network_recheck_held(network);
 }
 
-void network_disown_unfed(struct network *network) {
-    for (uint32_t i = 0; i < network->host.worker_count; i++)
-        loop_post(network->workers[i].loop, disown_unfed_posted, &network->workers[i]);
+void network_end_doubt(struct network *network) {
+    atomic_store(&network->doubted_offset, UINT64_MAX);
 }
 
 /* Outside a cluster, REPLICAOF may replace this primary while replies to writes wait for the disk. */

@@ -75,7 +75,8 @@ static size_t open_output(struct client *client) {
     const struct network *network = client->worker->network;
     uint64_t gate = atomic_load_explicit(&network->gate, memory_order_acquire);
     if (client->session.stamp.slot_groups != 0 &&
-        UNLIKELY(fence_doubts_replies(network->dispatcher, &client->session)))
+        UNLIKELY(fence_doubts_replies(network->dispatcher, &client->session) ||
+                 acknowledged_offset(&client->session) > atomic_load(&network->doubted_offset)))
         client->is_disowned = true;
     if (LIKELY(client->session.write_position <= gate && !client->is_disowned &&
                !atomic_load_explicit(&network->acks->is_on, memory_order_relaxed) &&

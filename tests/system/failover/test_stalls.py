@@ -117,6 +117,17 @@ def test_a_primary_whose_replies_wait_for_a_stuck_disk_is_replaced(stuck_disk, l
     with primary.connect() as client:
         client.send('SET', KEY, 'stuck')
         wait_for_takeover(replica)
+        stuck_disk.release()
+        assert is_refused(client) or replica.call('GET', KEY) == b'stuck'
+
+
+def test_a_stuck_worker_does_not_acknowledge_its_own_write_afterwards(lab):
+    primary, replica = start_shard(lab)
+    with primary.connect() as client:
+        client.call_all([['MULTI'], ['SET', KEY, 'late'], ['DEBUG', 'SLEEP', 8]])
+        client.send('EXEC')
+        wait_for_takeover(replica)
+        assert is_refused(client)
 
 
 def assert_heartbeats_go_on(primary, replica, meanwhile=lambda: None):
