@@ -177,7 +177,7 @@ static bool may_read_shared(struct dispatch_worker *worker, uint32_t db, const s
 /* For so few keys, sorting and prefetching cost more than they save. False: nothing is locked. */
 static bool try_few_keys(struct dispatch_worker *worker, const struct plan *plan) {
     enum { KEYS_MAX = 3 };
-    if (plan->lock_count == 0 || plan->lock_count > KEYS_MAX) return false;
+    if (plan->lock_count > KEYS_MAX) return false;
     uint32_t i = 0;
     while (i < plan->lock_count && guard_try_slot(worker, plan->keys[i].slot))
         i++;
