@@ -3,10 +3,12 @@
  * Reachability is taken from the virtual network, not from the buses. An election that was begun for
  * a good reason may end after that reason, so the primary must have been healthy for some time.
  */
+#include "server/base/minmax.h"
 #include "tests/sim/sim_internal.h"
 
 #define SETTLE_MS 1500u /* With the node timeout: until links are back and elections have ended. */
 #define CALM_DELAY_MS 64u
+#define LATENESS_CALM_MS 2000u /* The least calm time (cluster-bus.md, 4.9). */
 
 static bool is_calm(const struct sim *sim, uint32_t node) {
     return sim->loss_permille == 0 && sim->delay_max_ms <= CALM_DELAY_MS &&
@@ -34,6 +36,21 @@ static bool has_run_since(const struct sim *sim, uint32_t node, uint64_t since_m
            machine->paused_until_ms <= since_ms;
 }
 
+/* Whether a replica of the node has won an election, of which the node may not know. */
+static bool is_replaced(const struct sim *sim, uint32_t node) {
+    struct bus_node_view own, view;
+    if (!bus_node_find(sim->machines[node].bus, sim_id_of(sim, node), &own)) return false;
+    for (uint32_t i = 0; i < sim->options.node_count; i++) {
+        const struct machine *other = &sim->machines[i];
+        if (i != node && other->bus != NULL &&
+            other->server.memory.shard == sim->machines[node].server.memory.shard &&
+            bus_node_find(other->bus, sim_id_of(sim, i), &view) && view.slot_count > 0 &&
+            view.config_epoch > own.config_epoch)
+            return true;
+    }
+    return false;
+}
+
 /* The voters are those of the log, or without one the primaries with slots. */
 static bool is_reached_by_most(const struct sim *sim, uint32_t primary, uint64_t since_ms) {
     const struct machine *machine = &sim->machines[primary];
@@ -51,25 +68,35 @@ static bool is_reached_by_most(const struct sim *sim, uint32_t primary, uint64_t
             !bus_node_find(machine->bus, sim_id_of(sim, i), &view))
             continue;
         bus_log_view(sim->machines[i].bus, &log);
-        weight += has_log ? log.own_weight : view.slot_count > 0;
+        weight += has_log ? log.own_weight : view.slot_count > 0 && !is_replaced(sim, i);
     }
     return weight * 2 > total;
 }
 
-void sim_check_incumbent(struct sim *sim, uint32_t winner, const struct node_id *former) {
+/* A handover may rest on late answers, which a node remembers for the calm time. */
+static uint64_t reason_lasts_ms(const struct sim *sim, const struct machine *primary) {
+    uint64_t timeout_ms = sim->config.node_timeout_ms;
+    return primary->server.writes_are_paused ? max_u64(timeout_ms, LATENESS_CALM_MS) : timeout_ms;
+}
+
+static void check_primary(struct sim *sim, uint32_t winner, uint32_t primary) {
     const struct machine *machine = &sim->machines[winner];
-    uint64_t span_ms = sim->config.node_timeout_ms + SETTLE_MS;
+    const struct machine *other = &sim->machines[primary];
+    uint64_t span_ms = reason_lasts_ms(sim, other) + SETTLE_MS;
     if (sim->now_ms < span_ms + ORDER_MS) return;
     uint64_t since_ms = sim->now_ms - span_ms;
     if (machine->ordered_ms > since_ms - ORDER_MS || machine->paused_until_ms > since_ms ||
         sim->disturbed_ms > since_ms)
         return;
+    if (other->server.is_serving && other->serving_ms != 0 && other->serving_ms <= since_ms &&
+        has_run_since(sim, primary, since_ms) && is_reached_by_most(sim, primary, since_ms))
+        sim_fail(sim, "node %u is elected over node %u, which serves and most voters reach", winner,
+                 primary);
+}
+
+void sim_check_incumbent(struct sim *sim, uint32_t winner, const struct node_id *former) {
     for (uint32_t i = 0; i < sim->options.node_count; i++) {
-        const struct machine *other = &sim->machines[i];
-        if (i != winner && node_id_equal(&other->id, former) && other->server.is_serving &&
-            other->serving_ms != 0 && other->serving_ms <= since_ms &&
-            has_run_since(sim, i, since_ms) && is_reached_by_most(sim, i, since_ms))
-            sim_fail(sim, "node %u is elected over node %u, which serves and most voters reach",
-                     winner, i);
+        if (i != winner && node_id_equal(&sim->machines[i].id, former))
+            check_primary(sim, winner, i);
     }
 }
