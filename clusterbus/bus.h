@@ -339,6 +339,9 @@ enum bus_command_type {
     BUS_COMMAND_FAILOVER,
     BUS_COMMAND_FAILOVER_FORCE,
     BUS_COMMAND_FAILOVER_TAKEOVER,
+    /* FORCE without an operator's consent to lose confirmed writes: the order of a primary that
+     * stops, or a failback. It never overrides the in-sync set. */
+    BUS_COMMAND_FAILOVER_UNATTENDED,
     BUS_COMMAND_RESET_SOFT,
     BUS_COMMAND_RESET_HARD,
     BUS_COMMAND_SAVECONFIG,

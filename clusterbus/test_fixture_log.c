@@ -140,13 +140,17 @@ bool fixture_proposed(const struct fixture *fixture, enum topology_entry_kind ki
         const struct bus_effect *effect = &fixture->effects.list[i];
         struct wire_message wire;
         struct raft_message raft;
-        if (effect->type == BUS_EFFECT_SEND &&
-            wire_decode(bytes_of(effect->packet->data, effect->packet->len), &wire) == STATUS_OK &&
-            wire.header.type == WIRE_LOG && wire.log.data[0] == RAFT &&
-            raft_message_decode(bytes_from(wire.log, 1), &raft) == STATUS_OK &&
-            raft.type == RAFT_MESSAGE_PROPOSE &&
-            topology_entry_decode(raft.data, out) == STATUS_OK && out->kind == kind)
-            return true;
+        if (effect->type != BUS_EFFECT_SEND ||
+            wire_decode(bytes_of(effect->packet->data, effect->packet->len), &wire) != STATUS_OK ||
+            wire.header.type != WIRE_LOG)
+            continue;
+        struct bytes body = bytes_from(wire.log, 1);
+        if (wire.log.data[0] == RAFT && raft_message_decode(body, &raft) == STATUS_OK &&
+            raft.type == RAFT_MESSAGE_PROPOSE)
+            body = raft.data;
+        else if (wire.log.data[0] != RELAY)
+            continue;
+        if (topology_entry_decode(body, out) == STATUS_OK && out->kind == kind) return true;
     }
     return false;
 }

@@ -155,8 +155,8 @@ static bool has_living_in_sync_peer(const struct bus *bus) {
 /* The entry's flag overrides the in-sync set. It needs an operator's consent, and no living member. */
 static struct topology_entry election_entry(const struct bus *bus) {
     struct topology_entry entry = entry_of(bus, TOPOLOGY_ELECT);
-    bool is_ordered = bus->elections->manual.state == MANUAL_FORCED;
-    entry.flag = (is_ordered || bus->config.allow_data_loss) && !has_living_in_sync_peer(bus);
+    bool has_consent = bus->elections->manual.may_lose_writes || bus->config.allow_data_loss;
+    entry.flag = has_consent && !has_living_in_sync_peer(bus);
     return entry;
 }
 

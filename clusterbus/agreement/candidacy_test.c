@@ -69,6 +69,37 @@ Test(candidacy, allow_data_loss_promotes_a_winner_without_data) {
     fixture_end(&f);
 }
 
+/* I am outside the in-sync set of a confirming shard, and take my primary for failed. */
+static void force_from_outside(struct fixture *f, enum bus_command_type type) {
+    start(f);
+    fixture_commit(f, TOPOLOGY_SET_CONFIRMING, 'd', 'd', true);
+    fixture_commit(f, TOPOLOGY_REMOVE_IN_SYNC, 'd', 'a', false);
+    fixture_receive_fail(f, 'b', 'd');
+    cr_assert_eq(fixture_command(f, (struct bus_command){.type = type}), BUS_OK);
+}
+
+Test(candidacy, an_operators_force_overrides_the_set_if_no_member_is_alive) {
+    struct fixture f;
+    struct topology_entry entry;
+    force_from_outside(&f, BUS_COMMAND_FAILOVER_FORCE);
+    cr_assert(fixture_proposed(&f, TOPOLOGY_ELECT, &entry));
+    cr_assert(entry.flag);
+    fixture_end(&f);
+}
+
+/* The primary may be alive, and needs no grant from this replica to serve reads. */
+Test(candidacy, a_handover_at_shutdown_waits_until_the_replica_is_in_sync) {
+    struct fixture f;
+    struct topology_entry entry;
+    force_from_outside(&f, BUS_COMMAND_FAILOVER_UNATTENDED);
+    cr_assert(!fixture_proposed(&f, TOPOLOGY_ELECT, &entry));
+    cr_assert(!fixture_wait_for_proposal(&f, TOPOLOGY_ELECT, 200, &entry));
+    fixture_commit(&f, TOPOLOGY_ADD_IN_SYNC, 'd', 'a', false);
+    cr_assert(fixture_proposed(&f, TOPOLOGY_ELECT, &entry));
+    cr_assert(!entry.flag);
+    fixture_end(&f);
+}
+
 /* The leader may not know whose link it came on. */
 Test(candidacy, a_proposal_that_is_repeated_comes_with_a_ping) {
     struct fixture f;

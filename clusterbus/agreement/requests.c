@@ -10,9 +10,9 @@
 static bool is_for_log(enum bus_command_type type) {
     return type != BUS_COMMAND_MEET && type != BUS_COMMAND_SET_CONFIG_EPOCH &&
            type != BUS_COMMAND_FAILOVER && type != BUS_COMMAND_FAILOVER_FORCE &&
-           type != BUS_COMMAND_RESET_SOFT && type != BUS_COMMAND_RESET_HARD &&
-           type != BUS_COMMAND_SAVECONFIG && type != BUS_COMMAND_END_MOVE &&
-           type != BUS_COMMAND_STANDBY_EPOCH;
+           type != BUS_COMMAND_FAILOVER_UNATTENDED && type != BUS_COMMAND_RESET_SOFT &&
+           type != BUS_COMMAND_RESET_HARD && type != BUS_COMMAND_SAVECONFIG &&
+           type != BUS_COMMAND_END_MOVE && type != BUS_COMMAND_STANDBY_EPOCH;
 }
 
 static bool holds_log(const struct bus *bus, const struct node *node) {

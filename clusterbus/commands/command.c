@@ -367,6 +367,7 @@ enum bus_result command_run(struct bus *bus, const struct bus_command *command) 
     case BUS_COMMAND_FAILOVER:
     case BUS_COMMAND_FAILOVER_FORCE:
     case BUS_COMMAND_FAILOVER_TAKEOVER:
+    case BUS_COMMAND_FAILOVER_UNATTENDED:
         return manual_failover_start(bus, command->type);
     case BUS_COMMAND_RESET_SOFT:
         return reset(bus, false);

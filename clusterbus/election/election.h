@@ -69,6 +69,7 @@ struct manual_failover {
     struct node *replica; /* On the primary, the replica that asked; NULL otherwise. */
     uint64_t epoch;       /* The current epoch when the primary paused. */
     bool is_automatic;    /* No operator has ordered it: see impairment.c. */
+    bool may_lose_writes; /* An operator has forced it, and so may override the in-sync set. */
 };
 
 /* See impairment.c. */

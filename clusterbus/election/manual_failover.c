@@ -106,8 +106,9 @@ static void become_ready(struct bus *bus) {
             "All primary replication stream processed, manual failover can start.");
 }
 
-static void become_forced(struct bus *bus) {
+static void become_forced(struct bus *bus, bool may_lose_writes) {
     begin(bus, MANUAL_FORCED);
+    bus->elections->manual.may_lose_writes = may_lose_writes;
     bus->elections->wants_election_run = bus->wants_log_run = true;
 }
 
@@ -172,7 +173,7 @@ enum bus_result manual_failover_start(struct bus *bus, enum bus_command_type typ
         ask_primary(bus);
         return BUS_OK;
     }
-    become_forced(bus);
+    become_forced(bus, type != BUS_COMMAND_FAILOVER_UNATTENDED);
     if (type == BUS_COMMAND_FAILOVER_TAKEOVER)
         consensus_of(bus)->run(bus, CONSENSUS_TAKE_OVER);
     else

@@ -47,7 +47,7 @@ static void force_failover(void *arg) {
     struct cluster *cluster = arg;
     cluster_lock(cluster);
     cluster_step(cluster, &(struct bus_input){.type = BUS_INPUT_COMMAND,
-                                              .command.type = BUS_COMMAND_FAILOVER_FORCE});
+                                              .command.type = BUS_COMMAND_FAILOVER_UNATTENDED});
     cluster_unlock(cluster);
     cluster_after_steps(cluster, false);
 }

@@ -121,7 +121,8 @@ struct request sim_command(struct sim *sim, uint32_t node, struct bus_command wh
     if (machine->bus == NULL) return request;
     if (what.type == BUS_COMMAND_FORGET || what.type == BUS_COMMAND_FAILOVER_TAKEOVER)
         sim->may_end_log = true;
-    if (what.type == BUS_COMMAND_FAILOVER_FORCE || what.type == BUS_COMMAND_FAILOVER_TAKEOVER)
+    if (what.type == BUS_COMMAND_FAILOVER_FORCE || what.type == BUS_COMMAND_FAILOVER_UNATTENDED ||
+        what.type == BUS_COMMAND_FAILOVER_TAKEOVER)
         sim_allow_loss(sim, node, "the operator forces a failover");
     enum bus_result result =
         sim_step(sim, node, &(struct bus_input){.type = BUS_INPUT_COMMAND, .command = what});

@@ -79,5 +79,5 @@ void sim_on_take_over(struct sim *sim, const struct event *event) {
     sim_trace(sim, node, "n%u orders it to take over", stream->primary);
     sim->machines[node].ordered_ms = sim->now_ms;
     sim_aim_fault(sim, node, 100);
-    sim_command(sim, node, (struct bus_command){.type = BUS_COMMAND_FAILOVER_FORCE});
+    sim_command(sim, node, (struct bus_command){.type = BUS_COMMAND_FAILOVER_UNATTENDED});
 }

@@ -92,7 +92,7 @@ static void obey_primary(struct command_context *context) {
     if (!bytes_equal(context->argv[4], bytes_of(me.id.text, NODE_ID_LENGTH))) return;
     log_notice("The primary is shutting down and asks this replica to take over.");
     replication_renew_dump(context_modules(context)->replication);
-    run_plain(context, BUS_COMMAND_FAILOVER_FORCE);
+    run_plain(context, BUS_COMMAND_FAILOVER_UNATTENDED);
 }
 
 void cluster_command_failover(struct command_context *context) {
