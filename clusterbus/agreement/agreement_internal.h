@@ -391,6 +391,8 @@ void projection_run(struct bus *bus); /* Makes gossip's tables show the view. */
 /* ---- voting.c ---- */
 
 struct raft_voters voting_first_voters(const struct bus *bus);
+/* Whether the node's vote is that of a log file that it no longer has. Such a voter never answers. */
+bool voting_has_lost_file(const struct bus *bus, const struct node *node);
 /* Whether the next change of the voters may be waiting for this node's acknowledgement. */
 bool voting_awaits(const struct bus *bus, const struct node *node);
 void voting_run(struct bus *bus); /* On the leader. The view may change. */

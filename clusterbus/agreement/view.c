@@ -63,7 +63,7 @@ void bus_log_view(const struct bus *bus, struct bus_log_view *out) {
     bus_log_traffic_view(bus, out);
     for (uint32_t i = 0; i < bus->table->count && bus->log.voter_count > 0; i++) {
         const struct node *node = bus->table->nodes[i];
-        if (node_is_down(bus, node)) continue;
+        if (node_is_down(bus, node) || voting_has_lost_file(bus, node)) continue;
         out->reachable_voter_count += node->log.vote_weight > 0;
         out->reachable_weight += node->log.vote_weight;
     }

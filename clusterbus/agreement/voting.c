@@ -102,6 +102,13 @@ static const struct raft_entries *entries_of(const struct bus *bus) {
     return &raft_stored_view(bus->agreement->log.raft)->entries;
 }
 
+bool voting_has_lost_file(const struct bus *bus, const struct node *node) {
+    const struct raft_voters *voters = &entries_of(bus)->voters;
+    if (node->log.vote_weight == 0 || file_of(bus, node) == 0) return false;
+    int seat = raft_voters_find(voters, &node->id);
+    return seat >= 0 && voters->ids[seat].file_id != file_of(bus, node);
+}
+
 /* The candidates with their present fitness. The caller frees `members`. */
 static struct raft_candidates assess_candidates(const struct bus *bus) {
     const struct raft_voters *voters = &entries_of(bus)->voters;
@@ -175,7 +182,8 @@ static bool postpones_changes(const struct bus *bus) {
     if (!(is_settling || keeps_votes) || bus->agreement->held.count > 0) return false;
     FOR_EACH_NODE (node, bus) {
         if (node->log.vote_weight == 0) continue;
-        if (!can_vote(bus, node, true, keeps_votes) || (!keeps_votes && node_is_down(bus, node)))
+        if (!can_vote(bus, node, true, keeps_votes) || voting_has_lost_file(bus, node) ||
+            (!keeps_votes && node_is_down(bus, node)))
             return false;
     }
     return true;

@@ -54,7 +54,7 @@ foreach scenario : [
     'log-returning-site', 'log-surviving-primary', 'log-early-takeover', 'log-refusals', 'log-two-rooms',
     'log-replicas-stop', 'log-primaries-stop', 'log-many-stop', 'log-stop-beside-death',
     'log-shrinking', 'log-forgotten-primary', 'log-restore',
-    'log-lost-file', 'log-third-node', 'log-returning-zone', 'log-cut-link',
+    'log-lost-file', 'log-lost-file-after-election', 'log-third-node', 'log-returning-zone', 'log-cut-link',
     'log-cut-primaries', 'log-backed-primary', 'log-backed-primary-returns', 'log-unreached-backer',
     'log-irreplaceable-primary', 'log-needed-replica', 'log-slow-replica', 'log-all-slow', 'log-all-slow-return',
     'log-slow-last-replica', 'slow-primary', 'slow-primary-stays', 'slow-successor', 'large-packets',
