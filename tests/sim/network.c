@@ -235,9 +235,13 @@ static void on_packet_or_close(struct sim *sim, const struct event *event) {
     if (event->type == EVENT_CLOSED) {
         conn->is_open[end] = false;
     } else {
-        if (!sim_passes(sim, conn->ends[1 - end], conn->ends[end])) return;
         input.type = BUS_INPUT_PACKET;
         input.packet = bytes_of(event->packet->data, event->packet->len);
+        if (!sim_passes(sim, conn->ends[1 - end], conn->ends[end])) {
+            uint16_t type = sim_type_of(input.packet);
+            if (type == WIRE_PING || type == WIRE_PONG) sim->ping_dropped_ms = sim->now_ms;
+            return;
+        }
         /* The ping that names the sender is missing. TCP would have delivered it, or broken. */
         if (!conn->has_delivered && sim_type_of(input.packet) == WIRE_LOG) {
             notify_closed(sim, event->index / 2, 0);

@@ -184,7 +184,8 @@ static uint64_t outage_limit_ms(const struct sim *sim, uint32_t victims, bool is
     if (victims > 1 || options->confirmation != SIM_CONFIRMS_ALL || options->acks_wanted > 0 ||
         options->fast_failover == SIM_FAST_NO)
         return options->node_timeout_ms * 4 + 5000;
-    uint64_t links_ms = sub_or_zero(sim->disturbed_ms + options->node_timeout_ms, sim->now_ms);
+    uint64_t dropped_ms = max_u64(sim->disturbed_ms, sim->ping_dropped_ms);
+    uint64_t links_ms = sub_or_zero(dropped_ms + options->node_timeout_ms, sim->now_ms);
     return links_ms + (is_silent ? options->node_timeout_ms * 3 / 2 : 1000) +
            UINT64_C(6) * BUS_TICK_MS;
 }

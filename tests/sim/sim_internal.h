@@ -436,9 +436,10 @@ struct sim {
     bool may_lose_writes; /* See sim_allow_loss. */
     uint32_t loss_permille, duplicate_permille, reorder_permille, torn_permille;
     uint32_t delay_max_ms, fsync_max_ms;
-    uint64_t disturbed_ms;  /* When packets or writes of the log were last lost or slow. */
-    bool is_confirming_off; /* The operator has switched it off for a while. */
-    bool may_end_log;       /* Something has happened that is a reason for it. */
+    uint64_t disturbed_ms;    /* When packets or writes of the log were last lost or slow. */
+    uint64_t ping_dropped_ms; /* When a partition last dropped a PING or a PONG. */
+    bool is_confirming_off;   /* The operator has switched it off for a while. */
+    bool may_end_log;         /* Something has happened that is a reason for it. */
     struct node_id lost_ids[SIM_LOST_MAX];
     uint32_t lost_count;
     bool may_need_force; /* A primary has lost its folder when no election was certain. */
