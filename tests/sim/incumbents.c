@@ -88,6 +88,9 @@ static void check_primary(struct sim *sim, uint32_t winner, uint32_t primary) {
     if (machine->ordered_ms > since_ms - ORDER_MS || machine->paused_until_ms > since_ms ||
         sim->disturbed_ms > since_ms)
         return;
+    /* A cut delays a handover that was requested before it. */
+    uint64_t linked_ms = other->received_ms[winner];
+    if (other->server.writes_are_paused && (linked_ms == 0 || linked_ms > since_ms)) return;
     if (other->server.is_serving && other->serving_ms != 0 && other->serving_ms <= since_ms &&
         has_run_since(sim, primary, since_ms) && is_reached_by_most(sim, primary, since_ms))
         sim_fail(sim, "node %u is elected over node %u, which serves and most voters reach", winner,
