@@ -117,10 +117,11 @@ class Hosts:
         return node.start(PATIENCE_S)
 
     def spawn_tool(self, log, *words):
+        login = [] if words[0] in ('history', 'verify-backup') else self.login  # These verbs only read files.
         with log.open('a') as output:
             print('$ dunlin-cli --cluster', *words, file=output, flush=True)
             return subprocess.Popen(
-                [*harness.DYING_WITH_PARENT, self.cli, *self.login, '--cluster', *map(str, words)], cwd=self.folder,
+                [*harness.DYING_WITH_PARENT, self.cli, *login, '--cluster', *map(str, words)], cwd=self.folder,
                 env={**os.environ, 'DUNLINCLI_AUTH': PASSWORD, 'TMPDIR': str(self.folder)}, stdin=subprocess.DEVNULL,
                 stdout=output, stderr=output, start_new_session=True)
 
