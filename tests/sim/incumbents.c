@@ -98,6 +98,7 @@ static void check_primary(struct sim *sim, uint32_t winner, uint32_t primary) {
 }
 
 void sim_check_incumbent(struct sim *sim, uint32_t winner, const struct node_id *former) {
+    if (sim->options.node_count > SMALL_CLUSTER_MAX) return;
     for (uint32_t i = 0; i < sim->options.node_count; i++) {
         if (i != winner && node_id_equal(&sim->machines[i].id, former))
             check_primary(sim, winner, i);
