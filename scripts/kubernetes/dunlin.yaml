@@ -428,7 +428,7 @@ data:
     . /etc/dunlin/members
     trap 'exit 0' TERM
     umask 077
-    cd /run/dunlin
+    cd /run/dunlin/
     kept=/data/access.conf
 
     pause() {
@@ -477,7 +477,7 @@ data:
         status=0
         result=$({ read_wanted || { echo "[ERR] The users stay as they are."; false; } && apply; } 2>&1) || status=1
         echo "$result"
-        case $result in *'[ERR]'*) grep -qi '^ *aclfile ' pod.conf || return ;; esac
+        if echo "$result" | grep -F '[ERR]' | grep -qv 'Some nodes were left out'; then grep -qi '^ *aclfile ' pod.conf || return; fi
         cmp -s pod.conf applied.conf || sh /etc/dunlin/reconfigure || return
         return $status
     }
@@ -515,11 +515,6 @@ data:
         timeout 600 sh /etc/dunlin/refill &
         wait $!
     }
-
-    if ! dunlin-cli --cluster help | grep -q set-access; then
-        echo "This image can't apply a changed Secret. Upgrade it before you change a password."
-        while :; do pause 3600; done
-    fi
 
     [ -f former.conf ] || cat $kept >former.conf 2>/dev/null || true
     applied='' told='' is_shared='' label=null seen_number='' round=0 whole_round=0
@@ -952,7 +947,7 @@ data:
   settings: "db51c728"
   has-cluster-secret: "true"
   persistence: "10737418240 "
-  revision: "f5d67fd6422f"
+  revision: "3a6d33ba19ca"
 
 ---
 # Source: dunlin/templates/backup.yaml
@@ -1081,7 +1076,7 @@ spec:
         app.kubernetes.io/instance: dunlin
         app.kubernetes.io/name: dunlin
       annotations:
-        checksum/config: e2693250bb03dba50e8c3ea28ed241ae98568526895b8847ae9f63bc24dc2481
+        checksum/config: 36e7766a16e2545f15ccfb196a60a8e4c359853cd544c18553b59a0a72fc293d
         kubectl.kubernetes.io/default-container: dunlin
     spec:
       automountServiceAccountToken: false
@@ -1123,7 +1118,7 @@ spec:
           command: [sh, /etc/dunlin/configure]
           workingDir: /data
           env:
-            - {name: REVISION, value: "f5d67fd6422f"}
+            - {name: REVISION, value: "3a6d33ba19ca"}
             - {name: PLACEMENT, value: "75b2a0de"}
             - {name: RUNTIME, value: "668d94ec"}
             - {name: SERVICE, value: dunlin}
@@ -1199,7 +1194,7 @@ spec:
             preStop:
               exec: {command: [sh, -c, flock /run/dunlin/leave.lock sh /etc/dunlin/leave >/proc/1/fd/1 2>&1]}
           env:
-            - {name: REVISION, value: "f5d67fd6422f"}
+            - {name: REVISION, value: "3a6d33ba19ca"}
             - {name: PLACEMENT, value: "75b2a0de"}
             - {name: RUNTIME, value: "668d94ec"}
             - {name: SERVICE, value: dunlin}
@@ -1784,4 +1779,4 @@ spec:
               configMap: {name: dunlin, defaultMode: 0555}
             - name: auth
               secret: {secretName: "dunlin", defaultMode: 0440, optional: false}
-# sha256 87471dcd216e8f0cebef1f901cdcfb7d727d19a3da2cc4febe07eb791bf5f60f
+# sha256 47ae3e9b89ff73d48c2e9c99dfb8d848daaa7f9031ae60eb2835846171144a05

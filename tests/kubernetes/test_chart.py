@@ -232,7 +232,9 @@ def test_each_alert_fires_once_beside_other_releases(tmp_path):
     # The other loaders read the series 0x20 as a number.
     suite = yaml.load((ROOT / 'scripts' / 'monitoring' / 'alerts_test.yaml').read_text(), yaml.BaseLoader)
     suite['rule_files'] = []
-    for namespace, name in ('here', 'bad'), ('here', 'other'), ('there', 'bad'):
+    jobs = {alert['exp_labels']['job'] for case in suite['tests'] for check in case['alert_rule_test']
+            for alert in check['exp_alerts']}
+    for namespace, name in *(('here', job) for job in sorted(jobs)), ('here', 'other'), ('there', 'bad'):
         text = run('helm', 'template', CHART, '-n', namespace, '--api-versions', 'monitoring.coreos.com/v1',
                    '--set', 'fullnameOverride=' + name)
         rules = next(part['spec'] for part in yaml.safe_load_all(text) if part and part['kind'] == 'PrometheusRule')

@@ -159,7 +159,8 @@ class Network:
 
     def localize(self, text):
         """The ConfigMap and the Secret are in the test's folder, and the pod's own files in its working directory."""
-        return text.replace('/etc/dunlin', self.folder).replace('/var/run/secrets/auth', self.folder).replace('/run/dunlin/', './')
+        text = text.replace('/run/dunlin/', './').replace('/data/', './')
+        return text.replace('/etc/dunlin', self.folder).replace('/var/run/secrets/auth', self.folder)
 
     def write(self, name, text):
         path = os.path.join(self.folder, name)
@@ -179,13 +180,17 @@ class Network:
         return [running[name]] if name in running else None
 
     def command(self, pod):
-        """The init container's command, then the container's. Even and odd pods are on two machines."""
+        """The init container's command, then the container's."""
         init, container = self.spec['initContainers'][0], self.spec['containers'][0]
-        values = {**{entry['name']: entry.get('value') for entry in init['env']}, 'POD_IP': pod.address,
+        return self.shell(pod, init, '%s && exec %s' % (' '.join(init['command']), ' '.join(container['command'])))
+
+    def shell(self, pod, container, script):
+        """A command that runs the script with the container's environment. Even and odd pods are on two machines."""
+        folders = [os.path.dirname(os.path.abspath(program)) for program in (harness.DUNLIN_SERVER, harness.DUNLIN_CLI)]
+        values = {**{entry['name']: entry.get('value') for entry in container['env']}, 'POD_IP': pod.address,
                   'POD_NAME': pod.name, 'POD_NAMESPACE': 'default', 'NODE_NAME': 'machine%d' % (pod.ordinal % 2),
-                  'PATH': os.path.dirname(os.path.abspath(harness.DUNLIN_SERVER)) + ':' + os.environ['PATH']}
-        script = self.localize('%s && exec %s' % (' '.join(init['command']), ' '.join(container['command'])))
-        return ['env', '--chdir', pod.folder, *('%s=%s' % pair for pair in values.items()), 'sh', '-c', script]
+                  'PATH': ':'.join([*folders, os.environ['PATH']])}
+        return ['env', '--chdir', pod.folder, *('%s=%s' % pair for pair in values.items()), 'sh', '-c', self.localize(script)]
 
     def scale(self, count):
         while len(self.pods) < count:

@@ -5,6 +5,7 @@ import itertools
 import os
 import pathlib
 import re
+import shutil
 import signal
 import threading
 
@@ -145,6 +146,29 @@ def test_the_life_of_a_cluster(network):
     lost.start()
     wait_for(lambda: lost.call('ROLE')[0] == b'slave' and lost.call('ROLE')[3] == b'connected', 'it replicates', 40)
     wait_formed(running)  # The old node is forgotten.
+
+
+def test_a_pod_takes_new_options_while_another_is_down(network):
+    network.scale(6)
+    wait_formed(network.pods)
+    first, last = network.pods[0], network.pods[-1]
+    last.end_container(signal.SIGKILL)
+
+    # The kubelet delivers a ConfigMap as a link to a new directory.
+    delivered = pathlib.Path(network.folder, '..new')
+    shutil.copytree(network.folder, delivered, ignore=shutil.ignore_patterns('dunlin-*', '..new'))
+    with open(delivered / 'dunlin.conf', 'a', encoding='utf-8') as file:
+        file.write('\nhz 20\n')
+    pathlib.Path(network.folder, '..data').symlink_to(delivered.name)
+    os.chmod(os.path.join(network.folder, 'cli'), 0o755)
+
+    container = next(one for one in network.spec['containers'] if one['name'] == 'access')
+    sidecar = first.run(*network.shell(first, container, 'exec ' + ' '.join(container['command'])))
+    try:
+        wait_for(lambda: first.call('CONFIG', 'GET', 'hz') == [b'hz', b'20'], 'the pod has the new option', 30)
+    finally:
+        sidecar.terminate()
+        sidecar.wait(30)
 
 
 def interpolate(text):

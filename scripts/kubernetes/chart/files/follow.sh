@@ -7,7 +7,7 @@ set -eu
 . /etc/dunlin/members
 trap 'exit 0' TERM
 umask 077
-cd /run/dunlin
+cd /run/dunlin/
 kept=/data/access.conf
 
 pause() {
@@ -56,7 +56,7 @@ follow() {
     status=0
     result=$({ read_wanted || { echo "[ERR] The users stay as they are."; false; } && apply; } 2>&1) || status=1
     echo "$result"
-    case $result in *'[ERR]'*) grep -qi '^ *aclfile ' pod.conf || return ;; esac
+    if echo "$result" | grep -F '[ERR]' | grep -qv 'Some nodes were left out'; then grep -qi '^ *aclfile ' pod.conf || return; fi
     cmp -s pod.conf applied.conf || sh /etc/dunlin/reconfigure || return
     return $status
 }
@@ -94,11 +94,6 @@ watch_cache() {
     timeout 600 sh /etc/dunlin/refill &
     wait $!
 }
-
-if ! dunlin-cli --cluster help | grep -q set-access; then
-    echo "This image can't apply a changed Secret. Upgrade it before you change a password."
-    while :; do pause 3600; done
-fi
 
 [ -f former.conf ] || cat $kept >former.conf 2>/dev/null || true
 applied='' told='' is_shared='' label=null seen_number='' round=0 whole_round=0
