@@ -8,6 +8,7 @@ import bank
 import commands
 import contents
 import indexes
+from resp import encode
 from world.search.catalog import arguments, data_node, step
 from world.search.clients import Route
 from world.search.events import Effect, Violation
@@ -17,6 +18,7 @@ from world.search.operations import wait_until
 from world.search.survey import survey
 
 FEATURES = ('field expiry', 'field persist', 'newer streams', 'arrays', 'vector sets', 'JSON and sketches', 'time series')
+BULK_BYTES = 200_000  # Ten seconds of a replica's share of the slowest link, beside the readers of `fill_link`.
 DAY_S = 86400
 CLOCK_ERROR_S = 3600  # More than all steps of the clocks together, and than a round.
 # A command that blocks, and one that serves it.
@@ -37,6 +39,8 @@ def random_commands(trial, rng, seconds):
     with Route(trial, rng) as route:
         for _ in paced(rng, seconds, seconds / 60):
             tag, lines = batches.batch()
+            if sum(len(encode(*line)) for line in lines) >= BULK_BYTES:
+                trial.events.begin(Effect.BULK, trial.deployment.nodes)
             with contextlib.suppress(*NO_ANSWER):
                 route.request([['EXISTS', tag]], follows_ask=False)  # Finds the owner.
                 route.exchange([['SELECT', rng.randrange(trial.setup.database_count)], *lines])

@@ -24,6 +24,7 @@ CAUSES = {
 }
 STALLING = Effect.DEAF | Effect.MUTE | Effect.SLOW | Effect.BUSY | Effect.LOAD
 LONGEST_WAIT_S = 12  # Beyond two node timeouts. The longest of the server's own timeouts is 10 seconds.
+ACK_TIMEOUT_S = 10  # The default of min-replicas-to-ack-timeout.
 OUTAGE_TIMEOUTS = {'cluster': 4, 'sentinel': 4}
 OUTAGE_SLACK_S = 2  # For the clients to notice.
 
@@ -172,10 +173,19 @@ class Checks:
 
     # -- service --
 
+    def has_timed_out_behind_bulk(self, node, until):
+        """Whether a reply of the node has waited in vain for replicas, while a large request filled their link."""
+        return any(each is node and isinstance(error, ReplyError) and error.code == 'NOREPLICAS'
+                   and began + ACK_TIMEOUT_S <= ended <= until + IN_FLIGHT_S
+                   and all(self.events.select(effect, [node], began, ended) for effect in (Effect.BULK, Effect.LOAD))
+                   for each, began, ended, error in self.round.problems)
+
     def errors(self):
         for node, began, ended, error in self.round.problems:
             code = error.code if isinstance(error, ReplyError) else 'closed'
             if code in ALWAYS_ALLOWED or code == 'ERR' and SPLIT_SCRIPT.search(str(error)):
+                continue
+            if code in ('NOREPLICAS', 'closed') and self.has_timed_out_behind_bulk(node, ended):
                 continue
             if not self.events.select(CAUSES.get(code, Effect.NONE), last=ended):
                 text = generalized(str(error).partition(' script:')[0]) if code != 'closed' else 'a closed connection'
