@@ -174,10 +174,10 @@ class Checks:
     # -- service --
 
     def has_timed_out_behind_bulk(self, node, until):
-        """Whether a reply of the node has waited in vain for replicas, while a large request filled their link."""
+        """Whether a reply of the node has waited in vain for replicas, while earlier writes filled their link."""
         return any(each is node and isinstance(error, ReplyError) and error.code == 'NOREPLICAS'
                    and began + ACK_TIMEOUT_S <= ended <= until + IN_FLIGHT_S
-                   and all(self.events.select(effect, [node], began, ended) for effect in (Effect.BULK, Effect.LOAD))
+                   and all(self.events.select(effect, None, began, ended) for effect in (Effect.BULK, Effect.LOAD))
                    for each, began, ended, error in self.round.problems)
 
     def errors(self):

@@ -27,7 +27,7 @@ class Effect(enum.Flag):
     MOVES_KEYS = enum.auto()
     MEMBERS = enum.auto()  # Nodes join or leave.
     CLOCK = enum.auto()  # Its wall clock is wrong. That explains only when keys expire, so ANY leaves it out.
-    BULK = enum.auto()  # It gets a request that takes seconds on a full link. That explains only a timeout, so ANY leaves it out.
+    BULK = enum.auto()  # Its writes take seconds on a full link. That explains only a timeout, so ANY leaves it out.
 
     DOWN = CRASH | STOP
     MOVES = MOVES_SLOTS | MOVES_KEYS

@@ -70,6 +70,8 @@ def fill_link(trial, rng, seconds, rate, queue_s, value_s, readers, writers, is_
     limit = rate, int(rate * min(queue_s, timeout_s / (12 if trial.setup.kind == 'sentinel' else 5)))
     with contextlib.ExitStack() as stack:
         stack.enter_context(trial.events.during(Effect.LOAD, nodes))
+        if writers and not trial.setup.is_confirming:  # They don't wait for the replicas, which fall further and further behind.
+            stack.enter_context(trial.events.during(Effect.BULK, nodes))
         for node in nodes:
             stack.enter_context(trial.setting(('uplink', node.name), limit, lambda values, host=node.host:
                                               host.limit_bandwidth(*max(values, default=[0]))))
