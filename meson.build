@@ -52,6 +52,11 @@ warm_args = []
 cold_args = []
 if get_option('buildtype') == 'release'
   add_project_arguments(march == '' ? [] : '-march=' + march, language: 'c')
+  # Intel's cores from Skylake to Cascade Lake don't cache a decoded jump that touches a 32-byte boundary. Without padding, the
+  # speed of a loop there varies by a third with its address, and so from one build to the next.
+  padding_args = cc.first_supported_argument('-Wa,-mbranches-within-32B-boundaries', '-mbranches-within-32B-boundaries')
+  add_project_arguments(padding_args, language: 'c')
+  add_project_link_arguments(padding_args, language: 'c')
   warm_args = ['-O2']
   cold_args = ['-O1', '-fno-lto']
   # A command passes through a dozen small modules: let the compiler inline across them.
