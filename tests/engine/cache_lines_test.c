@@ -29,6 +29,7 @@ enum { TRIES = 32, SKIPPED = 77, STACK_BYTES = 4 << 20, RESIDENT_KEYS = 40000 };
 struct lines {
     uintptr_t numbers[LINES_MAX];
     int count;
+    bool is_incomplete; /* There were more than LINES_MAX, as when a large buffer is copied. */
 };
 
 struct mapping {
@@ -51,8 +52,11 @@ static void on_fault(int signal, siginfo_t *info, void *context) {
     (void)signal;
     uintptr_t address = (uintptr_t)info->si_addr;
     char *page = (char *)info->si_addr - address % PAGE_BYTES;
-    if (written.count == LINES_MAX || mprotect(page, PAGE_BYTES, PROT_READ | PROT_WRITE) != 0)
-        abort();
+    if (mprotect(page, PAGE_BYTES, PROT_READ | PROT_WRITE) != 0) abort();
+    if (written.count == LINES_MAX) {
+        written.is_incomplete = true;
+        return;
+    }
     if (!has_line(&written, address / CACHE_LINE))
         written.numbers[written.count++] = address / CACHE_LINE;
     open_pages[open_count++] = page;
@@ -139,6 +143,7 @@ static void trace(struct job *job, uint32_t index) {
         run_text(&client, worker, encode(&input, job->scenario.setup, job));
         const struct bytes traced = encode(&input, job->scenario.traced, job);
         written.count = 0;
+        written.is_incomplete = false;
         if (i == job->warm_up_count) protect(mappings, count, PROT_READ);
         run_text(&client, worker, traced);
     }
@@ -237,7 +242,8 @@ static struct lines find_shared(struct test *test, struct scenario scenario,
     trace(&first, 0);
     test->job = &second;
     ASSERT(sem_post(&test->has_job) == 0 && sem_wait(&test->is_done) == 0);
-    struct lines shared = {0};
+    struct lines shared = {.is_incomplete =
+                               first.lines.is_incomplete || second.lines.is_incomplete};
     for (int i = 0; i < first.lines.count; i++) {
         uintptr_t line = first.lines.numbers[i];
         if (line != test->journal_line && has_line(&second.lines, line))
@@ -252,7 +258,7 @@ static struct lines check(struct test *test, struct scenario scenario,
     struct lines shared;
     for (int key = 0; key < TRIES; key++) {
         shared = find_shared(test, scenario, expected, key);
-        if (shared.count == expected.count) return shared;
+        if (!shared.is_incomplete && shared.count == expected.count) return shared;
     }
     printf("%s: %s: %d shared lines, expected %d:", test->state, scenario.traced, shared.count,
            expected.count);
