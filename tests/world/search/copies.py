@@ -115,6 +115,9 @@ def follow(trial, rng):
 def archive(trial, rng):
     """Its latest moment has all writes."""
     def check():
+        # The first snapshot can outlast the round. Without a fault, it must end in time.
+        if is_undisturbed(trial):
+            wait_until(lambda: archiver.has_printed('The archive is restorable.'), RECOVERY_S)
         began = time.monotonic()
         time.sleep(5)
         archiver.process.terminate()

@@ -24,6 +24,10 @@ class Running:
                                         stdout=self.file, stderr=self.file, cwd=simulation.FOLDER,
                                         env={**os.environ, **native.preloading(os.environ)})
 
+    def has_printed(self, text):
+        descriptor = self.file.fileno()  # The tool shares the file's position, so a read must not move it.
+        return text.encode() in os.pread(descriptor, os.fstat(descriptor).st_size, 0)
+
     def end(self):
         """Kills the tool if it still runs."""
         status = self.process.poll()
