@@ -232,12 +232,19 @@ class Checks:
 
     def roles(self):
         """Neither load nor a fault of its replicas deposes a primary."""
-        for _, *replicas in self.round.shards:
+        for primary, *replicas in self.round.shards:
             others = [node for node in self.deployment.nodes + self.deployment.sentinels if node not in replicas]
             if not (self.events.select(Effect.FAULT, others) or self.events.select(Effect.CHANGES & ~Effect.DOWN)):
                 cause = 'after a fault of a replica' if self.events.select(Effect.FAULT) else 'without a fault'
                 for replica in filter(self.losses.was_primary, replicas):
-                    yield Violation(f'a failover {cause}', f'{replica} took over')
+                    if not self.restarted_in_former_role(replica, primary):
+                        yield Violation(f'a failover {cause}', f'{replica} took over')
+
+    def restarted_in_former_role(self, replica, primary):
+        """A server that could not save its demotion starts as a primary. That is no failover if the real one stays."""
+        return (self.setup.kind == 'sentinel' and self.events.select(Effect.DOWN, [replica])
+                and all(sample.is_primary for sample in primary.samples)
+                and 'CONFIG REWRITE could not write' in replica.log_text())
 
 
 def write_durably(shard, tag):
