@@ -216,7 +216,8 @@ def test_vectors_are_gathered_and_scattered(net):
 def test_full_buffers_stop_the_sender_and_lose_nothing(net):
     client, server = net.pair()
     sent = fill(client)
-    assert 64 << 10 <= len(sent) and events(client, ALL) == 0
+    # fill() returns only after a poll without POLLOUT. A second poll may differ, since the kernel can still enlarge a buffer.
+    assert 64 << 10 <= len(sent) and events(client, ALL & ~POLLOUT) == 0
     assert receive(server, len(sent)) == sent
     assert events(client, ALL, LIMIT_S) == POLLOUT
 
