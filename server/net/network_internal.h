@@ -461,9 +461,11 @@ struct network {
     struct subnets priority_subnets; /* Changed with everything parked. */
     _Atomic uint64_t priority_count; /* Connections that were admitted from those subnets. */
     _Atomic uint64_t priority_rejected_count;
-    struct session *guests[8]; /* Sessions without a client: the connection to a primary. */
-    ev_signal hangup;          /* SIGHUP: certificates are read anew. */
-    struct greeter *greeter;   /* Created with the first TLS client. */
+    /* Sessions without a client: the connection to a primary. Worker 0 changes them. Any thread may
+     * compare them, but reads their members only with everything parked. */
+    _Atomic(struct session *) guests[8];
+    ev_signal hangup;        /* SIGHUP: certificates are read anew. */
+    struct greeter *greeter; /* Created with the first TLS client. */
     struct network_room room;
     pthread_mutex_t adoptions_lock;   /* It protects: */
     struct adoption *adoptions;       /* Connections that have not reached their workers yet. */

@@ -84,6 +84,22 @@ def test_nothing_routine_stops_a_cluster(lab, workers):
     check_no_stops(nodes, plain(nodes[0]), poll_node)
 
 
+def test_clients_of_a_replica_describe_themselves_while_its_link_comes_and_goes(lab):
+    """Every worker reads the table of sessions without a client, which worker 0 changes at each connection to the primary."""
+    primary, replica = [lab.node(options(lab), workers=WORKERS) for _ in range(2)]
+    replica.follow(primary)
+    with apart(replica, WORKERS) as connections:
+        def is_resumed(count):
+            for connection in connections:
+                assert b' flags=N ' in connection.call('CLIENT', 'INFO')
+            return int(primary.info('stats')['sync_partial_ok']) >= count
+
+        for _ in range(3):
+            count = int(primary.info('stats')['sync_partial_ok']) + 1
+            assert primary.call('CLIENT', 'KILL', 'TYPE', 'replica') == 1
+            wait_for(lambda: is_resumed(count), 'the replica has resumed', 60, every=0.01)
+
+
 def test_stops_and_their_time_are_counted(lab):
     node = lab.node({**options(lab), 'appendonly': 'no', 'enable-debug-command': 'yes'})
     before = node.info()
