@@ -1,6 +1,6 @@
 project(
   'dunlin', 'c',
-  version: '0.9.0',
+  version: '0.10.0',
   license: 'BSD-3-Clause',
   meson_version: '>=0.61.0',
   default_options: [

@@ -947,7 +947,7 @@ data:
   settings: "db51c728"
   has-cluster-secret: "true"
   persistence: "10737418240 "
-  revision: "3a6d33ba19ca"
+  revision: "dc1316c92570"
 
 ---
 # Source: dunlin/templates/backup.yaml
@@ -1107,7 +1107,7 @@ spec:
             matchLabels: {app: dunlin}
       initContainers:
         - name: configure
-          image: localhost/dunlin:0.9.0
+          image: localhost/dunlin:0.10.0
           imagePullPolicy: IfNotPresent
           securityContext:
             allowPrivilegeEscalation: false
@@ -1118,7 +1118,7 @@ spec:
           command: [sh, /etc/dunlin/configure]
           workingDir: /data
           env:
-            - {name: REVISION, value: "3a6d33ba19ca"}
+            - {name: REVISION, value: "dc1316c92570"}
             - {name: PLACEMENT, value: "75b2a0de"}
             - {name: RUNTIME, value: "668d94ec"}
             - {name: SERVICE, value: dunlin}
@@ -1142,7 +1142,7 @@ spec:
             - {name: api, mountPath: /var/run/secrets/api, readOnly: true}
       containers:
         - name: dunlin
-          image: localhost/dunlin:0.9.0
+          image: localhost/dunlin:0.10.0
           imagePullPolicy: IfNotPresent
           securityContext:
             allowPrivilegeEscalation: false
@@ -1181,7 +1181,7 @@ spec:
             - {name: run, mountPath: /run/dunlin}
             - {name: data, mountPath: /data}
         - name: access
-          image: localhost/dunlin:0.9.0
+          image: localhost/dunlin:0.10.0
           imagePullPolicy: IfNotPresent
           securityContext:
             allowPrivilegeEscalation: false
@@ -1194,7 +1194,7 @@ spec:
             preStop:
               exec: {command: [sh, -c, flock /run/dunlin/leave.lock sh /etc/dunlin/leave >/proc/1/fd/1 2>&1]}
           env:
-            - {name: REVISION, value: "3a6d33ba19ca"}
+            - {name: REVISION, value: "dc1316c92570"}
             - {name: PLACEMENT, value: "75b2a0de"}
             - {name: RUNTIME, value: "668d94ec"}
             - {name: SERVICE, value: dunlin}
@@ -1243,7 +1243,7 @@ apiVersion: batch/v1
 kind: Job
 metadata:
   # A Job can't be changed, so another content needs another name.
-  name: dunlin-backup-volume-5030e9d0
+  name: dunlin-backup-volume-230e4cc0
   labels:
     app.kubernetes.io/instance: dunlin
     app.kubernetes.io/name: dunlin
@@ -1269,7 +1269,7 @@ spec:
           type: RuntimeDefault
       containers:
         - name: check
-          image: localhost/dunlin:0.9.0
+          image: localhost/dunlin:0.10.0
           imagePullPolicy: IfNotPresent
           securityContext:
             allowPrivilegeEscalation: false
@@ -1347,7 +1347,7 @@ spec:
               type: RuntimeDefault
           containers:
             - name: backup
-              image: localhost/dunlin:0.9.0
+              image: localhost/dunlin:0.10.0
               imagePullPolicy: IfNotPresent
               securityContext:
                 allowPrivilegeEscalation: false
@@ -1474,7 +1474,7 @@ spec:
               type: RuntimeDefault
           containers:
             - name: restore
-              image: localhost/dunlin:0.9.0
+              image: localhost/dunlin:0.10.0
               imagePullPolicy: IfNotPresent
               securityContext:
                 allowPrivilegeEscalation: false
@@ -1666,7 +1666,7 @@ spec:
               type: RuntimeDefault
           containers:
             - name: spread
-              image: localhost/dunlin:0.9.0
+              image: localhost/dunlin:0.10.0
               imagePullPolicy: IfNotPresent
               securityContext:
                 allowPrivilegeEscalation: false
@@ -1779,4 +1779,4 @@ spec:
               configMap: {name: dunlin, defaultMode: 0555}
             - name: auth
               secret: {secretName: "dunlin", defaultMode: 0440, optional: false}
-# sha256 47ae3e9b89ff73d48c2e9c99dfb8d848daaa7f9031ae60eb2835846171144a05
+# sha256 0f589b0ab58c49be167a85e7ad3f3db7e558ac856f5182b3d70e9cac716e40e9

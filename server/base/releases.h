@@ -6,7 +6,7 @@
 #include "server/base/bytes.h"
 
 /* The previous release. No code serves running programs that are older; their files still open. */
-#define OLDEST_PEER_VERSION "0.8.0"
+#define OLDEST_PEER_VERSION "0.9.0"
 
 /* `version` begins with a `dunlin_version` of INFO. */
 static inline bool version_is_unsupported(struct bytes version) {
