@@ -41,6 +41,7 @@ void replication_take_loaded(struct replication *replication, const struct loade
     else
         log_history_restore(replication, data->will_follow);
     if (data->kind != BUS_LOADED_RESTORED) return;
+    atomic_store(&replication->is_restored, !data->will_follow);
     begin_history_at(replication, data->position.offset);
     replication_set_position(replication, data->position.term_id, data->position.offset);
 }

@@ -220,6 +220,7 @@ struct own_writes {
     /* From a primary's INFO: the history `their_id` has branched off at `theirs`. */
     char their_id[REPLICATION_ID_LEN + 1];
     struct history_end theirs;
+    bool is_source_restored;     /* That INFO has restored_data:1. */
     struct unsaved_data unsaved; /* Of the last full synchronization that has begun. */
 
     pthread_mutex_t saving;    /* Held while a loader saves. */
@@ -328,6 +329,7 @@ struct replication {
     _Atomic bool data_are_incomplete;
 
     _Atomic bool is_replica;
+    _Atomic bool is_restored; /* A primary whose data is from files that an operator put in place. */
     struct primary_link primary;
     struct upstream *upstream;     /* replica/replica_internal.h */
     struct downstream *downstream; /* primary/primary_internal.h */

@@ -284,6 +284,7 @@ struct history_sample {
     uint64_t logged_offset;
     bool has_logged_id;
     bool has_logged_offset;
+    bool is_restored;
     struct journal_backlog backlog;
     uint64_t backlog_size;
 };
@@ -308,6 +309,7 @@ static void read_history(void *state, struct metric_samples *out) {
     sample->logged_offset = log->loaded.has_offset ? log->loaded.offset : log->loaded_end_offset;
     sample->has_logged_id = log->loaded.id[0] != '\0';
     sample->has_logged_offset = sample->has_logged_id && sample->logged_offset != 0;
+    sample->is_restored = atomic_load(&replication->is_restored);
     sample->backlog_size = pressure_cap(SHARE_BACKLOG, replication_backlog_size(replication));
 }
 
@@ -361,6 +363,10 @@ static const struct metric history_rows[] = {
      .unit = UNIT_BYTES,
      .only_if = OF(has_logged_offset),
      .help = "Offset in `aof_start_replid` at which that file ended, if the file records it."},
+    {.name = "restored_data",
+     .value = OF(is_restored),
+     .help = "1 on a primary that has started from files that an operator has put in place. Its "
+             "data wins over that of its replicas."},
     METRIC_END,
 };
 #undef OF

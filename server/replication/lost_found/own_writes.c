@@ -78,6 +78,7 @@ void own_writes_read_info(struct replication *replication, struct bytes info) {
     struct history_end *theirs = &own->theirs;
     uint64_t valid_to = 0; /* The offset after the last byte that both histories have. */
     *theirs = (struct history_end){.id = ""};
+    own->is_source_restored = bytes_equal_text(primary_info_field(info, "restored_data"), "1");
     if (!number_parse_u64(primary_info_field(info, "second_repl_offset"), &valid_to) ||
         valid_to == 0)
         return;
