@@ -285,6 +285,7 @@ struct history_sample {
     bool has_logged_id;
     bool has_logged_offset;
     bool is_restored;
+    uint64_t changes;
     struct journal_backlog backlog;
     uint64_t backlog_size;
 };
@@ -310,6 +311,9 @@ static void read_history(void *state, struct metric_samples *out) {
     sample->has_logged_id = log->loaded.id[0] != '\0';
     sample->has_logged_offset = sample->has_logged_id && sample->logged_offset != 0;
     sample->is_restored = atomic_load(&replication->is_restored);
+    struct dispatch_stats stats;
+    dispatcher_stats(replication->modules->dispatcher, &stats);
+    sample->changes = sub_or_zero(stats.changes, log->loaded_changes);
     sample->backlog_size = pressure_cap(SHARE_BACKLOG, replication_backlog_size(replication));
 }
 
@@ -363,6 +367,11 @@ static const struct metric history_rows[] = {
      .unit = UNIT_BYTES,
      .only_if = OF(has_logged_offset),
      .help = "Offset in `aof_start_replid` at which that file ended, if the file records it."},
+    {.name = "changes_since_start",
+     .value = OF(changes),
+     .help =
+         "Changes to the data since it was loaded at the start. Sentinels weigh them before they "
+         "replace a primary that has restarted."},
     {.name = "restored_data",
      .value = OF(is_restored),
      .help = "1 on a primary that has started from files that an operator has put in place. Its "

@@ -12,7 +12,7 @@ void data_node_start(struct data_node *node, uint64_t now_ms, struct rng *rng) {
     node->hands_over_to = NOBODY;
     node->heard_ms = node->started_ms = now_ms;
     node->loaded_keys = node->data.offset;
-    node->has_replicated = false;
+    node->has_replicated = node->is_restored = false;
     node->loaded_ms = node->data.branch != 0 ? now_ms + rng_below(rng, 1500) : now_ms;
 }
 
@@ -33,6 +33,7 @@ static void write_replica(const struct data_node *node, uint64_t now_ms, struct 
 static void write_primary(const struct data_node *nodes, uint32_t count, uint32_t self,
                           uint64_t now_ms, struct buffer *out) {
     buffer_append_text(out, "role:master\r\n");
+    if (nodes[self].is_restored) buffer_append_text(out, "restored_data:1\r\n");
     if (nodes[self].needs_replicas) buffer_append_text(out, "min_slaves_good_slaves:1\r\n");
     uint32_t listed = 0;
     for (uint32_t i = 0; i < count; i++)
@@ -60,9 +61,10 @@ void data_node_write_info(const struct sim *sim, uint32_t self, struct buffer *o
     const struct data_node *node = &sim->nodes[self];
     uint64_t now_ms = sim->now_ms;
     buffer_append_format(out,
-                         "uptime_in_seconds:%llu\r\nconfig_file:\r\ninstallation_id:%u\r\n"
+                         "uptime_in_seconds:%llu\r\nconfig_file:/%d\r\ninstallation_id:%u\r\n"
                          "rdb_last_load_keys_loaded:%llu\r\ntotal_net_repl_input_bytes:%d\r\n",
-                         (unsigned long long)(now_ms - node->started_ms) / 1000, node->installation,
+                         (unsigned long long)(now_ms - node->started_ms) / 1000,
+                         node->has_other_config, node->installation,
                          (unsigned long long)node->loaded_keys, node->has_replicated);
     buffer_append_format(out, "# Server\r\nrun_id:%s\r\nloading:%d\r\n# Replication\r\n",
                          node->run_id, data_node_is_loading(node, now_ms));

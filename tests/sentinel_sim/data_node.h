@@ -22,6 +22,8 @@ struct data_node {
     bool is_up;
     char run_id[41];
     uint32_t installation; /* Another server at the same address has another one. */
+    bool has_other_config; /* Its configuration file has another path than those of the members. */
+    bool is_restored;      /* It has started from files that an operator has put in place. */
     bool is_unrelated;     /* No sentinel may change its role. */
     uint64_t started_ms;
     uint64_t loaded_keys;

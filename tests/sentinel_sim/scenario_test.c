@@ -195,10 +195,12 @@ static void restart_sentinels(struct sim *sim, uint32_t mask) {
 Test(sentinel_scenario, restarted_sentinels_promote_the_replica_that_has_what_the_primary_lost) {
     struct sim_options options = usual;
     options.down_after_ms = 30000;
+    options.saves_on_request = true; // The rescue must save more writes than it costs.
     for (options.seed = 1; options.seed <= 24; options.seed++) {
         bool has_old_dump = options.seed % 2 == 0;
         uint32_t restarted = options.seed % 3 == 0 ? 3 : 7;
         struct sim *sim = start(options);
+        sim_save_node(sim, 0);
         run(sim, SECONDS(20));
         sim_cut_off(sim, 0, 1 << 1);
         run(sim, 300);
@@ -208,12 +210,11 @@ Test(sentinel_scenario, restarted_sentinels_promote_the_replica_that_has_what_th
         run(sim, SECONDS(options.seed));
         uint64_t offset = sim_offset(sim, 2);
         sim_restart_node(sim, 0, has_old_dump);
-        bool has_lost = sim_offset(sim, 0) < offset;
+        cr_assert_lt(sim_offset(sim, 0), offset);
         restart_sentinels(sim, restarted);
         run(sim, SECONDS(15));
-        if (sim_primary(sim) != (has_lost ? 2 : 0)) sim_print_trace(sim);
-        cr_assert_eq(sim_primary(sim), has_lost ? 2 : 0, "seed %llu",
-                     (unsigned long long)options.seed);
+        if (sim_primary(sim) != 2) sim_print_trace(sim);
+        cr_assert_eq(sim_primary(sim), 2, "seed %llu", (unsigned long long)options.seed);
         end(sim);
     }
 }
@@ -286,6 +287,121 @@ Test(sentinel_scenario, an_unrelated_server_never_replaces_the_data) {
         cr_assert(primary != lost && primary != 0, "seed %llu", (unsigned long long)options.seed);
         cr_assert(sim_takes_writes(sim, primary) && sim_offset(sim, primary) < 1000000);
         sim_destroy(sim);
+    }
+}
+
+static void crash_all(struct sim *sim) {
+    crash_sentinels(sim, 7);
+    for (uint32_t i = 0; i < 3; i++)
+        sim_crash_node(sim, i);
+}
+
+static uint32_t count_primaries(const struct sim *sim) {
+    uint32_t count = 0;
+    for (uint32_t i = 0; i < 3; i++)
+        count += sim_takes_writes(sim, i);
+    return count;
+}
+
+/* Every assignment of three primaries to three sentinels. Clients write to all of them. */
+Test(sentinel_scenario, fresh_sentinels_that_name_different_primaries_agree_on_one) {
+    struct sim_options options = usual;
+    for (options.seed = 1; options.seed <= 54; options.seed++) {
+        struct sim *sim = start(options);
+        crash_all(sim);
+        uint64_t choices = options.seed;
+        for (uint32_t i = 0; i < 3; i++, choices /= 3) {
+            sim_reset_node(sim, i, true, true);
+            sim_restart_node(sim, i, false);
+            sim_write_chart_file(sim, i, (uint32_t)(choices % 3));
+            sim_restart_sentinel(sim, i);
+            run(sim, options.seed <= 27 ? 0 : SECONDS(options.seed % 13));
+        }
+        for (int i = 0; i < 300; i++) {
+            run(sim, 100);
+            cr_assert_geq(count_primaries(sim), 1, "seed %llu", (unsigned long long)options.seed);
+        }
+        cr_assert_eq(count_primaries(sim), 1, "seed %llu", (unsigned long long)options.seed);
+        end(sim);
+    }
+}
+
+Test(sentinel_scenario, failovers_that_are_forced_on_both_sides_of_a_partition_leave_one_primary) {
+    struct sim_options options = usual;
+    for (options.seed = 1; options.seed <= 10; options.seed++) {
+        struct sim *sim = start(options);
+        sim_crash_sentinel(sim, 0);
+        sim_crash_node(sim, 0);
+        sim_cut_off(sim, 1 << 1, 1 << 1);
+        run(sim, SECONDS(5));
+        (void)sim_command(sim, 1, "FAILOVER mymaster");
+        (void)sim_command(sim, 2, "FAILOVER mymaster");
+        run(sim, SECONDS(20));
+        cr_assert_eq(count_primaries(sim), 2);
+        sim_cut_off(sim, 0, 0);
+        run(sim, SECONDS(40));
+        cr_assert_eq(count_primaries(sim), 1);
+        sim_restart_sentinel(sim, 0);
+        sim_restart_node(sim, 0, true);
+        end(sim);
+    }
+}
+
+/* The site with two of the three sentinels stays down. */
+Test(sentinel_scenario, the_leader_of_a_forced_failover_corrects_outdated_servers_alone) {
+    struct sim_options options = usual;
+    for (options.seed = 1; options.seed <= 16; options.seed++) {
+        struct sim *sim = start(options);
+        run(sim, SECONDS(12));
+        for (uint32_t i = 0; i < 3; i++)
+            sim_save_node(sim, i);
+        crash_sentinels(sim, 6);
+        sim_crash_node(sim, 0);
+        run(sim, SECONDS(5));
+        (void)sim_command(sim, 0, "FAILOVER mymaster TO 10.0.0.2 6379");
+        run(sim, SECONDS(20));
+        crash_sentinels(sim, options.seed & 1);
+        restart_sentinels(sim, 1);
+        sim_crash_node(sim, 2);
+        sim_reset_node(sim, 2, options.seed & 2, options.seed & 4);
+        sim_restart_node(sim, 2, options.seed & 8);
+        run(sim, SECONDS(40));
+        cr_assert(sim_offset(sim, 2) + 20 > sim_offset(sim, 1) && count_primaries(sim) == 1,
+                  "seed %llu", (unsigned long long)options.seed);
+        sim_restart_node(sim, 0, options.seed & 8);
+        run(sim, SECONDS(20));
+        cr_assert(sim_takes_writes(sim, 1) && count_primaries(sim) == 1, "seed %llu",
+                  (unsigned long long)options.seed);
+        restart_sentinels(sim, 6);
+        end(sim);
+    }
+}
+
+/* Node 2 returns last, with the data that the operator has discarded, and more of it. */
+Test(sentinel_scenario, a_restored_primary_wins_in_any_order_of_starts) {
+    struct sim_options options = usual;
+    options.down_after_ms = 10000;
+    for (options.seed = 1; options.seed <= 12; options.seed++) {
+        struct sim *sim = start(options);
+        run(sim, SECONDS(60));
+        for (uint32_t i = 0; i < 3; i++)
+            sim_save_node(sim, i);
+        crash_all(sim);
+        for (uint64_t step = 0; step < 3; step++) {
+            uint64_t turn = (options.seed + (options.seed & 4 ? step : 2 * step)) % 3;
+            if (turn == 0) sim_restore_node(sim, 0, 10);
+            if (turn == 1) sim_restart_node(sim, 1, true);
+            if (turn == 2) restart_sentinels(sim, 7);
+            run(sim, SECONDS(2));
+        }
+        run(sim, SECONDS(15));
+        cr_assert_eq(sim_counts_view(sim).failovers, 0);
+        sim_crash_node(sim, 0);
+        sim_restart_node(sim, 2, true);
+        run(sim, SECONDS(20));
+        cr_assert_eq(sim_primary(sim), 1, "seed %llu", (unsigned long long)options.seed);
+        sim_restart_node(sim, 0, true);
+        end(sim);
     }
 }
 

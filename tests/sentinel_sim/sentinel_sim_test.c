@@ -34,6 +34,7 @@ static struct sim_options options_of(uint64_t seed, bool prints_trace) {
         .fast_failover = seed % 4 == 1,
         .has_unfit_replica = seed % 5 == 0 && seed % 4 > 0,
         .needs_replicas = seed % 2 == 0,
+        .has_templates = seed % 11 < 6,
         .prints_trace = prints_trace,
     };
 }
@@ -49,6 +50,12 @@ static void add_counts(struct sim_counts *total, const struct sim *sim) {
     total->lost_writes += counts.lost_writes;
 }
 
+/* Clients write to every node that calls itself a primary, so a second one must not last. */
+static bool keeps_one_primary(struct sim *sim, uint64_t bound_ms) {
+    return sim_run_until_agreed(sim, bound_ms) && sim_run(sim, SECONDS(15)) &&
+           sim_run_until_agreed(sim, bound_ms);
+}
+
 /* Two minutes of trouble; then all agree within a bound that follows from the time-outs. */
 static bool run_seed(uint64_t seed, bool prints_trace, struct sim_counts *total) {
     struct sim_options options = options_of(seed, prints_trace);
@@ -59,7 +66,7 @@ static bool run_seed(uint64_t seed, bool prints_trace, struct sim_counts *total)
         sim_set_faults(sim, true);
         is_fine = sim_run(sim, SECONDS(120));
         sim_set_faults(sim, false);
-        is_fine = is_fine && sim_run_until_agreed(sim, bound_ms);
+        is_fine = is_fine && keeps_one_primary(sim, bound_ms);
     }
     add_counts(total, sim);
     if (!is_fine) {

@@ -121,6 +121,7 @@ static void change_role(struct sim *sim, uint32_t number, const struct parcel *r
     if (primary - 1 == node->follows) return;
     if (primary - 1 == number) sim_fail(sim, "node %u was told to follow itself", number);
     node->follows = primary - 1;
+    node->is_restored = false;
     node->is_linked = node->is_synchronising = false;
     node->transfer_ms = 0;
     node->unlinked_ms = 0;
@@ -360,7 +361,7 @@ static void take_writes(struct sim *sim, uint32_t number) {
     uint64_t count = rng_below(&sim->rng, 10);
     node->data.offset += count;
     sim->counts.writes += count;
-    if (sim_happens(sim, 20)) node->saved_data = node->data;
+    if (sim_happens(sim, 20) && !sim->options.saves_on_request) node->saved_data = node->data;
 }
 
 void sim_save_node(struct sim *sim, uint32_t number) {

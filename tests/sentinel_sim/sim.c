@@ -333,12 +333,31 @@ void sim_restart_node(struct sim *sim, uint32_t node, bool keeps_data) {
 void sim_start_unrelated(struct sim *sim, uint32_t number, uint64_t key_count, bool is_named) {
     struct data_node *node = &sim->nodes[number];
     ASSERT(!node->is_up && sim->branch_count < BRANCHES_MAX);
-    node->installation++;
+    node->installation += SIM_NODES_MAX;
+    node->has_other_config = true;
     node->is_unrelated = !is_named;
     node->saved_follows = NOBODY;
     sim->branches[sim->branch_count] = (struct branch){.owner = number};
     node->saved_data = (struct history){.branch = sim->branch_count++, .offset = key_count};
     sim_restart_node(sim, number, true);
+}
+
+void sim_reset_node(struct sim *sim, uint32_t number, bool is_primary, bool is_recreated) {
+    struct data_node *node = &sim->nodes[number];
+    ASSERT(!node->is_up);
+    sim_trace(sim, sim_machine_of_node(sim, number), "gets its template");
+    node->saved_follows = is_primary || number == 0 ? NOBODY : 0;
+    if (is_recreated) node->installation += SIM_NODES_MAX;
+}
+
+void sim_restore_node(struct sim *sim, uint32_t number, uint64_t key_count) {
+    struct data_node *node = &sim->nodes[number];
+    ASSERT(!node->is_up && sim->branch_count < BRANCHES_MAX);
+    sim->branches[sim->branch_count] = (struct branch){.owner = number};
+    node->saved_data = (struct history){.branch = sim->branch_count++, .offset = key_count};
+    node->saved_follows = NOBODY;
+    data_node_start(node, sim->now_ms, &sim->rng);
+    node->is_restored = true;
 }
 
 /* ---- Faults ---- */
@@ -366,10 +385,16 @@ static void crash_one(struct sim *sim, uint32_t machine) {
 }
 
 static void restart(struct sim *sim, uint32_t machine) {
-    if (is_sentinel(sim, machine))
+    if (is_sentinel(sim, machine)) {
         sim_restart_sentinel(sim, machine);
-    else
-        sim_restart_node(sim, machine - sim->options.sentinel_count, !sim_happens(sim, 200));
+        return;
+    }
+    uint32_t node = machine - sim->options.sentinel_count;
+    if (sim->options.has_templates && !sim->nodes[node].is_up && sim_happens(sim, 500)) {
+        bool is_primary = sim->nodes[node].priority != 0 && sim_happens(sim, 700);
+        sim_reset_node(sim, node, is_primary, sim_happens(sim, 500));
+    }
+    sim_restart_node(sim, node, !sim_happens(sim, 200));
 }
 
 static void pause_one(struct sim *sim, uint32_t machine) {
@@ -498,7 +523,8 @@ const char *sim_command(struct sim *sim, uint32_t number, const char *line) {
     enum status status = words_split(&words, bytes_of_text(line), 16);
     ASSERT(status == STATUS_OK && words.count > 0);
     machine->answer[0] = 0;
-    machine->is_forced |= bytes_equal_text_nocase(words.items[0], "failover") && words.count == 2;
+    machine->is_forced |=
+        bytes_equal_text_nocase(words.items[0], "failover") && strstr(line, "COORDINATED") == NULL;
     sim_step(sim, number,
              &(struct sentinel_input){.type = SENTINEL_INPUT_COMMAND,
                                       .resp = 2,
@@ -524,10 +550,10 @@ uint32_t sim_primary(const struct sim *sim) {
 
 /* ---- Creation ---- */
 
-static void write_first_file(const struct sim *sim, struct buffer *out) {
+static void write_first_file(const struct sim *sim, uint32_t primary, struct buffer *out) {
     const struct sim_options *options = &sim->options;
-    buffer_append_format(out, "sentinel monitor " SHARD_NAME " " NODE_HOST " %u %u\n", 1, NODE_PORT,
-                         options->sentinel_count / 2 + 1);
+    buffer_append_format(out, "sentinel monitor " SHARD_NAME " " NODE_HOST " %u %u\n", primary + 1,
+                         NODE_PORT, options->sentinel_count / 2 + 1);
     buffer_append_format(out, "sentinel down-after-milliseconds " SHARD_NAME " %llu\n",
                          (unsigned long long)options->down_after_ms);
     buffer_append_format(out, "sentinel failover-timeout " SHARD_NAME " %llu\n",
@@ -538,16 +564,34 @@ static void write_first_file(const struct sim *sim, struct buffer *out) {
                          options->fast_failover ? "yes" : "no");
 }
 
-void sim_reset_file(struct sim *sim, uint32_t number) {
+static struct buffer *reset_file(struct sim *sim, uint32_t number, uint32_t primary) {
     struct buffer *file = &sim->machines[number].durable;
     buffer_clear(file);
-    write_first_file(sim, file);
+    write_first_file(sim, primary, file);
     buffer_append_format(file, "sentinel myid %s\n", sim->ids[number]);
+    return file;
+}
+
+void sim_reset_file(struct sim *sim, uint32_t number) {
+    reset_file(sim, number, 0);
+}
+
+void sim_write_chart_file(struct sim *sim, uint32_t number, uint32_t primary) {
+    struct buffer *file = reset_file(sim, number, primary);
+    for (uint32_t i = 0; i < sim->options.node_count; i++)
+        buffer_append_format(file, "sentinel known-replica " SHARD_NAME " " NODE_HOST " %u\n",
+                             i + 1, NODE_PORT);
+    for (uint32_t i = 0; i < sim->options.sentinel_count; i++)
+        if (i != number)
+            buffer_append_format(file,
+                                 "sentinel known-sentinel " SHARD_NAME " " SENTINEL_HOST " %u %s\n",
+                                 i + 1, SENTINEL_PORT, sim->ids[i]);
 }
 
 static void create_node(struct sim *sim, uint32_t number) {
     struct data_node *node = &sim->nodes[number];
     *node = (struct data_node){.needs_replicas = sim->options.needs_replicas,
+                               .installation = number,
                                .priority = 100,
                                .saved_follows = number == 0 ? NOBODY : 0,
                                .hands_over_to = NOBODY};

@@ -21,6 +21,8 @@ struct sim_options {
     bool fast_failover;
     bool has_unfit_replica; /* The last node has replica-priority 0. */
     bool needs_replicas;    /* min-replicas-to-write 1, with a lag that never comes. */
+    bool has_templates;     /* Faults include restarts from the first files, in new containers. */
+    bool saves_on_request;  /* Only sim_save_node saves a node's data. */
     bool prints_trace;      /* Every event and fault, as it happens. */
 };
 
@@ -50,6 +52,14 @@ void sim_save_node(struct sim *sim, uint32_t node); /* A restart finds its prese
 /* A primary of somebody else, with data, starts at the address of a node that is down. With
  * `is_named`, clients are still sent there, so it may be demoted. */
 void sim_start_unrelated(struct sim *sim, uint32_t node, uint64_t key_count, bool is_named);
+/* A node that is down loses the role that it has saved: it will start as a primary, or follow node 0.
+ * A recreated one also gets a new installation id. */
+void sim_reset_node(struct sim *sim, uint32_t node, bool is_primary, bool is_recreated);
+/* A node that is down starts as a primary from a backup with so many keys. */
+void sim_restore_node(struct sim *sim, uint32_t node, uint64_t key_count);
+/* A sentinel that is down gets a fresh file as a chart writes it: it names this node as the primary, and
+ * lists all other nodes and sentinels. */
+void sim_write_chart_file(struct sim *sim, uint32_t sentinel, uint32_t primary);
 /* A sentinel that is down gets the operator's first file again, as a container without a volume. */
 void sim_reset_file(struct sim *sim, uint32_t sentinel);
 void sim_crash_sentinel(struct sim *sim, uint32_t sentinel);

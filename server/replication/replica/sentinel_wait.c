@@ -38,6 +38,7 @@ void sentinel_wait_plan(struct loader *loader) {
     bool was_up = atomic_load(&primary->was_up);
     bool has_kept_primary = was_up || primary->generation == wait->start_generation;
     if (replication->modules->is_cluster || !loader->unsaved.is_due || !has_kept_primary) return;
+    if (replication->own_writes.is_source_restored) return; // Sentinels never replace that primary.
     sentinel_wait_tick(replication);
     uint64_t now_ms = clock_monotonic_ms();
     // Further attempts continue the wait, or a link that breaks during each one would never come up.

@@ -94,6 +94,30 @@ static bool is_reported(const struct shard *shard, const struct address *address
     return address_equal(address, &shard->primary->address) || replica_at(shard, address) != NULL;
 }
 
+static bool is_heard(const struct instance *peer) {
+    const struct sentinel *s = peer->shard->sentinel;
+    return peer->peer.primary.host[0] != 0 &&
+           age_ms(s, peer->peer.hello_ms) <= 2 * s->periods_ms[PERIOD_PUBLISH];
+}
+
+/* The peers whose recent hello message has this configuration. */
+static size_t count_naming(const struct shard *shard, const struct address *address,
+                           uint64_t epoch) {
+    size_t count = 0;
+    for (size_t i = 0; i < shard->peers.count; i++) {
+        const struct instance *peer = shard->peers.items[i];
+        count += is_heard(peer) && peer->peer.config_epoch == epoch &&
+                 address_equal(&peer->peer.primary, address);
+    }
+    return count;
+}
+
+static void switch_to(struct shard *shard, const struct address *address) {
+    tell_switch(shard, address);
+    run_reconfig_script(shard, "observer", address);
+    shard_switch(shard, address);
+}
+
 /* During a failover of ours, a newer configuration may name the primary that we are replacing. Then
  * it is the primary still, or again, and our failover is over. */
 static void follow_config(struct instance *peer, const struct hello *hello) {
@@ -105,16 +129,17 @@ static void follow_config(struct instance *peer, const struct hello *hello) {
         return;
     if (hello->config_epoch == shard->config_epoch && !is_our_mistake(shard, &address)) return;
     // A sentinel of another make passes on forged addresses, and the primary gets our password. A
-    // sentinel that has missed a real failover finds its old primary down, or a replica.
-    if (primary_looks_sane(shard) && !is_reported(shard, &address)) return;
+    // sentinel that has missed a real failover finds its old primary down, or a replica, or hears of
+    // the new one from a majority.
+    if (primary_looks_sane(shard) && !is_reported(shard, &address) &&
+        count_naming(shard, &address, hello->config_epoch) < majority(shard))
+        return;
     shard->config_epoch = hello->config_epoch;
     persist(s);
     bool is_replaced = shard->failover.state >= FAILOVER_RECONF;
     if (is_replaced || !address_equal(&address, &shard->primary->address)) {
         event(peer, LOG_LEVEL_WARNING, "+config-update-from");
-        tell_switch(shard, &address);
-        run_reconfig_script(shard, "observer", &address);
-        shard_switch(shard, &address);
+        switch_to(shard, &address);
     } else if (shard->failover.state != FAILOVER_NONE &&
                shard->failover.epoch < hello->config_epoch) {
         failover_abort(shard, "-failover-abort-superseded");
@@ -139,9 +164,7 @@ static void follow_evident_failover(struct shard *shard, const struct hello *hel
     persist(shard->sentinel);
     event_with(named, LOG_LEVEL_WARNING, "+config-update-from",
                "#promoted by a sentinel that can't publish at this one");
-    tell_switch(shard, &address);
-    run_reconfig_script(shard, "observer", &address);
-    shard_switch(shard, &address);
+    switch_to(shard, &address);
 }
 
 /* One of our own messages that has come back. */
@@ -196,8 +219,73 @@ void on_hello(struct sentinel *s, struct bytes payload, bool is_from_voter) {
     adopt_epoch(shard, hello.current_epoch > hello.config_epoch ? hello.current_epoch
                                                                 : hello.config_epoch);
     peer->peer.hello_ms = s->now_ms;
+    peer->peer.config_epoch = hello.config_epoch;
+    if (!address_parse(hello.primary_host, hello.primary_port, true, &peer->peer.primary))
+        peer->peer.primary = (struct address){0};
     follow_config(peer, &hello);
     peer->peer.agreed_ms = names_our_config(shard, &hello) ? s->now_ms : 0;
+}
+
+/* ---- Different primaries with one epoch ---- */
+
+static bool is_serving(const struct instance *node) {
+    return has_current_info(node) && node->s_down_ms == 0 && node->node.info.is_primary &&
+           !node->node.info.is_loading && !is_stranger(node);
+}
+
+static bool is_named_by_majority(const struct instance *node) {
+    const struct shard *shard = node->shard;
+    return count_naming(shard, &node->address, shard->config_epoch) + (node == shard->primary) >=
+           majority(shard);
+}
+
+/* A majority may have demoted the other servers already, so its choice stands. */
+static bool is_better_primary(const struct instance *a, const struct instance *b) {
+    if (is_named_by_majority(a) != is_named_by_majority(b)) return is_named_by_majority(a);
+    if (is_serving(a) != is_serving(b)) return is_serving(a);
+    if (a->node.info.is_restored != b->node.info.is_restored) return a->node.info.is_restored;
+    return a->node.info.key_count > b->node.info.key_count;
+}
+
+/* Sentinels that start from fresh files, or force failovers on both sides of a partition, can't elect a
+ * leader: a vote is about one address. So one of them announces its choice with a new epoch, which
+ * sentinels of every make adopt. They take turns by their ids. If two act at once, the dispute repeats,
+ * and no server gets an order before a majority agrees. */
+void settle_dispute(struct shard *shard) {
+    struct sentinel *s = shard->sentinel;
+    struct instance *best = shard->primary;
+    size_t heard = 1;
+    uint64_t turn = 1;
+    bool is_disputed = false;
+    bool is_behind = false;
+    for (size_t i = 0; i < shard->peers.count; i++) {
+        const struct instance *peer = shard->peers.items[i];
+        is_behind |= is_heard(peer) && peer->peer.config_epoch > shard->config_epoch;
+        if (!is_heard(peer) || peer->peer.config_epoch != shard->config_epoch) continue;
+        heard++;
+        turn += strcmp(peer->run_id, s->id) < 0;
+        struct instance *rival = replica_at(shard, &peer->peer.primary);
+        if (rival == NULL || is_stranger(rival) || is_same_process(rival, shard->primary)) continue;
+        is_disputed = true;
+        if (is_better_primary(rival, best)) best = rival;
+    }
+    if (!is_disputed || shard->failover.state != FAILOVER_NONE) {
+        shard->disputed_ms = 0;
+        return;
+    }
+    if (shard->disputed_ms == 0) shard->disputed_ms = s->now_ms;
+    bool may_be_failing_over = shard->failover.retry_ms > s->now_ms || is_behind ||
+                               (is_named_by_majority(best) && !is_serving(best));
+    if (heard < majority(shard) || may_be_failing_over || !is_durable(s) ||
+        age_ms(s, shard->disputed_ms) < (1 + 2 * turn) * s->periods_ms[PERIOD_PUBLISH])
+        return;
+    adopt_epoch(shard, s->current_epoch + 1);
+    shard->config_epoch = s->current_epoch;
+    event_with(best, LOG_LEVEL_WARNING, "+tie-break",
+               "#the sentinels have named different primaries");
+    const struct address address = best->address;
+    if (best != shard->primary) switch_to(shard, &address);
+    send_hello_to_all(shard);
 }
 
 /* ---- Those who are gone ---- */

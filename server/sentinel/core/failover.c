@@ -179,8 +179,7 @@ static void restore_primary(struct shard *shard) {
     const struct node_info *info = &primary->node.info;
     bool is_orphan =
         !primary->node.reports_primary && !info->link_is_up && !info->is_loading && has_data(info);
-    if (takes_orders(primary) && (is_orphan || info->is_handing_over))
-        send_role(primary, NULL, TAG_IGNORED);
+    if (takes_orders(primary) && (is_orphan || info->is_handing_over)) send_role(primary, NULL);
 }
 
 static void select_next(struct shard *shard) {
@@ -303,8 +302,7 @@ static void promote(struct shard *shard) {
     if (!takes_orders(failover->promoted)) return;
     pause_old_primary(shard);
     if (!has_caught_up(shard)) return;
-    send_role(failover->promoted, NULL, TAG_SET_ROLE);
-    failover->promoted->node.known.role = KNOWN_PRIMARY; // It may fail before it reports that.
+    send_role(failover->promoted, NULL);
     note_named_primary(shard);
     begin_waiting(shard);
 }
@@ -335,6 +333,8 @@ void on_role_reply(struct instance *instance, enum tag_kind kind,
     struct failover *failover = &shard->failover;
     if (kind == TAG_PAUSE && failover->pause == PAUSE_SENT)
         failover->pause = reply->kind == SENTINEL_REPLY_TEXT ? PAUSE_HOLDS : PAUSE_REFUSED;
+    if (kind == TAG_SET_ROLE && reply->count > 3)
+        on_rewrite_reply(instance, &reply->items[reply->count - 3]);
     if (failover->state != FAILOVER_WAIT_PROMOTION) return;
     // SLAVEOF is the fourth command from the end: FAILOVER ABORT may precede it (send_role).
     size_t role_at = reply->count > 4 ? reply->count - 4 : 0;
@@ -383,7 +383,7 @@ static void conclude_hand_over(struct instance *instance, enum tag_kind last_kin
     const struct shard *shard = instance->shard;
     const char *client = command_name(shard, "CLIENT");
     struct batch batch = {.count = 0};
-    batch_add(shard->sentinel, &batch, tag_of(shard, TAG_IGNORED),
+    batch_add(shard->sentinel, &batch, tag_of(shard, TAG_REWRITE),
               (const char *const[]){command_name(shard, "CONFIG"), "REWRITE", NULL});
     batch_add(shard->sentinel, &batch, tag_of(shard, TAG_IGNORED),
               (const char *const[]){client, "KILL", "TYPE", "normal", NULL});
@@ -428,7 +428,7 @@ void on_promoted(struct shard *shard) {
     if (failover->way == WAY_COORDINATED) {
         conclude_hand_over(shard->primary, TAG_IGNORED);
     } else if (takes_orders(shard->primary)) {
-        send_role(shard->primary, &promoted->address, TAG_IGNORED);
+        send_role(shard->primary, &promoted->address);
     }
     unpause(shard);
     send_hello_to_all(shard);
@@ -460,12 +460,12 @@ static bool awaits_order(const struct instance *replica) {
         return false;
     uint64_t changed_ms = node->reports_primary ? node->role_ms : node->following_ms;
     if (changed_ms < shard->failover.state_ms) changed_ms = shard->failover.state_ms;
-    return follows(replica, &shard->primary->address) || may_reconfigure(shard, changed_ms);
+    return follows(replica, &shard->primary->address) || may_change_role(replica, changed_ms);
 }
 
 static void send_reconf(struct instance *replica, const char *name) {
     const struct shard *shard = replica->shard;
-    send_role(replica, &shard->failover.promoted->address, TAG_IGNORED);
+    send_role(replica, &shard->failover.promoted->address);
     replica->node.reconf = RECONF_SENT;
     replica->node.reconf_ms = shard->sentinel->now_ms;
     event(replica, LOG_LEVEL_NOTICE, name);

@@ -142,16 +142,28 @@ Test(sentinel_faults, a_primary_that_restarts_with_all_that_counts_stays) {
 #define PARENT(id, next) "master_replid2:" id "\r\nsecond_repl_offset:" next "\r\n"
 #define LOGGED(id, end) "aof_start_replid:" id "\r\naof_start_repl_offset:" end "\r\n"
 #define CUT(seconds) "master_link_down_since_seconds:" seconds "\r\n"
-#define DUNLIN "config_file:/a\r\ninstallation_id:1\r\n"
+#define AT_PATH "config_file:/a\r\n"
+#define DUNLIN AT_PATH "installation_id:1\r\n"
 
 Test(sentinel_faults, a_sentinel_that_has_not_seen_the_restart_compares_the_data) {
     static const struct {
         const char *primary, *replica;
         bool takes_over;
     } starts[] = {
-        /* Clients have filled the empty primary, after a long outage. */
-        {LEADS("a", "0", STARTED("0") KEYS("500")),
+        /* Clients have begun to fill the empty primary, after a long outage. */
+        {LEADS("a", "0", STARTED("0") KEYS("50")),
          FOLLOWS("b", "7000", "down", "90", CUT("900") KEYS("100")), true},
+        /* They have written more than the replica has. */
+        {LEADS("a", "0", STARTED("0") KEYS("500")),
+         FOLLOWS("b", "7000", "down", "90", CUT("900") KEYS("100")), false},
+        /* They have been writing for a minute. */
+        {LEADS("a", "0", STARTED("0") "uptime_in_seconds:60\r\n" KEYS("50")),
+         FOLLOWS("b", "7000", "down", "90", CUT("900") KEYS("100")), false},
+        {LEADS("a", "0", STARTED("0") "uptime_in_seconds:60\r\n" KEYS("50")),
+         FOLLOWS("b", "7000", "down", "90", CUT("900") KEYS("5000")), true},
+        /* An operator has restored a backup. */
+        {LEADS("a", "0", DUNLIN STARTED("9") "restored_data:1\r\n" KEYS("9")),
+         FOLLOWS("b", "7000", "down", "90", CUT("5") HISTORY("11") KEYS("100")), false},
         /* The dump has as many keys, but older values. */
         {LEADS("a", "50", STARTED("100") PARENT("11", "51") KEYS("100")),
          FOLLOWS("b", "7000", "down", "90", CUT("5") HISTORY("11") KEYS("100")), true},
@@ -189,13 +201,47 @@ Test(sentinel_faults, a_sentinel_that_has_not_seen_the_restart_compares_the_data
     }
 }
 
+/* Clients only overwrite keys. The previous process had reported 500 changes that were not in its dump. */
+Test(sentinel_faults, the_writes_since_a_restart_are_weighed_against_the_lost_ones) {
+#define REWRITTEN(count)                                                                           \
+    LEADS("c", "60",                                                                               \
+          STARTED("100") PARENT("11", "51") KEYS("100") "changes_since_start:" count "\r\n")
+    static const char *const primaries[] = {REWRITTEN("499"), REWRITTEN("500")};
+    for (size_t i = 0; i < ARRAY_COUNT(primaries); i++) {
+        struct fixture fixture;
+        start(&fixture, ALONE,
+              LEADS("a", "90",
+                    LISTS("0") HISTORY("11") KEYS("100") "rdb_changes_since_last_save:500\r\n"),
+              FOLLOWS("b", "7000", "up", "90", HISTORY("11") KEYS("100")));
+        restart_primary(&fixture, primaries[i],
+                        FOLLOWS("b", "7000", "down", "95", CUT("1") HISTORY("11") KEYS("100")));
+        cr_expect_eq(has(fixture_sent(&fixture), "7001 SLAVEOF NO ONE"), i == 0, "%zu", i);
+        fixture_end(&fixture);
+    }
+}
+
+Test(sentinel_faults, a_rescue_that_no_quorum_supports_ends) {
+    struct fixture fixture;
+    start(&fixture, "sentinel monitor m 127.0.0.1 7000 2\n",
+          LEADS("a", "90", LISTS("0") HISTORY("11") KEYS("100")),
+          FOLLOWS("b", "7000", "up", "90", HISTORY("11") KEYS("100")));
+    restart_primary(&fixture, LEADS("c", "0", STARTED("0")),
+                    LEADS("d", "90", STARTED("100") PARENT("11", "91") KEYS("100")));
+    cr_expect(has(fixture_events(&fixture), "+sdown master"));
+    fixture_run(&fixture, 70000);
+    cr_expect(has(fixture_sent(&fixture), "7001 SLAVEOF 127.0.0.1 7000"));
+    fixture_end(&fixture);
+}
+
+/* The other server may have the data of a failover that this sentinel has missed. */
 Test(sentinel_faults, a_minority_sends_no_order) {
     static const char *const files[] = {
-        ALONE SILENT_PEERS "sentinel known-replica m 127.0.0.1 7001\n",
+        ALONE SILENT_PEERS
+        "sentinel known-replica m 127.0.0.1 7001\nsentinel failover-timeout m 9000\n",
         "sentinel monitor m 127.0.0.1 7000 2\nsentinel known-replica m 127.0.0.1 7001\n",
     };
-    static const char *const others[] = {LEADS("b", "0", ""),
-                                         FOLLOWS("b", "7002", "down", "0", "")};
+    static const char *const others[] = {LEADS("b", "0", AT_PATH),
+                                         FOLLOWS("b", "7002", "down", "90", AT_PATH HISTORY("22"))};
     for (size_t i = 0; i < 4; i++) {
         struct fixture fixture;
         start(&fixture, files[i / 2],
@@ -203,6 +249,7 @@ Test(sentinel_faults, a_minority_sends_no_order) {
         fixture_run(&fixture, 200000);
         const char *sent = fixture_sent(&fixture);
         cr_expect_not(has(sent, "SLAVEOF") || has(sent, "ABORT"), "%zu", i);
+        cr_expect(has(fixture_events(&fixture), "+reconf-withheld"), "%zu", i);
         fixture_end(&fixture);
     }
 }

@@ -158,8 +158,22 @@ static void put_list(struct map *map, const char *name, const struct instances *
 /* What will be regretted one day. */
 static void put_warnings(struct map *map, const struct shard *shard) {
     const struct data_node *primary = &shard->primary->node;
-    const char *texts[2];
+    const char *texts[5];
     size_t count = 0;
+    bool is_withheld = false;
+    bool has_stranger = false;
+    for (size_t i = 0; i < shard->replicas.count; i++) {
+        const struct instance *replica = shard->replicas.items[i];
+        is_withheld |= replica->node.is_withheld && replica->s_down_ms == 0;
+        has_stranger |= is_stranger(replica);
+    }
+    if (is_withheld)
+        texts[count++] =
+            "a server does not follow the primary, and its reconfiguration waits for a "
+            "majority of the sentinels (+reconf-withheld)";
+    if (shard->disputed_ms != 0) texts[count++] = "the sentinels name different primaries";
+    if (has_stranger)
+        texts[count++] = "another server has the address of a replica, and is not reconfigured";
     if (primary->info_ms != 0 && !primary->info.needs_replicas)
         texts[count++] = "min-replicas-to-write is not set: a primary that is cut off goes on "
                          "taking writes, which will be lost";

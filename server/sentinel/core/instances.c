@@ -75,6 +75,10 @@ struct instance *replica_at(const struct shard *shard, const struct address *add
     return NULL;
 }
 
+struct instance *node_at(const struct shard *shard, size_t index) {
+    return index == 0 ? shard->primary : shard->replicas.items[index - 1];
+}
+
 static struct instance *find_by_id(const struct instances *list, struct bytes id) {
     for (size_t i = 0; i < list->count; i++)
         if (bytes_equal_text(id, list->items[i]->run_id)) return list->items[i];
@@ -144,6 +148,14 @@ bool is_reachable(const struct instance *instance) {
     return instance->link->commands.is_up;
 }
 
+bool has_current_info(const struct instance *instance) {
+    return is_reachable(instance) && instance->node.info_ms >= instance->link->commands.since_ms;
+}
+
+bool is_same_process(const struct instance *a, const struct instance *b) {
+    return a != b && a->run_id[0] != 0 && strcmp(a->run_id, b->run_id) == 0;
+}
+
 /* ---- Shards ---- */
 
 struct shard *shard_create(struct sentinel *s, struct bytes name, const struct address *address,
@@ -201,7 +213,7 @@ static void take_role(struct instance *instance, enum kind kind) {
     instance->kind = kind;
     instance->s_down_ms = 0;
     node->reconf = RECONF_NONE;
-    node->is_promoted = node->has_followed = false;
+    node->is_promoted = node->has_followed = node->is_withheld = false;
     if (kind == KIND_PRIMARY) {
         node->has_led = true;
         node->is_nested = false;
@@ -225,6 +237,8 @@ static void replace_primary(struct shard *shard, const struct address *address) 
         detach(&shard->replicas, next);
     else
         next = instance_create(shard, KIND_PRIMARY, address);
+    // The old primary's name may lead to another server by now.
+    if (is_same_process(next, shard->primary)) link_drop(shard->sentinel, shard->primary->link);
     instances_take(&shard->replicas, shard->primary);
     shard->primary = next;
 }
@@ -236,7 +250,7 @@ void shard_switch(struct shard *shard, const struct address *address) {
     if (address_equal(&from, &to)) from = shard->primary->address;
     if (shard->failover.promoted != NULL) shard->failover.promoted->node.was_primary = true;
     clear_failover(&shard->failover);
-    shard->o_down_ms = shard->fenced_ms = 0;
+    shard->o_down_ms = shard->fenced_ms = shard->disputed_ms = 0;
     replace_primary(shard, &to);
     take_role(shard->primary, KIND_PRIMARY);
     for (size_t i = 0; i < shard->replicas.count; i++)

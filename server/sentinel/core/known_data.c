@@ -43,12 +43,24 @@ static bool add_history(struct shard *shard, struct bytes text) {
     return is_new;
 }
 
+bool is_known_history(const struct shard *shard, const char *id) {
+    return find_history(shard, id) < shard->history_count;
+}
+
 bool has_known_history(const struct instance *instance) {
-    const struct shard *shard = instance->shard;
     for (size_t i = 0; i < HISTORY_KINDS; i++)
-        if (find_history(shard, instance->node.info.histories[i].id) < shard->history_count)
-            return true;
+        if (is_known_history(instance->shard, instance->node.info.histories[i].id)) return true;
     return false;
+}
+
+struct instance *find_installation(const struct instance *instance) {
+    const struct shard *shard = instance->shard;
+    uint64_t installation = instance->node.info.installation;
+    for (size_t i = 0; installation != 0 && i <= shard->replicas.count; i++) {
+        struct instance *other = node_at(shard, i);
+        if (other->node.known.installation == installation) return other;
+    }
+    return NULL;
 }
 
 /* The data of any other member may come from elsewhere: an operator can attach a server that has data. */
@@ -60,27 +72,30 @@ static bool has_data_of_shard(const struct instance *instance) {
            primary->node.membership == MEMBERSHIP_OURS;
 }
 
-static enum known_role find_role(const struct instance *instance, bool is_same_installation) {
-    const struct data_node *node = &instance->node;
-    if (node->info.is_primary) {
-        bool is_named = instance->kind == KIND_PRIMARY || node->is_promoted;
-        return is_named || node->known.role == KNOWN_PRIMARY ? KNOWN_PRIMARY : KNOWN_FORMER_PRIMARY;
-    }
-    bool has_been_primary = is_same_installation && node->known.role != KNOWN_REPLICA;
-    return has_been_primary ? KNOWN_FORMER_PRIMARY : KNOWN_REPLICA;
+/* An operator has discarded all earlier data, so the replicas that still have it rank last. */
+static void forget_histories(struct shard *shard) {
+    shard->history_count = 0;
+    for (size_t i = 0; i < shard->replicas.count; i++)
+        shard->replicas.items[i]->node.has_followed = false;
 }
 
 void remember_member(struct instance *instance) {
+    struct shard *shard = instance->shard;
     const struct node_info *info = &instance->node.info;
     struct known_node *known = &instance->node.known;
-    bool is_same =
-        known->config_file == info->config_file && known->installation == info->installation;
-    enum known_role role = find_role(instance, is_same);
-    bool has_changed = info->config_file != 0 && (!is_same || role != known->role);
-    if (has_changed) *known = (struct known_node){info->config_file, info->installation, role};
+    bool has_changed = info->config_file != 0 && (known->config_file != info->config_file ||
+                                                  known->installation != info->installation);
+    if (has_changed) {
+        // Two members may have swapped addresses, and the other one must stay known.
+        struct instance *former = find_installation(instance);
+        if (former != NULL && !has_current_info(former)) former->node.known = *known;
+        *known = (struct known_node){info->config_file, info->installation};
+    }
+    if (instance == shard->primary && info->is_restored && !has_known_history(instance))
+        forget_histories(shard);
     for (size_t i = HISTORY_KINDS; has_data_of_shard(instance) && i-- > 0;)
-        has_changed |= add_history(instance->shard, bytes_of_text(info->histories[i].id));
-    if (has_changed) persist(instance->shard->sentinel);
+        has_changed |= add_history(shard, bytes_of_text(info->histories[i].id));
+    if (has_changed) persist(shard->sentinel);
 }
 
 /* ---- The file ---- */
@@ -103,8 +118,9 @@ void write_known_node(const struct instance *instance, struct buffer *out) {
     char name[RECORD_NAME_CAP];
     if (known->config_file == 0) return;
     begin_record(instance->shard, record_name(instance, name), out);
-    buffer_append_format(out, " %" PRIu64 ",%" PRIu64 ",%d\n", known->config_file,
-                         known->installation, (int)known->role);
+    // Version 0.9 ignores a record without the third number.
+    buffer_append_format(out, " %" PRIu64 ",%" PRIu64 ",1\n", known->config_file,
+                         known->installation);
 }
 
 void write_known_histories(const struct shard *shard, struct buffer *out) {
@@ -123,11 +139,10 @@ static struct bytes record_value(const struct shard *shard, const char *name) {
 static void read_known_node(struct instance *instance) {
     char name[RECORD_NAME_CAP];
     struct bytes rest = record_value(instance->shard, record_name(instance, name));
-    uint64_t numbers[3];
+    uint64_t numbers[2];
     for (size_t i = 0; i < ARRAY_COUNT(numbers); i++)
         if (!number_parse_u64(take_part(&rest), &numbers[i])) return;
-    if (numbers[2] > KNOWN_PRIMARY) return;
-    instance->node.known = (struct known_node){numbers[0], numbers[1], (enum known_role)numbers[2]};
+    instance->node.known = (struct known_node){numbers[0], numbers[1]};
 }
 
 void read_known_data(struct shard *shard) {

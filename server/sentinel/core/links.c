@@ -67,13 +67,12 @@ void link_unref(struct sentinel *s, struct link *link) {
     mem_free(link);
 }
 
-/* A name is resolved anew each time, as another address may have it. When nobody resolves it, the
- * node is looked for where it was. */
+/* A name is resolved anew each time: its last address may belong to another server by now. */
 static void dial_wire(struct instance *instance, struct wire *wire) {
     if (wire->number != 0) return;
     struct sentinel *s = instance->shard->sentinel;
     const struct address *address = &instance->address;
-    bool by_name = address->ip[0] == 0 || (s->resolves_names && !instance->link->lacks_name_server);
+    bool by_name = address->ip[0] == 0 || s->resolves_names;
     struct bytes host = bytes_of_text(by_name ? address->host : address->ip);
     *wire = (struct wire){
         .number = ++s->last_wire, .since_ms = s->now_ms, .awaits_name = !address_is_numeric(host)};
@@ -125,7 +124,6 @@ void link_tick(struct instance *instance) {
     struct link *link = instance->link;
     if (is_stuck(instance)) {
         event_with(instance, LOG_LEVEL_DEBUG, "-cmd-link-reconnection", "#no answer");
-        link->lacks_name_server = link->commands.awaits_name;
         close_wire(s, &link->commands);
         link->pending_count = 0;
     }
@@ -256,6 +254,19 @@ void on_link_up(struct sentinel *s, uint64_t wire, struct bytes local_ip) {
     }
 }
 
+/* Sentinels that announce no names identify the primary to each other by its last IP address. So that
+ * address is kept until another instance has it. */
+static void note_unresolved(struct instance *instance) {
+    const struct shard *shard = instance->shard;
+    bool is_void = shard->sentinel->announces_names;
+    for (size_t i = 0; i <= shard->replicas.count; i++) {
+        const struct instance *other = node_at(shard, i);
+        is_void |= other != instance && address_equal(&other->address, &instance->address);
+    }
+    instance->link->is_unresolved = true;
+    if (is_void) instance->address.ip[0] = 0;
+}
+
 /* What was lost is dialled at once, though not in a loop. A node may only have disconnected all its
  * clients, as after a failover of another shard; a primary may have been started anew, and without
  * its data. With fast-failover, when nobody listens at the primary any more, the process has ended,
@@ -266,21 +277,25 @@ void on_link_down(struct sentinel *s, uint64_t wire, bool is_refused) {
     struct instance *instance = instance_of_link(s, link);
     bool is_for_commands = wire == link->commands.number;
     struct wire *end = is_for_commands ? &link->commands : &link->messages;
-    bool can_go_on = end->is_up || end->awaits_name; // Else that was an attempt.
-    link->lacks_name_server = end->awaits_name;
+    bool was_up = end->is_up; // Else that was an attempt.
+    if (end->awaits_name) note_unresolved(instance);
     remove_entry(s, wire);
     *end = (struct wire){0};
     if (!is_for_commands) return;
     link->pending_count = 0;
     link->is_refused = is_refused;
-    if (can_go_on && age_ms(s, link->dialled_ms) >= REDIAL_MS) dial(instance);
+    if (was_up && age_ms(s, link->dialled_ms) >= REDIAL_MS) dial(instance);
     if (instance->kind == KIND_PRIMARY && instance->shard->options.fast_failover)
         shard_advance(instance->shard);
 }
 
-static void set_ip(struct instance *instance, const char *host, const char *ip) {
-    if (strcmp(instance->address.host, host) == 0)
-        memcpy(instance->address.ip, ip, sizeof(instance->address.ip));
+/* An instance whose name no longer resolves loses its last address when another name has it. */
+static void set_ip(struct instance *instance, const struct address *found) {
+    struct address *address = &instance->address;
+    if (strcmp(address->host, found->host) == 0)
+        memcpy(address->ip, found->ip, sizeof(address->ip));
+    else if (instance->link->is_unresolved && address_equal(address, found))
+        address->ip[0] = 0;
 }
 
 /* Every instance with the name is at the address from now on. */
@@ -290,18 +305,17 @@ void on_resolved(struct sentinel *s, uint64_t wire, struct bytes ip) {
     struct wire *end = wire == link->commands.number ? &link->commands : &link->messages;
     end->awaits_name = false;
     end->since_ms = s->now_ms;
-    char text[SENTINEL_IP_CAP] = {0};
-    char host[SENTINEL_HOST_CAP];
-    bytes_to_text(ip, text, sizeof(text));
+    link->is_unresolved = false;
     const struct instance *instance = instance_of_link(s, link);
     ASSERT(instance != NULL); // A link has a user.
-    memcpy(host, instance->address.host, sizeof(host));
+    struct address found = instance->address;
+    bytes_to_text(ip, found.ip, sizeof(found.ip));
     for (size_t i = 0; i < s->shard_count; i++) {
         const struct shard *shard = s->shards[i];
-        set_ip(shard->primary, host, text);
+        set_ip(shard->primary, &found);
         for (size_t j = 0; j < shard->replicas.count; j++)
-            set_ip(shard->replicas.items[j], host, text);
+            set_ip(shard->replicas.items[j], &found);
         for (size_t j = 0; j < shard->peers.count; j++)
-            set_ip(shard->peers.items[j], host, text);
+            set_ip(shard->peers.items[j], &found);
     }
 }

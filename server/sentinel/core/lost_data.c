@@ -3,7 +3,11 @@
  * and key counts otherwise. Neither needs an observation from before the restart, so a sentinel that
  * restarts together with the primary reaches the same result.
  *
+ * Two things go before that rescue: files that an operator has put in place, and the writes that clients
+ * have made since the restart, if they are more than it would save.
+ *
  * Only INFO from after the restart counts: an older one may predate all the data. */
+#include "server/base/minmax.h"
 #include "server/sentinel/core/sentinel_internal.h"
 
 /* How long after the restart a replica may still report data that the primary lacks. Later the
@@ -13,6 +17,11 @@
 #define RECENT_START_S 120u
 /* A sentinel that has just started needs this long to find all replicas, and the best among them. */
 #define DISCOVERY_MS 2500u
+/* A rescue that no quorum supports ends after this time, so that roles are corrected again. */
+#define QUORUM_WAIT_MS 60000u
+/* Clients rely on a primary that has served for longer than this, so its writes weigh more. */
+#define PROMPT_START_S 10u
+#define LATE_WRITE_WEIGHT 100u
 
 bool is_checking_restart(const struct shard *shard) {
     const struct restart *restart = &shard->primary->node.restart;
@@ -26,7 +35,8 @@ void note_restart(struct instance *primary, const struct node_info *last) {
     if (!primary->node.has_lost_data && !restart->is_loading) {
         restart->last_keys = last->key_count;
         restart->last_offset = last->offset;
-        restart->was_unobserved = false;
+        restart->last_unsaved_changes = last->unsaved_changes;
+        restart->was_unobserved = restart->was_found_late = false;
     }
     restart->is_loading = true;
 }
@@ -37,7 +47,10 @@ void note_first_contact(struct instance *primary) {
     bool was_promoted = info->has_replicated && info->installation != 0;
     bool is_recent = (info->is_loading || info->uptime_s <= RECENT_START_S) && !was_promoted;
     if (is_recent || primary->node.membership != MEMBERSHIP_OURS)
-        primary->node.restart = (struct restart){.is_loading = true, .was_unobserved = true};
+        primary->node.restart = (struct restart){.is_loading = true,
+                                                 .was_unobserved = true,
+                                                 .was_found_late = !info->is_loading &&
+                                                                   info->uptime_s > PROMPT_START_S};
 }
 
 /* Clients write to the primary again at once, so what it has loaded is compared. If it does not
@@ -53,6 +66,7 @@ static void note_start_keys(struct instance *primary) {
     node->restart.is_loading = false;
     node->restart.serving_ms = shard->sentinel->now_ms;
     node->restart.start_keys = count_start_keys(&node->info);
+    node->restart.has_logged_cost = false;
     node->restart.first_keys = node->info.key_count;
     for (size_t i = 0; i < shard->replicas.count; i++) {
         shard->replicas.items[i]->node.has_resynchronised = false;
@@ -68,15 +82,6 @@ enum comparison {
     SAME_HISTORY, /* An offset is not known. */
     OTHER_HISTORY,
 };
-
-/* A replica that has become a primary has a new id. The one under which it got its data counts. */
-static const struct node_history *replicated_history(const struct node_info *info) {
-    const struct node_history *histories = info->histories;
-    if (info->is_primary && histories[HISTORY_PREVIOUS].id[0] != 0)
-        return &histories[HISTORY_PREVIOUS];
-    if (info->is_primary && histories[HISTORY_LOGGED].id[0] != 0) return &histories[HISTORY_LOGGED];
-    return &histories[HISTORY_CURRENT];
-}
 
 static enum comparison compare_histories(const struct instance *replica) {
     const struct node_info *info = &replica->node.info;
@@ -99,11 +104,6 @@ static enum comparison compare_histories(const struct instance *replica) {
     return OTHER_HISTORY;
 }
 
-static bool has_loaded_history(const struct node_info *info) {
-    return info->histories[HISTORY_PREVIOUS].id[0] != 0 ||
-           info->histories[HISTORY_LOGGED].id[0] != 0;
-}
-
 /* The replica's process was linked to the primary's address. Otherwise its data may be of any age. */
 static bool was_linked(const struct instance *replica) {
     const struct data_node *node = &replica->node;
@@ -115,8 +115,7 @@ static bool was_linked(const struct instance *replica) {
  * that has started empty only while no write to that primary is at stake. */
 static bool may_replace_empty_primary(const struct instance *replica) {
     const struct restart *restart = &replica->shard->primary->node.restart;
-    uint64_t loaded;
-    bool has_restarted = !node_info_loaded_keys(&replica->node.info, &loaded) || loaded > 0;
+    bool has_restarted = !has_started_empty(&replica->node.info);
     return was_linked(replica) || has_known_history(replica) ||
            (restart->first_keys == 0 && (has_restarted || !restart->was_unobserved));
 }
@@ -144,6 +143,33 @@ static bool has_missing_keys(const struct instance *replica, enum comparison com
     // Dunlin's files name their history, so these are from before the replica's last synchronisation.
     if (info->installation != 0 && comparison == OTHER_HISTORY) return start_keys < keys;
     return start_keys < keys - keys / 2;
+}
+
+/* A lower bound of the writes that only the replica has. Offsets give none, because they include hello
+ * messages. The last INFO of the previous process does, if the loaded dump is older than that. */
+static uint64_t count_saved_writes(const struct instance *replica) {
+    const struct instance *primary = replica->shard->primary;
+    const struct node_info *info = &primary->node.info;
+    const struct restart *restart = &primary->node.restart;
+    uint64_t keys = count_current_keys(replica);
+    if (is_stranger(primary)) return keys;
+    bool has_unsaved = !info->has_log && replica->node.info.offset >= restart->last_offset &&
+                       info->histories[HISTORY_PREVIOUS].end < restart->last_offset;
+    return max_u64(sub_or_zero(keys, restart->start_keys),
+                   has_unsaved ? restart->last_unsaved_changes : 0);
+}
+
+/* All keys of a primary that has started empty are new, however often they were written. */
+static bool is_worth_its_cost(const struct instance *replica) {
+    const struct instance *primary = replica->shard->primary;
+    const struct node_info *info = &primary->node.info;
+    const struct restart *restart = &primary->node.restart;
+    uint64_t weight = restart->was_found_late ? LATE_WRITE_WEIGHT : 1;
+    uint64_t saved = count_saved_writes(replica) / weight;
+    if (restart->start_keys == 0) return info->key_count <= saved;
+    uint64_t cost = max_u64(max_u64(info->changes, info->unsaved_changes),
+                            sub_or_zero(info->key_count, restart->start_keys));
+    return cost == 0 || cost < saved;
 }
 
 /* Whatever happens to this replica later, it has no data from before the restart. */
@@ -187,6 +213,29 @@ static void log_loss(const struct instance *replica) {
                (unsigned long long)replica->node.info.key_count);
 }
 
+static void log_no_rescue(const struct instance *replica) {
+    const struct shard *shard = replica->shard;
+    effect_log(shard->sentinel, LOG_LEVEL_WARNING,
+               "The primary of %s lacks data of the replica %s:%u. It stays the primary, because a "
+               "failover would discard the writes that it has accepted since its start",
+               shard->name, shown_host(replica), replica->address.port);
+}
+
+/* True if the replica is to take over. */
+static bool check_replica(struct instance *replica) {
+    struct data_node *primary = &replica->shard->primary->node;
+    enum comparison comparison = is_witness(replica) ? compare_histories(replica) : PRIMARY_HAS_ALL;
+    bool has_keys = comparison >= SAME_HISTORY && has_missing_keys(replica, comparison);
+    if (!has_keys && comparison != PRIMARY_LACKS_WRITES) return false;
+    if (!is_worth_its_cost(replica)) {
+        if (!primary->restart.has_logged_cost) log_no_rescue(replica);
+        primary->restart.has_logged_cost = true;
+        return false;
+    }
+    if (has_keys) primary->lost_keys = max_u64(primary->lost_keys, count_current_keys(replica));
+    return true;
+}
+
 void check_lost_data(struct shard *shard) {
     struct data_node *node = &shard->primary->node;
     const struct restart *restart = &node->restart;
@@ -201,17 +250,15 @@ void check_lost_data(struct shard *shard) {
         send_info(shard->primary);
         return;
     }
+    bool lacks_quorum =
+        shard->o_down_ms == 0 && age_ms(shard->sentinel, restart->serving_ms) > QUORUM_WAIT_MS;
     const struct instance *rescuer = NULL;
     node->lost_keys = 0;
     for (size_t i = 0; i < shard->replicas.count; i++) {
         struct instance *replica = shard->replicas.items[i];
-        enum comparison comparison =
-            is_witness(replica) ? compare_histories(replica) : PRIMARY_HAS_ALL;
-        bool has_keys = comparison >= SAME_HISTORY && has_missing_keys(replica, comparison);
-        replica->node.can_rescue = has_keys || comparison == PRIMARY_LACKS_WRITES;
+        replica->node.can_rescue =
+            !node->info.is_restored && !lacks_quorum && check_replica(replica);
         if (replica->node.can_rescue) rescuer = replica;
-        if (has_keys && count_current_keys(replica) > node->lost_keys)
-            node->lost_keys = count_current_keys(replica);
     }
     if (rescuer != NULL && !node->has_lost_data) log_loss(rescuer);
     node->has_lost_data = rescuer != NULL;

@@ -103,7 +103,7 @@ Test(sentinel_members, nodes_of_other_fleets_are_left_alone) {
 #define LOADED(count) "rdb_last_load_keys_loaded:" count "\r\n"
 
 /* The sentinel restarts too, and the primary has a new history by then. */
-Test(sentinel_members, a_new_process_is_taken_back_only_with_evidence) {
+Test(sentinel_members, a_new_process_is_taken_back_unless_it_is_another_server) {
     static const struct {
         const char *info;
         bool is_taken;
@@ -114,9 +114,12 @@ Test(sentinel_members, a_new_process_is_taken_back_only_with_evidence) {
         {LEADS("x", AT("/other") "master_replid2:1111\r\n" KEYS), true},
         {LEADS("x", AT("/other") "aof_start_replid:1111\r\n" KEYS), true},
         {LEADS("x", AT("/b") "aof_enabled:1\r\n" KEYS), true},
-        {LEADS("x", AT("/b") LOADED("0") KEYS), false},
-        {LEADS("x", AT("/b") LOADED("900") "master_replid2:9999\r\n" KEYS), false},
-        {FOLLOWS("x", "9000", AT("/b") CUT("1") "master_replid:9999\r\n"), false},
+        {LEADS("x", AT("/b") LOADED("0") KEYS), true},
+        {LEADS("x", AT("/b") LOADED("900") "master_replid2:9999\r\n" KEYS), true},
+        {LEADS("x", AT("/b") LOADED("900") KEYS LISTS("9001")), false},
+        {FOLLOWS("x", "9000", AT("/b") UP "master_replid:9999\r\n" KEYS), false},
+        {FOLLOWS("x", "9000", AT("/other") CUT("1") "master_replid:9999\r\n"), false},
+        {FOLLOWS("x", "9000", AT("/b") CUT("1") "master_replid:9999\r\n"), true},
         {FOLLOWS("x", "9000", AT("/b") CUT("1") "master_replid:1111\r\n"), true},
     };
     for (size_t i = 0; i < ARRAY_COUNT(processes); i++) {
@@ -171,7 +174,7 @@ Test(sentinel_members, a_process_that_gets_the_writes_of_the_shard_is_demoted) {
         {LEADS("x", AT("/other") ON("3") LOADED("0") KEYS), {true, false}},
         {LEADS("x", AT("/other") LOADED("0") KEYS), {true, false}},
         {LEADS("x", AT("/a") ON("3") LOADED("0") KEYS LISTS("9001")), {true, false}},
-        {LEADS("x", AT("/a") ON("3") LOADED("900") KEYS), {true, false}},
+        {LEADS("x", AT("/a") ON("3") LOADED("900") KEYS), {true, true}},
         {LEADS("x", AT("/a") ON("3") LOADED("900") KEYS LISTS("9001")), {false, false}},
         {LEADS("x", AT("/other") LOADED("900") KEYS), {false, false}},
     };
@@ -189,7 +192,7 @@ Test(sentinel_members, a_process_that_gets_the_writes_of_the_shard_is_demoted) {
     }
 }
 
-Test(sentinel_members, a_former_primary_that_was_lost_as_a_replica_counts_as_a_replica) {
+Test(sentinel_members, a_recreated_replica_that_has_taken_writes_stays_a_member) {
     struct fixture fixture;
     start_pair(&fixture);
     replace_first(&fixture, NULL);
@@ -200,7 +203,53 @@ Test(sentinel_members, a_former_primary_that_was_lost_as_a_replica_counts_as_a_r
     fixture_sent(&fixture);
     fixture_say(&fixture, 7000, LEADS("x", AT("/a") ON("3") LOADED("0") KEYS));
     fixture_run(&fixture, 30000);
+    cr_expect(has(fixture_sent(&fixture), "7000 SLAVEOF 127.0.0.1 7001\n"));
+    fixture_end(&fixture);
+}
+
+/* Both have moved without a restart, so each address reports the run id that the other one had. */
+Test(sentinel_members, processes_that_swap_their_addresses_stay_known) {
+    struct fixture fixture;
+    start_pair(&fixture);
+    fixture_say(&fixture, 7000, NULL);
+    fixture_say(&fixture, 7001, NULL);
+    fixture_run(&fixture, 500);
+    fixture_say(&fixture, 7001, LEADS("a", AT("/a") ON("1") KEYS "master_replid:1111\r\n"));
+    fixture_say(&fixture, 7000,
+                FOLLOWS("b", "7000", AT("/a") ON("2") CUT("1") "master_replid:1111\r\n"));
+    fixture_run(&fixture, 30000);
+    cr_expect(has(fixture_command(&fixture, "GET-MASTER-ADDR-BY-NAME m"), "7001"));
+    const char *sent = fixture_sent(&fixture);
+    cr_expect(has(sent, "7000 SLAVEOF 127.0.0.1 7001\n") && !has(sent, "7001 SLAVEOF 127"));
+    fixture_end(&fixture);
+}
+
+Test(sentinel_members, a_primary_that_is_known_under_two_addresses_never_follows_itself) {
+    struct fixture fixture;
+    start(&fixture, "sentinel known-replica m 127.0.0.1 7001\n");
+    fixture_say(&fixture, 7000, LEADS("a", AT("/a") KEYS));
+    fixture_say(&fixture, 7001, LEADS("a", AT("/a") KEYS));
+    fixture_run(&fixture, 30000);
     cr_expect_not(has(fixture_sent(&fixture), "SLAVEOF"));
+    cr_expect_str_eq(fixture_command(&fixture, "REPLICAS m"), "*0\r\n");
+    fixture_end(&fixture);
+}
+
+/* This sentinel and its server have started from fresh files, at an address that the others don't know. */
+Test(sentinel_members, a_majority_can_name_a_primary_that_no_server_reports) {
+    struct fixture fixture;
+    start(&fixture, "");
+    fixture_say(&fixture, 7000, LEADS("a", AT("/a")));
+    fixture_say(&fixture, 7001, LEADS("b", AT("/a") KEYS));
+    fixture_run(&fixture, 200);
+    for (int i = 0; i < 2; i++) {
+        char text[128];
+        snprintf(text, sizeof(text), "127.0.0.1,2638%d,%039d%c,3,m,127.0.0.1,7001,3", i, 0,
+                 'a' + i);
+        fixture_step(&fixture, &(struct sentinel_input){.type = SENTINEL_INPUT_HELLO,
+                                                        .payload = bytes_of_text(text)});
+        cr_expect_eq(has(fixture_events(&fixture), "+switch-master"), i == 1);
+    }
     fixture_end(&fixture);
 }
 

@@ -100,6 +100,18 @@ static void read_replicated_bytes(struct bytes value, struct node_info *out) {
     out->has_replicated = number_or(value, 0) > 0;
 }
 
+static void read_changes(struct bytes value, struct node_info *out) {
+    out->changes = number_or(value, 0);
+}
+
+static void read_unsaved_changes(struct bytes value, struct node_info *out) {
+    out->unsaved_changes = number_or(value, 0);
+}
+
+static void read_restored(struct bytes value, struct node_info *out) {
+    out->is_restored = is_yes(value);
+}
+
 static void read_config_file(struct bytes value, struct node_info *out) {
     out->config_file = crc64(0, value) | 1;
 }
@@ -231,6 +243,9 @@ static const struct {
     {"aof_start_repl_offset", read_logged_end},
     {"uptime_in_seconds", read_uptime},
     {"total_net_repl_input_bytes", read_replicated_bytes},
+    {"rdb_changes_since_last_save", read_unsaved_changes},
+    {"changes_since_start", read_changes},
+    {"restored_data", read_restored},
     {"config_file", read_config_file},
     {"installation_id", read_installation},
 };
@@ -269,6 +284,24 @@ void node_info_parse(struct bytes text, struct node_info *out) {
 bool node_info_loaded_keys(const struct node_info *info, uint64_t *out) {
     *out = info->log_count > 0 ? info->log_count : info->dump_count;
     return info->has_log ? info->tells_log_count : info->tells_dump_count;
+}
+
+const struct node_history *replicated_history(const struct node_info *info) {
+    const struct node_history *histories = info->histories;
+    if (info->is_primary && histories[HISTORY_PREVIOUS].id[0] != 0)
+        return &histories[HISTORY_PREVIOUS];
+    if (info->is_primary && histories[HISTORY_LOGGED].id[0] != 0) return &histories[HISTORY_LOGGED];
+    return &histories[HISTORY_CURRENT];
+}
+
+bool has_loaded_history(const struct node_info *info) {
+    return info->histories[HISTORY_PREVIOUS].id[0] != 0 ||
+           info->histories[HISTORY_LOGGED].id[0] != 0;
+}
+
+bool has_started_empty(const struct node_info *info) {
+    uint64_t loaded;
+    return node_info_loaded_keys(info, &loaded) && loaded == 0;
 }
 
 struct bytes take_part(struct bytes *list) {

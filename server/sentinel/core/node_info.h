@@ -62,8 +62,11 @@ struct node_info {
     bool is_clustered;   /* cluster-enabled yes */
     struct node_history histories[HISTORY_KINDS];
 
-    uint64_t uptime_s;   /* UINT64_MAX: not reported. */
-    bool has_replicated; /* This process has received data from a primary. */
+    uint64_t uptime_s;        /* UINT64_MAX: not reported. */
+    uint64_t changes;         /* Since its start; only Dunlin reports them. */
+    uint64_t unsaved_changes; /* Since its start or its last dump. */
+    bool is_restored;         /* A primary with files that an operator has put in place. */
+    bool has_replicated;      /* This process has received data from a primary. */
     /* Checksums of two values that a restart does not change; 0: not reported. */
     uint64_t config_file;
     uint64_t installation; /* Only Dunlin reports it. */
@@ -74,6 +77,11 @@ void node_info_parse(struct bytes text, struct node_info *out);
 
 /* False: the node does not report how many keys it has loaded at its start. */
 bool node_info_loaded_keys(const struct node_info *info, uint64_t *out);
+
+/* A replica that has become a primary has a new id. The one under which it got its data counts. */
+const struct node_history *replicated_history(const struct node_info *info);
+bool has_loaded_history(const struct node_info *info); /* It names an earlier replication id. */
+bool has_started_empty(const struct node_info *info);  /* It reports that it has loaded no keys. */
 
 /* Cuts the part before the next comma off `list`. */
 struct bytes take_part(struct bytes *list);

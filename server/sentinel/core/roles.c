@@ -1,5 +1,6 @@
 /* What data nodes say of themselves, and how their roles are put right. */
 #include "server/base/mem.h"
+#include "server/base/minmax.h"
 #include "server/sentinel/core/sentinel_internal.h"
 
 /* ---- Orders ---- */
@@ -8,14 +9,14 @@
  * disconnected, so that they ask again which node is the primary. All its requests carry one tag:
  * only a refusal matters, as INFO shows the new role. A running FAILOVER is aborted inside the
  * transaction, so that the writes which it has paused can't run before the role changes. */
-void send_role(struct instance *instance, const struct address *primary, enum tag_kind kind) {
+void send_role(struct instance *instance, const struct address *primary) {
     const struct shard *shard = instance->shard;
     struct sentinel *s = shard->sentinel;
     char port[8];
     snprintf(port, sizeof(port), "%u", primary != NULL ? primary->port : 0);
     const char *host = primary != NULL ? address_shown(primary, s->announces_names) : "NO";
     const char *client = command_name(shard, "CLIENT");
-    uint64_t tag = tag_of(shard, kind);
+    uint64_t tag = tag_of(shard, TAG_SET_ROLE);
     struct batch batch = {.count = 0};
     batch_add(s, &batch, tag, (const char *const[]){command_name(shard, "MULTI"), NULL});
     if (instance->node.info.is_handing_over)
@@ -31,6 +32,31 @@ void send_role(struct instance *instance, const struct address *primary, enum ta
     batch_add(s, &batch, tag, (const char *const[]){command_name(shard, "EXEC"), NULL});
     link_send_batch(instance, &batch);
     send_info(instance);
+}
+
+/* A disk may have space again later. A missing file or permission is permanent. */
+void on_rewrite_reply(struct instance *instance, const struct sentinel_reply *reply) {
+    bool has_failed = reply->kind == SENTINEL_REPLY_ERROR &&
+                      bytes_start_with(reply->text, "ERR Rewriting config file");
+    struct sentinel *s = instance->shard->sentinel;
+    if (!has_failed) instance->node.unsaved_ms = 0;
+    if (!has_failed || instance->node.unsaved_ms != 0) return;
+    instance->node.unsaved_ms = s->now_ms;
+    effect_log(s, LOG_LEVEL_WARNING,
+               "The server at %s:%u can't save its role, so a restart would undo it. CONFIG "
+               "REWRITE is repeated until it succeeds",
+               shown_host(instance), instance->address.port);
+}
+
+/* The intervals grow, because the file may be read-only on purpose. */
+static void repeat_rewrite(struct instance *instance) {
+    const struct sentinel *s = instance->shard->sentinel;
+    struct data_node *node = &instance->node;
+    if (node->unsaved_ms == 0 || age_ms(s, node->rewrite_ms) <= age_ms(s, node->unsaved_ms) / 8)
+        return;
+    node->rewrite_ms = s->now_ms;
+    link_request(instance, TAG_REWRITE,
+                 (const char *const[]){command_name(instance->shard, "CONFIG"), "REWRITE", NULL});
 }
 
 void send_pause(struct shard *shard, uint32_t duration_ms, enum tag_kind kind) {
@@ -84,7 +110,8 @@ static void find_replicas(struct instance *node, struct bytes text) {
             replica->node.is_nested = node->kind != KIND_PRIMARY;
         if (listed.lag_s <= LISTED_LAG_MAX_S && may_be_synchronising_with(replica, node))
             replica->node.membership = MEMBERSHIP_OURS;
-        replica->node.listed_ms = s->now_ms;
+        if (node->kind == KIND_PRIMARY || replica->node.is_nested)
+            replica->node.listed_ms = s->now_ms;
     }
 }
 
@@ -116,28 +143,35 @@ static void find_real_primary(struct instance *named) {
 
 /* ---- One identity ---- */
 
-/* Another replica with the same run id: one process that is known under two addresses. */
-static struct instance *find_twin(const struct instance *instance) {
+/* Another instance that is the same process. It must have confirmed its run id since `instance` first
+ * reported it, because another server may have its address by now. */
+static struct instance *find_twin(const struct instance *instance, bool is_new_process) {
     const struct shard *shard = instance->shard;
-    if (instance->run_id[0] == 0) return NULL;
-    for (size_t i = 0; i < shard->replicas.count; i++) {
-        struct instance *other = shard->replicas.items[i];
-        if (other != instance && strcmp(other->run_id, instance->run_id) == 0) return other;
+    for (size_t i = 0; i <= shard->replicas.count; i++) {
+        struct instance *other = node_at(shard, i);
+        if (!is_same_process(instance, other)) continue;
+        bool has_moved = i > 0 && instance->kind == KIND_REPLICA && other->s_down_ms != 0;
+        if (has_moved ||
+            (has_current_info(other) && other->node.info_ms > instance->node.process_ms))
+            return other;
+        if (is_new_process) send_info(other);
     }
     return NULL;
 }
 
-/* Of two instances that are one process, keeps the primary, or else the one that was listed last.
+/* Of two instances that are one process, keeps the primary, or else the one that was listed last. A
+ * replica that answers at the primary's address keeps its own entry, so that it can be promoted.
  * False: `instance` has been dropped. */
-static bool merge_twins(struct instance *instance) {
+static bool merge_twins(struct instance *instance, bool is_new_process) {
     struct shard *shard = instance->shard;
-    if (shard->failover.state != FAILOVER_NONE) return true;
-    bool is_the_primary = instance->kind == KIND_REPLICA && instance->run_id[0] != 0 &&
-                          strcmp(instance->run_id, shard->primary->run_id) == 0;
-    struct instance *twin = is_the_primary ? shard->primary : find_twin(instance);
+    struct instance *twin =
+        shard->failover.state == FAILOVER_NONE ? find_twin(instance, is_new_process) : NULL;
     if (twin == NULL) return true;
-    bool stays = instance->kind == KIND_PRIMARY ||
-                 (!is_the_primary && instance->node.listed_ms >= twin->node.listed_ms);
+    bool has_primary = instance == shard->primary || twin == shard->primary;
+    if (has_primary && !instance->node.info.is_primary) return true;
+    bool stays = has_primary
+                     ? instance == shard->primary
+                     : twin->s_down_ms != 0 || instance->node.listed_ms >= twin->node.listed_ms;
     struct instance *kept = stays ? instance : twin;
     struct instance *dropped = stays ? twin : instance;
     char old[INSTANCE_NAME_CAP];
@@ -156,11 +190,27 @@ bool follows(const struct instance *instance, const struct address *primary) {
            address_equal(&reported, primary);
 }
 
+/* A replica may name the primary by any host name. Its replication id and the primary's list show the
+ * link too. */
+static bool is_linked_to_primary(const struct instance *instance) {
+    const struct instance *primary = instance->shard->primary;
+    const struct data_node *node = &instance->node;
+    const char *id = node->info.histories[HISTORY_CURRENT].id;
+    if (!node->info.link_is_up) return false;
+    return follows(instance, &primary->address) ||
+           (id[0] != 0 && strcmp(id, primary->node.info.histories[HISTORY_CURRENT].id) == 0 &&
+            !node->is_nested && node->listed_ms >= primary->node.info_ms);
+}
+
 /* ---- Changes ---- */
 
 static void on_reboot(struct instance *instance, const struct node_info *last) {
     const struct shard *shard = instance->shard;
     event(instance, LOG_LEVEL_NOTICE, "+reboot");
+    instance->node.membership = MEMBERSHIP_UNKNOWN;
+    instance->node.has_had_clients = instance->node.has_led = false;
+    instance->node.unsaved_ms = 0;
+    if (instance->node.info.is_primary) instance->node.has_followed = false;
     if (instance->kind != KIND_PRIMARY) return;
     if (shard->options.reboot_down_after_ms > 0) instance->node.reboot_ms = shard->sentinel->now_ms;
     note_restart(instance, last);
@@ -197,20 +247,60 @@ bool config_is_confirmed(const struct shard *shard, uint64_t since_ms) {
     return count >= majority(shard);
 }
 
-/* A sentinel that has started from a fresh file, or was reset, is a majority of those that it knows.
- * The quorum shows that there are more, and so does a message without proof about a newer epoch. */
-static bool may_lack_peers(const struct shard *shard, uint64_t since_ms) {
-    bool has_led_last_failover = shard->leader_epoch == shard->config_epoch &&
-                                 strcmp(shard->leader, shard->sentinel->id) == 0;
-    return (voter_count(shard) < shard->options.quorum && !has_led_last_failover) ||
-           (shard->peers.count == 0 && shard->newer_claimed_ms >= since_ms);
+static uint64_t recent_ms(const struct sentinel *s) {
+    return s->now_ms - 4 * s->periods_ms[PERIOD_PUBLISH];
 }
 
+/* Unlike the leader's id, the epochs outlast a restart. */
+static bool has_elected_primary(const struct shard *shard) {
+    return shard->config_epoch > 0 && shard->leader_epoch >= shard->config_epoch;
+}
+
+/* A sentinel that has started from a fresh file, or was reset, is a majority of those that it knows.
+ * The quorum shows that there are more, and so does a message without proof about a newer epoch. */
 bool may_reconfigure(const struct shard *shard, uint64_t observed_ms) {
-    const struct sentinel *s = shard->sentinel;
-    uint64_t recent_ms = s->now_ms - 4 * s->periods_ms[PERIOD_PUBLISH];
-    return !may_lack_peers(shard, recent_ms) &&
-           config_is_confirmed(shard, observed_ms > recent_ms ? observed_ms : recent_ms);
+    uint64_t since_ms = recent_ms(shard->sentinel);
+    bool may_lack_peers =
+        (voter_count(shard) < shard->options.quorum && !has_elected_primary(shard)) ||
+        (shard->peers.count == 0 && shard->newer_claimed_ms >= since_ms);
+    return !may_lack_peers && config_is_confirmed(shard, max_u64(observed_ms, since_ms));
+}
+
+/* The server has no data from a failover that this sentinel has missed: a promotion begins a history
+ * that we don't know. A process that has started as a primary is judged by its files. */
+static bool is_outdated(const struct instance *instance) {
+    const struct node_info *info = &instance->node.info;
+    uint64_t loaded;
+    if (is_known_history(instance->shard, info->histories[HISTORY_CURRENT].id)) return true;
+    if (!info->is_primary) return !has_data(info);
+    if (info->has_replicated) return false;
+    if (!node_info_loaded_keys(info, &loaded)) return instance->node.was_primary;
+    return loaded == 0 || has_known_history(instance) ||
+           (instance->node.was_primary && !has_loaded_history(info));
+}
+
+/* A sentinel that has seen a replica linked would have heard any peer on its channel. */
+bool may_change_role(const struct instance *instance, uint64_t observed_ms) {
+    const struct shard *shard = instance->shard;
+    if (may_reconfigure(shard, observed_ms)) return true;
+    if (shard->newer_claimed_ms >= recent_ms(shard->sentinel) || shard->disputed_ms != 0)
+        return false;
+    if (voter_count(shard) == 1 && shard->unverified.count == 0)
+        return instance->node.has_followed || is_outdated(instance);
+    return has_elected_primary(shard) && is_outdated(instance);
+}
+
+static void note_withheld(struct instance *instance) {
+    if (instance->node.is_withheld) return;
+    instance->node.is_withheld = true;
+    event_with(instance, LOG_LEVEL_WARNING, "+reconf-withheld",
+               "#waiting for a majority of the sentinels to confirm the primary");
+}
+
+static void send_correction(struct instance *instance, const char *name) {
+    send_role(instance, &instance->shard->primary->address);
+    instance->node.is_withheld = false;
+    event(instance, LOG_LEVEL_NOTICE, name);
 }
 
 /* An old primary that returns takes writes that will be lost, so it becomes a replica at once if a
@@ -219,30 +309,37 @@ bool may_reconfigure(const struct shard *shard, uint64_t observed_ms) {
 static void convert_to_replica(struct instance *instance) {
     const struct shard *shard = instance->shard;
     const struct sentinel *s = shard->sentinel;
+    struct data_node *node = &instance->node;
     uint64_t wait_ms = 4 * s->periods_ms[PERIOD_PUBLISH];
-    bool is_old_primary =
-        instance->node.was_primary && config_is_confirmed(shard, s->now_ms - wait_ms / 2);
-    bool has_had_time =
-        was_up_for(instance, wait_ms) && age_ms(s, instance->node.role_ms) > wait_ms;
+    bool is_old_primary = node->was_primary && may_reconfigure(shard, node->role_ms) &&
+                          config_is_confirmed(shard, s->now_ms - wait_ms / 2);
+    bool has_had_time = was_up_for(instance, wait_ms) && age_ms(s, node->role_ms) > wait_ms;
     if (!primary_looks_sane(shard) || !(is_old_primary || has_had_time)) return;
-    if (shard->failover.state >= FAILOVER_RECONF || !may_reconfigure(shard, instance->node.role_ms))
-        return;
-    if (age_ms(s, instance->node.converted_ms) < s->periods_ms[PERIOD_PING]) return;
-    instance->node.converted_ms = s->now_ms;
-    send_role(instance, &shard->primary->address, TAG_IGNORED);
-    event(instance, LOG_LEVEL_NOTICE, "+convert-to-slave");
+    if (shard->failover.state >= FAILOVER_RECONF) return;
+    if (!may_change_role(instance, node->role_ms)) {
+        note_withheld(instance);
+    } else if (age_ms(s, node->converted_ms) >= s->periods_ms[PERIOD_PING]) {
+        node->converted_ms = s->now_ms;
+        send_correction(instance, "+convert-to-slave");
+    }
 }
 
 static void fix_replica_of_other(struct instance *instance) {
     const struct shard *shard = instance->shard;
     const struct sentinel *s = shard->sentinel;
+    struct data_node *node = &instance->node;
     uint64_t wait_ms = shard->options.failover_timeout_ms;
-    if (follows(instance, &shard->primary->address) || !primary_looks_sane(shard)) return;
-    if (is_fed_by_replica(instance) || !may_reconfigure(shard, instance->node.following_ms)) return;
-    if (!was_up_for(instance, wait_ms) || age_ms(s, instance->node.following_ms) <= wait_ms) return;
-    send_role(instance, &shard->primary->address, TAG_IGNORED);
-    instance->node.following_ms = s->now_ms;
-    event(instance, LOG_LEVEL_NOTICE, "+fix-slave-config");
+    if (is_linked_to_primary(instance)) node->following_ms = s->now_ms;
+    bool is_wrong = !follows(instance, &shard->primary->address) && !is_fed_by_replica(instance) &&
+                    age_ms(s, node->following_ms) > wait_ms;
+    if (!is_wrong) node->is_withheld = false;
+    if (!is_wrong || !primary_looks_sane(shard) || !was_up_for(instance, wait_ms)) return;
+    if (!may_change_role(instance, node->following_ms)) {
+        note_withheld(instance);
+        return;
+    }
+    node->following_ms = s->now_ms;
+    send_correction(instance, "+fix-slave-config");
 }
 
 /* How far the replica is in following the promoted one. */
@@ -285,6 +382,7 @@ static void put_right(struct instance *instance) {
     struct shard *shard = instance->shard;
     const struct failover *failover = &shard->failover;
     if (!takes_orders(instance)) return;
+    repeat_rewrite(instance);
     if (instance->kind == KIND_PRIMARY) {
         abort_long_wait(instance);
         return;
@@ -328,13 +426,12 @@ void on_info(struct instance *instance, struct bytes text) {
     const struct node_info *info = &node->info;
     bool is_new_process = info->run_id[0] != 0 && strcmp(info->run_id, instance->run_id) != 0;
     bool is_reboot = is_new_process && instance->run_id[0] != 0;
-    if (is_new_process) memcpy(instance->run_id, info->run_id, sizeof(info->run_id));
-    if (is_reboot) {
-        node->membership = MEMBERSHIP_UNKNOWN;
-        node->has_had_clients = false;
-        on_reboot(instance, &before);
+    if (is_new_process) {
+        memcpy(instance->run_id, info->run_id, sizeof(info->run_id));
+        node->process_ms = s->now_ms;
     }
-    if (is_new_process && !merge_twins(instance)) return;
+    if (is_reboot) on_reboot(instance, &before);
+    if (!merge_twins(instance, is_new_process)) return;
     if (info->has_role && info->is_primary != node->reports_primary)
         on_role_change(instance, info->is_primary);
     bool follows_other = info->primary_port != before.primary_port ||
@@ -347,7 +444,7 @@ void on_info(struct instance *instance, struct bytes text) {
     if (is_new_connection && !is_stranger(instance)) unpause_again(instance);
     if (is_new_process && !is_reboot && instance == shard->primary) note_first_contact(instance);
     check_lost_data(shard);
-    if (follows(instance, &shard->primary->address) && info->link_is_up) node->has_followed = true;
+    if (is_linked_to_primary(instance)) node->has_followed = true;
     learn_from(instance, text);
     if (instance == shard->primary && shard->failover.pause == PAUSE_HOLDS)
         shard->failover.pause = PAUSE_IS_FINAL;

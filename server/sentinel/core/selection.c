@@ -72,6 +72,10 @@ static const char *data_problem(const struct instance *replica) {
     if (!is_synchronised && !all_are_empty(replica->shard)) return "never-synchronised";
     if (primary->has_lost_data && !replica->node.can_rescue) return "empty";
     if (info->key_count < primary->lost_keys - primary->lost_keys / 2) return "empty";
+    // A member that has restarted empty as a primary has only what clients have written since.
+    if (info->is_primary && !info->has_replicated && has_started_empty(info) &&
+        info->key_count < primary->info.key_count / 2)
+        return "empty";
     return was_cut_off_for_long(replica) ? "link-down-too-long" : NULL;
 }
 
@@ -89,6 +93,8 @@ const char *replica_problem_if(const struct instance *replica, bool takes_old_da
     if (node->info_ms == 0 || node->info_ms < replica->link->commands.since_ms ||
         age_ms(s, node->info_ms) > info_limit_ms(replica->shard))
         return "stale-info";
+    const struct instance *primary = replica->shard->primary;
+    if (is_same_process(replica, primary) && primary->s_down_ms == 0) return "stale-info";
     if (node->info.priority == 0) return "priority-0";
     if (is_stranger(replica)) return "belongs-to-others";
     if (node->info.is_loading) return "loading";
@@ -98,12 +104,27 @@ const char *replica_problem_if(const struct instance *replica, bool takes_old_da
     return takes_old_data ? NULL : data_problem(replica);
 }
 
-/* Negative: `a` is the better one. Offsets can be compared only within one history, so a replica
- * that has been linked to the present primary goes before one that has not. */
+/* Offsets can be compared only within one history. 2: the replica has that of the present primary,
+ * however it spells the address. 1: it has an earlier one of the shard, or reports none. */
+static int history_rank(const struct instance *replica) {
+    const struct shard *shard = replica->shard;
+    const char *id = replicated_history(&replica->node.info)->id;
+    if (replica->node.has_followed) return 2;
+    if (id[0] == 0 || replica->node.is_nested) return 1;
+    for (size_t i = 0; i <= shard->replicas.count; i++) {
+        const struct instance *other = node_at(shard, i);
+        if ((i == 0 || other->node.has_followed) &&
+            strcmp(id, other->node.info.histories[HISTORY_CURRENT].id) == 0)
+            return 2;
+    }
+    return has_known_history(replica) ? 1 : 0;
+}
+
+/* Negative: `a` is the better one. */
 static int compare(const struct instance *a, const struct instance *b) {
     const struct data_node *left = &a->node;
     const struct data_node *right = &b->node;
-    if (left->has_followed != right->has_followed) return left->has_followed ? -1 : 1;
+    if (history_rank(a) != history_rank(b)) return history_rank(b) - history_rank(a);
     if (left->info.priority != right->info.priority)
         return left->info.priority < right->info.priority ? -1 : 1;
     if (left->info.offset != right->info.offset)
@@ -116,7 +137,7 @@ static int compare(const struct instance *a, const struct instance *b) {
 
 /* Whether `other` would accept writes, and promoting it loses no more data than promoting `replica`. */
 static bool can_stand_in(const struct instance *other, const struct instance *replica) {
-    return !other->node.info.lacks_disk && other->node.has_followed == replica->node.has_followed &&
+    return !other->node.info.lacks_disk && history_rank(other) == history_rank(replica) &&
            other->node.info.offset >= replica->node.info.offset;
 }
 

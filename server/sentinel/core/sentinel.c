@@ -136,6 +136,7 @@ static void tick_shard(struct shard *shard) {
     shard_advance(shard);
     if (shard->sentinel->tilt_ms != 0) return;
     fence_if_cut_off(shard);
+    settle_dispute(shard);
     forget_the_gone(shard);
 }
 

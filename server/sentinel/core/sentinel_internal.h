@@ -66,7 +66,7 @@ struct link {
     uint64_t reply_ms;      /* When any reply came. */
     uint64_t message_ms;    /* When any message came. */
     bool is_refused;        /* The last attempt found nobody listening. */
-    bool lacks_name_server; /* The last attempt got no address for the name. */
+    bool is_unresolved;     /* The last attempt got no address for the name. */
     char local_ip[SENTINEL_IP_CAP];
 };
 
@@ -79,12 +79,15 @@ enum reconf { RECONF_NONE, RECONF_SENT, RECONF_IN_PROGRESS, RECONF_DONE };
 
 /* What is known about the last restart of a primary (lost_data.c). */
 struct restart {
-    bool is_loading;     /* It has not told yet how many keys it has started with. */
-    uint64_t serving_ms; /* When it did; 0: there was no restart. */
-    bool was_unobserved; /* This sentinel has not known the process before. */
+    bool is_loading;      /* It has not told yet how many keys it has started with. */
+    uint64_t serving_ms;  /* When it did; 0: there was no restart. */
+    bool was_unobserved;  /* This sentinel has not known the process before. */
+    bool was_found_late;  /* The process had been serving clients for some time by then. */
+    bool has_logged_cost; /* The log says that a rescue would cost too much. */
     uint64_t start_keys;
     uint64_t first_keys; /* In the INFO of serving_ms, with what clients had written by then. */
-    uint64_t last_keys;  /* These two are from the last INFO of the process before. */
+    uint64_t last_keys;  /* These three are from the last INFO of the process before. */
+    uint64_t last_unsaved_changes;
     uint64_t last_offset;
 };
 
@@ -95,18 +98,10 @@ enum membership {
     MEMBERSHIP_STRANGER,
 };
 
-/* The values are stored in the file. */
-enum known_role {
-    KNOWN_REPLICA = 0,        /* It has never been a primary. */
-    KNOWN_FORMER_PRIMARY = 1, /* It has been a primary, but is not the shard's last one here. */
-    KNOWN_PRIMARY = 2,        /* Clients were sent to it, and it has not been a replica since. */
-};
-
 /* The last member of the shard at an address (known_data.c). As in struct node_info. */
 struct known_node {
     uint64_t config_file; /* 0: no member is known. */
     uint64_t installation;
-    enum known_role role;
 };
 
 /* What only primaries and replicas have. */
@@ -115,6 +110,7 @@ struct data_node {
     struct buffer info_text;
     uint64_t info_ms;      /* When the last INFO came; 0: never. */
     uint64_t info_sent_ms; /* When it was asked for last. */
+    uint64_t process_ms;   /* Since when it reports its run id. */
     bool reports_primary;
     uint64_t role_ms;      /* Since when it reports this role. */
     uint64_t following_ms; /* Since when it reports this primary's address. */
@@ -125,6 +121,9 @@ struct data_node {
     bool was_primary;      /* Until the last switch that we know of. */
     uint64_t refused_ms;   /* It refused to become a primary, or to follow one. */
     uint64_t converted_ms; /* When it was told last to be a replica. */
+    bool is_withheld;      /* It needs an order that this sentinel may not give alone. */
+    uint64_t unsaved_ms;   /* Since when it fails to save its role in its file; 0: it does not. */
+    uint64_t rewrite_ms;   /* When it was told last to try again. */
     uint64_t reboot_ms;    /* It was started anew, and has not answered PING properly; 0: no. */
     struct restart restart;
     bool has_lost_data;  /* This primary has restarted without data that a replica has. */
@@ -151,6 +150,8 @@ struct peer {
     uint64_t hello_ms;
     /* Its last hello message, if that named our primary with our config epoch; 0: it did not. */
     uint64_t agreed_ms;
+    struct address primary; /* These two are from its last hello message. */
+    uint64_t config_epoch;
     uint64_t asked_ms;
     uint64_t answered_ms; /* When it said last whether the primary is down; 0: forgotten. */
     bool is_unverified;   /* Only a hello message without proof names it (introductions.c). */
@@ -283,6 +284,8 @@ struct shard {
     uint64_t fence_began_ms;
     uint64_t fenced_ms; /* When the primary was told last to wait with writes; 0: it was not. */
     uint64_t forgot_peer_ms;
+    uint64_t
+        disputed_ms; /* Since when a peer names another primary with our epoch; 0: none does. */
     /* Replication ids that members have reported, the least recently seen first (known_data.c). */
     char histories[HISTORIES_KEPT][SENTINEL_RUN_ID_CAP];
     size_t history_count;
@@ -450,6 +453,7 @@ enum tag_kind {
     TAG_HELLO,
     TAG_ASK,
     TAG_SET_ROLE,
+    TAG_REWRITE,
     TAG_PAUSE,
     TAG_HAND_OVER,
     TAG_KILL,
@@ -495,6 +499,8 @@ void instances_take(struct instances *list, struct instance *instance);
 /* Takes the instance out of its shard and destroys it. */
 void instance_forget(struct instance *instance);
 struct instance *replica_at(const struct shard *shard, const struct address *address);
+/* 0 is the primary, and 1 to replicas.count are the replicas. */
+struct instance *node_at(const struct shard *shard, size_t index);
 struct instance *peer_find(const struct shard *shard, struct bytes id);
 struct instance *replica_add(struct shard *shard, const struct address *address);
 struct instance *peer_add(struct shard *shard, const struct address *address, struct bytes id);
@@ -504,7 +510,9 @@ struct instance *unverified_add(struct shard *shard, const struct address *addre
 #define INSTANCE_NAME_CAP (SENTINEL_HOST_CAP + 10u)
 const char *instance_name(const struct instance *instance, char out[INSTANCE_NAME_CAP]);
 const char *shown_host(const struct instance *instance);
-bool is_reachable(const struct instance *instance); /* Its command wire is up. */
+bool is_reachable(const struct instance *instance);     /* Its command wire is up. */
+bool has_current_info(const struct instance *instance); /* From the present connection. */
+bool is_same_process(const struct instance *a, const struct instance *b); /* By their run ids. */
 
 struct shard *shard_create(struct sentinel *s, struct bytes name, const struct address *address,
                            uint64_t quorum);
@@ -524,7 +532,10 @@ const char *command_name(const struct shard *shard, const char *name);
 
 /* Records the replication ids and the installation that a member has just reported. */
 void remember_member(struct instance *instance);
+bool is_known_history(const struct shard *shard, const char *id);
 bool has_known_history(const struct instance *instance);
+/* The member that has had this node's installation id last; NULL: none. */
+struct instance *find_installation(const struct instance *instance);
 /* Appends the node's or the shard's record to the lines of the file. */
 void write_known_node(const struct instance *instance, struct buffer *out);
 void write_known_histories(const struct shard *shard, struct buffer *out);
@@ -564,6 +575,8 @@ void adopt_epoch(struct shard *shard, uint64_t epoch); /* The event names `shard
  * next one there are no elections. */
 bool epoch_is_made_up(const struct sentinel *s, uint64_t epoch);
 void forget_the_gone(struct shard *shard); /* Each tick. */
+/* Each tick: chooses one primary if sentinels name different ones with the same config epoch. */
+void settle_dispute(struct shard *shard);
 
 /* ---- roles.c ---- */
 
@@ -577,11 +590,15 @@ bool is_fed_by_replica(const struct instance *instance);
 /* At or after this moment a majority has announced the same configuration as ours, so it isn't this
  * sentinel that has missed a failover. */
 bool config_is_confirmed(const struct shard *shard, uint64_t since_ms);
-/* Whether this sentinel may correct what it has observed on a server since `observed_ms`. Every order
- * that no election authorises needs this, because a sentinel in a minority may have missed a failover. */
+/* Whether a majority supports the correction of what was observed on a server since `observed_ms`. A
+ * sentinel in a minority may have missed a failover. */
 bool may_reconfigure(const struct shard *shard, uint64_t observed_ms);
+/* The same for the role of one server, which needs no majority if that server is provably outdated. */
+bool may_change_role(const struct instance *instance, uint64_t observed_ms);
 /* Has the data node follow `primary`, or nobody when that is NULL, in one transaction. */
-void send_role(struct instance *instance, const struct address *primary, enum tag_kind kind);
+void send_role(struct instance *instance, const struct address *primary);
+/* Notes whether the reply to CONFIG REWRITE calls for another attempt. */
+void on_rewrite_reply(struct instance *instance, const struct sentinel_reply *reply);
 /* Has the primary hold back writes for so long, or take them again. */
 void send_pause(struct shard *shard, uint32_t duration_ms, enum tag_kind kind);
 void send_unpause(struct instance *instance);

@@ -1,9 +1,8 @@
 /* Addresses of nodes that are gone may be given to others, as those of containers are. A node of
  * another fleet must not be turned to our primary, since it would lose its data; nor may it become
- * our primary; nor should the sentinels of the two fleets meet in its channel. So a new process at a
- * known address gets orders only if something shows that it is ours, or if it has no keys to lose.
- * The primary's address is the exception: the process there takes our clients' writes until it is
- * demoted. */
+ * our primary; nor should the sentinels of the two fleets meet in its channel. But a member that is
+ * taken for a stranger stays a second primary. So a new process at a known address is a member, whatever
+ * clients have written to it, unless something shows that it is another server. */
 #include "server/sentinel/core/sentinel_internal.h"
 
 static bool is_in_shard(const struct shard *shard, const struct address *address) {
@@ -73,37 +72,17 @@ static bool leads_strangers(const struct instance *instance) {
     return has_any;
 }
 
-/* The node runs where the last member at its address ran. Containers of different fleets have the same
- * configuration path, so that counts only if the node's data has no other origin. */
-static bool is_known_installation(const struct data_node *node) {
-    const struct node_info *info = &node->info;
-    if (node->known.installation != 0 && info->installation != 0)
-        return node->known.installation == info->installation;
-    bool has_other_origin = info->histories[HISTORY_PREVIOUS].id[0] != 0 ||
-                            info->histories[HISTORY_LOGGED].id[0] != 0 ||
-                            (!info->is_primary && info->offset > 1);
-    return node->known.config_file != 0 && node->known.config_file == info->config_file &&
-           !has_other_origin;
-}
-
-static bool has_started_empty(const struct node_info *info) {
-    uint64_t loaded;
-    return node_info_loaded_keys(info, &loaded) && loaded == 0;
-}
-
-/* The shard's clients may write to a former primary that restarts empty, but not to a former replica. */
-static bool is_restarted_member(const struct data_node *node) {
-    return is_known_installation(node) &&
-           (node->known.role != KNOWN_REPLICA || !has_started_empty(&node->info));
-}
-
-/* A container that is recreated has a new host name, but the same configuration path. Clients that
- * still have the replaced primary's address may write to it before any sentinel has seen it. */
-static bool is_recreated_primary(const struct instance *instance) {
-    const struct data_node *node = &instance->node;
-    return instance->kind == KIND_REPLICA && node->known.role == KNOWN_PRIMARY &&
-           node->known.config_file == node->info.config_file && node->info.is_primary &&
-           has_started_empty(&node->info);
+/* A recreated container has another installation id, but the same configuration path. So have the
+ * containers of other fleets, and that alone must not make their data the shard's. */
+static bool is_known_server(const struct instance *instance) {
+    const struct known_node *known = &instance->node.known;
+    const struct node_info *info = &instance->node.info;
+    if (find_installation(instance) != NULL) return true;
+    if (known->config_file == 0) return info->config_file != 0;
+    bool may_have_other_data =
+        has_loaded_history(info) || (info->installation != 0 && !has_started_empty(info));
+    return known->config_file == info->config_file &&
+           (instance->kind == KIND_REPLICA || !may_have_other_data);
 }
 
 /* Data that the process has loaded from elsewhere must survive its demotion: a Dunlin server saves it in
@@ -129,7 +108,8 @@ static bool is_accepted_primary(const struct instance *instance) {
     const struct shard *shard = instance->shard;
     const struct data_node *node = &instance->node;
     if (instance->kind != KIND_PRIMARY) return false;
-    if (node->known.config_file == 0) return true;
+    if (node->known.config_file == 0 || (node->info.is_restored && !leads_strangers(instance)))
+        return true;
     return node->restart.serving_ms != 0 && !is_checking_restart(shard) && !node->has_lost_data &&
            shard->failover.state == FAILOVER_NONE &&
            config_is_confirmed(shard, node->restart.serving_ms);
@@ -148,13 +128,18 @@ static enum membership find_membership(const struct instance *instance) {
     bool is_in_other_fleet = info->is_primary ? leads_strangers(instance) : info->link_is_up;
     // The replicas of the primary's address may be new ones of ours.
     if (is_in_other_fleet && instance->kind != KIND_PRIMARY) return MEMBERSHIP_STRANGER;
-    if (is_restarted_member(node) || is_recreated_primary(instance)) return MEMBERSHIP_OURS;
+    if (is_known_server(instance)) return MEMBERSHIP_OURS;
     return info->key_count > 0 || is_in_other_fleet ? MEMBERSHIP_STRANGER : MEMBERSHIP_UNKNOWN;
 }
 
 bool takes_orders(const struct instance *instance) {
     const struct data_node *node = &instance->node;
-    if (!is_reachable(instance) || node->info_ms < instance->link->commands.since_ms) return false;
+    const struct shard *shard = instance->shard;
+    const struct instance *promoted = shard->failover.promoted;
+    // One process under two addresses must not be told to follow itself.
+    if (!has_current_info(instance) ||
+        is_same_process(instance, promoted != NULL ? promoted : shard->primary))
+        return false;
     return node->membership == MEMBERSHIP_OURS || node->has_had_clients ||
            (node->membership == MEMBERSHIP_UNKNOWN && !node->info.is_loading);
 }
@@ -163,10 +148,9 @@ static void note_stranger(struct instance *instance) {
     struct sentinel *s = instance->shard->sentinel;
     instance->node.stranger_ms = s->now_ms;
     if (instance->kind == KIND_PRIMARY) return;
-    effect_log(s, LOG_LEVEL_NOTICE,
-               "The server at %s:%u is not reconfigured, because nothing shows that it belongs to "
-               "%s. If it does, send it REPLICAOF",
-               shown_host(instance), instance->address.port, instance->shard->name);
+    event_with(
+        instance, LOG_LEVEL_WARNING, "+reconf-withheld",
+        "#it is another server than the member that was there; to add it, send it REPLICAOF");
 }
 
 static void forget(struct instance *instance, const char *owner) {

@@ -212,6 +212,9 @@ static void on_answer(struct instance *instance, enum tag_kind kind,
     case TAG_KILL:
         if (!is_peer) on_role_reply(instance, kind, reply);
         break;
+    case TAG_REWRITE:
+        if (!is_peer) on_rewrite_reply(instance, reply);
+        break;
     case TAG_UNPAUSE:
         if (!is_peer) instance->node.unpause_until_ms = 0;
         break;

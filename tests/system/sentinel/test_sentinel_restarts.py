@@ -1,6 +1,7 @@
 """Servers and sentinels that restart together, and other servers that get their addresses."""
 import os
 import shutil
+import time
 
 import pytest
 
@@ -52,7 +53,7 @@ def test_sentinels_that_restart_with_an_empty_primary_promote_the_replica(lab, h
         each.write_conf()
     delay_synchronization(primary)
     primary.start()
-    primary.fill(300, 'new')
+    primary.fill(30, 'new')
     start(*sentinels)
     assert wait_switched(sentinels, primary) == replica.port
     wait_for(lambda: is_linked(primary), 'the former primary follows', 40)
@@ -76,6 +77,29 @@ def test_a_replica_waits_for_sentinels_that_start_after_the_primary(lab, has_dum
     sentinel.start()
     assert wait_switched([sentinel], primary) == replica.port
     assert replica.call('GET', 'key') == b'new'
+
+
+@pytest.mark.parametrize('has_dump, new_count, delay_s', [(False, 300, 0), (False, 30, 15), (True, 1, 0), (True, 1000, 15)],
+                         ids=['empty-refilled', 'empty-late', 'dump-one-write', 'dump-late'])
+def test_a_rescue_does_not_cost_more_than_it_saves(lab, has_dump, new_count, delay_s):
+    primary, replica, (sentinel,) = start_watched(lab, {'save': '3600 1'})
+    if has_dump:
+        primary.call('SAVE')
+    primary.call('SET', 'last', 1)
+    primary.wait_replicated(replica)
+    kill(sentinel, primary)
+    replica.stop()
+    primary.start()
+    for i in range(new_count):
+        primary.call('SET', 'new' if has_dump else 'new:%d' % i, i)
+    primary.call('SAVE')
+    assert primary.info('replication')['changes_since_start'] == str(new_count)
+    time.sleep(delay_s)
+    start(replica, sentinel)
+    wait_for(lambda: is_linked(replica), 'the replica follows', 60)
+    assert 'would discard the writes' in sentinel.log_text() and '+sdown master' not in sentinel.log_text()
+    assert replica.call('DBSIZE') == (101 if has_dump else new_count)
+    assert os.listdir(os.path.join(replica.folder, 'lost+found'))
 
 
 def test_a_replica_that_restarts_from_its_dump_waits_for_the_sentinels(lab):
@@ -159,8 +183,8 @@ def test_hello_messages_are_no_writes(lab):
 def test_a_new_server_at_the_address_of_the_primary_is_demoted_and_saves_its_data(lab):
     primary, replica, (sentinel,) = start_watched(lab)
     kill(primary, sentinel)
-    recreated = lab.node({'repl-diskless-sync-delay': 60}, port=primary.port, name='recreated')
-    recreated.fill(500, 'new')
+    recreated = lab.node({'save': '3600 1', 'repl-diskless-sync-delay': 60}, port=primary.port, name='recreated')
+    recreated.fill(50, 'new')
     sentinel.start()
     wait_for(lambda: is_linked(recreated), 'the new server follows', 40)
     assert (recreated.call('DBSIZE'), sentinel.address_of_primary()[1]) == (100, replica.port)
