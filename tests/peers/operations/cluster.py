@@ -32,6 +32,12 @@ def wait_for(claim, what, timeout_s, poll_s=POLL_S):
         delay_s *= 1.6
 
 
+def holds_within(seconds, claim):
+    with contextlib.suppress(AssertionError):
+        return wait_for(claim, '', seconds)
+    return False
+
+
 @functools.lru_cache(1000)
 def parse_row(flags, primary, slots=''):
     ends = [word.split('-') for word in slots.split() if not word.startswith('[')]
@@ -47,7 +53,7 @@ class Node(harness.Node):
         self.disk, self.backup = folder / 'disk', folder / 'backup'
         lines = {**options, 'bind': host, 'bind-source-addr': host, 'port': port, 'dir': self.disk}
         super().__init__(str(folder), port, binary, {name: str(value) or '""' for name, value in lines.items()}, folder.name)
-        self.host, self.connection, self.last_id = host, None, None
+        self.host, self.connection, self.last_id, self.start_arguments = host, None, None, ()
         self.password, self.is_standby = options.get('requirepass'), options.get(NO_FAILOVER) == 'yes'
         has_aof = options.get('appendonly') == 'yes'
         self.data_file, self.keeps_files = 'appendonlydir' if has_aof else 'dump.rdb', has_aof or bool(options.get('save'))
@@ -64,7 +70,7 @@ class Node(harness.Node):
         self.disk.mkdir(exist_ok=True)
         self.held = self.held & values.in_files(self.disk / self.data_file) if self.keeps_files else set()
         self.disconnect()
-        self.spawn(self.conf_path)
+        self.spawn(self.conf_path, *self.start_arguments)
 
     def has_loaded(self):
         return self.info('persistence')['loading'] == '0'
@@ -119,6 +125,9 @@ class Node(harness.Node):
     def row(self):
         return self.view()[self.last_id]
 
+    def report(self):
+        return self.call('CLUSTER', 'NODES') + self.call('CLUSTER', 'INFO') + self.call('INFO', 'replication')
+
     def has_caught_up(self, primary):
         wanted, own = primary.info('replication'), self.info('replication')
         return (own.get('master_link_status') == 'up' and own['master_replid'] == wanted['master_replid']
@@ -167,7 +176,8 @@ class Cluster:
                 row = node.row()
                 for slot in (slot for slot in self.layout.used_slots if owns(row, slot)):
                     with contextlib.suppress(ReplyError):
-                        served[side, slot] = Served(node, row.slots, values.read(node, slot), node.takes_writes(slot))
+                        found = values.read(node, slot, values.keys_in(node, slot))
+                        served[side, slot] = Served(node, row.slots, found, node.takes_writes(slot))
         return served
 
     def hides_outage(self, side, served):
@@ -222,4 +232,4 @@ class Cluster:
     def save_views(self):
         for node in self.running():
             with contextlib.suppress(*NO_ANSWER), open(os.path.join(node.folder, 'view.txt'), 'wb') as file:
-                file.write(node.call('CLUSTER', 'NODES') + node.call('CLUSTER', 'INFO') + node.call('INFO', 'replication'))
+                file.write(node.report())

@@ -4,12 +4,11 @@ Both clusters are read again while Dunlin is waited for, so a state that Valkey 
 """
 import collections
 import concurrent.futures
-import contextlib
 
 import actions
 import files
 import values
-from cluster import NO_ANSWER, wait_for
+from cluster import NO_ANSWER, holds_within
 from ledger import Ledger
 from processes import TERMINATE
 from voters import Voters
@@ -24,12 +23,6 @@ class Incomparable(Exception):
     """The sequence can't go on, through no fault of Dunlin."""
 
 
-def holds_within(seconds, claim):
-    with contextlib.suppress(AssertionError):
-        return wait_for(claim, '', seconds)
-    return False
-
-
 def writable(served):
     return {place: each for place, each in served.items() if each.is_writable}
 
@@ -42,14 +35,39 @@ def slot_mask(served, side):
     return mask
 
 
-class Judge:
-    def __init__(self, valkey, dunlin, log_option, keeps_copies):
+class Pair:
+    """The same deployment twice: with Valkey and with Dunlin."""
+
+    def __init__(self, valkey, dunlin):
         self.valkey, self.dunlin, self.layout = valkey, dunlin, valkey.layout
-        self.log_option, self.keeps_copies, self.has_log = log_option, keeps_copies, False
         self.counts = collections.Counter()
-        self.voters, self.ledger = Voters(dunlin), Ledger(dunlin)
         # A node dies with the thread that has started it, so one thread lasts for the whole sequence.
         self.valkey_thread = concurrent.futures.ThreadPoolExecutor(1)
+
+    def excuse(self, action):
+        """The reason why Dunlin may fail at this action, if there is one."""
+        return None
+
+    def on_both(self, action, *arguments):
+        theirs = self.valkey_thread.submit(action, self.valkey, *arguments)
+        try:
+            action(self.dunlin, *arguments)
+        except AssertionError as error:
+            if reason := self.excuse(action):
+                raise Incomparable(reason) from error
+            raise
+        finally:
+            try:
+                theirs.result()
+            except (AssertionError, *NO_ANSWER) as error:
+                raise Incomparable('ended early: Valkey fails at ' + action.__name__) from error
+
+
+class Judge(Pair):
+    def __init__(self, valkey, dunlin, log_option, keeps_copies):
+        super().__init__(valkey, dunlin)
+        self.log_option, self.keeps_copies, self.has_log = log_option, keeps_copies, False
+        self.voters, self.ledger = Voters(dunlin), Ledger(dunlin)
 
     def begin_procedure(self, primaries):
         for number in primaries:  # A busy machine may have caused an election.
@@ -69,19 +87,8 @@ class Judge:
             return len(served) == len(self.layout.used_slots) and (step.needs == 'service' or has_roles)
         return not step.needs or holds_within(0, lambda: is_ready(self.valkey) and is_ready(self.dunlin))
 
-    def on_both(self, action, *arguments):
-        theirs = self.valkey_thread.submit(action, self.valkey, *arguments)
-        try:
-            action(self.dunlin, *arguments)
-        except AssertionError as error:
-            if action in (actions.forget, actions.free_slots, actions.add_primary) and self.may_refuse('here'):
-                raise Incomparable(NO_MAJORITY) from error
-            raise
-        finally:
-            try:
-                theirs.result()
-            except (AssertionError, *NO_ANSWER) as error:
-                raise Incomparable('ended early: Valkey fails at ' + action.__name__) from error
+    def excuse(self, action):
+        return action in (actions.forget, actions.free_slots, actions.add_primary) and self.may_refuse('here') and NO_MAJORITY
 
     def take(self, step):
         self.counts['steps'] += 1

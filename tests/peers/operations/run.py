@@ -1,14 +1,14 @@
 #!/usr/bin/python3
-"""Puts a cluster of Valkey and one of Dunlin through the same faults and operator's actions. Needs root and nft.
+"""Puts a deployment of Valkey and one of Dunlin through the same faults and operator's actions. Needs root and nft.
 
-After each step Dunlin must serve every slot and have every write that Valkey does, revive no value and drop no only copy.
+After each step a cluster must serve every slot and have every write that Valkey does, revive no value and drop no only copy.
+A group (one server, or a primary with replicas and perhaps sentinels) must have one primary and no fewer writes than Valkey.
 A sequence that fails prints its steps and keeps its logs. Its seed repeats options, layout and steps, but not the timing.
 """
 import argparse
 import collections
 import concurrent.futures
 import contextlib
-import ctypes
 import multiprocessing
 import os
 import pathlib
@@ -23,27 +23,25 @@ sys.path += [str(pathlib.Path(__file__).resolve().parents[2] / folder) for folde
 os.environ.pop('DUNLIN_TLS', None)
 
 import actions  # noqa: E402
+import group_steps  # noqa: E402
 import harness  # noqa: E402
+import namespaces  # noqa: E402
 from cluster import Cluster, Node, wait_for  # noqa: E402
+from group import Group, GroupLayout, machine_names  # noqa: E402
+from group_judge import GroupJudge  # noqa: E402
 from judge import SLOW_RESTART, Incomparable, Judge  # noqa: E402
 from layout import Layout  # noqa: E402
 from options import common_values, draw_options  # noqa: E402
 from steps import Step, draw, first_steps  # noqa: E402
 
 VALKEY_TIMEOUT_S, DUNLIN_TIMEOUT_S = 20, 45
-CLONE_NEWNET = 0x40000000
+GROUP_TIMEOUT_S = 70  # Sentinels look at a healthy server every ten seconds, and pause for thirty after a stall.
 # In memory, because an fsync on a busy disk can outlast the node timeout.
 TEMPORARY = os.environ.get('TMPDIR', '/dev/shm')
 
 
-def enter_new_network():
-    if ctypes.CDLL(None).unshare(CLONE_NEWNET) != 0:
-        sys.exit('cannot make a network namespace: run this as root')
-    harness.run('ip', 'link', 'set', 'lo', 'up')
-
-
 def option_values(valkey):
-    enter_new_network()
+    namespaces.enter_new()
     with tempfile.TemporaryDirectory() as folder:
         node = Node(pathlib.Path(folder), '127.0.0.1', 7000, valkey, {})
         try:
@@ -54,24 +52,33 @@ def option_values(valkey):
             node.kill()
 
 
-def play(judge, choices, step_count):
-    def take(step):
-        print('%s %2d. %s' % (time.strftime('%T'), judge.counts['steps'] + 1, step), flush=True)
-        judge.take(step)
-    for step in first_steps(judge.layout, choices):
-        take(step)
+def cluster_steps(judge, choices, step_count):
+    yield from first_steps(judge.layout, choices)
     for before, steps, after in draw(judge.layout, choices, step_count):
         judge.begin_procedure(before)
         for step in steps:
             if not judge.can_take(step, before):
                 break
-            take(step)
+            yield step
         if judge.dunlin.side('here') != judge.dunlin.nodes:
-            take(Step(actions.bring_all_back))
-        take(Step(actions.arrange, after))
+            yield Step(actions.bring_all_back)
+        yield Step(actions.arrange, after)
 
 
-def new_judge(options, layout, folder):
+def dunlin_options(options):
+    return {'worker-threads': 2, **dict(option.split(None, 1) for option in options.option)}
+
+
+def new_group_judge(options, layout, folder, cleanup):
+    name, binary, own_options = ('twin', options.valkey, {}) if options.against_itself else (
+        'dunlin', harness.DUNLIN_SERVER, dunlin_options(options))
+    hosts_file = namespaces.HostsFile(cleanup, folder / 'hosts', machine_names('valkey') + machine_names(name))
+    return GroupJudge(Group('valkey', layout, folder, '127.0.1', options.valkey, {}, GROUP_TIMEOUT_S, hosts_file, cleanup),
+                      Group(name, layout, folder, '127.0.2', binary, own_options, GROUP_TIMEOUT_S, hosts_file, cleanup),
+                      not options.against_itself)
+
+
+def new_cluster_judge(options, layout, folder):
     def cluster(name, subnet, binary, own_options, tool, timeout_s):
         nodes = [Node(folder / f'{name}-{node}', f'{subnet}.{10 + layout.machine_of[node]}', 7000 + node, binary,
                       {**layout.options_of(node), **own_options}) for node in layout.nodes]
@@ -82,19 +89,25 @@ def new_judge(options, layout, folder):
     if options.against_itself:
         twin = cluster('twin', '127.0.2', options.valkey, hands_over, harness.REDIS_CLI, DUNLIN_TIMEOUT_S)
         return Judge(valkey, twin, 'no', False)
-    own_options = {'worker-threads': 2, **dict(option.split(None, 1) for option in options.option)}
+    own_options = dunlin_options(options)
     tool = harness.DUNLIN_CLI if layout.tool == 'dunlin-cli' else harness.REDIS_CLI
     dunlin = cluster('dunlin', '127.0.2', harness.DUNLIN_SERVER, own_options, tool, DUNLIN_TIMEOUT_S)
     return Judge(valkey, dunlin, own_options.get('cluster-metadata-log', 'auto'), True)
 
 
-def judge_sequence(options, values, seed, folder):
-    choices = random.Random(seed)
-    layout = Layout(choices, draw_options(seed, values))
-    print(layout)
-    judge = new_judge(options, layout, folder)
+def judge_sequence(options, values, seed, folder, cleanup):
+    choices, drawn = random.Random(seed), draw_options(seed, values)
+    if options.groups:
+        judge = new_group_judge(options, GroupLayout(choices, drawn), folder, cleanup)
+        steps = group_steps.draw(judge.layout, choices, options.steps)
+    else:
+        judge = new_cluster_judge(options, Layout(choices, drawn), folder)
+        steps = cluster_steps(judge, choices, options.steps)
+    print(judge.layout)
     try:
-        play(judge, choices, options.steps)
+        for step in steps:
+            print('%s %2d. %s' % (time.strftime('%T'), judge.counts['steps'] + 1, step), flush=True)
+            judge.take(step)
         judge.counts['sequences completed'] += 1
         print('ok')
     except Incomparable as reason:
@@ -104,6 +117,7 @@ def judge_sequence(options, values, seed, folder):
         print(error if isinstance(error, AssertionError) else traceback.format_exc())
         judge.counts['sequences failed'] += 1
     finally:
+        judge.valkey_thread.submit(lambda: None).result()  # Valkey may still be settling.
         for cluster in (judge.valkey, judge.dunlin):
             cluster.save_views()
             for node in cluster.nodes:
@@ -115,10 +129,10 @@ def judge_sequence(options, values, seed, folder):
 
 def run_sequence(options, values, seed):
     """Runs in a worker process. Returns the counts and the text to print."""
-    enter_new_network()
+    namespaces.enter_new()
     folder = pathlib.Path(tempfile.mkdtemp(prefix='dunlin-operations-%d-' % seed, dir=TEMPORARY))
-    with open(folder / 'steps.txt', 'w') as output, contextlib.redirect_stdout(output):
-        counts = judge_sequence(options, values, seed, folder)
+    with open(folder / 'steps.txt', 'w') as output, contextlib.redirect_stdout(output), contextlib.ExitStack() as cleanup:
+        counts = judge_sequence(options, values, seed, folder, cleanup)
     steps = (folder / 'steps.txt').read_text()
     if counts['sequences failed']:
         return counts, 'seed %d FAILED, logs in %s\n%s' % (seed, folder, steps)
@@ -147,6 +161,7 @@ def parse_arguments():
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument('valkey', help='the path of valkey-server')
     parser.add_argument('seeds', type=int, nargs='*', help='run only these sequences')
+    parser.add_argument('--groups', action='store_true', help='single servers, replicas and sentinels instead of clusters')
     parser.add_argument('--sequences', type=int, default=100)
     parser.add_argument('--steps', type=int, default=9, help='of a sequence, at least (9)')
     parser.add_argument('--jobs', type=int, default=24, help='sequences at a time (24)')

@@ -52,8 +52,8 @@ def kept_by(node):
     return of_kind(find(b''.join(node.call('KEYS', '*'))), 'kept')
 
 
-def read(node, slot):
-    return {value.decode() for value in node.call('MGET', *keys_in(node, slot) or [tag(slot)]) if value}
+def read(node, slot, keys):
+    return {value.decode() for value in node.call('MGET', *keys or [tag(slot)]) if value}
 
 
 def after_write(old, slot, step, side):
