@@ -122,14 +122,17 @@ class Standalone(Deployment):
 class Sentinels(Deployment):
     def form(self):
         self.add_server()
-        address, timeout_ms = self.nodes[0].host.address, int(self.setup.timeout_s * 1000)
         for _ in range(self.setup.replicas):
-            self.add_server({'replicaof': f'{address} {PORT}'})
+            self.add_server({'replicaof': f'{self.nodes[0].host.address} {PORT}'})
         harness.wait_for(lambda: self.linked_shards(self.nodes), 'the replicas are linked', RECOVERY_S, 0.2)
-        lines = [f'monitor {GROUP} {address} {PORT} 2', f'down-after-milliseconds {GROUP} {timeout_ms}',
-                 f'failover-timeout {GROUP} {3 * timeout_ms}']
+        lines = self.monitor_lines(self.nodes[0])
         for name in ('s1', 's2', 's3'):
             self.sentinels.append(self.add_node(name, {'io-uring': 'no', 'sentinel': lines}, ['--sentinel']))
+
+    def monitor_lines(self, primary):
+        timeout_ms = int(self.setup.timeout_s * 1000)
+        return [f'monitor {GROUP} {primary.host.address} {PORT} 2', f'down-after-milliseconds {GROUP} {timeout_ms}',
+                f'failover-timeout {GROUP} {3 * timeout_ms}']
 
     def locate(self, rng):
         with Connection(PORT, rng.choice(self.sentinels).host.address, timeout=0.5) as connection:

@@ -1,7 +1,6 @@
 """Faults of processes, machines, links, disks, processors and clocks. Each step repairs its own fault when it ends."""
 import contextlib
 import errno
-import os
 import signal
 import subprocess
 import time
@@ -10,9 +9,10 @@ from world import network
 from world.machine import RULES_MAX, Call
 from world.search.catalog import any_node, arguments, data_node, duration, is_cluster, long_duration, step
 from world.search.events import Effect, Violation
-from world.search.nodes import PATIENCE_S
+from world.search.nodes import NO_ANSWER, PATIENCE_S
 
 STOP_S = 40  # More than `shutdown-timeout` and a final save take.
+CLEAN_WAYS = ('stop', 'nosave')  # SIGTERM and SHUTDOWN NOSAVE.
 RETRY_S = 6  # After a disk has recovered, the server tries it again within this time.
 DISK_CALLS = {'sync': Call.SYNC, 'write': Call.WRITE, 'create': Call.CREATE, 'rename': Call.RENAME,
               'all': Call.SYNC | Call.WRITE | Call.CREATE | Call.RENAME | Call.REMOVE}
@@ -30,10 +30,16 @@ def lasting(rng, setup):
 
 # -- processes and machines --
 
-def stop_cleanly(trial, node):
+def stop_cleanly(trial, node, way):
     """Returns whether that has succeeded. A server that cannot save refuses to stop, and is then killed."""
     began, was_ready = time.monotonic(), node.is_sentinel or node.samples and node.samples[-1].asked > node.booted_at
-    node.process.terminate()
+    if way == 'nosave':
+        with node.connect() as connection:
+            connection.send('SHUTDOWN', 'NOSAVE')
+            with contextlib.suppress(*NO_ANSWER):
+                connection.read()
+    else:
+        node.process.terminate()
     try:
         if node.process.wait(STOP_S) == -signal.SIGTERM and not was_ready:
             return False
@@ -47,13 +53,13 @@ def stop_cleanly(trial, node):
 
 @contextlib.contextmanager
 def down(trial, rng, node, way, has_holes=False):
-    """Ends the process in that way, and starts the next one afterwards."""
+    """Ends the process in that way ('stop', 'nosave', 'kill' or 'power'), and starts the next one afterwards."""
     assert node.lock.acquire(timeout=5 * PATIENCE_S), 'another step keeps the node down'
-    with trial.events.during(Effect.STOP if way == 'stop' else Effect.CRASH, [node]) as event:
+    with trial.events.during(Effect.STOP if way in CLEAN_WAYS else Effect.CRASH, [node]) as event:
         if not node.is_running():
             node.check_exit(is_expected=False)
-            way = 'kill' if way == 'stop' else way
-        if way == 'stop' and not stop_cleanly(trial, node):
+            way = 'kill' if way in CLEAN_WAYS else way
+        if way in CLEAN_WAYS and not stop_cleanly(trial, node, way):
             event.effect, way = Effect.CRASH, 'kill'
         if way == 'power':
             node.power.cut(rng, [node.process], has_holes)
@@ -105,9 +111,14 @@ def lose_data(trial, rng, node, seconds):
     """Only one node in a round, since a shard without any copy waits for an operator."""
     if not node.lock.locked() and not trial.events.select(Effect.DOWN):
         with down(trial, rng, node, 'kill') as event:
-            node.remove_data()
-            event.files_until = event.synced_until = float('-inf')
+            node.remove_data(event)
             time.sleep(seconds)
+
+
+def give_address(trial, node, address):
+    trial.deployment.by_address[address] = node
+    node.host.change_address(address)
+    node.vanished_at = time.monotonic()
 
 
 @step('process', arguments(node=data_node, way=['kill', 'stop'], seconds=downtime), needs=is_cluster)
@@ -117,10 +128,7 @@ def change_address(trial, rng, node, way, seconds):
         node.moved_at = time.monotonic()
         with down(trial, rng, node, way):
             time.sleep(seconds)
-            address = next(trial.deployment.addresses)
-            trial.deployment.by_address[address] = node
-            node.host.change_address(address)
-            node.vanished_at = time.monotonic()
+            give_address(trial, node, next(trial.deployment.addresses))
 
 
 @step('fault', arguments(node=any_node, seconds=duration), weight=1.5)
@@ -255,12 +263,7 @@ def fail_disk(trial, rng, node, seconds, calls, files):
 
 @step('fault', arguments(node=data_node, seconds=lasting, free_bytes=[0, 2_000, 50_000, 200_000, 1_000_000]), weight=1.5)
 def fill_disk(trial, rng, node, seconds, free_bytes):
-    used = 0
-    for parent, _, names in os.walk(node.folder):
-        for name in names:
-            with contextlib.suppress(FileNotFoundError):
-                used += os.path.getsize(f'{parent}/{name}')
-    limit = trial.setting(('capacity', node.name), used + free_bytes + 1,
+    limit = trial.setting(('capacity', node.name), node.used_disk_bytes() + free_bytes + 1,
                           lambda values: node.machine.limit_disk(node.folder, min(values, default=0)))
     with trial.events.during(Effect.DISK_FAILS, [node]), limit:
         time.sleep(seconds)

@@ -27,6 +27,7 @@ FIELDS = re.compile(rb'^(role|master_host|master_link_status|master_replid|maste
                     rb'|aof_rewrite_scheduled|aof_last_write_status|aof_last_bgrewrite_status):(\S*)', re.M)
 LAST_WORDS = re.compile(r'assert|panic|signal', re.I)
 CRASH_LINES = 50
+REFUSAL = 'The server does not start'  # In the log line of a server that cannot tell which files the operator means.
 
 # `primary` is the node that it follows, or None.
 Sample = collections.namedtuple('Sample', 'asked answered is_primary primary is_linked history offset')
@@ -46,6 +47,7 @@ class Node(harness.Node):
         common = {'port': PORT, 'bind': '0.0.0.0', 'protected-mode': 'no', 'dir': folder, 'unixsocket': self.socket_path}
         super().__init__(folder, PORT, harness.DUNLIN_SERVER, {**common, **options}, name)
         self.log_path = f'{self.home}/output.log'
+        self.dump_path = f'{folder}/dump.rdb'
         self.machine = machine.Machine(self.home, address)
         self.host = self.machine.host
         self.power = power.PowerSupply(self.machine, folder, f'{self.home}/trace') if trial.has_power_cuts else None
@@ -56,6 +58,7 @@ class Node(harness.Node):
         self.booted_at = self.moved_at = -math.inf  # Its last start, and its last change of address.
         self.has_aof = False  # Whether the append-only file is on and has its first base.
         self.saved_at = -math.inf  # dump.rdb has the writes before this time.
+        self.is_restored = False  # A dump was put in place for the next start.
 
     def __repr__(self):
         return self.name
@@ -84,24 +87,42 @@ class Node(harness.Node):
     def boot(self):
         """Does not wait until the process answers."""
         self.booted_at = time.monotonic()
-        self.has_found_dump = os.path.exists(f'{self.folder}/dump.rdb')  # A full synchronization leaves one too.
+        self.has_found_dump = os.path.exists(self.dump_path)  # A full synchronization leaves one too.
         with open(self.log_path, 'ab') as log:
             self.process = subprocess.Popen([self.binary, self.conf_path, *self.start_arguments], env=self.machine.environment,
                                             cwd=self.folder, stdin=subprocess.DEVNULL, stdout=log, stderr=log)
 
-    def remove_data(self):
-        """Keeps the configuration and the node's identity."""
-        shutil.rmtree(f'{self.folder}/appendonlydir', ignore_errors=True)
-        with contextlib.suppress(FileNotFoundError):
-            os.unlink(f'{self.folder}/dump.rdb')
+    def sync_disk(self):
+        """Call it after changing the files of a stopped node."""
         if self.power:
             self.power.sync()
-        self.saved_at = -math.inf
+
+    def remove_aof(self):
+        shutil.rmtree(f'{self.folder}/appendonlydir', ignore_errors=True)
+
+    def remove_data(self, event, is_new_disk=False):
+        """Keeps the configuration. Only a new disk also lacks the node's identity and its other files."""
+        self.remove_aof()
+        for path in sorted(pathlib.Path(self.folder).glob('*' if is_new_disk else 'dump.rdb')):
+            if path.is_dir():
+                shutil.rmtree(path)
+            elif str(path) != self.conf_path:
+                path.unlink()
+        self.sync_disk()
+        self.saved_at = event.files_until = event.synced_until = -math.inf
+
+    def used_disk_bytes(self):
+        used = 0
+        for parent, _, names in os.walk(self.folder):
+            for name in names:
+                with contextlib.suppress(FileNotFoundError):
+                    used += os.path.getsize(f'{parent}/{name}')
+        return used
 
     # -- what survives the process: the table of docs/guides/durability.md --
 
     def note_end(self, event, way):
-        """`way` is 'stop' for a clean stop that has succeeded, 'kill', or 'power'."""
+        """`way` is 'stop' or 'nosave' for a clean stop that has succeeded, 'kill', or 'power'."""
         events, now = self.trial.events, time.monotonic()
         loads_aof = self.configured('appendonly') == 'yes'
         if way == 'stop' and self.trial.setup.option('save'):
@@ -141,13 +162,28 @@ class Node(harness.Node):
         start = next((index for index, line in enumerate(lines) if 'CRASH REPORT START' in line), None)
         return lines[-CRASH_LINES:] if start is None else lines[max(start - 3, 0):]
 
+    def follow_remedy(self):
+        """After a start that was refused, takes the way out that the operator means. False if the refusal has no cause."""
+        message = next((line for line in self.log_tail(3).splitlines() if REFUSAL in line), '')
+        loads_aof = self.configured('appendonly') == 'yes'
+        if self.is_restored and loads_aof and 'appendonlydir' in message:
+            self.remove_aof()
+        elif not (self.is_restored or loads_aof) and 'appendonly yes' in message and 'switch_aof' in self.trial.plan.labels():
+            with open(self.conf_path, 'a') as conf:
+                conf.write('\nappendonly yes\n')
+        else:
+            return False
+        self.trial.note(f'{self} has refused to start, and the operator follows its remedy')
+        self.sync_disk()
+        return True
+
     def check_exit(self, is_expected):
-        """A server may exit with an error if its disk fails, but it may never crash."""
+        """A server may exit with an error if its disk fails or its files are ambiguous, but it may never crash."""
         status = self.process.returncode
         if self.machine.state.oom_kills:
             raise Violation('killed at the memory limit', f'{self}:\n{self.log_tail(8)}')
         has_bad_disk = self.trial.events.select(Effect.DISK_FAILS, [self], first=self.booted_at)
-        if status == 0 and is_expected or status > 0 and has_bad_disk:
+        if status == 0 and is_expected or status == 1 and self.follow_remedy() or status > 0 and has_bad_disk:
             return
         lines = self.crash_lines() if status < 0 else self.log_tail(1).splitlines() or ['']
         line = next((line for line in lines if LAST_WORDS.search(line)), lines[-1])
