@@ -90,7 +90,7 @@ def wait_for(claim, what):
 def start_server(site, port, program, folder, lag_s, *more):
     folder = os.path.join(folder, '%s-%d' % (site.address, port))
     os.makedirs(folder)
-    site.start(program, '--port', port, '--bind', site.address, '--dir', folder, '--save', '', '--protected-mode', 'no',
+    site.start(program, '--port', port, '--bind', site.address, '--dir', folder, '--save', '3600 1', '--protected-mode', 'no',
                '--min-replicas-to-write', 1, '--min-replicas-max-lag', lag_s, '--repl-diskless-sync-delay', 0, *more,
                stdout=subprocess.DEVNULL)
 

@@ -18,7 +18,9 @@ struct bus_position bus_restored_position(const struct bus *bus, struct bus_posi
     uint64_t term = later_of(bus->log.status.term, primary != NULL ? primary->config_epoch : 0);
     uint64_t stopped_term = (uint32_t)stopped.term_id;
     if (stopped.term_id == term_id(bus, stopped_term)) term = later_of(term, stopped_term);
-    return (struct bus_position){term_id(bus, term), stopped.offset + RESTORED_LEAD_BYTES};
+    // After a crash, `stopped` may be from before this node copied an earlier restore.
+    uint64_t offset = later_of(stopped.offset, bus->gossip->data.served.parent_offset);
+    return (struct bus_position){term_id(bus, term), offset + RESTORED_LEAD_BYTES};
 }
 
 bool position_is_of_primary(const struct bus *bus, struct bus_position stored) {

@@ -36,6 +36,7 @@
 #include "server/dispatch/dispatch.h"
 #include "server/lifecycle/core/startup.h"
 #include "server/metrics/metric.h"
+#include "server/snapshot/origin_record.h"
 
 struct command_context;
 struct module;
@@ -80,7 +81,13 @@ void aof_destroy(struct aof *aof); /* It was stopped. NULL is fine. */
 /* -- start and end -- */
 
 /* Reads what startup_choose needs to know about the files. It changes none of them. */
-struct startup_log aof_read_facts(struct aof *aof);
+struct startup_log aof_read_facts(struct aof *aof, enum startup_origin origin);
+
+/* The append-only file that the working folder has now, which need not be the open one. */
+struct log_identity aof_identify(const struct aof *aof);
+/* Tells other servers in the working folder that this one owns the append-only file. */
+void aof_claim(const struct aof *aof);
+bool aof_is_owned_by_other(const struct aof *aof);
 
 /* Loads the files of the manifest into the databases, which are empty, through `worker`. Nobody
  * else uses them: clients are refused with LOADING. False: the reason is in the server's log, and

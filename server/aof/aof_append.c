@@ -22,6 +22,7 @@
 #include "server/base/storage_invariant.h"
 #include "server/base/test_hooks.h"
 #include "server/base/thread.h"
+#include "server/snapshot/disk_room.h"
 #include "server/waiting/session_host.h"
 
 enum {
@@ -287,7 +288,8 @@ static bool write_pending(struct aof *aof) {
     note_late_sync(aof);
     if (!write_link_if_due(aof)) return fail_write(aof, 0, errno);
     size_t done = 0;
-    if (!disk_write(aof->writer.file, buffer_view(&aof->writer.pending), &done))
+    if (!disk_room_write(snapshot_room_maker(aof->snapshotter), aof->writer.file,
+                         buffer_view(&aof->writer.pending), &done))
         return fail_write(aof, done, errno);
     drop_written(aof, done);
     atomic_store(&aof->progress.written_offset, aof->writer.pending_end.offset);

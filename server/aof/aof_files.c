@@ -13,8 +13,10 @@
 #include "server/base/crc.h"
 #include "server/base/disk.h"
 #include "server/base/log.h"
+#include "server/base/lost_folder.h"
 #include "server/base/mem.h"
 #include "server/snapshot/dump_origin.h"
+#include "server/snapshot/file_claims.h"
 #include "server/snapshot/module_data.h"
 
 enum { MANIFEST_BYTES_MAX = 16 << 20, SAMPLE_BYTES = 4096 };
@@ -70,6 +72,34 @@ bool aof_folder_is_in(const struct aof *aof, int parent) {
            opened.st_ino == named.st_ino;
 }
 
+struct claimed_name {
+    char text[PATH_MAX];
+};
+
+static struct claimed_name name_claim(const struct aof *aof) {
+    struct claimed_name name;
+    snprintf(name.text, sizeof(name.text), "%s/%s", aof->options->folder,
+             aof->options->file_prefix);
+    return name;
+}
+
+void aof_claim(const struct aof *aof) {
+    file_claims_add(aof->snapshotter, name_claim(aof).text);
+}
+
+bool aof_is_owned_by_other(const struct aof *aof) {
+    return file_claims_is_foreign(aof->snapshotter, name_claim(aof).text);
+}
+
+struct log_identity aof_identify(const struct aof *aof) {
+    int folder = open(aof->options->folder, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
+    const struct log_identity identity = {.name = crc64(0, bytes_of_text(name_claim(aof).text)),
+                                          .folder = origin_inode_id(folder),
+                                          .digest = aof_listed_digest(aof, folder)};
+    if (folder >= 0) close(folder);
+    return identity;
+}
+
 void aof_parent_sync(int folder) {
     int parent = openat(folder, "..", O_RDONLY | O_DIRECTORY | O_CLOEXEC);
     if (parent < 0 || !disk_sync_folder(parent))
@@ -116,6 +146,12 @@ enum status aof_folder_open(struct aof *aof, bool makes) {
 enum status aof_folder_reopen(struct aof *aof) {
     ASSERT_WORLD_STOPPED();
     ASSERT(aof->rewrites.running == NULL && aof_state_of(aof) != AOF_ON);
+    if (aof_is_owned_by_other(aof)) {
+        log_warning("Can't write the append-only file in '%s': another running server owns it",
+                    aof->options->folder);
+        errno = EBUSY;
+        return STATUS_BUSY;
+    }
     aof_manifest_deinit(&aof->listed.manifest);
     aof->listed.has_manifest = false;
     return open_folder(aof, true);
@@ -166,6 +202,9 @@ enum status aof_manifest_begin(struct aof *aof) {
     char name[NAME_MAX_BYTES];
     struct stat status;
     manifest_name(aof, false, name, sizeof(name));
+    const struct log_identity identity = aof_identify(aof);
+    if (identity.folder == origin_inode_id(aof->folder.fd))
+        origin_record_note_log(aof->snapshotter, &identity);
     // A killed process may have left the name in the page cache.
     if (fstatat(aof->folder.fd, name, &status, 0) == 0)
         return aof_manifest_is_empty(&aof->listed.manifest) ? aof_folder_sync(aof) : STATUS_OK;
@@ -405,12 +444,12 @@ static enum startup_order read_marks(const struct aof *aof) {
 static bool is_unrelated(struct aof *aof) {
     char name[NAME_MAX_BYTES];
     manifest_name(aof, false, name, sizeof(name));
-    if (aof_folder_open(aof, false) == STATUS_IO_ERROR) return true;
+    if (aof_is_owned_by_other(aof) || aof_folder_open(aof, false) == STATUS_IO_ERROR) return true;
     return aof_read_cover(aof) == STARTUP_COVER_OTHER_NAME ||
            !(aof_file_exists(aof, name) || has_old_file(aof));
 }
 
-struct startup_log aof_read_facts(struct aof *aof) {
+struct startup_log aof_read_facts(struct aof *aof, enum startup_origin origin) {
     if (!aof->options->is_on && is_unrelated(aof))
         return (struct startup_log){.files = STARTUP_LOG_ABSENT};
     if (aof_manifest_load(aof) != STATUS_OK)
@@ -426,10 +465,12 @@ struct startup_log aof_read_facts(struct aof *aof) {
     if (log.cover == STARTUP_COVER_THIS_DUMP && log.order != STARTUP_ORDER_NONE)
         log.order = STARTUP_ORDER_LOG_IS_NEWER;
     // As if the dump had been replaced: appendonly chooses, and the other file is kept.
+    bool is_put_in_place = origin == STARTUP_ORIGIN_OTHER && !aof->options->is_on &&
+                           log.cover == STARTUP_COVER_THIS_DUMP;
     aof->folder.recency.is_seal_broken =
-        log.files == STARTUP_LOG_PRESENT && aof_is_seal_broken(aof);
+        log.files == STARTUP_LOG_PRESENT && (is_put_in_place || aof_is_seal_broken(aof));
     if (aof->folder.recency.is_seal_broken) {
-        log_notice("The append-only file was changed after it was switched off");
+        log_notice("The append-only file was changed after the server last wrote to it");
         log.cover = STARTUP_COVER_OTHER_DUMP;
         if (log.order != STARTUP_ORDER_NONE) log.order = STARTUP_ORDER_LOG_IS_NEWER;
     }
@@ -546,13 +587,13 @@ static bool keep_files(struct aof *aof, int folder) {
 }
 
 /* The name depends on the contents, so that a repeated rewrite makes no second folder. */
-static int open_keeping_folder(struct aof *aof, const char *prefix, char path[PATH_MAX]) {
+static int open_keeping_folder(struct aof *aof, const char *parent, char path[PATH_MAX]) {
     const struct aof_manifest *manifest = &aof->listed.manifest;
     uint64_t digest =
         manifest->base.name == NULL ? 0 : file_digest(aof->folder.fd, manifest->base.name);
     for (size_t i = 0; i < manifest->increments.count; i++)
         digest += file_digest(aof->folder.fd, manifest->increments.items[i].name);
-    snprintf(path, PATH_MAX, "%s%s.replaced-%016llx", prefix, aof->options->folder,
+    snprintf(path, PATH_MAX, "%s/%s" LOST_FOLDER_LOG_INFIX "%016llx", parent, aof->options->folder,
              (unsigned long long)digest);
     if (mkdir(path, 0755) != 0 && errno != EEXIST) return -1;
     return disk_open(AT_FDCWD, path, O_RDONLY | O_DIRECTORY);
@@ -561,10 +602,11 @@ static int open_keeping_folder(struct aof *aof, const char *prefix, char path[PA
 bool aof_keep_unloaded(struct aof *aof) {
     if (aof_manifest_is_empty(&aof->listed.manifest))
         return true; // An old single file stays anyway.
-    char path[PATH_MAX];
-    bool has_parent = mkdir("lost+found", 0755) == 0 || errno == EEXIST;
-    int folder = has_parent ? open_keeping_folder(aof, "lost+found/", path) : -1;
-    if (folder < 0) folder = open_keeping_folder(aof, "", path); // lost+found may belong to root.
+    char path[PATH_MAX] = "lost+found";
+    const char *parent_name = NULL;
+    int parent = lost_folder_open(true, &parent_name);
+    int folder = parent < 0 ? -1 : open_keeping_folder(aof, parent_name, path);
+    if (parent >= 0) close(parent);
     bool is_kept = folder >= 0 && keep_files(aof, folder) && disk_sync_folder_of(path);
     if (is_kept)
         log_warning("The old append-only file was never loaded, and may have data that the dump "

@@ -128,6 +128,7 @@ struct aof_contents {
     uint64_t named_offset;        /* The last replication offset that the files named. */
     uint64_t end_offset;          /* The replication offset at the end of the files. */
     uint64_t last_write_offset;   /* The offset behind the last write before the last note. */
+    uint32_t kept_tails;          /* Ends of files that were cut, and are in lost+found/. */
     enum aof_link_state link;     /* Of the last increment. */
     struct durable_mark mark;     /* The last one in the last file. */
 };

@@ -11,6 +11,7 @@
 #include "server/base/crc.h"
 #include "server/base/disk.h"
 #include "server/base/log.h"
+#include "server/base/lost_folder.h"
 #include "server/base/mem.h"
 #include "server/base/memory_limit.h"
 #include "server/base/number.h"
@@ -570,12 +571,39 @@ static enum status run_file(struct load *load, struct aof_reader *reader) {
 
 /* -- a file that ends too early -- */
 
-static enum status cut_tail(struct load *load, const struct aof_verdict *verdict) {
+/* Copies all bytes that cut_tail would remove to lost+found/. Zeros at the end of a file are no data. */
+static bool keep_tail(struct load *load, uint64_t offset) {
+    struct aof *aof = load->aof;
+    const struct aof_file_list *increments = &aof->listed.manifest.increments;
+    if (offset < load->end) {
+        if (!lost_folder_keep_tail(aof->folder.fd, load->name, offset)) return false;
+        aof->loaded.kept_tails++;
+    }
+    for (size_t i = load->index + 1; load->tail.expected_bytes > 0 && i < increments->count; i++) {
+        uint64_t bytes = 0;
+        if (aof_file_bytes(aof, increments->items[i].name, &bytes) != STATUS_OK ||
+            (bytes > 0 && !lost_folder_keep_tail(aof->folder.fd, increments->items[i].name, 0)))
+            return false;
+        aof->loaded.kept_tails += bytes > 0;
+    }
+    return true;
+}
+
+/* `is_unfinished`: the file merely ends inside a command or a transaction. That has never been acknowledged,
+ * so a full disk need not stop the start. */
+static enum status cut_tail(struct load *load, const struct aof_verdict *verdict,
+                            bool is_unfinished) {
     if (load->aof->is_trial) {
         load->skips_later = load->tail.expected_bytes > 0;
         return STATUS_OK;
     }
     log_warning("!!! Warning: short read while loading the AOF file %s!!!", load->name);
+    if (!keep_tail(load, verdict->valid_bytes) && !is_unfinished) {
+        log_warning("The server does not start, so that the end of %s is not lost. Make room in "
+                    "the data directory, or discard that end with dunlin-check-aof --fix.",
+                    load->name);
+        return STATUS_IO_ERROR;
+    }
     log_warning("!!! Truncating the AOF %s at offset %" PRIu64 " !!!", load->name,
                 verdict->valid_bytes);
     if (load->tail.expected_bytes > 0) {
@@ -634,15 +662,18 @@ static enum aof_outcome outcome_by_marks(const struct load *load,
 static enum status judge(struct load *load, const struct aof_reader *reader) {
     struct aof_verdict verdict;
     aof_reader_end(reader, &verdict);
+    enum aof_outcome found = verdict.outcome;
     verdict.outcome = outcome_by_marks(load, &verdict);
+    bool is_unfinished = found == AOF_TRUNCATED && verdict.outcome == AOF_TRUNCATED &&
+                         load->tail.expected_bytes == 0;
     note_offset(load, load->aof->loaded.end_offset + verdict.valid_bytes - load->named_at, 0);
     if (verdict.outcome == AOF_COMPLETE && verdict.valid_bytes < load->tail.expected_bytes)
         verdict.outcome = AOF_TRUNCATED;
     if (verdict.outcome == AOF_COMPLETE)
-        return load->has_zeros ? cut_tail(load, &verdict) : STATUS_OK;
+        return load->has_zeros ? cut_tail(load, &verdict, is_unfinished) : STATUS_OK;
     if (verdict.outcome == AOF_CORRUPT && load->tail.may_be_lost &&
         load->end - verdict.valid_bytes <= load->aof->options->corrupt_tail_max_bytes)
-        return cut_tail(load, &verdict);
+        return cut_tail(load, &verdict, is_unfinished);
     if (verdict.outcome == AOF_CORRUPT) {
         log_warning("Bad file format reading the append only file %s: make a backup of your AOF "
                     "file, then use ./redis-check-aof --fix <filename.manifest>",
@@ -665,7 +696,7 @@ static enum status judge(struct load *load, const struct aof_reader *reader) {
         log_warning("Fatal error: the truncated file is not the last file");
         return STATUS_BAD_FORMAT;
     }
-    return cut_tail(load, &verdict);
+    return cut_tail(load, &verdict, is_unfinished);
 }
 
 /* -- a file -- */
@@ -868,6 +899,7 @@ struct startup_load aof_loaded(const struct aof *aof) {
                     .offset = aof_loaded_end_offset(aof)},
         .has_changes = aof->loaded.has_changes,
         .has_skipped = aof->loaded.has_skipped,
+        .kept_tails = aof->loaded.kept_tails,
     };
 }
 

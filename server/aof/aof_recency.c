@@ -26,6 +26,7 @@
 #include "server/base/disk.h"
 #include "server/base/log.h"
 #include "server/base/number.h"
+#include "server/snapshot/dump_origin.h"
 
 static DIR *list_folder(const struct aof *aof) {
     int copy =
@@ -41,6 +42,12 @@ static bool create_empty(struct aof *aof, const char *name) {
     if (aof_file_open(aof, name, false, &file) != STATUS_OK) return false;
     close(file);
     return true;
+}
+
+/* Whether the markers in the folder are about the dump in `parent`, and no other server maintains them.
+ * folder.lock is held. */
+static bool may_mark(const struct aof *aof, int parent) {
+    return aof_folder_is_in(aof, parent) && (aof_is_on(aof) || !aof_is_owned_by_other(aof));
 }
 
 /* -- the covers; folder.lock is held, or no other thread runs -- */
@@ -241,7 +248,7 @@ static enum marking mark_log(struct aof *aof, struct aof_age age, uint64_t seque
 /* folder.lock is held. */
 static enum marking write_marks(struct aof *aof) {
     const struct aof_recency *recency = &aof->folder.recency;
-    if (aof_state_of(aof) == AOF_ON || !aof_folder_is_in(aof, AT_FDCWD)) return MARKING_NONE;
+    if (aof_state_of(aof) == AOF_ON || !may_mark(aof, AT_FDCWD)) return MARKING_NONE;
     enum marking listed = mark_log(aof, recency->listed, recency->sequence);
     enum marking next = mark_log(aof, recency->next, recency->sequence + 1);
     if (listed == MARKING_DONE) add_seal(aof);
@@ -277,7 +284,7 @@ static void before_dump(void *state, struct dump_change *change) {
     change->is_log_behind =
         change->save_number != DUMP_RECEIVED && aof_state_of(aof) == AOF_ON && !aof_sync_now(aof);
     pthread_mutex_lock(&aof->folder.lock);
-    bool is_covered = !change->is_log_behind && aof_folder_is_in(aof, change->folder) &&
+    bool is_covered = !change->is_log_behind && may_mark(aof, change->folder) &&
                       has_data_of(aof, change->save_number) && add_cover(aof, change->fresh);
     pthread_mutex_unlock(&aof->folder.lock);
     // A synchronization must not wait for the log's disk.
@@ -314,7 +321,7 @@ static bool after_dump(void *state, const struct dump_change *change) {
     bool has_log = aof->folder.recency.listed.kind != AOF_AGE_ABSENT ||
                    aof->folder.recency.next.kind != AOF_AGE_ABSENT;
     enum marking marking =
-        has_log && aof_folder_is_in(aof, change->folder) ? note_save(aof, change) : MARKING_NONE;
+        has_log && may_mark(aof, change->folder) ? note_save(aof, change) : MARKING_NONE;
     int sealed =
         marking == MARKING_DONE && has_seal(aof) ? fcntl(aof->folder.fd, F_DUPFD_CLOEXEC, 0) : -1;
     pthread_mutex_unlock(&aof->folder.lock);
@@ -343,9 +350,10 @@ static bool void_order(struct aof *aof) {
     return is_covered && aof_names_sync(aof);
 }
 
-void aof_recency_start(struct aof *aof, const struct startup_log *log, enum startup_source source) {
+void aof_recency_start(struct aof *aof, const struct startup_log *log,
+                       const struct startup_choice *choice) {
     if (log->files != STARTUP_LOG_PRESENT) return;
-    bool is_loaded = source == STARTUP_FROM_LOG;
+    bool is_loaded = choice->source == STARTUP_FROM_LOG;
     if (!is_loaded && aof_folder_open(aof, true) != STATUS_OK) return; // For an old single file.
     struct aof_recency *recency = &aof->folder.recency;
     // The load may have cut off a torn tail.
@@ -357,22 +365,17 @@ void aof_recency_start(struct aof *aof, const struct startup_log *log, enum star
         remove_mark(aof, AOF_MARK_OUTDATED, recency->sequence);
         remove_mark(aof, AOF_MARK_OLD_OUTDATED, recency->sequence);
         remove_mark(aof, AOF_MARK_UNORDERED, recency->sequence);
+    } else if (choice->log_fate == STARTUP_LOG_EQUAL) {
+        recency->listed = (struct aof_age){.kind = AOF_AGE_ENDED};
     } else {
         recency->listed.kind =
             log->order == STARTUP_ORDER_DUMP_IS_NEWER ? AOF_AGE_OUTDATED : AOF_AGE_UNKNOWN;
     }
+    if (choice->log_fate == STARTUP_LOG_SUPERSEDED)
+        recency->dump_number = snapshot_supersede_saves(aof->snapshotter);
     enum marking marking = aof->options->is_on ? MARKING_NONE : write_marks(aof);
     pthread_mutex_unlock(&aof->folder.lock);
     if (marking == MARKING_DONE) aof_names_sync(aof);
-}
-
-void aof_recency_follow_dump(struct aof *aof, struct dump_identity old) {
-    const struct dump_identity fresh = own_dump(aof);
-    pthread_mutex_lock(&aof->folder.lock);
-    bool is_covered = fresh.digest != old.digest && aof_file_exists(aof, name_cover(aof, old).text);
-    if (is_covered) cover_only(aof, fresh);
-    pthread_mutex_unlock(&aof->folder.lock);
-    if (is_covered) aof_names_sync(aof);
 }
 
 bool aof_recency_may_replace(struct aof *aof) {
@@ -434,7 +437,7 @@ void aof_recency_adopt_dump(struct aof *aof) {
     uint64_t number = snapshot_supersede_saves(aof->snapshotter);
     pthread_mutex_lock(&aof->folder.lock);
     aof->folder.recency.dump_number = number;
-    if (aof->folder.recency.listed.kind != AOF_AGE_ABSENT && aof_folder_is_in(aof, AT_FDCWD))
+    if (aof->folder.recency.listed.kind != AOF_AGE_ABSENT && may_mark(aof, AT_FDCWD))
         remove_covers(aof, NULL);
     pthread_mutex_unlock(&aof->folder.lock);
     if (!aof_is_on(aof)) aof_recency_record(aof);

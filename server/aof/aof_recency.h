@@ -2,13 +2,10 @@
 #pragma once
 
 #include "server/lifecycle/core/startup.h"
-#include "server/snapshot/dump_origin.h"
 
 struct aof;
 
-/* After the load, before the first save: `log` are the facts that the start has read, and `source` is
+/* After the load, before the first save: `log` are the facts that the start has read, and `choice` says
  * what it has loaded. From here on the marks follow the saves, also with appendonly no. */
-void aof_recency_start(struct aof *aof, const struct startup_log *log, enum startup_source source);
-
-/* The dump that had the identity `old` has changed its bytes, but not its data. */
-void aof_recency_follow_dump(struct aof *aof, struct dump_identity old);
+void aof_recency_start(struct aof *aof, const struct startup_log *log,
+                       const struct startup_choice *choice);

@@ -90,7 +90,7 @@ static enum status write_base(void *state, struct bytes bytes) {
     struct aof_rewrite *rewrite = state;
     if (has_increment_failed(rewrite)) return STATUS_IO_ERROR;
     const struct snapshotter *snapshotter = rewrite->aof->snapshotter;
-    if (!disk_room_write(snapshot_room_maker(snapshotter), rewrite->base, bytes)) {
+    if (!disk_room_write(snapshot_room_maker(snapshotter), rewrite->base, bytes, NULL)) {
         log_warning("Write error writing append only file on disk: %s", strerror(errno));
         return STATUS_IO_ERROR;
     }

@@ -1,6 +1,6 @@
 base_lib = static_library(
   'base',
-  'async_file.c', 'bytes.c', 'cgroup.c', 'check.c', 'clock.c', 'cpu_quota.c', 'cpus.c', 'crc.c', 'disk.c', 'disk_fault.c', 'fair_shares.c', 'fault_stack.c', 'glob.c', 'grisu.c', 'ledger.c', 'log.c', 'log_file.c', 'log_line.c', 'mem.c', 'mem_arenas.c', 'mem_copy.c', 'mem_mover.c', 'mem_reuse.c', 'mem_trim.c', 'mem_watch.c', 'memory_limit.c', 'merge_sort.c', 'name_set.c', 'number.c', 'rng.c',
+  'async_file.c', 'bytes.c', 'cgroup.c', 'check.c', 'clock.c', 'cpu_quota.c', 'cpus.c', 'crc.c', 'disk.c', 'disk_fault.c', 'fair_shares.c', 'fault_stack.c', 'glob.c', 'grisu.c', 'ledger.c', 'log.c', 'log_file.c', 'log_line.c', 'lost_folder.c', 'mem.c', 'mem_arenas.c', 'mem_copy.c', 'mem_mover.c', 'mem_reuse.c', 'mem_trim.c', 'mem_watch.c', 'memory_limit.c', 'merge_sort.c', 'name_set.c', 'number.c', 'rng.c',
   'pressure/brake.c', 'pressure/pace.c', 'pressure/pressure.c', 'pressure/rules.c', 'shared_library.c',
   'cpu_throttle.c', 'lock_order.c', 'readiness.c',
   'slot_label.c', 'slot_set.c', 'slot_tag.c', 'spill_file.c', 'standard_files.c', 'standby.c', 'status.c', 'buffer.c', 'lock.c', 'turn.c', 'background.c', 'syscall_filter.c', 'temp_file.c', 'thread.c', 'text.c', 'thread_group.c', 'unsharded.c', 'utf8.c', 'words.c',

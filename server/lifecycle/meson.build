@@ -1,5 +1,5 @@
 lifecycle_lib = static_library(
-  'lifecycle', 'crash.c', 'file_claims.c', 'lifecycle.c', 'lifecycle_module.c', 'memory_check.c', 'oom_score.c', 'options.c', 'process.c', 'program.c', 'shutdown.c', 'stop_record.c', 'stored_data.c', 'supervisor.c', 'system_check.c', 'title.c',
+  'lifecycle', 'crash.c', 'lifecycle.c', 'lifecycle_module.c', 'memory_check.c', 'oom_score.c', 'options.c', 'process.c', 'program.c', 'shutdown.c', 'stop_record.c', 'stored_data.c', 'supervisor.c', 'system_check.c', 'title.c',
   c_args: [cold_args, cc.has_function('backtrace', prefix: '#include <execinfo.h>') ? [] : '-DDUNLIN_NO_BACKTRACE'],
   dependencies: [aof_log_dep, audit_dep, cluster_dep, commit_dep, config_dep, net_dep, replication_dep, snapshot_dep, startup_dep])
 lifecycle_dep = declare_dependency(link_with: lifecycle_lib, dependencies: [aof_log_dep, audit_dep, cluster_dep, config_dep, net_dep, replication_dep, snapshot_dep])

@@ -88,6 +88,7 @@ struct startup_stop stop_record_read(const struct stop_record_paths *paths) {
     if (!is_whole || fields[CHECKSUM] != checksum_of(fields)) return (struct startup_stop){0};
     uint64_t role = le64toh(fields[ROLE]);
     return (struct startup_stop){
+        .is_recorded = true,
         .position = {le64toh(fields[TERM_ID]), le64toh(fields[OFFSET])},
         .is_clean = le64toh(fields[IS_UNCLEAN]) != 1,
         .had_no_slots = role == ROLE_NO_SLOTS || role == ROLE_NO_SLOTS_WITH_SYNC_DUMP,

@@ -2,7 +2,6 @@
 
 #include <errno.h>
 #include <fcntl.h>
-#include <limits.h>
 #include <stdio.h>
 #include <string.h>
 #include <unistd.h>
@@ -18,18 +17,19 @@
 #include "server/config/config.h"
 #include "server/dispatch/control/control.h"
 #include "server/dispatch/module.h"
+#include "server/journal/journal.h"
 #include "server/lifecycle/core/startup.h"
-#include "server/lifecycle/file_claims.h"
 #include "server/lifecycle/lifecycle_internal.h"
 #include "server/lifecycle/stop_record.h"
 #include "server/replication/replication.h"
 #include "server/snapshot/disk_room.h"
 #include "server/snapshot/dump_origin.h"
+#include "server/snapshot/file_claims.h"
+#include "server/snapshot/origin_record.h"
 #include "server/snapshot/snapshot.h"
 
 struct stored_data {
-    bool owes_record; /* The record of the last stop is removed. */
-    int claims;       /* See file_claims.h; -1: none. */
+    bool has_started; /* The files are loaded, and the record of the last stop is removed. */
     struct stop_record this_stop;
 };
 
@@ -58,22 +58,85 @@ static void set_loading(struct command_modules *modules, bool is_loading) {
     snapshot_set_loading(modules->snapshotter, is_loading);
 }
 
+static bool is_dump_shared(const struct command_modules *modules) {
+    return file_claims_is_foreign(modules->snapshotter, modules->settings.snapshot->file_name);
+}
+
 /* Changes no file. */
 static struct startup_facts gather_facts(const struct command_modules *modules) {
     const struct module_settings *settings = &modules->settings;
+    const struct log_identity log = aof_identify(modules->aof);
     struct startup_facts facts = {
         .is_aof_on = settings->aof->is_on,
         .is_volatile = !settings->aof->is_on && replication_is_volatile(modules->replication),
         .is_cluster = modules->is_cluster,
         .will_follow = settings->replication->target.host[0] != '\0',
         .has_dump = access(settings->snapshot->file_name, F_OK) == 0,
-        .log = aof_read_facts(modules->aof),
+        .is_dump_shared = is_dump_shared(modules),
+        .is_log_shared = aof_is_owned_by_other(modules->aof),
+        .origins = origin_record_read(modules->snapshotter, &log),
     };
+    facts.log = aof_read_facts(modules->aof, facts.origins.log);
     if (!facts.is_cluster) return facts;
     const struct stop_record_paths paths = record_paths(settings);
     facts.stop = stop_record_read(&paths);
     cluster_read_startup_facts(modules->cluster, &facts);
     return facts;
+}
+
+static void log_refusal(const struct module_settings *settings, enum startup_refusal refusal) {
+    const char *dump = settings->snapshot->file_name;
+    const char *log = settings->aof->folder;
+    const char *dir = settings->lifecycle->directory;
+    switch (refusal) {
+    case STARTUP_SHARED_DUMP:
+    case STARTUP_SHARED_LOG:
+        log_warning(
+            "The server does not start: another running server owns '%s' in '%s'. Stop that "
+            "server, or give this one its own 'dir' or '%s'.",
+            refusal == STARTUP_SHARED_DUMP ? dump : log, dir,
+            refusal == STARTUP_SHARED_DUMP ? "dbfilename" : "appenddirname");
+        return;
+    case STARTUP_UNUSED_DUMP:
+        log_warning(
+            "The server does not start: '%s' in '%s' was put in place, but 'appendonly yes' "
+            "loads '%s'. To restore the dump, move '%s' away or start with 'appendonly no'. "
+            "To keep the present data, move '%s' away.",
+            dump, dir, log, log, dump);
+        return;
+    case STARTUP_UNUSED_LOG:
+        log_warning("The server does not start: 'appendonly no' loads '%s', but '%s' in '%s' may "
+                    "have later writes. To keep them, start with 'appendonly yes'. To start from "
+                    "the dump, move '%s' away.",
+                    dump, log, dir, log);
+        return;
+    case STARTUP_TOUCHED_DUMP:
+        log_warning("The server does not start: '%s' in '%s' may have been replaced by a copy of "
+                    "itself, and replicas may have later writes. To restore the dump, run 'touch "
+                    "%s'. To let a replica take over, move '%s' away.",
+                    dump, dir, dump, dump);
+        return;
+    case STARTUP_ACCEPTED:
+        UNREACHABLE();
+    }
+}
+
+static void log_choice(const struct module_settings *settings, const struct startup_facts *facts,
+                       const struct startup_choice *choice) {
+    const char *dump = settings->snapshot->file_name;
+    bool is_dump = choice->source == STARTUP_FROM_DUMP;
+    log_notice("The source of the data is the %s, because %s",
+               is_dump ? "dump file" : "append-only file", choice->reason);
+    if (is_dump && facts->has_dump && facts->is_dump_shared)
+        log_warning("'%s' is not loaded, because another running server owns it", dump);
+    else if (!is_dump && !facts->is_aof_on)
+        log_warning("The append-only file is loaded once more, but receives no writes. To keep it "
+                    "on, set 'appendonly yes'. To start from '%s' instead, move '%s' away.",
+                    dump, settings->aof->folder);
+    else if (!is_dump && (choice->is_dump_foreign || facts->origins.dump == STARTUP_ORIGIN_TOUCHED))
+        log_warning("'%s' may have been put in place, but is not loaded. To restore it, stop the "
+                    "server, move '%s' away, and copy the dump again.",
+                    dump, settings->aof->folder);
 }
 
 /* False: there is a file, and it is damaged. */
@@ -124,20 +187,25 @@ static bool load_log(struct command_modules *modules, struct startup_load *out,
     return true;
 }
 
-static bool carry_out(struct command_modules *modules, const struct loaded_data *data) {
+enum outcome { OUTCOME_DONE, OUTCOME_UNSAVED, OUTCOME_FAILED };
+
+static enum outcome carry_out(struct command_modules *modules, const struct loaded_data *data) {
     if (data->action_reason != NULL) log_notice("%s", data->action_reason);
-    if (data->action == STARTUP_REWRITE || data->action == STARTUP_REWRITE_AS_DUMP)
-        return aof_start_waiting(modules->aof, data->action == STARTUP_REWRITE_AS_DUMP);
-    bool is_done = false;
+    if (data->action == STARTUP_REWRITE || data->action == STARTUP_REWRITE_AS_DUMP) {
+        if (!aof_start_waiting(modules->aof, data->action == STARTUP_REWRITE_AS_DUMP))
+            return OUTCOME_FAILED;
+        return aof_is_beginning(modules->aof) ? OUTCOME_UNSAVED : OUTCOME_DONE;
+    }
+    enum outcome outcome = OUTCOME_DONE;
     WITH_WORLD_STOPPED (modules->dispatcher, NULL) {
         if (data->action == STARTUP_SAVE_DUMP &&
             snapshot_save_now(modules->snapshotter) != STATUS_OK)
-            log_warning("Until a save succeeds, a restart may undo this restore.");
+            outcome = OUTCOME_UNSAVED;
         if (data->action == STARTUP_REMOVE_DUMP)
             disk_clean_up(AT_FDCWD, modules->settings.snapshot->file_name);
-        is_done = data->action != STARTUP_APPEND || aof_start(modules->aof);
+        if (data->action == STARTUP_APPEND && !aof_start(modules->aof)) outcome = OUTCOME_FAILED;
     }
-    return is_done;
+    return outcome;
 }
 
 static void guard_dump(struct command_modules *modules, bool is_foreign) {
@@ -147,32 +215,54 @@ static void guard_dump(struct command_modules *modules, bool is_foreign) {
                             (struct room_maker){replication_free_space, modules->replication});
 }
 
+/* A server without files gets no record, except in a cluster, where only a record reveals a restore. */
+static void note_start(struct command_modules *modules, const struct startup_facts *facts,
+                       bool is_restored) {
+    bool has_files = facts->has_dump || facts->log.files == STARTUP_LOG_PRESENT;
+    if (!facts->is_aof_on && (facts->is_dump_shared || !(has_files || facts->is_cluster))) return;
+    origin_record_note_start(modules->snapshotter,
+                             &(struct origin_start){.log = aof_identify(modules->aof),
+                                                    .is_log_configured = facts->is_aof_on,
+                                                    .is_restored = is_restored,
+                                                    .offset = journal_offset(modules->journal)});
+}
+
 static bool load_files(struct command_modules *modules) {
     struct startup_facts facts = gather_facts(modules);
     const struct startup_choice choice = startup_choose(&facts);
-    guard_dump(modules, choice.is_dump_foreign);
-
-    bool is_dump = choice.source == STARTUP_FROM_DUMP;
-    log_notice("The source of the data is the %s, because %s",
-               is_dump ? "dump file" : "append-only file", choice.reason);
-    struct startup_load load;
-    struct snapshot_replication dump_history = {0};
-    if (is_dump ? !load_dump(modules, &load, &dump_history, facts.will_follow)
-                : !load_log(modules, &load, &facts.log))
+    if (choice.refusal != STARTUP_ACCEPTED) {
+        log_refusal(&modules->settings, choice.refusal);
         return false;
-    aof_recency_start(modules->aof, &facts.log, choice.source);
+    }
+    guard_dump(modules, choice.is_dump_foreign);
+    log_choice(&modules->settings, &facts, &choice);
+
+    struct startup_load load = {.source = STARTUP_FROM_DUMP};
+    struct snapshot_replication dump_history = {0};
+    if (choice.source == STARTUP_FROM_LOG
+            ? !load_log(modules, &load, &facts.log)
+            : !facts.is_dump_shared && !load_dump(modules, &load, &dump_history, facts.will_follow))
+        return false;
+    aof_recency_start(modules->aof, &facts.log, &choice);
 
     struct loaded_data data = startup_conclude(&facts, &load);
     if (data.kind == BUS_LOADED_RESTORED)
-        log_warning("The data files were replaced after a clean stop: %s.",
+        log_warning("The data files were replaced: %s.",
                     data.will_follow ? "they may be overwritten, since this node handed its slots "
-                                       "over to a replica at that stop"
+                                       "over to a replica when it stopped"
                                      : "they take the place of the replicas' data");
+    else if (data.is_restored)
+        log_notice("The data files were put in place: they win over the data of any replica.");
     WITH_WORLD_STOPPED (modules->dispatcher, NULL) {
         if (facts.is_cluster) cluster_take_loaded(modules->cluster, &data);
         replication_take_loaded(modules->replication, &data, &dump_history);
     }
-    return carry_out(modules, &data);
+    note_start(modules, &facts, data.is_restored);
+    enum outcome outcome = carry_out(modules, &data);
+    // Its files now have a position ahead of the replicas, which later starts compare.
+    if (data.kind == BUS_LOADED_RESTORED && outcome == OUTCOME_DONE)
+        note_start(modules, &facts, false);
+    return outcome != OUTCOME_FAILED;
 }
 
 static bool load(struct command_modules *modules, struct start_error *error) {
@@ -189,7 +279,7 @@ static bool start(struct command_modules *modules, struct start_error *error) {
                  strerror(errno));
         return false;
     }
-    modules->stored_data->owes_record = modules->is_cluster;
+    modules->stored_data->has_started = true;
     set_loading(modules, false);
     temp_file_remove_abandoned(); // Only now: after a failed load they might help a repair.
     return true;
@@ -197,34 +287,32 @@ static bool start(struct command_modules *modules, struct start_error *error) {
 
 /* -- life -- */
 
-static void claim_file(const struct command_modules *modules, const char *name) {
-    if (file_claims_add(modules->stored_data->claims, name)) return;
-    log_warning("WARNING: Another running server also uses '%s' in '%s'. They will overwrite and "
-                "load each other's data. Give each server its own 'dir'.",
-                name, modules->settings.lifecycle->directory);
-}
-
+/* A cache owns a dump only once it has written one. */
 static void claim_files(const struct command_modules *modules) {
-    if (modules->stored_data->claims >= 0) close(modules->stored_data->claims);
-    modules->stored_data->claims = file_claims_open();
-    claim_file(modules, modules->settings.snapshot->file_name);
-    const struct aof_options *aof = modules->settings.aof;
-    char path[PATH_MAX];
-    snprintf(path, sizeof(path), "%s/%s", aof->folder, aof->file_prefix);
-    if (aof->is_on) claim_file(modules, path);
+    const char *dump = modules->settings.snapshot->file_name;
+    bool is_aof_on = modules->settings.aof->is_on;
+    file_claims_reset(modules->snapshotter);
+    if (is_aof_on) aof_claim(modules->aof);
+    if (is_aof_on || snapshot_wants_save(modules->snapshotter))
+        file_claims_add(modules->snapshotter, dump);
+    if (is_dump_shared(modules))
+        log_warning("WARNING: Another running server also uses '%s' in '%s'. They will overwrite "
+                    "each other's data. Give each server its own 'dir'.",
+                    dump, modules->settings.lifecycle->directory);
 }
 
 static void follow(struct command_modules *modules, const struct config_change *change) {
     if (change == NULL || modules->stored_data == NULL) return;
+    if (config_change_has(change, "dbfilename")) origin_record_follow_name(modules->snapshotter);
     if (config_change_has(change, "dir") || config_change_has(change, "dbfilename") ||
-        config_change_has(change, "appendonly"))
+        config_change_has(change, "appendonly") || config_change_has(change, "save"))
         claim_files(modules);
 }
 
 static bool create(struct command_modules *modules, struct start_error *error) {
     (void)error;
     modules->stored_data = mem_alloc_zero(sizeof(*modules->stored_data));
-    modules->stored_data->claims = -1;
+    origin_record_follow_name(modules->snapshotter);
     claim_files(modules);
     set_loading(modules, true);
     return true;
@@ -232,42 +320,44 @@ static bool create(struct command_modules *modules, struct start_error *error) {
 
 static void stop(struct command_modules *modules) {
     struct stored_data *stored = modules->stored_data;
-    if (stored == NULL || !stored->owes_record) return;
-    struct snapshot_replication end;
-    bool is_aof_replaced = false;
+    if (stored == NULL || !stored->has_started) return;
+    struct snapshot_replication end = {0};
     WITH_WORLD_STOPPED (modules->dispatcher, NULL) {
         replication_read_history(modules->replication, &end);
-        is_aof_replaced = aof_is_replaced(modules->aof);
+        stored->this_stop.is_aof_replaced = aof_is_replaced(modules->aof);
     }
+    if (!modules->is_cluster) return;
     struct shutdown_history history = modules->lifecycle->shutdown.history;
     history.awaits_successor = cluster_awaits_successor(modules->cluster);
     history.confirms_writes = history.had_slots && cluster_confirms_writes(modules->cluster);
     const struct shutdown_result result = shutdown_conclude(&history);
     log_notice("The stop of this node counts as %s, because %s",
                result.is_clean ? "clean" : "unclean", result.reason);
-    if (result.is_dump_outdated) {
-        const struct dump_identity unmarked = snapshot_own_identity(modules->snapshotter);
-        snapshot_mark_dump_outdated(modules->snapshotter);
-        aof_recency_follow_dump(modules->aof, unmarked);
+    struct stop_record *record = &stored->this_stop;
+    record->term_id = end.term_id;
+    record->offset = end.is_known ? end.offset : end.term_offset;
+    record->had_no_slots = !history.had_slots;
+    record->dump_digest = snapshot_own_dump(modules->snapshotter);
+    record->is_clean = result.is_clean;
+}
+
+static void record_stop(struct command_modules *modules, const struct stop_record *stop) {
+    if (modules->settings.aof->is_on || !is_dump_shared(modules)) {
+        struct log_identity log = aof_identify(modules->aof);
+        if (stop->is_aof_replaced) log.digest = ~log.digest; // No start then takes it for its own.
+        origin_record_note_stop(modules->snapshotter, &log,
+                                modules->lifecycle->shutdown.history.has_saved);
     }
-    stored->this_stop = (struct stop_record){
-        .term_id = end.term_id,
-        .offset = end.is_known ? end.offset : end.term_offset,
-        .had_no_slots = !history.had_slots,
-        .is_aof_replaced = is_aof_replaced,
-        .dump_digest = snapshot_own_dump(modules->snapshotter),
-        .is_clean = result.is_clean,
-    };
+    const struct stop_record_paths paths = record_paths(&modules->settings);
+    if (modules->is_cluster && !stop_record_write(&paths, stop))
+        log_warning("Can't write %s.stopped: %s. The next start will be as after a crash.",
+                    paths.nodes_conf, strerror(errno));
 }
 
 /* The files change until all modules have stopped. */
 static void destroy(struct command_modules *modules) {
     const struct stored_data *stored = modules->stored_data;
-    const struct stop_record_paths paths = record_paths(&modules->settings);
-    if (stored != NULL && stored->owes_record && !stop_record_write(&paths, &stored->this_stop))
-        log_warning("Can't write %s.stopped: %s. The next start will be as after a crash.",
-                    paths.nodes_conf, strerror(errno));
-    if (stored != NULL && stored->claims >= 0) close(stored->claims);
+    if (stored != NULL && stored->has_started) record_stop(modules, &stored->this_stop);
     mem_free(modules->stored_data);
 }
 

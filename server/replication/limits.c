@@ -22,6 +22,11 @@ bool replication_removes_sync_files(const struct replication *replication) {
     return replication->options->removes_sync_files && replication_is_volatile(replication);
 }
 
+bool replication_keeps_keys_off_disk(const struct replication *replication) {
+    return replication_is_volatile(replication) &&
+           !config_is_given(replication->modules->config, "lost-found-limit");
+}
+
 void replication_measure_server(struct replication *replication) {
     const struct command_modules *modules = replication->modules;
     atomic_store(&replication->size_for_backlog, sizing_server_bytes(modules, "repl-backlog-size"));
@@ -67,7 +72,9 @@ static void show_output_limits(void *replication, void *field) {
 
 static void show_lost_found_limit(void *replication, void *field) {
     replication_measure_server(replication);
-    *(uint64_t *)field = replication_lost_found_limit(replication);
+    *(uint64_t *)field = replication_keeps_keys_off_disk(replication)
+                             ? 0
+                             : replication_lost_found_limit(replication);
 }
 
 void replication_derive_defaults(struct replication *replication) {

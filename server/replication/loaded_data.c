@@ -40,8 +40,9 @@ void replication_take_loaded(struct replication *replication, const struct loade
         restore_from_dump(replication, dump, data->will_follow);
     else
         log_history_restore(replication, data->will_follow);
+    atomic_fetch_add(&replication->stats.lost_files, data->kept_tails);
+    atomic_store(&replication->is_restored, data->is_restored && !data->will_follow);
     if (data->kind != BUS_LOADED_RESTORED) return;
-    atomic_store(&replication->is_restored, !data->will_follow);
     begin_history_at(replication, data->position.offset);
     replication_set_position(replication, data->position.term_id, data->position.offset);
 }

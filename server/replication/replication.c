@@ -18,6 +18,7 @@
 #include "server/replication/link_compression.h"
 #include "server/replication/primary/primary_internal.h"
 #include "server/replication/replica/replica_internal.h"
+#include "server/snapshot/origin_record.h"
 
 /* -- the clock -- */
 
@@ -108,6 +109,13 @@ static uint64_t wake_if_busy(struct command_modules *modules) {
     return 0;
 }
 
+static bool has_replicated(struct replication *replication) {
+    pthread_mutex_lock(&replication->lock);
+    bool has_confirmed = replication->has_confirmed;
+    pthread_mutex_unlock(&replication->lock);
+    return has_confirmed || atomic_load(&replication->primary.was_up);
+}
+
 static void on_second(void *arg) {
     struct replication *replication = arg;
     uint64_t now_ms = clock_monotonic_ms();
@@ -122,6 +130,7 @@ static void on_second(void *arg) {
     replicas_tick(replication);
     waiters_tick(replication);
     log_history_tick(replication);
+    if (has_replicated(replication)) origin_record_note_replica(replication->modules->snapshotter);
     if (is_backlog_idle(replication))
         control_submit_world(replication->worker, "idle_backlog", free_backlog, replication);
     replication_update_admission(replication);

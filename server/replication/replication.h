@@ -193,7 +193,7 @@ void replication_save_dropped(struct replication *replication, const uint8_t *sl
 void replication_save_unserved(struct replication *replication);
 /* Moves a dump file there: see snapshot_guard_dump. Any thread. */
 void replication_keep_dump(void *replication, int folder, const char *name);
-/* For a room_maker: deletes one precaution in lost+found/, so that a snapshot fits into `file`. */
+/* For a room_maker: deletes one file in lost+found/, so that `file` can grow. */
 bool replication_free_space(void *replication, int file);
 
 /* True without save points and without an append-only file. */

@@ -204,7 +204,7 @@ struct unsaved_data {
     uint64_t parting_offset; /* The commands from here to `end` are missing; or OFFSET_UNKNOWN. */
     bool needs_snapshot;     /* Earlier data may be missing too. */
     bool has_data;           /* A snapshot would not be empty. */
-    bool lacks_storage;      /* The server has neither persistence nor a writable directory. */
+    bool is_of_cache;        /* See replication_keeps_keys_off_disk. */
 };
 
 /* What this server may have alone (own_writes.c). Worker 0, or everything is parked. */
@@ -223,8 +223,9 @@ struct own_writes {
     bool is_source_restored;     /* That INFO has restored_data:1. */
     struct unsaved_data unsaved; /* Of the last full synchronization that has begun. */
 
-    pthread_mutex_t saving;    /* Held while a loader saves. */
-    struct unsaved_data saved; /* Under that lock: what the last loader has saved. */
+    pthread_mutex_t saving;        /* Held while a loader saves. */
+    struct unsaved_data saved;     /* Under that lock: what the last loader has saved. */
+    _Atomic unsigned failed_syncs; /* Attempts in a row that the copy has made fail. */
 
     /* In a cluster. */
     _Atomic bool has_left_shard, has_other_copy; /* See replication_note_copy. */
@@ -329,7 +330,8 @@ struct replication {
     _Atomic bool data_are_incomplete;
 
     _Atomic bool is_replica;
-    _Atomic bool is_restored; /* A primary whose data is from files that an operator put in place. */
+    _Atomic bool
+        is_restored; /* A primary whose data is from files that an operator put in place. */
     struct primary_link primary;
     struct upstream *upstream;     /* replica/replica_internal.h */
     struct downstream *downstream; /* primary/primary_internal.h */
@@ -353,6 +355,9 @@ static inline bool own_writes_are_unsaved(const struct replication *replication)
 /* Whether dump files that replication made may stay: an option, and not where there are save points
  * or an append-only log. The caller's turn is held, or everything is parked. */
 bool replication_removes_sync_files(const struct replication *replication);
+/* True if the server has no persistence and lost-found-limit is unset: nothing is saved in lost+found/.
+ * The same callers. */
+bool replication_keeps_keys_off_disk(const struct replication *replication);
 /* The next three grow with the server, as it was at the last call of this one (dispatch/sizing.h). */
 void replication_measure_server(struct replication *replication);
 /* Has CONFIG GET show the defaults that have grown. */

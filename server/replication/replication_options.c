@@ -372,11 +372,10 @@ const struct option replication_option_rows[] = {
         .doc =
             "Size limit of the lost+found/ directory in dir, where a server saves what may be the "
             "newest copy of some data before it discards that copy. Old files are deleted "
-            "to make space, also on a full disk. A replica keeps data that it cannot save, and "
-            "postpones its full "
-            "synchronisation. With 0, such data is discarded. While it is unset, the limit is 1 "
-            "GB, or twice maxmemory (or the peak size of the data, without maxmemory) if that "
-            "is more.",
+            "to make space, also when the disk is nearly full. With 0, such data is discarded. "
+            "While it is unset, a server without persistence saves no keys there, and the limit of "
+            "any other is 1 GB, or twice maxmemory (or the peak size of the data, without "
+            "maxmemory) if that is more.",
     },
 };
 const uint32_t replication_option_count = ARRAY_COUNT(replication_option_rows);

@@ -15,18 +15,21 @@ static bool is_full(int file, int error) {
                                (uint64_t)disk.f_bavail * disk.f_frsize < FULL_BELOW_BYTES);
 }
 
-bool disk_room_write(const struct room_maker *maker, int file, struct bytes bytes) {
-    size_t done = 0;
-    while (!disk_write(file, bytes, &done)) {
+bool disk_room_write(const struct room_maker *maker, int file, struct bytes bytes,
+                     size_t *out_done) {
+    for (size_t total = 0;;) {
+        size_t done = 0;
+        bool is_written = disk_write(file, bytes_from(bytes, total), &done);
+        total += done;
+        if (out_done != NULL) *out_done = total;
+        if (is_written) return true;
         int error = errno;
         if (maker->free_space == NULL || !is_full(file, error) ||
             !maker->free_space(maker->state, file)) {
             errno = error;
             return false;
         }
-        bytes = bytes_from(bytes, done);
     }
-    return true;
 }
 
 void snapshot_set_room_maker(struct snapshotter *snapshotter, struct room_maker maker) {

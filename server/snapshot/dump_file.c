@@ -55,7 +55,7 @@ static struct dump_file *dump_file_open(struct snapshotter *snapshotter) {
 
 static enum status write_file(void *state, struct bytes bytes) {
     struct dump_file *file = state;
-    bool is_written = disk_room_write(&file->snapshotter->room_maker, file->fd, bytes);
+    bool is_written = disk_room_write(&file->snapshotter->room_maker, file->fd, bytes, NULL);
     file->unsynced_bytes += bytes.len;
     if (is_written && file->unsynced_bytes >= SYNC_EVERY_BYTES &&
         file->snapshotter->options.options->syncs_in_pieces) {

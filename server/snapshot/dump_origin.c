@@ -1,14 +1,13 @@
 #include "server/snapshot/dump_origin.h"
 
 #include <endian.h>
-#include <errno.h>
-#include <string.h>
 #include <sys/stat.h>
 #include <unistd.h>
 
 #include "server/base/crc.h"
 #include "server/base/disk.h"
-#include "server/base/log.h"
+#include "server/snapshot/file_claims.h"
+#include "server/snapshot/origin_record.h"
 #include "server/snapshot/snapshot_internal.h"
 
 enum { SAMPLE_BYTES = 4096 };
@@ -110,29 +109,15 @@ bool snapshot_replace_dump(struct snapshotter *snapshotter, int folder, const ch
     if (origin->keep == NULL) return disk_rename(folder, temporary, folder, name);
     uint64_t fresh = file_digest(folder, temporary);
     uint64_t old = file_digest(folder, name);
-    if (old != 0 && old != atomic_load(&origin->digest)) origin->keep(origin->state, folder, name);
-    if (!disk_rename(folder, temporary, folder, name)) return false;
+    if (old != 0 && (old != atomic_load(&origin->digest) ||
+                     origin_record_judge_dump(folder, name) == STARTUP_ORIGIN_COPY))
+        origin->keep(origin->state, folder, name);
+    file_claims_add(snapshotter, name);
+    if (!origin_record_rename_dump(snapshotter, folder, temporary, name)) return false;
     atomic_store(&origin->digest, fresh);
     note_identity(origin, folder, name);
     atomic_store(&origin->place, place_of(folder, name));
     return true;
-}
-
-void snapshot_mark_dump_outdated(struct snapshotter *snapshotter) {
-    const char *name = snapshotter->options.options->file_name;
-    struct dump_origin *origin = &snapshotter->origin;
-    uint64_t digest = file_digest(AT_FDCWD, name);
-    if (digest == 0 || digest != atomic_load(&origin->digest)) return;
-    int file = disk_open(AT_FDCWD, name, O_WRONLY | O_APPEND);
-    if (file < 0) return;
-    // A second link is a backup. The line is an annotation, since a dump may become the base of a log.
-    struct stat about;
-    if (fstat(file, &about) == 0 && about.st_nlink == 1 &&
-        !(disk_write(file, BYTES_LITERAL("#OUTDATED\r\n"), NULL) && disk_sync(file)))
-        log_warning("Can't mark '%s' as outdated: %s", name, strerror(errno));
-    close(file);
-    atomic_store(&origin->digest, file_digest(AT_FDCWD, name));
-    note_identity(origin, AT_FDCWD, name);
 }
 
 void snapshot_renew_dump(struct snapshotter *snapshotter) {

@@ -51,9 +51,5 @@ uint64_t snapshot_dump_bytes(const struct snapshotter *snapshotter);
 /* Renames `temporary` to the dump file `name`. False with errno. Any thread. */
 bool snapshot_replace_dump(struct snapshotter *snapshotter, int folder, const char *temporary,
                            const char *name);
-/* Appends a line to the server's own dump, so that it differs from every backup that was made of it.
- * Loaders read nothing after the checksum. A dump with other contents is left alone. Call it when no
- * save can follow. */
-void snapshot_mark_dump_outdated(struct snapshotter *snapshotter);
 /* Schedules a save if there are save points. Everything is parked. */
 void snapshot_renew_dump(struct snapshotter *snapshotter);

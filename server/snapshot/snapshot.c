@@ -45,6 +45,7 @@ struct snapshotter *snapshotter_create(const struct snapshotter_create_options *
     snapshotter->last_save_s = clock_wall_ms() / 1000;
     snapshotter->last_save_ms = clock_monotonic_ms();
     snapshotter->last_seconds = -1;
+    snapshotter->claims = -1;
     for (unsigned i = 0; i < PASS_MAX; i++) {
         exclusive_add_turn(options->exclusive, &snapshotter->turns[i]);
         exclusive_add_turn(options->exclusive, &snapshotter->helper_turns[i]);
@@ -67,6 +68,7 @@ void snapshotter_destroy(struct snapshotter *snapshotter) {
     if (snapshotter == NULL) return;
     ASSERT(atomic_load(&snapshotter->threads.running) == 0);
     skipped_keys_destroy(snapshotter->skipped_keys);
+    if (snapshotter->claims >= 0) close(snapshotter->claims);
     pthread_mutex_destroy(&snapshotter->name_lock);
     mem_free(snapshotter);
 }

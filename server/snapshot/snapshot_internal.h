@@ -151,6 +151,9 @@ struct snapshotter {
     _Atomic uint64_t moves_saved;       /* and that of the dump file. */
     _Atomic bool has_dump;              /* There is a dump file, or will be soon. */
     pthread_mutex_t name_lock;          /* A leaf lock. Serialises the renames to the dump file. */
+    char dump_name[512];                /* dbfilename, for origin_record.c; under that lock. */
+    _Atomic bool has_replicated;        /* See origin_record_note_replica. */
+    _Atomic int claims;                 /* The folder of file_claims.h; -1: none. */
     _Atomic uint64_t named_save_number; /* Number of the save that has written the dump file. */
 
     _Atomic bool is_loading;

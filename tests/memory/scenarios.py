@@ -1162,7 +1162,7 @@ def message_of_another_node_does_not_fit(run):
 
 @scenario
 def keys_of_a_lost_slot_are_saved(run):
-    run.start({'cluster-enabled': 'yes'})
+    run.start({'cluster-enabled': 'yes', 'lost-found-limit': '1gb'})
     run.client.call('CLUSTER', 'ADDSLOTSRANGE', 0, 16383)
     wait_for(lambda: b'cluster_state:ok' in run.client.call('CLUSTER', 'INFO'), 'it serves', PATIENCE_S)
     run.client.call('HSET', '{k}', 'f', PAGE * 20)

@@ -28,6 +28,27 @@ def without_repeated_syncs(operations):
             if operation.kind != 'e' or operation.inode not in written or last[operation.inode] == index]
 
 
+def keep_inodes(record, former_record):
+    """Gives a rebuilt data directory its former inodes, or the server would take it for a copy that an operator has made.
+
+    If the power cut has brought back an earlier dump, its inode is gone, and the directory stays a copy."""
+    dump, former_dump = dumps = record.with_suffix(''), former_record.with_suffix('')
+    if not former_record.exists() or len({path.read_bytes() if path.exists() else None for path in dumps}) > 1:
+        return
+    former_record.write_bytes(record.read_bytes())
+    former_record.replace(record)
+    if dump.exists():
+        former_dump.replace(dump)
+    for folder in sorted(record.parent.iterdir()):
+        former = former_record.with_name(folder.name)
+        if folder.is_dir() and former.is_dir():
+            for path in sorted(former.iterdir()):
+                shutil.rmtree(path) if path.is_dir() else path.unlink()
+            for path in sorted(folder.iterdir()):
+                path.rename(former / path.name)
+            former.replace(folder)
+
+
 class PowerSupply:
     """Records what the machine's processes do below `root`. The file `trace` must lie outside it."""
 
@@ -51,7 +72,10 @@ class PowerSupply:
             self.replay.apply(operation, lambda name: False)
         disk = self.replay.disk
         remains = disk.after_cut([], disk.contents.get) if draw.random() < 0.3 else disk.random_cut(draw, has_holes)
-        shutil.rmtree(self.root)
+        former = pathlib.Path(self.root).rename(f'{self.root}.former')
         os.mkdir(self.root)
         remains.build(self.root)
+        for record in sorted(pathlib.Path(self.root).rglob('*.origin')):
+            keep_inodes(record, former / record.relative_to(self.root))
+        shutil.rmtree(former)
         self.sync()

@@ -15,6 +15,7 @@
 #include "server/base/disk.h"
 #include "server/base/lock_order.h"
 #include "server/base/log.h"
+#include "server/base/lost_folder.h"
 #include "server/base/mem.h"
 #include "server/keyspace/keyspace.h"
 
@@ -254,6 +255,14 @@ static void visit_notes(struct note *notes, size_t count, moved_keys_visit *visi
     if (found > 0) visit(arg, keys, found);
 }
 
+/* Records that follow damaged bytes would be unreadable, so none are added unless those are cut. */
+static void cut_damaged_end(struct moved_keys *moved, uint64_t end) {
+    if (lost_folder_keep_tail(AT_FDCWD, moved->path, end) && disk_truncate(moved->file, end))
+        moved->size = end;
+    else
+        moved->is_full = true;
+}
+
 uint64_t moved_keys_each(struct moved_keys *moved, uint64_t dump_number, moved_keys_visit *visit,
                          void *arg) {
     struct buffer text = {0};
@@ -266,7 +275,7 @@ uint64_t moved_keys_each(struct moved_keys *moved, uint64_t dump_number, moved_k
             if (note.number > dump_number) buffer_append(&notes, &note, sizeof(note));
             add_slot(moved, note.db, note.name);
         }
-        if (note.end < moved->size && disk_truncate(moved->file, note.end)) moved->size = note.end;
+        if (note.end < moved->size) cut_damaged_end(moved, note.end);
         visit_notes((struct note *)(void *)notes.data, notes.len / sizeof(note), visit, arg);
     }
     buffer_deinit(&text);

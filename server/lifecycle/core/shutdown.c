@@ -81,11 +81,11 @@ struct shutdown_choice shutdown_choose(const struct shutdown_facts *facts) {
 }
 
 struct shutdown_result shutdown_conclude(const struct shutdown_history *history) {
-    if (!history->had_slots) return (struct shutdown_result){true, false, "it served no slots"};
+    if (!history->had_slots) return (struct shutdown_result){true, "it served no slots"};
     if (history->awaits_successor)
-        return (struct shutdown_result){false, false, "its replicas may have newer data"};
-    if (history->has_saved) return (struct shutdown_result){true, false, "it has saved its data"};
+        return (struct shutdown_result){false, "its replicas may have newer data"};
+    if (history->has_saved) return (struct shutdown_result){true, "it has saved its data"};
     if (history->confirms_writes)
-        return (struct shutdown_result){false, true, "its dump may lack confirmed writes"};
-    return (struct shutdown_result){true, history->has_handed_over, "it confirms no writes"};
+        return (struct shutdown_result){false, "its dump may lack confirmed writes"};
+    return (struct shutdown_result){true, "it confirms no writes"};
 }

@@ -74,9 +74,8 @@ struct shutdown_history {
 
 /* What the next start may rely on. */
 struct shutdown_result {
-    bool is_clean;         /* See struct startup_stop. */
-    bool is_dump_outdated; /* That start serves the dump only if an operator has put it back. */
-    const char *reason;    /* For the server's log; static. */
+    bool is_clean;      /* See struct startup_stop. */
+    const char *reason; /* For the server's log; static. */
 };
 
 struct shutdown_result shutdown_conclude(const struct shutdown_history *history);

@@ -43,7 +43,5 @@ Test(shutdown, no_stop_is_clean_that_may_have_given_up_a_confirmed_write) {
         bool has_served = stop.had_slots && !stop.awaits_successor;
         cr_assert_eq(result.is_clean,
                      !stop.had_slots || (has_served && (stop.has_saved || !stop.confirms_writes)));
-        cr_assert_eq(result.is_dump_outdated, has_served && !stop.has_saved &&
-                                                  (stop.has_handed_over || stop.confirms_writes));
     }
 }

@@ -12,15 +12,41 @@ static struct startup_choice log_because(const char *reason) {
     return (struct startup_choice){.source = STARTUP_FROM_LOG, .reason = reason};
 }
 
-/* With appendonly no, only a log that is known to be newer than this very dump is loaded. */
+static struct startup_choice refuse(enum startup_refusal refusal) {
+    return (struct startup_choice){.refusal = refusal};
+}
+
+/* A copy of a dump that has all data restores nothing. A dump with a cover was saved by a release that
+ * keeps no record. */
+static bool is_dump_put_in_place(const struct startup_facts *facts) {
+    const struct startup_origins *origins = &facts->origins;
+    if (origins->dump == STARTUP_ORIGIN_COPY) return !origins->is_dump_current;
+    return origins->dump == STARTUP_ORIGIN_OTHER && facts->log.cover != STARTUP_COVER_THIS_DUMP;
+}
+
+static bool is_unchanged(enum startup_origin origin) {
+    return origin == STARTUP_ORIGIN_OWN || origin == STARTUP_ORIGIN_MOVED;
+}
+
+/* A newer log is loaded only if the operator has changed neither the dump nor the option. */
 static struct startup_choice choose_with_log_off(const struct startup_facts *facts) {
     const struct startup_log *log = &facts->log;
-    if (log->files != STARTUP_LOG_PRESENT || log->cover != STARTUP_COVER_THIS_DUMP)
-        return dump_because("appendonly is off");
+    const struct startup_origins *origins = &facts->origins;
+    struct startup_choice dump = dump_because("appendonly is off");
+    if (log->files != STARTUP_LOG_PRESENT) return dump;
+    if (is_dump_put_in_place(facts)) dump.log_fate = STARTUP_LOG_SUPERSEDED;
+    if (is_dump_put_in_place(facts) || log->cover != STARTUP_COVER_THIS_DUMP) return dump;
+    if (origins->is_dump_current) {
+        dump.log_fate = STARTUP_LOG_EQUAL;
+        return dump;
+    }
     // Nothing would ever supersede that log, so a cache would get the same old keys at each start.
     if (facts->is_volatile && !facts->has_dump && log->order != STARTUP_ORDER_NONE)
         return dump_because("persistence was switched off");
-    return log_because("no dump has newer data, although appendonly is off");
+    bool is_option_changed = origins->was_log_configured && log->order == STARTUP_ORDER_NONE;
+    if (!facts->will_follow && (is_option_changed || !is_unchanged(origins->dump)))
+        return refuse(STARTUP_UNUSED_LOG);
+    return log_because("it has writes that the dump file lacks, although appendonly is off");
 }
 
 static struct startup_choice choose_with_log_on(const struct startup_facts *facts) {
@@ -38,14 +64,33 @@ static struct startup_choice choose_with_log_on(const struct startup_facts *fact
     return dump_because("the last process went on from it, without the append-only file");
 }
 
+/* A replica may have writes that the dump lacks, and would take over if the dump is the server's own. */
+static bool may_yield_to_replica(const struct startup_facts *facts) {
+    return facts->origins.has_replicated && !facts->origins.is_dump_current &&
+           !facts->will_follow && !facts->stop.is_clean;
+}
+
 struct startup_choice startup_choose(const struct startup_facts *facts) {
+    if (facts->is_aof_on && facts->is_log_shared) return refuse(STARTUP_SHARED_LOG);
     struct startup_choice choice =
         facts->is_aof_on ? choose_with_log_on(facts) : choose_with_log_off(facts);
-    bool is_uncovered = facts->log.cover == STARTUP_COVER_OTHER_DUMP ||
-                        facts->log.cover == STARTUP_COVER_OTHER_NAME;
-    // With appendonly, a dump that was put back may not be loaded at all.
-    choice.is_dump_foreign = (facts->is_aof_on && facts->stop.is_dump_replaced) ||
-                             (choice.source == STARTUP_FROM_LOG && is_uncovered);
+    if (choice.refusal != STARTUP_ACCEPTED || !facts->has_dump) return choice;
+    if (choice.source == STARTUP_FROM_LOG) {
+        if (is_dump_put_in_place(facts) && facts->log.files == STARTUP_LOG_PRESENT &&
+            is_unchanged(facts->origins.log))
+            return refuse(STARTUP_UNUSED_DUMP);
+        choice.is_dump_foreign = facts->stop.is_dump_replaced || facts->is_dump_shared ||
+                                 facts->log.cover == STARTUP_COVER_OTHER_DUMP ||
+                                 facts->log.cover == STARTUP_COVER_OTHER_NAME;
+    } else if (facts->is_dump_shared) {
+        // Neither a cache nor a replica loses anything by starting empty.
+        if (!facts->is_volatile && !facts->will_follow) return refuse(STARTUP_SHARED_DUMP);
+        choice.is_dump_foreign = true;
+    } else if (facts->origins.dump == STARTUP_ORIGIN_TOUCHED && may_yield_to_replica(facts)) {
+        return refuse(STARTUP_TOUCHED_DUMP);
+    } else {
+        choice.is_dump_foreign = facts->is_aof_on && facts->stop.is_dump_replaced;
+    }
     return choice;
 }
 
@@ -66,10 +111,19 @@ static enum bus_loaded kind_of_files(const struct startup_facts *facts,
     return facts->log.is_base_of_dump && !load->has_changes ? BUS_LOADED_SNAPSHOT : BUS_LOADED_LOG;
 }
 
-/* The node's own dump is no restore, even if the append-only folder is gone. */
+/* The server's own dump is no restore, even if the append-only folder is gone. */
 static bool is_replaced(const struct startup_facts *facts, const struct startup_load *load) {
-    return load->has_file && (load->source == STARTUP_FROM_DUMP ? facts->stop.is_dump_replaced
-                                                                : facts->stop.is_aof_replaced);
+    const struct startup_origins *origins = &facts->origins;
+    bool is_dump = load->source == STARTUP_FROM_DUMP;
+    enum startup_origin origin = is_dump ? origins->dump : origins->log;
+    if (!load->has_file) return false;
+    if (origins->is_restore_pending) return true;
+    // Outside a cluster a restore only keeps replicas from taking over, so a doubt costs nothing more.
+    if (!facts->is_cluster) return origin != STARTUP_ORIGIN_OWN && origin != STARTUP_ORIGIN_TOUCHED;
+    if (origin == STARTUP_ORIGIN_COPY) return !origins->is_dump_current;
+    // Earlier releases write the record of the stop too, but not that of the files.
+    if (!facts->stop.is_recorded) return origin == STARTUP_ORIGIN_OTHER;
+    return is_dump ? facts->stop.is_dump_replaced : facts->stop.is_aof_replaced;
 }
 
 static void act(struct loaded_data *data, enum startup_action action, const char *reason) {
@@ -110,13 +164,19 @@ struct loaded_data startup_conclude(const struct startup_facts *facts,
                                     const struct startup_load *load) {
     const struct startup_stop *stop = &facts->stop;
     // The files of a node without slots replace no shard's data.
-    bool is_restored = is_replaced(facts, load) && !stop->had_no_slots;
-    bool is_restored_replica = is_replaced(facts, load) && stop->had_no_slots && facts->will_follow;
+    bool had_slots = stop->is_recorded ? !stop->had_no_slots : facts->has_slots;
+    bool is_restored =
+        is_replaced(facts, load) && (facts->is_cluster ? had_slots : !facts->will_follow);
+    bool is_restored_replica = is_replaced(facts, load) && !had_slots && facts->will_follow;
     bool is_copied_primary = facts->has_slots && load->has_file && facts->is_conf_copy;
+    bool needs_position = is_restored && facts->is_cluster;
+    const struct bus_position replaced =
+        stop->is_recorded ? stop->position : (struct bus_position){.offset = facts->origins.offset};
     struct loaded_data data = {
         .source = load->source,
-        .kind = is_restored ? BUS_LOADED_RESTORED : kind_of_files(facts, load),
-        .position = is_restored ? stop->position : load->position,
+        .kind = needs_position ? BUS_LOADED_RESTORED : kind_of_files(facts, load),
+        .position = needs_position ? replaced : load->position,
+        .is_restored = is_restored,
         .log_history = load->history,
         .will_follow = facts->will_follow,
         .has_stopped_cleanly = (stop->is_clean && (!stop->had_no_slots || facts->will_follow)) ||
@@ -124,6 +184,7 @@ struct loaded_data startup_conclude(const struct startup_facts *facts,
         .may_be_backup = is_restored_replica || is_copied_primary,
         .wants_failback = is_restored && facts->will_follow,
         .stopped_ago_ms = stop->age_ms,
+        .kept_tails = load->kept_tails,
     };
     decide_action(facts, load, &data);
     STORAGE_INVARIANT(7, data.action != STARTUP_APPEND ||

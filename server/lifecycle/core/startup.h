@@ -43,8 +43,30 @@ struct startup_log {
     bool is_base_of_dump; /* An earlier start wrote the base from data that may be behind. */
 };
 
+/* Who has put a file in its place, by the server's record of its files (snapshot/origin_record.h). */
+enum startup_origin {
+    STARTUP_ORIGIN_UNKNOWN, /* There is no record, as in the files of other servers and releases. */
+    STARTUP_ORIGIN_OWN,
+    STARTUP_ORIGIN_TOUCHED, /* Its own dump, or a copy of it that has preserved inode and time. */
+    STARTUP_ORIGIN_MOVED,   /* The same contents, in a copy of the directory. */
+    STARTUP_ORIGIN_COPY,    /* A dump with the same contents was put in place. */
+    STARTUP_ORIGIN_OTHER,   /* Other contents were put in place. */
+    STARTUP_ORIGIN_COUNT,
+};
+
+struct startup_origins {
+    enum startup_origin dump, log;
+    bool is_dump_current;    /* The last process saved it when it stopped. */
+    bool was_log_configured; /* The last process started with appendonly yes. */
+    bool
+        is_restore_pending; /* An earlier start has loaded restored files, and no replica has them. */
+    bool has_replicated;    /* Another server has had the data, and may have later writes. */
+    uint64_t offset;        /* The replication offset at the last start. */
+};
+
 /* What the record of a cluster node's last stop says (stop_record.h). All zero after a crash. */
 struct startup_stop {
+    bool is_recorded;
     struct bus_position position; /* Where the data ended. */
     uint64_t age_ms;              /* Huge if the clock has gone back. */
     bool had_no_slots;
@@ -67,16 +89,38 @@ struct startup_facts {
 
     /* The files. */
     bool has_dump;
+    bool is_dump_shared; /* Another running server owns the dump, or the append-only file. */
+    bool is_log_shared;
     struct startup_log log;
+    struct startup_origins origins;
     struct startup_stop stop;
 };
 
 enum startup_source { STARTUP_FROM_DUMP, STARTUP_FROM_LOG };
 
+/* Why the server does not start. */
+enum startup_refusal {
+    STARTUP_ACCEPTED,
+    STARTUP_SHARED_DUMP,
+    STARTUP_SHARED_LOG,
+    STARTUP_UNUSED_DUMP,  /* appendonly yes would ignore a dump that was put in place. */
+    STARTUP_UNUSED_LOG,   /* appendonly no would ignore a newer append-only file. */
+    STARTUP_TOUCHED_DUMP, /* It is not known whether the dump must win over the replicas. */
+};
+
+/* What an append-only file that is not loaded counts as from now on. */
+enum startup_log_fate {
+    STARTUP_LOG_UNCHANGED,
+    STARTUP_LOG_EQUAL,      /* It has the same data as the dump. */
+    STARTUP_LOG_SUPERSEDED, /* A dump that was put in place wins over it, at later starts too. */
+};
+
 struct startup_choice {
-    enum startup_source source; /* It may have no file, and is then loaded as empty. */
-    const char *reason;         /* For the server's log; static. */
-    bool is_dump_foreign;       /* It may be an only copy, so no save may overwrite it. */
+    enum startup_refusal refusal; /* Unless it is STARTUP_ACCEPTED, the other fields are void. */
+    enum startup_source source;   /* It may have no file, and is then loaded as empty. */
+    const char *reason;           /* For the server's log; static. */
+    enum startup_log_fate log_fate;
+    bool is_dump_foreign; /* It may be an only copy, so no save may overwrite it. */
 };
 
 struct startup_choice startup_choose(const struct startup_facts *facts);
@@ -90,6 +134,7 @@ struct startup_load {
     struct bus_history history; /* The same in replication. */
     bool has_changes;           /* An increment has a command. */
     bool has_skipped;           /* Data of modules was left out. */
+    uint32_t kept_tails;        /* Ends of files that were cut, and are in lost+found/. */
 };
 
 /* What the server does with its files before it serves. */
@@ -111,11 +156,13 @@ struct loaded_data {
      * cluster_take_loaded has assigned a later position. */
     struct bus_position position;
     struct bus_history log_history;
+    bool is_restored; /* The files were put in place, so they win over the replicas' data. */
     bool will_follow;
     bool has_stopped_cleanly; /* No replica has writes that this node acknowledged and lacks. */
     bool may_be_backup;       /* Save it to lost+found/ if it is replaced before it was served. */
     bool wants_failback;      /* The node takes back the slots that it handed over at its stop, */
     uint64_t stopped_ago_ms;  /* which was this long ago. */
+    uint32_t kept_tails;
     enum startup_action action;
     const char
         *action_reason; /* For the server's log; static. NULL: the action is the usual one. */

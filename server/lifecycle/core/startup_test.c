@@ -14,7 +14,10 @@ static unsigned take(uint32_t *rest, unsigned base) {
 /* False after the last combination. */
 static bool make_combination(uint32_t number, struct startup_facts *facts,
                              struct startup_load *load) {
-    *facts = (struct startup_facts){.stop.position = {7, 700}};
+    *facts = (struct startup_facts){
+        .stop = {.is_recorded = true, .position = {7, 700}},
+        .origins = {.dump = STARTUP_ORIGIN_OWN, .log = STARTUP_ORIGIN_OWN},
+    };
     *load = (struct startup_load){.position = {3, 300}};
     bool *const flags[] = {
         &facts->is_aof_on,
@@ -180,7 +183,7 @@ static bool respects_the_cover(const struct startup_facts *facts, const struct s
     (void)data;
     const struct startup_log *log = &facts->log;
     bool is_from_log = load->source == STARTUP_FROM_LOG;
-    if (log->cover == STARTUP_COVER_OTHER_DUMP)
+    if (log->cover == STARTUP_COVER_OTHER_DUMP && facts->has_dump)
         return !is_from_log || (facts->is_aof_on && startup_choose(facts).is_dump_foreign);
     bool is_newer = log->files == STARTUP_LOG_PRESENT && log->cover == STARTUP_COVER_THIS_DUMP &&
                     (log->order == STARTUP_ORDER_NONE ||
@@ -202,4 +205,82 @@ static bool keeps_the_log_on(const struct startup_facts *facts, const struct sta
 
 Test(startup, opens_the_log_if_it_is_on_and_gives_its_reasons) {
     expect_of_all(keeps_the_log_on);
+}
+
+/* -- files that an operator has put in place, or that another server owns -- */
+
+static bool make_origins(uint32_t number, struct startup_facts *facts) {
+    *facts = (struct startup_facts){.has_dump = true};
+    bool *const flags[] = {
+        &facts->is_aof_on,
+        &facts->is_volatile,
+        &facts->is_cluster,
+        &facts->will_follow,
+        &facts->is_dump_shared,
+        &facts->is_log_shared,
+        &facts->origins.is_dump_current,
+        &facts->origins.was_log_configured,
+        &facts->origins.has_replicated,
+    };
+    for (size_t i = 0; i < sizeof(flags) / sizeof(*flags); i++)
+        *flags[i] = take(&number, 2) == 1;
+    facts->has_slots = facts->is_cluster && !facts->will_follow;
+    facts->log.files = (enum startup_log_files)take(&number, 2);
+    facts->log.order = (enum startup_order)take(&number, 4);
+    facts->log.cover = (enum startup_cover)take(&number, 3);
+    facts->origins.dump = (enum startup_origin)take(&number, STARTUP_ORIGIN_COUNT);
+    facts->origins.log = (enum startup_origin)take(&number, STARTUP_ORIGIN_COUNT);
+    return number == 0;
+}
+
+static bool is_shared(const struct startup_facts *facts) {
+    return facts->is_dump_shared || facts->is_log_shared;
+}
+
+static bool is_restored(const struct startup_facts *facts, enum startup_source source) {
+    const struct startup_load load = {.source = source, .has_file = true};
+    return startup_conclude(facts, &load).is_restored;
+}
+
+Test(startup, a_dump_that_was_put_in_place_wins_or_stops_the_start) {
+    struct startup_facts facts;
+    for (uint32_t number = 0; make_origins(number, &facts); number++) {
+        const struct startup_origins *origins = &facts.origins;
+        bool is_copy = origins->dump == STARTUP_ORIGIN_COPY && !origins->is_dump_current;
+        bool is_other =
+            origins->dump == STARTUP_ORIGIN_OTHER && facts.log.cover != STARTUP_COVER_THIS_DUMP;
+        if (!(is_copy || is_other) || origins->log != STARTUP_ORIGIN_OWN || is_shared(&facts))
+            continue;
+        const struct startup_choice choice = startup_choose(&facts);
+        bool is_right = choice.refusal == STARTUP_ACCEPTED
+                            ? choice.source == STARTUP_FROM_DUMP &&
+                                  is_restored(&facts, choice.source) == !facts.will_follow
+                            : choice.refusal == STARTUP_UNUSED_DUMP && facts.is_aof_on;
+        if (!is_right) cr_assert_fail("combination %u", number);
+    }
+}
+
+Test(startup, a_server_that_nobody_has_touched_starts_and_restores_nothing) {
+    struct startup_facts facts;
+    for (uint32_t number = 0; make_origins(number, &facts); number++) {
+        const struct startup_origins *origins = &facts.origins;
+        if (origins->dump != STARTUP_ORIGIN_OWN || origins->log != STARTUP_ORIGIN_OWN ||
+            origins->was_log_configured != facts.is_aof_on || is_shared(&facts))
+            continue;
+        const struct startup_choice choice = startup_choose(&facts);
+        if (choice.refusal != STARTUP_ACCEPTED || is_restored(&facts, choice.source))
+            cr_assert_fail("combination %u", number);
+    }
+}
+
+Test(startup, a_shared_file_is_skipped_only_where_that_loses_nothing) {
+    struct startup_facts facts;
+    for (uint32_t number = 0; make_origins(number, &facts); number++) {
+        const struct startup_choice choice = startup_choose(&facts);
+        if (choice.refusal != STARTUP_ACCEPTED) continue;
+        bool skips_dump = choice.source == STARTUP_FROM_DUMP && facts.is_dump_shared;
+        if ((facts.is_aof_on && facts.is_log_shared) ||
+            (skips_dump && !facts.is_volatile && !facts.will_follow))
+            cr_assert_fail("combination %u", number);
+    }
 }

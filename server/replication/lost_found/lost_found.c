@@ -13,7 +13,7 @@
 #include <stdio.h>
 #include <string.h>
 #include <sys/stat.h>
-#include <time.h>
+#include <sys/statvfs.h>
 #include <unistd.h>
 
 #include "server/base/background.h"
@@ -21,6 +21,7 @@
 #include "server/base/crc.h"
 #include "server/base/disk.h"
 #include "server/base/log.h"
+#include "server/base/lost_folder.h"
 #include "server/base/mem.h"
 #include "server/base/slot_set.h"
 #include "server/base/temp_file.h"
@@ -33,7 +34,12 @@
 #define SNAPSHOT_SUFFIX ".rdb"
 #define PRECAUTION_SUFFIX "-precaution" SNAPSHOT_SUFFIX
 
-enum { CHUNK_BYTES = 1 << 20, NAME_MAX_BYTES = 256, SERIES_PAUSE_MS = 60 * 60 * 1000 };
+enum {
+    CHUNK_BYTES = 1 << 20,
+    SERIES_PAUSE_MS = 60 * 60 * 1000,
+    FREE_DUMPS = 2,       /* Old files are deleted to keep this much of the disk free. */
+    FAILED_SYNCS_MAX = 3, /* After that, the synchronization goes on without a copy. */
+};
 
 /* -- the folder -- */
 
@@ -47,13 +53,48 @@ struct folder {
     struct lost_series *series;
     struct received_file *received; /* NULL outside a synchronization. */
     struct room_maker room;
+    uint64_t fresh_name; /* The CRC of the name of the file that was just written, or 0. */
     struct background *background; /* Syncs the file later; NULL: the caller waits for the disk. */
 };
 
 static bool is_ours(const char *name) {
     const char *suffix = strrchr(name, '.');
     return suffix != NULL &&
-           (strcmp(suffix, COMMANDS_SUFFIX) == 0 || strcmp(suffix, SNAPSHOT_SUFFIX) == 0);
+           (strcmp(suffix, COMMANDS_SUFFIX) == 0 || strcmp(suffix, SNAPSHOT_SUFFIX) == 0 ||
+            strcmp(suffix, LOST_FOLDER_TAIL_SUFFIX) == 0);
+}
+
+static bool is_kept_log(const char *name) {
+    return strstr(name, LOST_FOLDER_LOG_INFIX) != NULL;
+}
+
+static DIR *open_list(int folder, const char *name) {
+    int file = openat(folder, name, O_RDONLY | O_DIRECTORY | O_CLOEXEC | O_NOFOLLOW);
+    DIR *list = file < 0 ? NULL : fdopendir(file);
+    if (list == NULL && file >= 0) close(file);
+    return list;
+}
+
+/* The bytes that deleting a kept append-only folder frees. With `removes`, deletes its files. */
+static uint64_t visit_kept_log(int folder, const char *name, bool removes) {
+    DIR *list = open_list(folder, name);
+    if (list == NULL) return 0;
+    uint64_t bytes = 0;
+    for (const struct dirent *entry; (entry = readdir(list)) != NULL;) {
+        struct stat about;
+        if (fstatat(dirfd(list), entry->d_name, &about, 0) != 0 || !S_ISREG(about.st_mode))
+            continue;
+        if (about.st_nlink == 1) bytes += (uint64_t)about.st_size;
+        if (removes) disk_clean_up(dirfd(list), entry->d_name);
+    }
+    closedir(list);
+    return bytes;
+}
+
+static bool remove_entry(int folder, const char *name) {
+    if (!is_kept_log(name)) return disk_remove(folder, name);
+    visit_kept_log(folder, name, true);
+    return unlinkat(folder, name, AT_REMOVEDIR) == 0;
 }
 
 static uint64_t crc_of(const char *name) {
@@ -80,28 +121,32 @@ struct listing {
     uint64_t bytes;
     uint64_t kept_bytes;
     enum rank first_rank;
-    char first[NAME_MAX_BYTES]; /* The next file to delete. Names begin with the time. */
-    char pending_snapshot[NAME_MAX_BYTES];
+    char first[LOST_FOLDER_NAME_MAX]; /* The next file to delete. Names begin with the time. */
+    char pending_snapshot[LOST_FOLDER_NAME_MAX];
 };
 
 /* `kept_name` is the CRC of a name. With `full`, a file on a full disk, only those files count that
- * may be deleted for it and that would free space there. */
+ * may be deleted for it and that would free space there. A kept append-only folder counts only then,
+ * since it may be much larger than the data. */
 static struct listing list_files(const struct folder *folder, uint64_t kept_name,
                                  const struct stat *full) {
     struct listing listing = {.first_rank = RANK_COUNT};
-    int copy = openat(folder->fd, ".", O_RDONLY | O_DIRECTORY | O_CLOEXEC);
-    DIR *list = copy < 0 ? NULL : fdopendir(copy);
-    if (list == NULL) {
-        if (copy >= 0) close(copy);
-        return listing;
-    }
+    DIR *list = open_list(folder->fd, ".");
+    if (list == NULL) return listing;
     for (const struct dirent *entry; (entry = readdir(list)) != NULL;) {
         const char *name = entry->d_name;
         struct stat about;
-        if (!is_ours(name) || fstatat(folder->fd, name, &about, 0) != 0) continue;
+        if (!(is_kept_log(name) ? full != NULL : is_ours(name)) ||
+            fstatat(folder->fd, name, &about, 0) != 0)
+            continue;
+        if (is_kept_log(name)) {
+            about.st_size = (off_t)visit_kept_log(folder->fd, name, false);
+            about.st_nlink = about.st_size > 0 ? 1 : 2;
+        }
         if (crc_of(name) == atomic_load(&folder->series->pending_snapshot))
-            snprintf(listing.pending_snapshot, NAME_MAX_BYTES, "%s", name);
+            snprintf(listing.pending_snapshot, LOST_FOLDER_NAME_MAX, "%s", name);
         if (full != NULL && (about.st_dev != full->st_dev || about.st_nlink > 1 ||
+                             crc_of(name) == folder->fresh_name ||
                              rank_of(folder->series, name, 0) == RANK_PENDING))
             continue;
         enum rank rank = rank_of(folder->series, name, kept_name);
@@ -110,7 +155,7 @@ static struct listing list_files(const struct folder *folder, uint64_t kept_name
         if (rank < listing.first_rank ||
             (rank == listing.first_rank && strcmp(name, listing.first) < 0)) {
             listing.first_rank = rank;
-            snprintf(listing.first, NAME_MAX_BYTES, "%s", name);
+            snprintf(listing.first, LOST_FOLDER_NAME_MAX, "%s", name);
         }
     }
     closedir(list);
@@ -152,60 +197,83 @@ static bool make_room(const struct folder *folder, const char *name, uint64_t by
     return true;
 }
 
-/* Where dir is the root of a file system, lost+found belongs to root: then a folder of another name
- * is used. -1: there is none to write to. */
-static int open_folder(bool makes, const char **out_name) {
-    static const char *const names[] = {FOLDER, "lost-writes"};
-    for (size_t i = 0; i < ARRAY_COUNT(names); i++) {
-        if (makes && mkdir(names[i], 0755) != 0 && errno != EEXIST) continue;
-        int folder = open(names[i], O_RDONLY | O_DIRECTORY | O_CLOEXEC);
-        if (folder >= 0 && faccessat(folder, ".", W_OK | X_OK, AT_EACCESS) == 0) {
-            *out_name = names[i];
-            return folder;
-        }
-        if (folder >= 0) close(folder);
-    }
-    return -1;
-}
-
 /* -- a full disk -- */
 
-/* Deletes one file, of a rank up to `last`. */
-static bool delete_for_space(struct replication *replication, int file, uint64_t expected_bytes,
-                             enum rank last) {
+/* Deletes one file so that `file` can grow to `expected_bytes`, or to the size of the dump if that is 0. */
+static bool delete_for_space(struct replication *replication, int file, uint64_t expected_bytes) {
     struct stat full;
     if (fstat(file, &full) != 0) return false;
     if (expected_bytes == 0)
         expected_bytes = snapshot_dump_bytes(replication->modules->snapshotter);
     struct folder folder = {.series = &replication->lost_series};
-    folder.fd = open_folder(false, &folder.name);
+    folder.fd = lost_folder_open(false, &folder.name);
     if (folder.fd < 0) return false;
     const struct listing listing =
         list_files(&folder, atomic_load(&folder.series->kept_name), &full);
     // Something else has filled the disk if the write would fail even without these files.
-    bool is_removed = listing.first_rank <= last &&
+    bool is_removed = listing.first_rank != RANK_COUNT &&
                       (uint64_t)full.st_size + listing.bytes >= expected_bytes &&
-                      disk_remove(folder.fd, listing.first);
+                      remove_entry(folder.fd, listing.first);
     if (is_removed) log_warning("Removed %s/%s: the disk is full", folder.name, listing.first);
     close(folder.fd);
     return is_removed;
 }
 
-bool lost_found_free_space(struct replication *replication, int file, uint64_t expected_bytes) {
-    return delete_for_space(replication, file, expected_bytes, RANK_KEPT);
+bool replication_free_space(void *replication, int file) {
+    return delete_for_space(replication, file, 0);
 }
 
-/* A save can be repeated once the operator has freed space, so it must not cost a known last copy. */
-bool replication_free_space(void *replication, int file) {
-    return delete_for_space(replication, file, 0, RANK_PRECAUTION);
+/* Deletes older files while the disk lacks room for the next saves. The new file `name` stays, and so does
+ * the first one of its series, until the disk is full. */
+static void keep_disk_free(struct folder *folder, const char *name) {
+    struct stat fresh;
+    folder->fresh_name = crc_of(name);
+    if (fstatat(folder->fd, name, &fresh, 0) != 0) return;
+    uint64_t wanted = FREE_DUMPS * snapshot_dump_bytes(folder->replication->modules->snapshotter);
+    struct statvfs disk;
+    while (fstatvfs(folder->fd, &disk) == 0 && (uint64_t)disk.f_bavail * disk.f_frsize < wanted) {
+        const struct listing listing =
+            list_files(folder, atomic_load(&folder->series->kept_name), &fresh);
+        if (listing.first_rank > RANK_ORDINARY || !remove_entry(folder->fd, listing.first)) return;
+        log_warning("Removed %s/%s: the disk is nearly full", folder->name, listing.first);
+    }
+}
+
+static bool is_copy_given_up(const struct replication *replication) {
+    return atomic_load(&replication->own_writes.failed_syncs) >= FAILED_SYNCS_MAX;
+}
+
+static bool has_pending_files(const struct lost_series *series) {
+    return atomic_load(&series->pending_snapshot) != 0 ||
+           atomic_load(&series->pending_commands) != 0;
+}
+
+static void forget_pending_files(struct lost_series *series) {
+    atomic_store(&series->pending_snapshot, 0);
+    atomic_store(&series->pending_commands, 0);
+}
+
+bool lost_found_free_space(struct replication *replication, int file, uint64_t expected_bytes) {
+    if (delete_for_space(replication, file, expected_bytes)) return true;
+    if (!has_pending_files(&replication->lost_series)) return false;
+    if (!is_copy_given_up(replication)) {
+        log_warning(
+            "The disk has no room for the received snapshot beside the copy of this server's "
+            "data in " FOLDER ". It deletes the copy after %u more attempts.",
+            FAILED_SYNCS_MAX - atomic_fetch_add(&replication->own_writes.failed_syncs, 1));
+        return false;
+    }
+    forget_pending_files(&replication->lost_series);
+    return delete_for_space(replication, file, expected_bytes);
 }
 
 /* The received snapshot goes first, since the primary can send it again. */
 static bool free_space_for_own_file(void *state, int file) {
     const struct folder *folder = state;
     struct received_file *received = folder->received;
-    if (received == NULL || received->fd < 0 || received->is_dropped)
-        return lost_found_free_space(folder->replication, file, 0);
+    if (received == NULL || received->fd < 0 || received->is_dropped ||
+        is_copy_given_up(folder->replication))
+        return delete_for_space(folder->replication, file, 0);
     received->is_dropped = true;
     log_warning("The disk has no room for the received snapshot and a copy of this server's data. "
                 "The server saves the copy, and then requests the snapshot again.");
@@ -223,7 +291,8 @@ struct extraction {
 
 static bool flush(struct extraction *extraction) {
     struct bytes out = buffer_view(&extraction->out);
-    if (out.len > 0 && !disk_room_write(extraction->room, extraction->file, out)) return false;
+    if (out.len > 0 && !disk_room_write(extraction->room, extraction->file, out, NULL))
+        return false;
     buffer_clear(&extraction->out);
     return true;
 }
@@ -262,18 +331,18 @@ static bool prepare_folder(struct replication *replication, struct folder *folde
     folder->room = (struct room_maker){free_space_for_own_file, folder};
     folder->series = &replication->lost_series;
     errno = EFBIG;
-    folder->fd = folder->limit_bytes == 0 ? -1 : open_folder(true, &folder->name);
+    folder->fd = folder->limit_bytes == 0 ? -1 : lost_folder_open(true, &folder->name);
     return folder->fd >= 0;
 }
 
-static void name_file(const char *id, uint64_t offset, const char *suffix,
-                      char out[NAME_MAX_BYTES]) {
-    time_t now = time(NULL);
-    struct tm utc;
-    gmtime_r(&now, &utc);
-    size_t len = strftime(out, NAME_MAX_BYTES, "%Y%m%dT%H%M%SZ", &utc);
-    snprintf(out + len, NAME_MAX_BYTES - len, "-%.8s-%llu%s", id, (unsigned long long)offset,
-             suffix);
+struct short_id {
+    char text[9];
+};
+
+static struct short_id short_id(const char *id) {
+    struct short_id result;
+    snprintf(result.text, sizeof(result.text), "%.8s", id);
+    return result;
 }
 
 struct late_sync {
@@ -298,7 +367,7 @@ static void defer_sync(const struct folder *folder, int file) {
 
 /* Closes the temporary file, and gives it its name if `is_wanted`. Older files make room only now,
  * so that a failure does not cost them. False with errno. */
-static bool finish_file(const struct folder *folder, int file, bool is_wanted, const char *name) {
+static bool finish_file(struct folder *folder, int file, bool is_wanted, const char *name) {
     struct stat about;
     bool is_late = folder->background != NULL;
     bool is_saved = is_wanted && (is_late || disk_sync(file)) && fstat(file, &about) == 0 &&
@@ -308,21 +377,24 @@ static bool finish_file(const struct folder *folder, int file, bool is_wanted, c
     int error = errno;
     if (is_saved && is_late) defer_sync(folder, file);
     close(file);
-    if (!is_saved) disk_clean_up(folder->fd, folder->temporary);
+    if (is_saved)
+        keep_disk_free(folder, name);
+    else
+        disk_clean_up(folder->fd, folder->temporary);
     errno = error;
     return is_saved;
 }
 
 /* False with errno, which is ENODATA if the backlog does not have them. */
 static bool save_commands(struct replication *replication, const struct unsaved_data *own,
-                          const struct folder *folder) {
+                          struct folder *folder) {
     errno = ENODATA;
     if (own->parting_offset == OFFSET_UNKNOWN) return false;
     struct extraction extraction = {.writes = {.database = NO_DATABASE}, .room = &folder->room};
     extraction.file = disk_open(folder->fd, folder->temporary, O_WRONLY | O_CREAT | O_TRUNC);
     if (extraction.file < 0) return false;
-    char name[NAME_MAX_BYTES];
-    name_file(own->end.id, own->parting_offset, COMMANDS_SUFFIX, name);
+    char name[LOST_FOLDER_NAME_MAX];
+    lost_folder_name_file(short_id(own->end.id).text, own->parting_offset, COMMANDS_SUFFIX, name);
     bool is_whole = extract(replication, own, &extraction);
     uint64_t commands = extraction.writes.commands;
     bool is_saved = finish_file(folder, extraction.file, is_whole && commands > 0, name);
@@ -349,14 +421,15 @@ static bool shows_no_loss(const struct unsaved_data *own, const struct folder *f
 
 /* False with errno. */
 static bool save_snapshot(struct replication *replication, const struct unsaved_data *own,
-                          const struct folder *folder) {
+                          struct folder *folder) {
     int file = disk_open(folder->fd, folder->temporary, O_WRONLY | O_CREAT | O_TRUNC);
     if (file < 0) return false;
-    char name[NAME_MAX_BYTES] = "";
+    char name[LOST_FOLDER_NAME_MAX] = "";
     bool is_whole = lost_snapshot_write(replication, file, folder->limit_bytes, &folder->room);
     if (is_whole)
-        name_file(own->end.id, own->end.offset,
-                  shows_no_loss(own, folder, file) ? PRECAUTION_SUFFIX : SNAPSHOT_SUFFIX, name);
+        lost_folder_name_file(
+            short_id(own->end.id).text, own->end.offset,
+            shows_no_loss(own, folder, file) ? PRECAUTION_SUFFIX : SNAPSHOT_SUFFIX, name);
     if (!finish_file(folder, file, is_whole, name)) return false;
     atomic_store(&folder->series->pending_snapshot, crc_of(name));
     atomic_fetch_add(&replication->stats.lost_snapshots, 1);
@@ -371,12 +444,9 @@ static bool save_snapshot(struct replication *replication, const struct unsaved_
 static bool is_saved_already(const struct replication *replication,
                              const struct unsaved_data *own) {
     const struct unsaved_data *saved = &replication->own_writes.saved;
-    const struct lost_series *series = &replication->lost_series;
     // Files that are not pending may have been deleted.
-    bool is_pending =
-        atomic_load(&series->pending_snapshot) != 0 || atomic_load(&series->pending_commands) != 0;
-    return is_pending && saved->is_due && strcmp(saved->end.id, own->end.id) == 0 &&
-           saved->end.offset == own->end.offset &&
+    return has_pending_files(&replication->lost_series) && saved->is_due &&
+           strcmp(saved->end.id, own->end.id) == 0 && saved->end.offset == own->end.offset &&
            (saved->needs_snapshot ||
             (!own->needs_snapshot && saved->parting_offset <= own->parting_offset));
 }
@@ -390,8 +460,7 @@ static bool save(struct replication *replication, const struct unsaved_data *own
     if (atomic_load(&replication->own_writes.is_contained)) return true;
     struct folder folder = {.temporary = "unfinished", .received = received};
     if (!prepare_folder(replication, &folder)) return false;
-    atomic_store(&folder.series->pending_snapshot, 0);
-    atomic_store(&folder.series->pending_commands, 0);
+    forget_pending_files(folder.series);
     // The snapshot comes first, so that attempts that fail leave no files.
     bool has_snapshot = own->needs_snapshot && save_snapshot(replication, own, &folder);
     bool has_commands =
@@ -422,20 +491,30 @@ static void report_failure(struct replication *replication) {
                 reason);
 }
 
+static void log_discarded(void) {
+    log_notice("This server discards keys that no other server may have. It has no persistence, so "
+               "it saves them in " FOLDER " only if lost-found-limit is set.");
+}
+
 bool lost_found_save(struct replication *replication, const struct unsaved_data *unsaved,
                      struct received_file *received) {
     struct own_writes *own = &replication->own_writes;
+    if (unsaved->is_due && unsaved->is_of_cache) {
+        log_discarded();
+        return true;
+    }
     pthread_mutex_lock(&own->saving); // The loader of an earlier attempt may still be at it.
     bool may_go_on = save(replication, unsaved, received);
-    if (!may_go_on && (replication->options->lost_found_limit == 0 || unsaved->lacks_storage ||
-                       !unsaved->has_data)) {
+    if (!may_go_on && (replication->options->lost_found_limit == 0 || !unsaved->has_data ||
+                       is_copy_given_up(replication))) {
         report_failure(replication);
         may_go_on = true;
     } else if (!may_go_on) {
-        log_warning("This server keeps its data and postpones the synchronization: the primary may "
-                    "lack some of it, and it can't be saved to " FOLDER ": %s. Make room, or set "
-                    "lost-found-limit to 0 to discard it.",
-                    count_failure(replication));
+        log_warning(
+            "This server keeps its data and postpones the synchronization: the primary may "
+            "lack some of it, and it can't be saved to " FOLDER ": %s. It discards the data "
+            "after %u more attempts.",
+            count_failure(replication), FAILED_SYNCS_MAX - atomic_fetch_add(&own->failed_syncs, 1));
     }
     pthread_mutex_unlock(&own->saving);
     return may_go_on;
@@ -468,7 +547,7 @@ static bool link_as_dump(const struct folder *folder, const char *saved, int dum
 bool lost_found_replace_dump(struct replication *replication, const struct unsaved_data *unsaved,
                              int dump_folder, const char *name) {
     struct folder folder = {.replication = replication, .series = &replication->lost_series};
-    folder.fd = open_folder(false, &folder.name);
+    folder.fd = lost_folder_open(false, &folder.name);
     if (folder.fd < 0) return false;
     pthread_mutex_lock(&replication->own_writes.saving);
     bool is_saved = unsaved->is_due && is_saved_already(replication, unsaved);
@@ -491,14 +570,15 @@ static uint64_t count_keys(struct databases *databases, const uint8_t *slots) {
 }
 
 /* False with errno. */
-static bool save_slots(struct replication *replication, const struct folder *folder,
+static bool save_slots(struct replication *replication, struct folder *folder,
                        const uint8_t *slots) {
     int file = disk_open(folder->fd, folder->temporary, O_WRONLY | O_CREAT | O_TRUNC);
     if (file < 0) return false;
     char id[REPLICATION_ID_LEN + 1] = ""; // Several files may have the same time and offset.
-    char name[NAME_MAX_BYTES];
+    char name[LOST_FOLDER_NAME_MAX];
     rng_hex(&replication->rng, id, REPLICATION_ID_LEN);
-    name_file(id, journal_offset(replication->journal), SNAPSHOT_SUFFIX, name);
+    lost_folder_name_file(short_id(id).text, journal_offset(replication->journal), SNAPSHOT_SUFFIX,
+                          name);
     bool is_whole =
         lost_snapshot_write_slots(replication, slots, file, folder->limit_bytes, &folder->room);
     if (!finish_file(folder, file, is_whole, name)) return false;
@@ -525,12 +605,16 @@ static bool save_dropped(struct replication *replication, const uint8_t *slots) 
 
 void replication_save_dropped(struct replication *replication, const uint8_t *slots) {
     ASSERT_WORLD_STOPPED();
-    if (count_keys(replication->modules->databases, slots) > 0 && !save_dropped(replication, slots))
+    if (count_keys(replication->modules->databases, slots) == 0) return;
+    if (replication_keeps_keys_off_disk(replication))
+        log_discarded();
+    else if (!save_dropped(replication, slots))
         report_failure(replication);
 }
 
 void replication_save_unserved(struct replication *replication) {
-    if (replication_key_count(replication) == 0) return;
+    if (replication_key_count(replication) == 0 || replication_keeps_keys_off_disk(replication))
+        return;
     if (!save_dropped(replication, NULL)) { // The full synchronization decides as usual.
         log_warning("Can't save the data of this start to " FOLDER ": %s",
                     count_failure(replication));
@@ -545,8 +629,8 @@ void replication_keep_dump(void *state, int from, const char *dump_name) {
     struct replication *replication = state;
     struct folder folder = {0};
     struct stat about;
-    char name[NAME_MAX_BYTES];
-    name_file("replaced", file_digest(from, dump_name), SNAPSHOT_SUFFIX, name);
+    char name[LOST_FOLDER_NAME_MAX];
+    lost_folder_name_file("replaced", file_digest(from, dump_name), SNAPSHOT_SUFFIX, name);
     if (prepare_folder(replication, &folder) && fstatat(from, dump_name, &about, 0) == 0 &&
         make_room(&folder, name, (uint64_t)about.st_size) &&
         disk_rename(from, dump_name, folder.fd, name) && disk_sync_folder(folder.fd)) {
@@ -554,6 +638,7 @@ void replication_keep_dump(void *state, int from, const char *dump_name) {
         atomic_fetch_add(&replication->stats.lost_files, 1);
         log_warning("This server gives up a '%s' that may be an only copy. That file is now %s/%s.",
                     dump_name, folder.name, name);
+        keep_disk_free(&folder, name);
     } else {
         const char *reason = count_failure(replication);
         log_warning("Can't move '%s' to " FOLDER ": %s", dump_name, reason);

@@ -43,13 +43,14 @@ struct received_file {
 };
 
 /* Saves what is due, before this server's data or its dump is replaced. On the thread that loads
- * the snapshot; may wait for the disk. False: that has failed, and the data must stay. */
+ * the snapshot; may wait for the disk. False: that has failed, and the data stays until the next
+ * attempt. After a few failures it is given up. */
 MUST_USE bool lost_found_save(struct replication *replication, const struct unsaved_data *unsaved,
                               struct received_file *received);
 /* If all of `unsaved` is in a snapshot, that file also becomes the dump `name`, which frees the space
  * of the older dump. False: nothing has changed. */
 bool lost_found_replace_dump(struct replication *replication, const struct unsaved_data *unsaved,
                              int dump_folder, const char *name);
-/* Deletes one file so that `file` can grow to `expected_bytes`, or to the size of the dump if that
- * is 0. False: there is none, or all of them would not be enough. Any thread. */
+/* Deletes one file so that the received snapshot `file` can grow to `expected_bytes` (0: unknown). The copy
+ * of this server's data goes only after a few attempts. False: nothing was deleted. Any thread. */
 bool lost_found_free_space(struct replication *replication, int file, uint64_t expected_bytes);

@@ -26,7 +26,8 @@ struct output {
 static enum status write_bytes(void *state, struct bytes bytes) {
     struct output *output = state;
     errno = EFBIG;
-    if (bytes.len > output->left_bytes || !disk_room_write(output->room, output->file, bytes)) {
+    if (bytes.len > output->left_bytes ||
+        !disk_room_write(output->room, output->file, bytes, NULL)) {
         output->error = errno;
         return STATUS_IO_ERROR;
     }

@@ -6,7 +6,6 @@
  * source may lack everything.
  */
 #include <string.h>
-#include <unistd.h>
 
 #include "server/base/number.h"
 #include "server/replication/lost_found/lost_found_internal.h"
@@ -40,6 +39,7 @@ void own_writes_note_demotion(struct replication *replication) {
 
 void own_writes_forget(struct replication *replication) {
     replication->own_writes.may_exist = false;
+    atomic_store(&replication->own_writes.failed_syncs, 0);
     replication->own_writes.abandoned = (struct history_end){.id = ""};
     atomic_store(&replication->lost_series.pending_snapshot, 0);
     atomic_store(&replication->lost_series.pending_commands, 0);
@@ -170,7 +170,7 @@ void own_writes_find(struct replication *replication) {
         .parting_offset = lacks_commands ? parting : OFFSET_UNKNOWN,
         .needs_snapshot = needs_snapshot,
         .has_data = own->has_data,
-        .lacks_storage = replication_is_volatile(replication) && access(".", W_OK) != 0,
+        .is_of_cache = replication_keeps_keys_off_disk(replication),
     };
 }
 

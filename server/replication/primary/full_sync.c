@@ -18,6 +18,7 @@
 #include "server/base/thread.h"
 #include "server/net/client_compression.h"
 #include "server/replication/primary/primary_internal.h"
+#include "server/snapshot/origin_record.h"
 
 enum {
     QUEUE_BYTES_MAX = 4 << 20, /* How far the slowest replica may be behind the pass. */
@@ -512,6 +513,7 @@ void full_sync_remove_file(struct replication *replication) {
     if (snapshot_dump_is(replication->modules->snapshotter, file->number)) {
         log_notice("Removing the RDB file used to feed replicas in a persistence-less instance");
         disk_clean_up(file->folder, file->name);
+        if (!replication->modules->is_cluster) origin_record_remove(file->folder, file->name);
     }
     full_sync_forget_file(replication);
 }

@@ -23,6 +23,7 @@
 #include "server/replication/lost_found/lost_found_internal.h"
 #include "server/replication/primary/primary_internal.h"
 #include "server/replication/replica/replica_internal.h"
+#include "server/snapshot/origin_record.h"
 #include "server/waiting/watches.h"
 
 enum {
@@ -132,7 +133,7 @@ static enum status fill_file(struct loader *loader, const char *name) {
         if (status != STATUS_OK || len == 0) break;
         unsynced += len;
         bool is_due = unsynced >= SYNC_EVERY_BYTES;
-        if (!disk_room_write(&room, loader->file, bytes_of(chunk, len)) ||
+        if (!disk_room_write(&room, loader->file, bytes_of(chunk, len), NULL) ||
             (is_due && !disk_sync_data(loader->file))) {
             log_warning("Write error while receiving the snapshot to '%s': %s", name,
                         strerror(errno));
@@ -388,6 +389,8 @@ static void remove_file(struct loader *loader) {
     log_notice("Removing the RDB file obtained from the primary: this replica keeps nothing on "
                "its disk");
     disk_clean_up(loader->folder, loader->file_name);
+    if (!loader->replication->modules->is_cluster)
+        origin_record_remove(loader->folder, loader->file_name);
 }
 
 void *loader_run(void *arg) {

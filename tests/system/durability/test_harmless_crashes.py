@@ -16,7 +16,8 @@ both_modes = pytest.mark.parametrize('mode', [GOSSIP, CONFIRMED], ids=['gossip',
 
 
 def start_shard(lab, options):
-    cluster = lab.cluster(3, 1, {'cluster-node-timeout': 120000, 'cluster-ping-interval': 100, **options})
+    cluster = lab.cluster(3, 1, {'cluster-node-timeout': 120000, 'cluster-ping-interval': 100, 'lost-found-limit': '1gb',
+                                 **options})
     if options['cluster-metadata-log'] == 'yes':
         wait_in_sync(cluster)
     primary = cluster.owner_of(SLOT)

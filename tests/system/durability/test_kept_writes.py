@@ -219,6 +219,7 @@ def test_a_dump_from_before_a_start_from_the_log_counts_as_old(lab):
     wait_for(lambda: primary.call('SET', KEY, 'last'), 'the replica confirms')
     replica.pause()
     primary.kill()
+    shutil.rmtree(primary.folder + '/appendonlydir')
     primary.options['appendonly'] = 'no'
     primary.write_conf()
     primary.start()

@@ -13,7 +13,7 @@ pytestmark = pytest.mark.parametrize('log', ['no', 'yes'])
 
 def start(lab, log, options=None):
     cluster = lab.cluster(3, 1, {'cluster-metadata-log': log, 'cluster-node-timeout': 120000, 'cluster-ping-interval': 100,
-                                 'cluster-allow-replica-migration': 'no', **(options or {})})
+                                 'cluster-allow-replica-migration': 'no', 'lost-found-limit': '1gb', **(options or {})})
     if log == 'yes':
         wait_in_sync(cluster)
     primaries = [cluster.owner_of(slot) for slot in KEYS.values()]

@@ -25,7 +25,8 @@ def is_rewriting(node):
 
 def start_shard(lab, options):
     # No node is replaced for being away.
-    cluster = lab.cluster(3, 1, {'cluster-node-timeout': 120000, 'cluster-ping-interval': 100, 'save': '3600 1', **options})
+    cluster = lab.cluster(3, 1, {'cluster-node-timeout': 120000, 'cluster-ping-interval': 100, 'save': '3600 1',
+                                 'lost-found-limit': '1gb', **options})
     if options['cluster-metadata-log'] == 'yes':
         wait_in_sync(cluster)
     for node in cluster.nodes:  # A replica refuses SHUTDOWN while it writes its first base.
@@ -367,7 +368,7 @@ def test_the_last_dump_undoes_a_hand_over_only_if_it_is_put_back(lab, mode, appe
     write(primary, replica, 'later')
     primary.stop()
     wait_for(lambda: replica.role() == 'master' and replica.call('GET', KEY), 'the successor serves')
-    assert dump_of(primary).read_bytes() == backup + b'#OUTDATED\r\n'
+    assert dump_of(primary).read_bytes() == backup
     shutil.rmtree(Path(primary.folder, 'appendonlydir'), ignore_errors=True)
     if is_put_back:
         dump_of(primary).write_bytes(backup)
@@ -536,3 +537,38 @@ def test_a_successor_without_save_points_leaves_the_dump_of_an_operator_alone(la
     primary.stop()
     wait_for(lambda: replica.role() == 'master' and replica.call('GET', KEY), 'the successor serves')
     assert (dump_of(replica).read_bytes(), kept_by(replica)) == (dump, b'')
+
+
+@all_modes
+@pytest.mark.parametrize('steps', ['copy NOSAVE', 'copy kill', 'kill copy', 'NOSAVE copy'])
+@pytest.mark.parametrize('is_latest', [True, False], ids=['latest', 'earlier'])
+def test_a_dump_wins_after_any_kind_of_stop(lab, mode, steps, is_latest):
+    _, primary, replica = start_shard(lab, mode)
+    write(primary, replica, 'restored')
+    backup = back_up(primary)
+    write(primary, replica, 'mistake')
+    if not is_latest:
+        back_up(primary)
+    for step in steps.split():
+        if step == 'copy':
+            dump_of(primary).write_bytes(backup)
+        elif step == 'kill':
+            primary.kill()
+        else:
+            shut_down(primary, how=step)
+    primary.start()
+    for node in (primary, replica):
+        wait_value(node, b'restored')
+    assert b'mistake' in kept_by(replica)
+
+
+@both_modes
+def test_a_moved_directory_is_no_restore(lab, mode):
+    _, primary, replica = start_shard(lab, {**mode, 'save': '""'})
+    write(primary, replica, 'saved')
+    back_up(primary)
+    primary.stop()
+    wait_for(lambda: replica.role() == 'master' and replica.call('SET', KEY, 'later'), 'the successor takes writes')
+    former = shutil.move(primary.folder, primary.folder + '.former')
+    shutil.copytree(former, primary.folder, copy_function=shutil.copy)
+    wait_value(primary.start(), b'later')

@@ -476,7 +476,7 @@ def test_the_last_save_or_rewrite_counts_although_the_dump_looks_older(lab, comm
         node.call('SET', 'last', command)
         node.call(command)
         wait_for(lambda: has_no_rewrite(node.info('persistence')), 'the rewrite has ended')
-    os.utime(node.folder + '/dump.rdb', (1, 1))
+    set_dump_time(node, 'older')
     end_before_the_first_base(node)
     assert node.start().call('GET', 'last') == commands[-1].encode()
 
@@ -519,12 +519,10 @@ def test_a_crash_while_the_first_base_is_listed_loses_nothing(lab, had_log, poin
 
 
 def set_dump_time(node, looks):
-    """Gives the dump a modification time before, equal to or after that of the log's files."""
-    log_ns = 10 ** 18
+    """Makes the dump look older than, as old as or newer than the log's files. Touching the dump itself would restore it."""
+    log_ns = os.stat(node.folder + '/dump.rdb').st_mtime_ns - {'older': -1, 'equal': 0, 'newer': 1}[looks] * 10 ** 9
     for name in files(node):
         os.utime(os.path.join(folder(node), name), ns=(log_ns, log_ns))
-    dump_ns = log_ns + {'older': -1, 'equal': 0, 'newer': 1}[looks] * 10 ** 9
-    os.utime(node.folder + '/dump.rdb', ns=(dump_ns, dump_ns))
 
 
 def hold_rewrites(stuck_disk, node):
@@ -640,12 +638,12 @@ def test_a_full_synchronization_with_the_log_off_is_loaded_although_it_looks_old
 
 @pytest.mark.parametrize('looks', ['older', 'newer'])
 def test_file_times_do_not_order_the_files_of_earlier_processes(stuck_disk, lab, looks):
-    node = lab.node(AOF)
+    node = lab.node({**AOF, 'appendonly': 'no'})
+    node.call('CONFIG', 'SET', 'appendonly', 'yes')
+    wait_for(lambda: has_no_rewrite(node.info('persistence')), 'the log has a base')
     node.call('SET', 'last', 'saved')
     node.call('SAVE')
     node.call('SET', 'last', 'logged')
-    node.options['appendonly'] = 'no'
-    node.write_conf()
     crash(node)
     node.options['appendonly'] = 'yes'
     node.write_conf()

@@ -24,8 +24,8 @@ def switch(node, value):
 
 
 def start(node, appendonly):
-    """Starts the node with file times that say nothing, and returns the value."""
-    for path in Path(node.folder).rglob('*'):
+    """Starts the node with an append-only file that looks old, and returns the value."""
+    for path in Path(node.folder).glob('appendonlydir/*'):
         os.utime(path, (1, 1))
     node.options['appendonly'] = appendonly
     node.write_conf()
@@ -60,6 +60,10 @@ def test_the_newer_file_is_loaded(lab, steps, expected, appendonly):
             wait_for_rewrite(node)
         node.call('SET', 'last', step)
     getattr(node, end)()
+    if appendonly == 'no' and steps.count('on') == steps.count('off'):  # The log was in use, so the option has been changed.
+        with pytest.raises(StartFailed, match="start with 'appendonly yes'"):
+            start(node, 'no')
+        appendonly = 'yes'
     assert start(node, appendonly) == expected.encode()
     node.kill()
     assert start(node, appendonly) == expected.encode()
@@ -86,9 +90,8 @@ def test_a_cache_does_not_load_a_log_that_was_switched_off(lab):
     assert start(node, 'no') is None
 
 
-@pytest.mark.parametrize('appendonly, moves_log, expected', [
-    ('no', False, b'backup'), ('yes', True, b'backup'), ('yes', False, b'logged')])
-def test_a_restored_dump_is_loaded_or_kept(lab, appendonly, moves_log, expected):
+@pytest.mark.parametrize('appendonly, moves_log', [('no', False), ('yes', True)])
+def test_a_restored_dump_is_loaded(lab, appendonly, moves_log):
     node = lab.node({**SAVES, 'appendonly': 'yes'})
     dump = Path(node.folder, 'dump.rdb')
     node.call('SET', 'last', 'backup')
@@ -99,11 +102,11 @@ def test_a_restored_dump_is_loaded_or_kept(lab, appendonly, moves_log, expected)
     dump.write_bytes(backup)
     if moves_log:
         os.rename(node.folder + '/appendonlydir', node.folder + '/appendonlydir.old')
-    assert start(node, appendonly) == expected
+    assert start(node, appendonly) == b'backup'
     switch(node, 'yes')
-    assert node.restart().call('GET', 'last') == expected
+    assert node.restart().call('GET', 'last') == b'backup'
     node.stop()
-    assert kept(node) == b'' if moves_log else ({b'backup', b'logged'} - {expected}).pop() in kept(node)
+    assert kept(node) == b'' if moves_log else b'logged' in kept(node)
 
 
 @pytest.mark.parametrize('writes', [False, True])

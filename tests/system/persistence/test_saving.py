@@ -184,7 +184,7 @@ def test_a_folder_that_is_none_leaves_the_one_before(lab, workers):
         with pytest.raises(ReplyError, match="^ERR CONFIG SET failed .possibly related to argument 'dir'. - %s$" % reason):
             node.call('CONFIG', 'SET', 'dir', path)
     assert node.call('SAVE') == b'OK'
-    assert os.listdir(first) == ['dump.rdb']
+    assert sorted(os.listdir(first)) == ['dump.rdb', 'dump.rdb.origin']
 
 
 # -- while data is being loaded --

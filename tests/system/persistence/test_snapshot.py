@@ -365,4 +365,4 @@ def test_a_dump_goes_where_it_was_to_go_when_it_began(lab):
         wait_saved(node)
         assert os.path.exists(os.path.join(node.folder, 'dump.rdb')) and not os.listdir(other)
         connection.call('SAVE')
-        assert os.listdir(other) == ['other.rdb']
+        assert sorted(os.listdir(other)) == ['other.rdb', 'other.rdb.origin']

@@ -9,7 +9,7 @@ import pytest
 from harness import DUNLIN_CLI, wait_for
 from resp import Closed, ReplyError
 
-OPTIONS = {'repl-diskless-sync-delay': 0, 'databases': 16}
+OPTIONS = {'repl-diskless-sync-delay': 0, 'databases': 16, 'save': '3600 1'}
 
 
 def files_of(node):

@@ -27,7 +27,7 @@ def wait_following(primary, *replicas):
 
 
 def follower(lab, primary, options=None):
-    replica = lab.node({**OPTIONS, 'replicaof': '127.0.0.1 %d' % primary.port, **(options or {})})
+    replica = lab.node({**OPTIONS, 'lost-found-limit': '1gb', 'replicaof': '127.0.0.1 %d' % primary.port, **(options or {})})
     wait_following(primary, replica)
     wait_for(lambda: replica.info('persistence')['aof_rewrite_in_progress'] == '0', 'its log has a base')
     return replica
@@ -188,12 +188,7 @@ def test_a_replica_on_a_small_disk_follows_a_crash_loop(machine, lab, copies, ke
     primary, replica = on_small_disk(machine, lab, copies)
     for number in range(3):
         lose_writes(primary, replica, number)
-    if keeps_first:
-        assert replica.call('SAVE') == b'OK' and is_saved(replica, b'crash 0')
-    else:
-        with pytest.raises(ReplyError):
-            replica.call('SAVE')
-        assert is_saved(replica, b'crash 2')
+    assert replica.call('SAVE') == b'OK' and is_saved(replica, b'crash 0') == keeps_first
 
 
 def test_a_full_disk_loses_precautions_first(machine, lab):
@@ -219,6 +214,57 @@ def test_no_file_is_deleted_for_a_save_that_cannot_fit(machine, lab):
 
 def test_the_default_limit_has_room_for_the_data(lab):
     node = lab.node({'maxmemory': '3gb'})
+    assert node.call('CONFIG', 'GET', 'lost-found-limit')[1] == b'0'
+    node.call('CONFIG', 'SET', 'save', '3600 1')
     assert node.call('CONFIG', 'GET', 'lost-found-limit')[1] == b'%d' % (6 << 30)
     node.call('CONFIG', 'SET', 'lost-found-limit', '1gb')
     assert node.call('CONFIG', 'GET', 'lost-found-limit')[1] == b'%d' % (1 << 30)
+
+
+@pytest.mark.parametrize('load', ['disabled', 'swapdb'])
+def test_a_server_without_persistence_writes_no_keys_to_its_disk(lab, load):
+    primary = lab.node(OPTIONS)
+    replica = lab.node({**OPTIONS, 'repl-diskless-load': load, 'rdb-del-sync-files': 'yes'})
+    replica.follow(primary)
+    write(primary, 'secret', replica)
+    wait_following(primary.restart(), replica)
+    assert replica.call('GET', 'last') is None and replica.info('stats')['lost_found_failures'] == '0'
+    assert sorted(path.name for path in Path(replica.folder).iterdir()) == ['node.conf', 'output.log']
+
+
+def test_a_copy_that_keeps_failing_does_not_block_the_synchronization(lab):
+    primary = lab.node(OPTIONS)
+    replica = follower(lab, primary, {'lost-found-limit': 10})
+    write(primary, 'newest', replica)
+    wait_following(primary.restart(), replica)
+    assert replica.call('GET', 'last') is None and replica.info('stats')['lost_found_failures'] == '4'
+
+
+def test_a_copy_that_leaves_no_room_for_the_snapshot_is_given_up(machine, lab):
+    plain = {'rdbcompression': 'no', 'repl-backlog-size': '16kb'}
+    primary, other = lab.node({**OPTIONS, **plain}), lab.node({**OPTIONS, **plain})
+    for node in primary, other:
+        node.call('SET', 'large', node.name * (COPY_BYTES // len(node.name)))
+    replica = follower(lab, primary, {**plain, **LOGGED})
+    Path(replica.folder, 'dump.rdb').unlink(missing_ok=True)
+    machine.limit_disk(replica.folder, int(2.5 * COPY_BYTES))
+    replica.call('REPLICAOF', '127.0.0.1', other.port)
+    wait_following(other, replica)
+    assert replica.call('GET', 'large') == other.call('GET', 'large') and 'It deletes the copy' in replica.log_text()
+
+
+@pytest.mark.parametrize('options', [{}, LOGGED], ids=['dump', 'log'])
+def test_refreshes_leave_room_for_the_data_files(machine, lab, options):
+    source = lab.node({**OPTIONS, 'rdbcompression': 'no'})
+    source.call('SET', 'large', 'x' * COPY_BYTES)
+    node = lab.node({**OPTIONS, 'rdbcompression': 'no', 'save': '3600 1', **options})
+    machine.limit_disk(node.folder, int(4.4 * COPY_BYTES))
+    for number in range(5):
+        node.follow(source)
+        wait_for(lambda: node.info('persistence')['aof_rewrite_in_progress'] == '0', 'its log has a base')
+        node.call('REPLICAOF', 'NO', 'ONE')
+        assert node.call('SET', 'last', 'test %d' % number) == node.call('SAVE') == b'OK'
+        node.restart()
+    for _ in range(2):
+        assert node.call('SET', 'large', 'y' * COPY_BYTES) == b'OK'
+    assert node.info('persistence')['aof_last_write_status'] == 'ok'

@@ -126,7 +126,7 @@ def test_a_dump_from_before_a_move_brings_no_keys_back(lab, release):
 
 @pytest.mark.parametrize('way', ['atomic', 'key by key'])
 def test_moved_keys_are_saved_when_both_sides_fall_back_to_older_dumps(lab, way):
-    source, target = ends(lab.cluster(3, 0, OPTIONS))
+    source, target = ends(lab.cluster(3, 0, {**OPTIONS, 'lost-found-limit': '1gb'}))
     source.call('SET', KEY, 'the only copy')
     source.call('SAVE')
     if way == 'atomic':
