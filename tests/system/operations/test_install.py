@@ -58,7 +58,7 @@ def test_an_installation_is_complete_and_keeps_the_operators_configuration(lab):
 
 
 def test_servers_that_share_a_dump_say_so(lab):
-    first = lab.node()
+    first = lab.node({'save': '3600 1'})
     same = {'dir': first.folder}
     assert "also uses 'dump.rdb'" in stopped_log(lab.node(same))
     assert 'also uses' not in stopped_log(lab.node({**same, 'dbfilename': 'other.rdb'})) + stopped_log(first)

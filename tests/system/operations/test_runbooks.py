@@ -110,7 +110,7 @@ def test_every_runbook_has_a_test():
 
 def test_split_brain(lab, terminal):
     look, remedy, verify = RUNBOOKS['Split brain']
-    old, new = split(lab, terminal)
+    old, new = split(lab, terminal, {'save': '3600 1'})
     terminal.watch(look)
     terminal.run(remedy)
     terminal.watch(verify)
@@ -407,8 +407,7 @@ def test_a_full_disk(lab, terminal, disk):  # noqa: F811
     name_hosts(terminal, {1: node})
     log_in(terminal, node)
     terminal.names['/backup/'] = terminal.folder
-    os.mkdir(os.path.join(disk, 'lost+found'))
-    with open(os.path.join(disk, 'lost+found', 'old.rdb'), 'wb') as file:
+    with open(os.path.join(disk, 'dump.rdb.bak'), 'wb') as file:
         file.write(bytes(shutil.disk_usage(disk).free - 100 * len(VALUE)))
     answered = []
     assert write_until_refused(node, answered).startswith('MISCONF')
