@@ -160,7 +160,7 @@ Test(sentinel_faults, a_sentinel_that_has_not_seen_the_restart_compares_the_data
         {LEADS("a", "0", STARTED("0") "uptime_in_seconds:60\r\n" KEYS("50")),
          FOLLOWS("b", "7000", "down", "90", CUT("900") KEYS("100")), false},
         {LEADS("a", "0", STARTED("0") "uptime_in_seconds:60\r\n" KEYS("50")),
-         FOLLOWS("b", "7000", "down", "90", CUT("900") KEYS("5000")), true},
+         FOLLOWS("b", "7000", "down", "90", CUT("900") KEYS("6000")), true},
         /* An operator has restored a backup. */
         {LEADS("a", "0", DUNLIN STARTED("9") "restored_data:1\r\n" KEYS("9")),
          FOLLOWS("b", "7000", "down", "90", CUT("5") HISTORY("11") KEYS("100")), false},
@@ -206,7 +206,9 @@ Test(sentinel_faults, the_writes_since_a_restart_are_weighed_against_the_lost_on
 #define REWRITTEN(count)                                                                           \
     LEADS("c", "60",                                                                               \
           STARTED("100") PARENT("11", "51") KEYS("100") "changes_since_start:" count "\r\n")
-    static const char *const primaries[] = {REWRITTEN("499"), REWRITTEN("500")};
+    static const char *const primaries[] = {REWRITTEN("499"), REWRITTEN("500"),
+                                            LEADS("c", "0", STARTED("0") KEYS("500")),
+                                            LEADS("c", "0", STARTED("0") KEYS("501"))};
     for (size_t i = 0; i < ARRAY_COUNT(primaries); i++) {
         struct fixture fixture;
         start(&fixture, ALONE,
@@ -215,7 +217,7 @@ Test(sentinel_faults, the_writes_since_a_restart_are_weighed_against_the_lost_on
               FOLLOWS("b", "7000", "up", "90", HISTORY("11") KEYS("100")));
         restart_primary(&fixture, primaries[i],
                         FOLLOWS("b", "7000", "down", "95", CUT("1") HISTORY("11") KEYS("100")));
-        cr_expect_eq(has(fixture_sent(&fixture), "7001 SLAVEOF NO ONE"), i == 0, "%zu", i);
+        cr_expect_eq(has(fixture_sent(&fixture), "7001 SLAVEOF NO ONE"), i % 2 == 0, "%zu", i);
         fixture_end(&fixture);
     }
 }

@@ -153,20 +153,23 @@ static uint64_t count_saved_writes(const struct instance *replica) {
     const struct restart *restart = &primary->node.restart;
     uint64_t keys = count_current_keys(replica);
     if (is_stranger(primary)) return keys;
-    bool has_unsaved = !info->has_log && replica->node.info.offset >= restart->last_offset &&
-                       info->histories[HISTORY_PREVIOUS].end < restart->last_offset;
+    bool is_older = !info->has_log && info->histories[HISTORY_PREVIOUS].end < restart->last_offset;
+    bool has_unsaved =
+        (is_older || restart->start_keys == 0) && replica->node.info.offset >= restart->last_offset;
     return max_u64(sub_or_zero(keys, restart->start_keys),
                    has_unsaved ? restart->last_unsaved_changes : 0);
 }
 
-/* All keys of a primary that has started empty are new, however often they were written. */
+/* A primary that has just started empty is weighed by its keys, however often they were written. */
 static bool is_worth_its_cost(const struct instance *replica) {
     const struct instance *primary = replica->shard->primary;
     const struct node_info *info = &primary->node.info;
     const struct restart *restart = &primary->node.restart;
-    uint64_t weight = restart->was_found_late ? LATE_WRITE_WEIGHT : 1;
-    uint64_t saved = count_saved_writes(replica) / weight;
-    if (restart->start_keys == 0) return info->key_count <= saved;
+    uint64_t saved = count_saved_writes(replica);
+    if (restart->was_found_late)
+        saved /= LATE_WRITE_WEIGHT;
+    else if (restart->start_keys == 0)
+        return info->key_count <= saved;
     uint64_t cost = max_u64(max_u64(info->changes, info->unsaved_changes),
                             sub_or_zero(info->key_count, restart->start_keys));
     return cost == 0 || cost < saved;
