@@ -1,4 +1,5 @@
 """Servers and sentinels that restart together, and other servers that get their addresses."""
+import glob
 import os
 import shutil
 import time
@@ -124,7 +125,7 @@ def test_a_primary_that_restarts_from_older_files_is_replaced(lab, appendonly):
     sentinel.ask('SET', NAME, 'down-after-milliseconds', 30000)
     primary.call('SET', 'key', 'old')
     primary.stop()
-    shutil.copytree(primary.folder, primary.folder + '-older')
+    sizes = {path: os.path.getsize(path) for path in glob.glob(os.path.join(primary.folder, 'appendonlydir', '*.incr.aof'))}
     primary.start()
     wait_for(lambda: is_linked(replica), 'the replica is linked again', 30)
     primary.call('SAVE')
@@ -133,13 +134,32 @@ def test_a_primary_that_restarts_from_older_files_is_replaced(lab, appendonly):
     primary.wait_replicated(replica)
     assert '+sdown' not in heard(sentinel)
     kill(primary, sentinel)
-    if appendonly == 'yes':
-        shutil.rmtree(primary.folder)
-        os.rename(primary.folder + '-older', primary.folder)
+    for path, size in sizes.items():  # As a power cut does. A copied file would be a restore.
+        os.truncate(path, size)
     delay_synchronization(primary)
     start(primary, sentinel)
     assert wait_switched([sentinel], primary) == replica.port
     wait_for(lambda: primary.call('GET', 'key') == b'new', 'the former primary gets the newest data', 40)
+
+
+@pytest.mark.parametrize('order', ['prs', 'psr', 'spr', 'srp', 'rsp', 'rps'])
+def test_a_restored_primary_wins_in_any_order_of_starts(lab, order):
+    primary, replica, (sentinel,) = start_watched(lab, {'save': '3600 1'})
+    sentinel.ask('SET', NAME, 'down-after-milliseconds', 30000)
+    dump = os.path.join(primary.folder, 'dump.rdb')
+    primary.call('SAVE')
+    shutil.copy(dump, dump + '.backup')
+    primary.fill(500, 'unwanted')
+    primary.wait_replicated(replica)
+    for each in sentinel, replica, primary:
+        each.stop()
+    shutil.copy(dump + '.backup', dump)
+    for letter in order:
+        {'p': primary, 'r': replica, 's': sentinel}[letter].start()
+        time.sleep(4)
+    wait_for(lambda: is_linked(replica), 'the replica follows', 5)
+    assert (primary.role(), primary.call('DBSIZE'), replica.call('DBSIZE')) == ('master', 100, 100)
+    assert 'so that sentinels can promote' not in replica.log_text() and '+sdown master' not in sentinel.log_text()
 
 
 @pytest.mark.parametrize('appendonly', ['no', 'yes'])
