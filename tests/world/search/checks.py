@@ -1,4 +1,5 @@
 """The checks at the end of a round, when all faults are repaired and the clients rest. Each yields violations."""
+import glob
 import math
 import time
 
@@ -57,7 +58,7 @@ class Checks:
 
     def all(self):
         for check in (self.lists, self.replication, self.banks, self.untouched_keys, self.errors, self.waits, self.service,
-                      self.fencing, self.roles, self.copies, self.budgets):
+                      self.fencing, self.roles, self.copies, self.last_copies, self.budgets):
             yield from check()
 
     def owner(self, tag):
@@ -155,6 +156,13 @@ class Checks:
             except AssertionError as error:
                 yield Violation('a replica differs from its primary', str(error))
 
+    def last_copies(self):
+        """A server without persistence writes no keys to lost+found/."""
+        if not (self.setup.option('save') or self.setup.option('appendonly') or 'switch_aof' in self.trial.plan.labels()):
+            for node in self.deployment.nodes:
+                if names := glob.glob('lost+found/*', root_dir=node.folder):
+                    yield Violation('a cache writes to lost+found', f'{node}: {names}')
+
     def budgets(self):
         """On each node, the use of a budget is the sum of what its keys use, and only the large cache has lost keys."""
         for node in self.deployment.members if self.setup.has_budgets else ():
@@ -241,10 +249,11 @@ class Checks:
                         yield Violation(f'a failover {cause}', f'{replica} took over')
 
     def restarted_in_former_role(self, replica, primary):
-        """A server that could not save its demotion starts as a primary. That is no failover if the real one stays."""
-        return (self.setup.kind == 'sentinel' and self.events.select(Effect.DOWN, [replica])
-                and all(sample.is_primary for sample in primary.samples)
-                and 'CONFIG REWRITE could not write' in replica.log_text())
+        """A template or an unsaved demotion can make a replica a primary. That is no failover if the real one stays."""
+        is_unsaved = (self.setup.kind == 'sentinel' and self.events.select(Effect.DOWN, [replica])
+                      and 'CONFIG REWRITE could not write' in replica.log_text())
+        return ((is_unsaved or self.events.select(Effect.FRESH_PRIMARY, [replica]))
+                and all(sample.is_primary for sample in primary.samples))
 
 
 def write_durably(shard, tag):

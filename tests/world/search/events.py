@@ -28,6 +28,8 @@ class Effect(enum.Flag):
     MEMBERS = enum.auto()  # Nodes join or leave.
     CLOCK = enum.auto()  # Its wall clock is wrong. That explains only when keys expire, so ANY leaves it out.
     BULK = enum.auto()  # Its writes take seconds on a full link. That explains only a timeout, so ANY leaves it out.
+    RESTORE = enum.auto()  # From a backup to its restore. That explains only the loss of these writes, so ANY leaves it out.
+    FRESH_PRIMARY = enum.auto()  # A replica is a primary without a failover. That explains only its role, so ANY leaves it out.
 
     DOWN = CRASH | STOP
     MOVES = MOVES_SLOTS | MOVES_KEYS

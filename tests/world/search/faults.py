@@ -70,6 +70,8 @@ def down(trial, rng, node, way, has_holes=False):
         if way == 'power':
             node.machine.restore_power()
         node.boot()
+        if node.restored_by:
+            node.watch_restore()
     node.lock.release()
 
 

@@ -171,6 +171,8 @@ class Losses:
         holders = self.holders(tag)
         primaries = [receipt.node] if receipt.node else [node for node in holders if self.was_primary(node)]
         is_recent = receipt.time >= self.round.began
+        if self.events.select(Effect.RESTORE, holders, receipt.time - IN_FLIGHT_S, receipt.time):
+            return True
         return (self.is_lost_by_restart(holders, receipt) or self.is_lost_after_move(holders, receipt)
                 or is_recent and any(self.is_lost_by_failover(primary, receipt) for primary in primaries))
 

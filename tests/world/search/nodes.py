@@ -28,6 +28,8 @@ FIELDS = re.compile(rb'^(role|master_host|master_link_status|master_replid|maste
 LAST_WORDS = re.compile(r'assert|panic|signal', re.I)
 CRASH_LINES = 50
 REFUSAL = 'The server does not start'  # In the log line of a server that cannot tell which files the operator means.
+NOT_LOADED = 'may have been put in place, but is not loaded'  # Only `cp -p` onto the same dump may cause a mere warning.
+START_S = 5  # A start that is refused ends within this time.
 
 # `primary` is the node that it follows, or None.
 Sample = collections.namedtuple('Sample', 'asked answered is_primary primary is_linked history offset')
@@ -58,7 +60,7 @@ class Node(harness.Node):
         self.booted_at = self.moved_at = -math.inf  # Its last start, and its last change of address.
         self.has_aof = False  # Whether the append-only file is on and has its first base.
         self.saved_at = -math.inf  # dump.rdb has the writes before this time.
-        self.is_restored = False  # A dump was put in place for the next start.
+        self.restored_by = None  # The command that has put a dump in place for the next start.
 
     def __repr__(self):
         return self.name
@@ -162,20 +164,38 @@ class Node(harness.Node):
         start = next((index for index, line in enumerate(lines) if 'CRASH REPORT START' in line), None)
         return lines[-CRASH_LINES:] if start is None else lines[max(start - 3, 0):]
 
-    def follow_remedy(self):
-        """After a start that was refused, takes the way out that the operator means. False if the refusal has no cause."""
-        message = next((line for line in self.log_tail(3).splitlines() if REFUSAL in line), '')
-        loads_aof = self.configured('appendonly') == 'yes'
-        if self.is_restored and loads_aof and 'appendonlydir' in message:
+    def follow_remedy(self, message):
+        """Takes the way out that the operator means. False if the log line `message` has no cause, or does not name that way."""
+        loads_aof, is_same_file = self.configured('appendonly') == 'yes', self.restored_by == 'cp -p'
+        if is_same_file and (NOT_LOADED in message or 'touch dump.rdb' in message):
+            if NOT_LOADED in message:
+                self.remove_aof()
+            os.utime(self.dump_path)
+        elif self.restored_by and loads_aof and "move 'appendonlydir' away" in message:
             self.remove_aof()
-        elif not (self.is_restored or loads_aof) and 'appendonly yes' in message and 'switch_aof' in self.trial.plan.labels():
+        elif not (self.restored_by or loads_aof) and 'appendonly yes' in message and 'switch_aof' in self.trial.plan.labels():
             with open(self.conf_path, 'a') as conf:
                 conf.write('\nappendonly yes\n')
         else:
             return False
-        self.trial.note(f'{self} has refused to start, and the operator follows its remedy')
+        self.trial.note(f'{self} needs the operator, who follows its remedy')
         self.sync_disk()
         return True
+
+    def watch_restore(self):
+        """The operator watches the start after a restore, and acts at once. Each of two objections may need a remedy."""
+        for _ in range(2):
+            with contextlib.suppress(AssertionError):
+                harness.wait_for(lambda: not self.is_running() or self.info('persistence')['loading'] == '0', '', START_S)
+            if not self.is_running():
+                self.check_exit(is_expected=False)
+            elif NOT_LOADED in self.log_text().rpartition(f'pid={self.process.pid},')[2]:
+                self.kill()
+                if not self.follow_remedy(NOT_LOADED):
+                    raise Violation('a copied dump is not loaded', self.log_tail(8))
+            else:
+                return
+            self.boot()
 
     def check_exit(self, is_expected):
         """A server may exit with an error if its disk fails or its files are ambiguous, but it may never crash."""
@@ -183,7 +203,8 @@ class Node(harness.Node):
         if self.machine.state.oom_kills:
             raise Violation('killed at the memory limit', f'{self}:\n{self.log_tail(8)}')
         has_bad_disk = self.trial.events.select(Effect.DISK_FAILS, [self], first=self.booted_at)
-        if status == 0 and is_expected or status == 1 and self.follow_remedy() or status > 0 and has_bad_disk:
+        refusal = next((line for line in self.log_tail(3).splitlines() if REFUSAL in line), '')
+        if status == 0 and is_expected or status == 1 and self.follow_remedy(refusal) or status > 0 and has_bad_disk:
             return
         lines = self.crash_lines() if status < 0 else self.log_tail(1).splitlines() or ['']
         line = next((line for line in lines if LAST_WORDS.search(line)), lines[-1])

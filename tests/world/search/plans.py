@@ -3,7 +3,8 @@ import dataclasses
 import pprint
 import random
 
-from world.search import applications, budgets, copies, faults, loads, operations, verbs  # noqa: F401  They register steps.
+# These modules register steps.
+from world.search import applications, budgets, copies, faults, loads, operations, procedures, verbs  # noqa: F401
 from world.search.catalog import KINDS
 from world.search.setups import Setup, draw_setup
 
@@ -12,6 +13,7 @@ CONDITIONS = [{'load': 1, 'fault': 1}] * 3 + [{'load': 1}] * 2 + [{'fault': 1}]
 CHANGES = [{'process': 3, 'operation': 4, 'verb': 2}] * 4 + [{'process': 1}, {'operation': 1}, {'process': 1, 'operation': 1},
                                                              {'operation': 1, 'verb': 1}, {'verb': 1}]
 CALM_SHARE = 0.06  # Of the runs: they have load, and neither faults nor changes.
+PROCEDURE_COUNTS = {'cluster': [0] * 5 + [1], 'sentinel': [0, 1, 2], 'standalone': [0, 1, 2]}  # In a run.
 SAME_NODE_ATTEMPTS = 6
 USUAL_S = 0.3  # The assumed duration of a step that has none.
 
@@ -91,9 +93,21 @@ class Rounds:
                           'seconds': round(min(end + 0.5, 15), 2)})
         return sorted(steps, key=lambda step: step['at'])
 
+    def draw_procedures(self):
+        """Each is a round of its own."""
+        self.kinds['procedure'] = [kind for kind in KINDS.values() if kind.group == 'procedure' and kind.needs(self.setup)]
+        return [[self.draw_beside(kind, [])] for kind in self.draw_kinds({'procedure': 1}, PROCEDURE_COUNTS[self.setup.kind])]
+
 
 def draw_plan(seed):
     rng = random.Random(seed)
     setup = draw_setup(rng)
     rounds = Rounds(rng, setup)
-    return Plan(seed, setup, [rounds.draw() for _ in range(rng.choice([3, 4, 5]))], rng.choice(['', 'stop', 'kill', 'power']))
+    plan = Plan(seed, setup, [rounds.draw() for _ in range(rng.choice([3, 4, 5]))], rng.choice(['', 'stop', 'kill', 'power']))
+    plan.rounds += rounds.draw_procedures()
+    return plan
+
+
+def only_procedures(plan):
+    rounds = [steps for steps in plan.rounds if any(KINDS[step['do']].group == 'procedure' for step in steps)]
+    return dataclasses.replace(plan, rounds=rounds)

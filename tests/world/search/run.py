@@ -20,7 +20,7 @@ sys.path[0] = str(pathlib.Path(__file__).resolve().parents[2])
 from world import hooks, native, simulation  # noqa: E402
 from world.search import known_faults, reduction, trial  # noqa: E402
 from world.search.catalog import KINDS  # noqa: E402
-from world.search.plans import Plan, Setup, draw_plan  # noqa: E402
+from world.search.plans import Plan, Setup, draw_plan, only_procedures  # noqa: E402
 from world.search.survey import survey  # noqa: E402
 from harness import DUNLIN_SERVER  # noqa: E402
 
@@ -118,6 +118,7 @@ def parse_arguments():
     parser.add_argument('--seconds', type=float, help='start no run after this time (60 without seeds)')
     parser.add_argument('--first', type=int, default=random.randrange(1 << 30), help='the first of the new seeds (random)')
     parser.add_argument('--plan', type=pathlib.Path, help='run the plan in this file, once with each of the seeds')
+    parser.add_argument('--procedures', action='store_true', help='run only the rounds that have a procedure')
     parser.add_argument('--jobs', type=int, default=1)
     parser.add_argument('--replay', action='store_true', help='run each plan twice, and compare the digests')
     parser.add_argument('--reduce', action='store_true', help='reduce the first plan with each signature')
@@ -143,6 +144,8 @@ def main():
     else:
         print(f'seeds from {options.first}', flush=True)
         plans, options.seconds = map(draw_plan, itertools.count(options.first)), options.seconds or 60
+    if options.procedures:
+        plans = filter(lambda plan: plan.rounds, map(only_procedures, plans))
     report = Report(options)
     for plan, result in results(plans, options):
         report.add(plan, result)
