@@ -1,11 +1,12 @@
 """An operator's procedures on one group. All its processes run before and after each of them."""
 import collections
+import os
 import shutil
 import time
 
 import files
 from cluster import holds_within
-from group import DOWN_AFTER_S, NAME
+from group import BALLAST_BYTES, DOWN_AFTER_S, NAME
 from processes import KILL, TERMINATE, stop
 
 REFUSAL = 'The server does not start'
@@ -244,17 +245,19 @@ def restore(group, age, mistake, command, when, aof, plan):
     primary.is_restored, primary.start_arguments = False, ()
 
 
-def refresh(group, count, way):
+def refresh(group, count, way, is_production_busy):
     """A test server copies production again and again, and is used and restarted in between."""
     server, production = group.servers[0], group.outsider
     group.write_template(production, production, {'save': '', 'appendonly': 'no', 'repl-diskless-sync-delay': 0})
     start(group, ['outsider'])
     production.add_ballast()
-    for _ in range(count):
-        group.write_to(production, next(group.numbers))
+    for number in range(count):
+        if is_production_busy or not number:
+            group.write_to(production, next(group.numbers))
         group.order(server, 'REPLICAOF', production.host, production.port)
         group.wait(lambda: server.has_caught_up(production), 'refused: the server copies production')
         group.order(server, 'REPLICAOF', 'NO', 'ONE')
+        group.order(server, 'SET', 'test data', os.urandom(BALLAST_BYTES))
         group.write()
         group.order(server, 'SAVE')
         if way:

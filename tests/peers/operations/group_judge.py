@@ -66,12 +66,12 @@ class GroupJudge(Pair):
         return settling.result(), ours
 
     def compare(self, step, theirs, ours):
-        """Each write has one kept key, so those count the writes."""
-        name, live = self.dunlin.servers[0].name, self.dunlin.live
+        """Each write has one kept key, so those count the writes. A write counts if both groups have acknowledged it."""
+        name, live = self.dunlin.servers[0].name, self.dunlin.live & self.valkey.live
         their_writes, our_writes = (values.of_kind(each, 'kept') for each in (theirs, ours))
         if step.effect == 'restore':
             saved = values.of_kind(group_actions.backup_of_age(self.dunlin, step.arguments[0])[1], 'kept')
-            wrong = (saved - our_writes) | (our_writes - live)
+            wrong = (saved - our_writes) | (our_writes - self.dunlin.live)
             if not self.has_own_rules:
                 wrong -= (saved - their_writes) | their_writes
             assert not wrong, 'restore undone: %s differs from the backup in %s' % (name, sorted(wrong)[:5])

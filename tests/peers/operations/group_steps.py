@@ -92,7 +92,8 @@ class Procedures:
 
     def refresh(self):
         if self.layout.can_save and not self.layout.replica_count:
-            yield Step(act.refresh, 5 if self.layout.disk_dumps else 2, self.choice((None, self.way(), self.way())))
+            yield Step(act.refresh, 5 if self.layout.disk_dumps else 2, self.choice((None, self.way(), self.way())),
+                       self.choice((False, False, True)))
 
     def start_neighbour(self):
         yield Step(act.start_neighbour, self.choice(('', '', DEFAULTS['save'])))
