@@ -81,7 +81,7 @@ class Member(Node):
     def __init__(self, folder, machine, host, port, binary):
         super().__init__(folder, host, port, binary, {})
         self.machine, self.start_arguments = machine, ('--sentinel',) if port == SENTINEL_PORT else ()
-        self.is_restored = False  # Files were put in place for its next start.
+        self.restored_by = None  # The command that has put files in place for its next start.
         self.had_aof = False  # At its last stop.
         self.disk.mkdir()
 

@@ -10,6 +10,8 @@ from group import BALLAST_BYTES, DOWN_AFTER_S, NAME
 from processes import KILL, TERMINATE, stop
 
 REFUSAL = 'The server does not start'
+NOT_LOADED = 'may have been put in place, but is not loaded'  # Only `cp -p` onto the same dump may cause a mere warning.
+REMEDIES_MAX = 2  # For the append-only file, and for the replicas.
 ELECTION_S = 8 * DOWN_AFTER_S  # Enough for a second attempt after a split vote.
 # The batches of parts stop in one order and start in another. After each start come a delay and so many writes to each primary.
 Reboot = collections.namedtuple('Reboot', 'way stops starts delay_s write_count')
@@ -24,9 +26,14 @@ def follow_remedy(group, server, message):
     has_aof = server.is_configured('appendonly yes') and 'no' not in server.start_arguments
     if server is group.outsider and 'dbfilename' in message:
         server.configure({'dir': server.disk})
-    elif server.is_restored and has_aof and 'appendonlydir' in message:
+    elif server.restored_by == 'cp -p' and NOT_LOADED in message:
         move_aof_away(server)
-    elif server.had_aof and not server.is_restored and not has_aof and 'appendonly yes' in message:
+        (server.disk / 'dump.rdb').touch()
+    elif server.restored_by == 'cp -p' and 'touch dump.rdb' in message:
+        (server.disk / 'dump.rdb').touch()
+    elif server.restored_by and (has_aof or server.restored_by == 'cp -p') and "move 'appendonlydir' away" in message:
+        move_aof_away(server)
+    elif server.had_aof and not server.restored_by and not has_aof and 'appendonly yes' in message:
         server.configure({'appendonly': 'yes'})
     else:
         raise AssertionError('refused: %s has no cause or names no remedy: %s' % (server.name, message))
@@ -34,20 +41,27 @@ def follow_remedy(group, server, message):
 
 
 def start(group, parts):
-    def has_started(node):
+    def objection(node):
+        """The log line of a start that needs the operator, or None."""
         group.wait(lambda: not node.is_running() or (node.call('PING') if node in group.sentinels else node.has_loaded()),
                    '%s has started' % node.name, 0.1)
-        return node.is_running()
+        log = node.log_text()
+        lines, log_lengths[node] = log[log_lengths[node]:].splitlines(), len(log)
+        is_running = node.is_running()
+        line = next((line for line in lines if (NOT_LOADED if is_running else REFUSAL) in line), None)
+        assert is_running or line and node.process.returncode == 1, 'refused: %s exits: %s' % (node.name, lines[-2:])
+        return line
     log_lengths = {node: len(node.log_text()) for node in group.pick(parts)}
     for node in log_lengths:
         node.boot()
-    for node, length in log_lengths.items():
-        if not has_started(node):
-            lines = [line for line in node.log_text()[length:].splitlines() if REFUSAL in line]
-            assert lines and node.process.returncode == 1, 'refused: %s exits: %s' % (node.name, node.log_tail(2))
-            follow_remedy(group, node, lines[0])
+    for node in log_lengths:
+        for remedies_left in range(REMEDIES_MAX, -1, -1):
+            if not (message := objection(node)):
+                break
+            assert remedies_left, 'refused: the remedy does not help %s: %s' % (node.name, message)
+            node.kill()
+            follow_remedy(group, node, message)
             node.boot()
-            assert has_started(node), 'refused: the remedy does not help %s: %s' % (node.name, node.log_tail(2))
 
 
 def stop_parts(group, way, parts):
@@ -235,14 +249,14 @@ def restore(group, age, mistake, command, when, aof, plan):
         if aof == 'restore too' and (folder / 'appendonlydir').exists():
             shutil.copytree(folder / 'appendonlydir', primary.disk / 'appendonlydir', copy_function=COPY_COMMANDS[command])
         primary.start_arguments = ('--appendonly', 'no') if aof == 'switch off' else ()
-        primary.is_restored, group.live = True, set(saved)
+        primary.restored_by, group.live = command, set(saved)
     if mistake:
         primary.call(mistake)
         group.wait(group.is_replicated, 'the replicas follow')
     if when == 'before':
         put_dump()
     reboot(group, plan, while_stopped)
-    primary.is_restored, primary.start_arguments = False, ()
+    primary.restored_by, primary.start_arguments = None, ()
 
 
 def refresh(group, count, way, is_production_busy):
