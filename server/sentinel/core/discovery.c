@@ -56,6 +56,25 @@ static void forget_others_at(struct sentinel *s, const struct address *address, 
     }
 }
 
+/* This sentinel announces that address. */
+static bool is_ours(const struct sentinel *s, const struct address *sender) {
+    if (sender->port != (s->announce_port != 0 ? s->announce_port : s->port)) return false;
+    if (s->announce_ip != NULL) return strcasecmp(sender->host, s->announce_ip) == 0;
+    for (size_t i = 0; i < s->wire_count; i++)
+        if (strcmp(sender->host, s->wires[i].link->local_ip) == 0) return true;
+    return false;
+}
+
+/* Another sentinel, or this one, answers at the peer's known address. Its vote would count twice. */
+static bool has_lost_address(const struct instance *peer) {
+    const struct shard *shard = peer->shard;
+    for (size_t i = 0; i < shard->peers.count; i++) {
+        const struct instance *other = shard->peers.items[i];
+        if (other != peer && address_equal(&other->peer.announced, &peer->address)) return true;
+    }
+    return is_ours(shard->sentinel, &peer->address);
+}
+
 /* A peer is known by its id. One that has several addresses may announce a different one each time,
  * so the address we know stays as long as the peer can be reached there. */
 static struct instance *recognise_peer(struct shard *shard, const struct hello *hello) {
@@ -64,13 +83,16 @@ static struct instance *recognise_peer(struct shard *shard, const struct hello *
     if (!address_parse(hello->host, hello->port, s->resolves_names, &address)) return NULL;
     struct instance *peer = peer_find(shard, hello->id);
     if (peer != NULL) {
-        bool is_known_there = address_equal(&peer->address, &address) || is_reachable(peer);
+        bool is_known_there = address_equal(&peer->address, &address) ||
+                              (is_reachable(peer) && !has_lost_address(peer));
+        peer->peer.announced = address;
         if (!is_known_there) move_peer(peer, &address);
         return peer;
     }
     if (address.port != 0) forget_others_at(s, &address, hello->id);
     peer = peer_add(shard, &address, hello->id);
     if (peer == NULL) return NULL;
+    peer->peer.announced = address;
     persist(s);
     event(peer, LOG_LEVEL_NOTICE, "+sentinel");
     return peer;
@@ -165,15 +187,6 @@ static void follow_evident_failover(struct shard *shard, const struct hello *hel
     event_with(named, LOG_LEVEL_WARNING, "+config-update-from",
                "#promoted by a sentinel that can't publish at this one");
     switch_to(shard, &address);
-}
-
-/* One of our own messages that has come back. */
-static bool is_ours(const struct sentinel *s, const struct address *sender) {
-    if (sender->port != (s->announce_port != 0 ? s->announce_port : s->port)) return false;
-    if (s->announce_ip != NULL) return strcasecmp(sender->host, s->announce_ip) == 0;
-    for (size_t i = 0; i < s->wire_count; i++)
-        if (strcmp(sender->host, s->wires[i].link->local_ip) == 0) return true;
-    return false;
 }
 
 /* Someone has copied our file. We don't see each other, and a vote for one counts for both. */

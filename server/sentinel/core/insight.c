@@ -164,7 +164,8 @@ static void put_warnings(struct map *map, const struct shard *shard) {
     bool has_stranger = false;
     for (size_t i = 0; i < shard->replicas.count; i++) {
         const struct instance *replica = shard->replicas.items[i];
-        is_withheld |= replica->node.is_withheld && replica->s_down_ms == 0;
+        is_withheld |=
+            replica->node.is_withheld && !is_stranger(replica) && replica->s_down_ms == 0;
         has_stranger |= is_stranger(replica);
     }
     if (is_withheld)

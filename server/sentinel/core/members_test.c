@@ -92,7 +92,8 @@ Test(sentinel_members, nodes_of_other_fleets_are_left_alone) {
         const char *sent = fixture_sent(&fixture);
         cr_expect_not(has(sent, "SLAVEOF"), "%zu", i);
         cr_expect_not(has(sent, "7001 PUBLISH"), "its sentinels would hear of us");
-        cr_expect(has(fixture_events(&fixture), "#it belongs to another fleet\n"));
+        const char *events = fixture_events(&fixture);
+        cr_expect(has(events, "+reconf-withheld") && has(events, "#it belongs to another fleet\n"));
         cr_expect_str_eq(fixture_command(&fixture, "REPLICAS m"), "*0\r\n");
         fixture_end(&fixture);
     }
@@ -221,6 +222,33 @@ Test(sentinel_members, processes_that_swap_their_addresses_stay_known) {
     cr_expect(has(fixture_command(&fixture, "GET-MASTER-ADDR-BY-NAME m"), "7001"));
     const char *sent = fixture_sent(&fixture);
     cr_expect(has(sent, "7000 SLAVEOF 127.0.0.1 7001\n") && !has(sent, "7001 SLAVEOF 127"));
+    fixture_end(&fixture);
+}
+
+/* Peer a has swapped its address with this sentinel, and b with c. All old addresses still answer. */
+Test(sentinel_members, sentinels_that_swap_their_addresses_are_found_again) {
+#define PEER(letter) "000000000000000000000000000000000000000" letter
+    static const char *const hellos[] = {"127.0.0.1,7010," PEER("a") ",0,m,127.0.0.1,7000,0",
+                                         "127.0.0.1,7012," PEER("b") ",0,m,127.0.0.1,7000,0",
+                                         "127.0.0.1,7011," PEER("c") ",0,m,127.0.0.1,7000,0"};
+    struct fixture fixture;
+    start(&fixture, "sentinel known-sentinel m 127.0.0.1 26379 " PEER(
+                        "a") "\n"
+                             "sentinel known-sentinel m 127.0.0.1 7011 " PEER(
+                                 "b") "\n"
+                                      "sentinel known-sentinel m 127.0.0.1 7012 " PEER("c") "\n");
+    static const uint16_t ports[] = {7000, 7010, 7011, 7012, 26379};
+    for (size_t i = 0; i < ARRAY_COUNT(ports); i++)
+        fixture_say(&fixture, ports[i], LEADS("a", ""));
+    for (size_t i = 0; i < 2 * ARRAY_COUNT(hellos); i++) {
+        fixture_run(&fixture, 500);
+        fixture_step(&fixture, &(struct sentinel_input){.type = SENTINEL_INPUT_HELLO,
+                                                        .payload = bytes_of_text(hellos[i % 3])});
+    }
+    const char *file = fixture_file(&fixture);
+    cr_expect(has(file, "7010 " PEER("a")) && has(file, "7012 " PEER("b")) &&
+                  has(file, "7011 " PEER("c")),
+              "%s", file);
     fixture_end(&fixture);
 }
 

@@ -150,7 +150,8 @@ struct peer {
     uint64_t hello_ms;
     /* Its last hello message, if that named our primary with our config epoch; 0: it did not. */
     uint64_t agreed_ms;
-    struct address primary; /* These two are from its last hello message. */
+    struct address announced; /* These three are from its last hello message. */
+    struct address primary;
     uint64_t config_epoch;
     uint64_t asked_ms;
     uint64_t answered_ms; /* When it said last whether the primary is down; 0: forgotten. */

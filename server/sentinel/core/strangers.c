@@ -144,10 +144,13 @@ bool takes_orders(const struct instance *instance) {
            (node->membership == MEMBERSHIP_UNKNOWN && !node->info.is_loading);
 }
 
-static void note_stranger(struct instance *instance) {
-    struct sentinel *s = instance->shard->sentinel;
-    instance->node.stranger_ms = s->now_ms;
-    if (instance->kind == KIND_PRIMARY) return;
+/* A replica that uses a host name looks like a stranger until the primary has answered too. */
+static void report_stranger(struct instance *instance) {
+    const struct sentinel *s = instance->shard->sentinel;
+    if (instance->kind == KIND_PRIMARY || instance->node.is_withheld ||
+        age_ms(s, instance->node.stranger_ms) < s->periods_ms[PERIOD_PUBLISH])
+        return;
+    instance->node.is_withheld = true;
     event_with(
         instance, LOG_LEVEL_WARNING, "+reconf-withheld",
         "#it is another server than the member that was there; to add it, send it REPLICAOF");
@@ -166,7 +169,11 @@ bool check_identity(struct instance *instance) {
     const struct sentinel *s = shard->sentinel;
     bool was_stranger = is_stranger(instance);
     node->membership = find_membership(instance);
-    if (is_stranger(instance) && !was_stranger) note_stranger(instance);
+    if (is_stranger(instance) != was_stranger) {
+        node->stranger_ms = s->now_ms;
+        node->is_withheld = false;
+    }
+    if (is_stranger(instance)) report_stranger(instance);
     if (node->membership == MEMBERSHIP_OURS && !node->info.is_loading) remember_member(instance);
     // An outdated sentinel may name an address that was given away long ago.
     if (instance->kind == KIND_PRIMARY && shard->failover.state < FAILOVER_RECONF &&
