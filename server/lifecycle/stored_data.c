@@ -253,6 +253,9 @@ static bool load_files(struct command_modules *modules) {
                                      : "they take the place of the replicas' data");
     else if (data.is_restored)
         log_notice("The data files were put in place: they win over the data of any replica.");
+    else if (data.may_be_backup && data.will_follow && facts.origins.dump != STARTUP_ORIGIN_UNKNOWN)
+        log_warning("The data files were put in place, but this server is a replica, so its "
+                    "primary's data replaces them. To restore them, put them on the primary.");
     WITH_WORLD_STOPPED (modules->dispatcher, NULL) {
         if (facts.is_cluster) cluster_take_loaded(modules->cluster, &data);
         replication_take_loaded(modules->replication, &data, &dump_history);
