@@ -70,7 +70,7 @@ def test_no_repair_serves_strays_in_place_of_newer_values(lab):
 
 @pytest.mark.parametrize('first', ['MIGRATE', 'GET', 'SETSLOT', 'MIGRATESLOTS'])
 def test_strays_go_to_lost_and_found_when_their_slot_returns(lab, first):
-    cluster = lab.cluster(3, 0)
+    cluster = lab.cluster(3, 0, {'save': '3600 1'})
     holder, owner = cluster.owner_of(0), cluster.owner_of(16383)
     move_some_keys(holder, owner)
     owner.call('CLUSTER', 'SETSLOT', 0, 'NODE', owner.id)
