@@ -70,7 +70,7 @@ def down(trial, rng, node, way, has_holes=False):
         if way == 'power':
             node.machine.restore_power()
         node.boot()
-        if node.restored_by:
+        if node.is_restored:
             node.watch_restore()
     node.lock.release()
 

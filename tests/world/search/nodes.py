@@ -28,7 +28,6 @@ FIELDS = re.compile(rb'^(role|master_host|master_link_status|master_replid|maste
 LAST_WORDS = re.compile(r'assert|panic|signal', re.I)
 CRASH_LINES = 50
 REFUSAL = 'The server does not start'  # In the log line of a server that cannot tell which files the operator means.
-NOT_LOADED = 'may have been put in place, but is not loaded'  # Only `cp -p` onto the same dump may cause a mere warning.
 START_S = 5  # A start that is refused ends within this time.
 
 # `primary` is the node that it follows, or None.
@@ -60,7 +59,7 @@ class Node(harness.Node):
         self.booted_at = self.moved_at = -math.inf  # Its last start, and its last change of address.
         self.has_aof = False  # Whether the append-only file is on and has its first base.
         self.saved_at = -math.inf  # dump.rdb has the writes before this time.
-        self.restored_by = None  # The command that has put a dump in place for the next start.
+        self.is_restored = False  # A dump was put in place for the next start.
 
     def __repr__(self):
         return self.name
@@ -166,14 +165,10 @@ class Node(harness.Node):
 
     def follow_remedy(self, message):
         """Takes the way out that the operator means. False if the log line `message` has no cause, or does not name that way."""
-        loads_aof, is_same_file = self.configured('appendonly') == 'yes', self.restored_by == 'cp -p'
-        if is_same_file and (NOT_LOADED in message or 'touch dump.rdb' in message):
-            if NOT_LOADED in message:
-                self.remove_aof()
-            os.utime(self.dump_path)
-        elif self.restored_by and loads_aof and "move 'appendonlydir' away" in message:
+        loads_aof = self.configured('appendonly') == 'yes'
+        if self.is_restored and loads_aof and "move 'appendonlydir' away" in message:
             self.remove_aof()
-        elif not (self.restored_by or loads_aof) and 'appendonly yes' in message and 'switch_aof' in self.trial.plan.labels():
+        elif not (self.is_restored or loads_aof) and 'appendonly yes' in message and 'switch_aof' in self.trial.plan.labels():
             with open(self.conf_path, 'a') as conf:
                 conf.write('\nappendonly yes\n')
         else:
@@ -183,18 +178,11 @@ class Node(harness.Node):
         return True
 
     def watch_restore(self):
-        """The operator watches the start after a restore, and acts at once. Each of two objections may need a remedy."""
-        for _ in range(2):
-            with contextlib.suppress(AssertionError):
-                harness.wait_for(lambda: not self.is_running() or self.info('persistence')['loading'] == '0', '', START_S)
-            if not self.is_running():
-                self.check_exit(is_expected=False)
-            elif NOT_LOADED in self.log_text().rpartition(f'pid={self.process.pid},')[2]:
-                self.kill()
-                if not self.follow_remedy(NOT_LOADED):
-                    raise Violation('a copied dump is not loaded', self.log_tail(8))
-            else:
-                return
+        """The operator watches the start after a restore, and follows a remedy at once."""
+        with contextlib.suppress(AssertionError):
+            harness.wait_for(lambda: not self.is_running() or self.info('persistence')['loading'] == '0', '', START_S)
+        if not self.is_running():
+            self.check_exit(is_expected=False)
             self.boot()
 
     def check_exit(self, is_expected):

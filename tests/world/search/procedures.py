@@ -95,7 +95,8 @@ def restore_dump(trial, rng, scope, way, command, is_latest, is_early, aof):
     insist(primary, 'SAVE')
     backup = shutil.copy2(primary.dump_path, tempfile.mkdtemp())
     insist(primary, 'SET', key, 'mistaken')
-    if not is_latest:
+    # A simulated file has no change time of its own, so `cp -p` onto the same dump would leave no trace.
+    if not is_latest or command == 'cp -p':
         insist(primary, 'SAVE')
     primary.wait_replicated(*replicas, timeout=RECOVERY_S)
     if is_early := is_early and way != 'stop':
@@ -107,7 +108,7 @@ def restore_dump(trial, rng, scope, way, command, is_latest, is_early, aof):
         if not is_early:
             put_dump()
         events[primary].files_until = events[primary].synced_until = primary.saved_at = restoring.began
-        primary.has_aof, primary.restored_by = False, command
+        primary.has_aof, primary.is_restored = False, True
         if has_aof and aof == 'switch off':
             primary.start_arguments = [*usual_arguments, '--appendonly', 'no']
         elif aof == 'remove':
@@ -115,7 +116,7 @@ def restore_dump(trial, rng, scope, way, command, is_latest, is_early, aof):
         primary.sync_disk()
         restoring.ended = time.monotonic()
     wait_until(lambda: primary.info('persistence')['loading'] == '0', RECOVERY_S)
-    primary.start_arguments, primary.restored_by = usual_arguments, None
+    primary.start_arguments, primary.is_restored = usual_arguments, False
     if has_aof and aof == 'switch off':
         with trial.events.during(Effect.FILES, [primary]):
             insist(primary, 'CONFIG', 'SET', 'appendonly', 'yes')
