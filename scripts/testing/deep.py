@@ -390,9 +390,9 @@ def peers(stage: Stage) -> None:
         stage.check(sys.executable, 'tests/peers/replies.py', '--seed', '1', '--commands', NEWEST_COMMANDS,
                     os.environ['REDIS88_SERVER'], DUNLIN_BUILD=PLAIN.folder)
         stage.check(sys.executable, 'tests/peers/going_back.py', os.environ['VALKEY_SERVER'], DUNLIN_BUILD=PLAIN.folder)
-        for kind in ([], ['--groups']):
-            stage.check(sys.executable, 'tests/peers/operations/run.py', os.environ['VALKEY_SERVER'], *kind,
-                        DUNLIN_BUILD=PLAIN.folder)
+        operations = sys.executable, 'tests/peers/operations/run.py', os.environ['VALKEY_SERVER']
+        stage.check(*operations, DUNLIN_BUILD=PLAIN.folder)
+        stage.check(*operations, '--groups', DUNLIN_BUILD=PLAIN.folder)
         stage.pytest(PLAIN, [*system_files(['rebalance']), '-k', 'test_servers_that_hand_slots_over_by_themselves_do_so'])
 
 
