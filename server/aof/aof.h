@@ -85,6 +85,9 @@ struct startup_log aof_read_facts(struct aof *aof, enum startup_origin origin);
 
 /* The append-only file that the working folder has now, which need not be the open one. */
 struct log_identity aof_identify(const struct aof *aof);
+/* Whether dunlin-check-aof has cut the files at a timestamp. That holds until aof_forget_cut. */
+bool aof_was_cut(const struct aof *aof);
+void aof_forget_cut(struct aof *aof);
 /* Tells other servers in the working folder that this one owns the append-only file. */
 void aof_claim(const struct aof *aof);
 bool aof_is_owned_by_other(const struct aof *aof);

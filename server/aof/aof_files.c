@@ -100,6 +100,18 @@ struct log_identity aof_identify(const struct aof *aof) {
     return identity;
 }
 
+bool aof_was_cut(const struct aof *aof) {
+    char path[PATH_MAX];
+    snprintf(path, sizeof(path), "%s/" AOF_CUT_MARKER, aof->options->folder);
+    return access(path, F_OK) == 0;
+}
+
+void aof_forget_cut(struct aof *aof) {
+    if (!aof_file_exists(aof, AOF_CUT_MARKER)) return;
+    disk_clean_up(aof->folder.fd, AOF_CUT_MARKER);
+    aof_names_sync(aof);
+}
+
 void aof_parent_sync(int folder) {
     int parent = openat(folder, "..", O_RDONLY | O_DIRECTORY | O_CLOEXEC);
     if (parent < 0 || !disk_sync_folder(parent))

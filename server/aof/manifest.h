@@ -24,6 +24,10 @@
 #include "server/base/compiler.h"
 #include "server/base/status.h"
 
+/* An empty file beside the manifest. It tells the next start that an operator has cut the log, which a
+ * power cut may do too. */
+#define AOF_CUT_MARKER "cut-to-timestamp"
+
 /* Longest line of a manifest, including its newline. */
 #define AOF_MANIFEST_LINE_MAX_BYTES 1024u
 

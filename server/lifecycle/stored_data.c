@@ -76,6 +76,7 @@ static struct startup_facts gather_facts(const struct command_modules *modules) 
         .is_log_shared = aof_is_owned_by_other(modules->aof),
         .origins = origin_record_read(modules->snapshotter, &log),
     };
+    if (aof_was_cut(modules->aof)) facts.origins.log = STARTUP_ORIGIN_OTHER;
     facts.log = aof_read_facts(modules->aof, facts.origins.log);
     if (!facts.is_cluster) return facts;
     const struct stop_record_paths paths = record_paths(settings);
@@ -84,37 +85,40 @@ static struct startup_facts gather_facts(const struct command_modules *modules) 
     return facts;
 }
 
-static void log_refusal(const struct module_settings *settings, enum startup_refusal refusal) {
+static void describe_refusal(const struct module_settings *settings, enum startup_refusal refusal,
+                             struct start_error *error) {
     const char *dump = settings->snapshot->file_name;
     const char *log = settings->aof->folder;
     const char *dir = settings->lifecycle->directory;
     switch (refusal) {
     case STARTUP_SHARED_DUMP:
     case STARTUP_SHARED_LOG:
-        log_warning(
-            "The server does not start: another running server owns '%s' in '%s'. Stop that "
-            "server, or give this one its own 'dir' or '%s'.",
-            refusal == STARTUP_SHARED_DUMP ? dump : log, dir,
-            refusal == STARTUP_SHARED_DUMP ? "dbfilename" : "appenddirname");
+        snprintf(error->text, sizeof(error->text),
+                 "The server does not start: another running server owns '%s' in '%s'. Stop that "
+                 "server, or give this one its own 'dir' or '%s'.",
+                 refusal == STARTUP_SHARED_DUMP ? dump : log, dir,
+                 refusal == STARTUP_SHARED_DUMP ? "dbfilename" : "appenddirname");
         return;
     case STARTUP_UNUSED_DUMP:
-        log_warning(
-            "The server does not start: '%s' in '%s' was put in place, but 'appendonly yes' "
-            "loads '%s'. To restore the dump, move '%s' away or start with 'appendonly no'. "
-            "To keep the present data, move '%s' away.",
-            dump, dir, log, log, dump);
+        snprintf(error->text, sizeof(error->text),
+                 "The server does not start: '%s' in '%s' was put in place, but 'appendonly yes' "
+                 "loads '%s'. To restore the dump, move '%s' away or start with 'appendonly no'. "
+                 "To keep the present data, move '%s' away.",
+                 dump, dir, log, log, dump);
         return;
     case STARTUP_UNUSED_LOG:
-        log_warning("The server does not start: 'appendonly no' loads '%s', but '%s' in '%s' may "
-                    "have later writes. To keep them, start with 'appendonly yes'. To start from "
-                    "the dump, move '%s' away.",
-                    dump, log, dir, log);
+        snprintf(error->text, sizeof(error->text),
+                 "The server does not start: 'appendonly no' loads '%s', but '%s' in '%s' may "
+                 "have later writes. To keep them, start with 'appendonly yes'. To start from "
+                 "the dump, move '%s' away.",
+                 dump, log, dir, log);
         return;
     case STARTUP_TOUCHED_DUMP:
-        log_warning("The server does not start: '%s' in '%s' may have been replaced by a copy of "
-                    "itself, and replicas may have later writes. To restore the dump, run 'touch "
-                    "%s'. To let a replica take over, move '%s' away.",
-                    dump, dir, dump, dump);
+        snprintf(error->text, sizeof(error->text),
+                 "The server does not start: '%s' in '%s' may have been replaced by a copy of "
+                 "itself, and replicas may have later writes. To restore the dump, run 'touch "
+                 "%s'. To let a replica take over, move '%s' away.",
+                 dump, dir, dump, dump);
         return;
     case STARTUP_ACCEPTED:
         UNREACHABLE();
@@ -133,7 +137,8 @@ static void log_choice(const struct module_settings *settings, const struct star
         log_warning("The append-only file is loaded once more, but receives no writes. To keep it "
                     "on, set 'appendonly yes'. To start from '%s' instead, move '%s' away.",
                     dump, settings->aof->folder);
-    else if (!is_dump && (choice->is_dump_foreign || facts->origins.dump == STARTUP_ORIGIN_TOUCHED))
+    else if (!is_dump && facts->origins.dump != STARTUP_ORIGIN_OWN &&
+             (choice->is_dump_foreign || facts->origins.dump == STARTUP_ORIGIN_TOUCHED))
         log_warning("'%s' may have been put in place, but is not loaded. To restore it, stop the "
                     "server, move '%s' away, and copy the dump again.",
                     dump, settings->aof->folder);
@@ -227,11 +232,12 @@ static void note_start(struct command_modules *modules, const struct startup_fac
                                                     .offset = journal_offset(modules->journal)});
 }
 
-static bool load_files(struct command_modules *modules) {
+static bool load_files(struct command_modules *modules, struct start_error *error) {
+    snprintf(error->text, sizeof(error->text), "The data could not be loaded");
     struct startup_facts facts = gather_facts(modules);
     const struct startup_choice choice = startup_choose(&facts);
     if (choice.refusal != STARTUP_ACCEPTED) {
-        log_refusal(&modules->settings, choice.refusal);
+        describe_refusal(&modules->settings, choice.refusal, error);
         return false;
     }
     guard_dump(modules, choice.is_dump_foreign);
@@ -261,17 +267,12 @@ static bool load_files(struct command_modules *modules) {
         replication_take_loaded(modules->replication, &data, &dump_history);
     }
     note_start(modules, &facts, data.is_restored);
+    if (facts.log.files == STARTUP_LOG_PRESENT) aof_forget_cut(modules->aof);
     enum outcome outcome = carry_out(modules, &data);
     // Its files now have a position ahead of the replicas, which later starts compare.
     if (data.kind == BUS_LOADED_RESTORED && outcome == OUTCOME_DONE)
         note_start(modules, &facts, false);
     return outcome != OUTCOME_FAILED;
-}
-
-static bool load(struct command_modules *modules, struct start_error *error) {
-    if (load_files(modules)) return true;
-    snprintf(error->text, sizeof(error->text), "The data could not be loaded");
-    return false;
 }
 
 static bool start(struct command_modules *modules, struct start_error *error) {
@@ -290,16 +291,22 @@ static bool start(struct command_modules *modules, struct start_error *error) {
 
 /* -- life -- */
 
-/* A cache owns a dump only once it has written one. */
+/* A cache owns a dump only once it has written one. Neither a cache nor a replica takes one over from
+ * another server, which could then not restart. */
 static void claim_files(const struct command_modules *modules) {
     const char *dump = modules->settings.snapshot->file_name;
     bool is_aof_on = modules->settings.aof->is_on;
     file_claims_reset(modules->snapshotter);
     if (is_aof_on) aof_claim(modules->aof);
-    if (is_aof_on || snapshot_wants_save(modules->snapshotter))
-        file_claims_add(modules->snapshotter, dump);
-    if (is_dump_shared(modules))
-        log_warning("WARNING: Another running server also uses '%s' in '%s'. They will overwrite "
+    bool is_cache = !is_aof_on && !snapshot_wants_save(modules->snapshotter);
+    bool is_replica = modules->settings.replication->target.host[0] != '\0';
+    bool is_shared = is_dump_shared(modules);
+    file_claims_set_dump_use(modules->snapshotter, is_cache                  ? DUMP_USE_OPTIONAL
+                                                   : is_replica && is_shared ? DUMP_USE_SHARED
+                                                                             : DUMP_USE_OWNED);
+    if (!is_cache) file_claims_add_dump(modules->snapshotter, dump);
+    if (is_shared)
+        log_warning("WARNING: Another running server also uses '%s' in '%s'. They may overwrite "
                     "each other's data. Give each server its own 'dir'.",
                     dump, modules->settings.lifecycle->directory);
 }
@@ -367,7 +374,7 @@ static void destroy(struct command_modules *modules) {
 const struct module stored_data_module = {
     .name = "stored data",
     .create = create,
-    .load = load,
+    .load = load_files,
     .start = start,
     .stop = stop,
     .destroy = destroy,

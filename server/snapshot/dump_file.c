@@ -15,6 +15,7 @@
 #include "server/base/temp_file.h"
 #include "server/index/schema/definitions_rdb.h"
 #include "server/snapshot/dump_origin.h"
+#include "server/snapshot/file_claims.h"
 #include "server/snapshot/snapshot_internal.h"
 
 enum { SYNC_EVERY_BYTES = 4 << 20 }; /* With rdb-save-incremental-fsync. */
@@ -39,10 +40,17 @@ static bool is_for_replicas(const struct dump_file *file) {
 }
 
 static struct dump_file *dump_file_open(struct snapshotter *snapshotter) {
+    const char *name = snapshotter->options.options->file_name;
+    if (!file_claims_may_write_dump(snapshotter, name)) {
+        log_warning("Can't save '%s': another running server owns it. Give this server its own "
+                    "'dir' or 'dbfilename'.",
+                    name);
+        return NULL;
+    }
     struct dump_file *file = mem_alloc_zero(sizeof(*file));
     file->snapshotter = snapshotter;
     file->number = ++snapshotter->last_save_number;
-    snprintf(file->name, sizeof(file->name), "%s", snapshotter->options.options->file_name);
+    snprintf(file->name, sizeof(file->name), "%s", name);
     file->folder = open(".", O_RDONLY | O_DIRECTORY | O_CLOEXEC);
     file->fd = file->folder < 0 ? -1 : temp_file_create(file->folder, file->temporary);
     if (file->fd >= 0) return file;

@@ -112,7 +112,7 @@ bool snapshot_replace_dump(struct snapshotter *snapshotter, int folder, const ch
     if (old != 0 && (old != atomic_load(&origin->digest) ||
                      origin_record_judge_dump(folder, name) == STARTUP_ORIGIN_COPY))
         origin->keep(origin->state, folder, name);
-    file_claims_add(snapshotter, name);
+    file_claims_add_dump(snapshotter, name);
     if (!origin_record_rename_dump(snapshotter, folder, temporary, name)) return false;
     atomic_store(&origin->digest, fresh);
     note_identity(origin, folder, name);

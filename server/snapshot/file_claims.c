@@ -34,3 +34,16 @@ bool file_claims_is_foreign(const struct snapshotter *snapshotter, const char *n
     return fcntl(atomic_load(&snapshotter->claims), F_OFD_GETLK, &lock) == 0 &&
            lock.l_type != F_UNLCK;
 }
+
+void file_claims_set_dump_use(struct snapshotter *snapshotter, enum dump_use use) {
+    atomic_store(&snapshotter->dump_use, use);
+}
+
+void file_claims_add_dump(const struct snapshotter *snapshotter, const char *name) {
+    if (atomic_load(&snapshotter->dump_use) != DUMP_USE_SHARED) file_claims_add(snapshotter, name);
+}
+
+bool file_claims_may_write_dump(const struct snapshotter *snapshotter, const char *name) {
+    return atomic_load(&snapshotter->dump_use) != DUMP_USE_OPTIONAL ||
+           !file_claims_is_foreign(snapshotter, name);
+}

@@ -18,3 +18,13 @@ void file_claims_add(const struct snapshotter *snapshotter, const char *name);
 
 /* Whether another process has claimed the name. */
 bool file_claims_is_foreign(const struct snapshotter *snapshotter, const char *name);
+
+enum dump_use {
+    DUMP_USE_OWNED,
+    DUMP_USE_SHARED,   /* A replica writes the dump of another server, but never claims it. */
+    DUMP_USE_OPTIONAL, /* A server without persistence writes no dump that another one has claimed. */
+};
+
+void file_claims_set_dump_use(struct snapshotter *snapshotter, enum dump_use use);
+void file_claims_add_dump(const struct snapshotter *snapshotter, const char *name);
+bool file_claims_may_write_dump(const struct snapshotter *snapshotter, const char *name);

@@ -18,15 +18,14 @@
 /* A dump as the server has left it. All zero: there was none. */
 struct dump_state {
     uint64_t digest;
-    uint64_t file;       /* Of the inode number and the modification time. */
+    uint64_t file;       /* Of the inode and the modification time. */
     uint64_t attributes; /* Of the mode, the owner and the number of links. */
     uint64_t change;     /* Of the time of the last change of the inode; 0: not known yet. */
 };
 
 enum sharing { SHARING_NONE, SHARING_RESTORED, SHARING_REPLICATED };
 
-/* The file is these numbers, each little-endian. It is overwritten in place, within one sector, which
- * also works on a full disk. */
+/* The file is these numbers, each little-endian. It fits into one sector. */
 struct origin_record {
     uint64_t self; /* origin_inode_id of the record. */
     struct dump_state dump;
@@ -56,13 +55,18 @@ static uint64_t hash_of(uint64_t first, uint64_t second, uint64_t third, uint64_
     return crc64(VERSION, bytes_of(numbers, sizeof(numbers))) | 1;
 }
 
+/* An inode number can be reused at once. Not every file system records the time of creation. */
+static uint64_t inode_id_at(int folder, const char *name, const struct stat *about) {
+    struct statx more;
+    if (statx(folder, name, AT_EMPTY_PATH, STATX_BTIME, &more) != 0 ||
+        (more.stx_mask & STATX_BTIME) == 0)
+        more.stx_btime = (struct statx_timestamp){0};
+    return hash_of(about->st_ino, (uint64_t)more.stx_btime.tv_sec, more.stx_btime.tv_nsec, 0);
+}
+
 uint64_t origin_inode_id(int file) {
     struct stat about;
-    struct statx more;
-    if (fstat(file, &about) != 0) return 0;
-    if (statx(file, "", AT_EMPTY_PATH, STATX_BTIME, &more) != 0 || !(more.stx_mask & STATX_BTIME))
-        more.stx_btime = (struct statx_timestamp){0};
-    return hash_of(about.st_ino, (uint64_t)more.stx_btime.tv_sec, more.stx_btime.tv_nsec, 0);
+    return fstat(file, &about) == 0 ? inode_id_at(file, "", &about) : 0;
 }
 
 static uint64_t hash_of_time(uint64_t inode, struct timespec time) {
@@ -74,7 +78,7 @@ static struct dump_state read_dump(int folder, const char *name) {
     if (fstatat(folder, name, &about, 0) != 0) return (struct dump_state){0};
     return (struct dump_state){
         .digest = dump_identify(folder, name).digest,
-        .file = hash_of_time(about.st_ino, about.st_mtim),
+        .file = hash_of_time(inode_id_at(folder, name, &about), about.st_mtim),
         .attributes = hash_of(about.st_mode, about.st_uid, about.st_gid, about.st_nlink),
         .change = hash_of_time(0, about.st_ctim),
     };
@@ -119,30 +123,51 @@ void origin_record_remove(int folder, const char *dump_name) {
     if (faccessat(folder, name, F_OK, 0) == 0) disk_clean_up(folder, name);
 }
 
-static void write_record(const struct snapshotter *snapshotter, int folder, const char *dump_name,
-                         struct origin_record *record, bool syncs) {
-    char name[PATH_MAX];
-    name_record(dump_name, name);
-    int file = disk_open(folder, name, O_WRONLY | O_CREAT);
-    uint64_t self = origin_inode_id(file);
-    bool is_new = record->self != self;
-    record->self = self;
+static bool write_fields(const struct snapshotter *snapshotter, int file,
+                         struct origin_record *record) {
+    record->self = origin_inode_id(file);
     if (atomic_load(&snapshotter->has_replicated)) record->sharing = SHARING_REPLICATED;
     uint64_t fields[FIELD_COUNT];
     memcpy(fields, record, sizeof(fields));
     for (size_t i = 0; i < FIELD_COUNT; i++)
         fields[i] = htole64(fields[i]);
     fields[FIELD_COUNT - 1] = checksum_of(fields);
-    bool is_written = file >= 0 && disk_write(file, bytes_of(fields, sizeof(fields)), NULL) &&
-                      (!syncs || disk_sync(file)) &&
-                      (!syncs || !is_new ||
-                       (folder == AT_FDCWD ? disk_sync_folder_of(name) : disk_sync_folder(folder)));
+    return file >= 0 && disk_write(file, bytes_of(fields, sizeof(fields)), NULL);
+}
+
+/* Overwrites the record in place, which also works on a full disk. */
+static void write_record(const struct snapshotter *snapshotter, int folder, const char *dump_name,
+                         struct origin_record *record, bool syncs) {
+    char name[PATH_MAX];
+    name_record(dump_name, name);
+    bool is_new = faccessat(folder, name, F_OK, 0) != 0;
+    int file = disk_open(folder, name, O_WRONLY | O_CREAT);
+    bool is_written = write_fields(snapshotter, file, record) && (!syncs || disk_sync(file));
+    if (is_written && is_new)
+        is_written = folder == AT_FDCWD ? disk_sync_folder_of(name) : disk_sync_folder(folder);
     if (!is_written) {
         log_notice("Can't write '%s': %s. The next start may not recognize restored files.", name,
                    strerror(errno));
         origin_record_remove(folder, dump_name);
     }
     if (file >= 0) close(file);
+}
+
+/* Gives the record a new inode if possible. An earlier backup of the directory that is copied over it
+ * then counts as a copy, although all other files may keep their inodes and times. */
+static void replace_record(const struct snapshotter *snapshotter, struct origin_record *record) {
+    char name[PATH_MAX];
+    char temporary[PATH_MAX + sizeof(".tmp")];
+    name_record(snapshotter->dump_name, name);
+    snprintf(temporary, sizeof(temporary), "%s.tmp", name);
+    int file = disk_open(AT_FDCWD, temporary, O_WRONLY | O_CREAT);
+    bool is_replaced = write_fields(snapshotter, file, record) && disk_sync(file) &&
+                       disk_rename(AT_FDCWD, temporary, AT_FDCWD, name) &&
+                       disk_sync_folder_of(name);
+    if (file >= 0) close(file);
+    if (file >= 0 && !is_replaced) disk_clean_up(AT_FDCWD, temporary);
+    // After the rename, this write makes the record's two times equal again.
+    write_record(snapshotter, AT_FDCWD, snapshotter->dump_name, record, !is_replaced);
 }
 
 /* -- the comparison -- */
@@ -180,9 +205,9 @@ static enum startup_origin judge_log(enum record_state state, const struct log_i
                                      const struct log_identity *found) {
     if (state == RECORD_MISSING || known->name != found->name) return STARTUP_ORIGIN_UNKNOWN;
     if (known->digest != 0 && known->digest != found->digest) return STARTUP_ORIGIN_OTHER;
+    if (state == RECORD_COPIED) return STARTUP_ORIGIN_MOVED;
     if (known->folder == found->folder) return STARTUP_ORIGIN_OWN;
-    return state == RECORD_COPIED || known->digest != 0 ? STARTUP_ORIGIN_MOVED
-                                                        : STARTUP_ORIGIN_OTHER;
+    return known->digest != 0 ? STARTUP_ORIGIN_MOVED : STARTUP_ORIGIN_OTHER;
 }
 
 enum startup_origin origin_record_judge_dump(int folder, const char *name) {
@@ -248,7 +273,6 @@ void origin_record_note_start(struct snapshotter *snapshotter, const struct orig
     pthread_mutex_lock(&snapshotter->name_lock);
     read_record(AT_FDCWD, name, &old);
     struct origin_record record = {
-        .self = old.self,
         .dump = read_dump(AT_FDCWD, name),
         .log = {.name = start->log.name, .folder = start->log.folder},
         .is_log_configured = start->is_log_configured,
@@ -257,7 +281,7 @@ void origin_record_note_start(struct snapshotter *snapshotter, const struct orig
                                                        : SHARING_NONE,
         .offset = start->offset,
     };
-    write_record(snapshotter, AT_FDCWD, name, &record, true);
+    replace_record(snapshotter, &record);
     pthread_mutex_unlock(&snapshotter->name_lock);
 }
 
@@ -299,7 +323,7 @@ static void advance_dump_time(const struct snapshotter *snapshotter, const char 
     const struct timespec times[] = {{.tv_nsec = UTIME_OMIT},
                                      {about.st_mtim.tv_sec + 1, about.st_mtim.tv_nsec}};
     record->previous = record->dump;
-    record->dump.file = hash_of_time(about.st_ino, times[1]);
+    record->dump.file = hash_of_time(inode_id_at(AT_FDCWD, name, &about), times[1]);
     record->dump.change = 0;
     write_record(snapshotter, AT_FDCWD, name, record, true);
     if (utimensat(AT_FDCWD, name, times, 0) == 0 && disk_sync_name(AT_FDCWD, name))
@@ -316,6 +340,6 @@ void origin_record_note_stop(struct snapshotter *snapshotter, const struct log_i
     if (origin == STARTUP_ORIGIN_OWN && !has_saved) advance_dump_time(snapshotter, name, &record);
     record.log = *log;
     record.is_dump_current = has_saved;
-    if (origin != STARTUP_ORIGIN_UNKNOWN) write_record(snapshotter, AT_FDCWD, name, &record, true);
+    if (origin != STARTUP_ORIGIN_UNKNOWN) replace_record(snapshotter, &record);
     pthread_mutex_unlock(&snapshotter->name_lock);
 }

@@ -154,6 +154,7 @@ struct snapshotter {
     char dump_name[512];                /* dbfilename, for origin_record.c; under that lock. */
     _Atomic bool has_replicated;        /* See origin_record_note_replica. */
     _Atomic int claims;                 /* The folder of file_claims.h; -1: none. */
+    _Atomic int dump_use;               /* enum dump_use */
     _Atomic uint64_t named_save_number; /* Number of the save that has written the dump file. */
 
     _Atomic bool is_loading;

@@ -33,7 +33,7 @@ static void write_replica(const struct data_node *node, uint64_t now_ms, struct 
 static void write_primary(const struct data_node *nodes, uint32_t count, uint32_t self,
                           uint64_t now_ms, struct buffer *out) {
     buffer_append_text(out, "role:master\r\n");
-    if (nodes[self].is_restored) buffer_append_text(out, "restored_data:1\r\n");
+    buffer_append_format(out, "restored_data:%d\r\n", nodes[self].is_restored);
     if (nodes[self].needs_replicas) buffer_append_text(out, "min_slaves_good_slaves:1\r\n");
     uint32_t listed = 0;
     for (uint32_t i = 0; i < count; i++)

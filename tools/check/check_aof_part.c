@@ -196,6 +196,12 @@ static enum aof_part_result fix_part(struct check_aof *check, const struct aof_p
     return AOF_PART_CUT;
 }
 
+static bool mark_cut(const struct aof_part *part) {
+    return part->role != AOF_ROLE_INCREMENT ||
+           faccessat(part->folder, AOF_CUT_MARKER, F_OK, 0) == 0 ||
+           create_empty(part, AOF_CUT_MARKER);
+}
+
 static enum aof_part_result cut_part_at_time(struct check_aof *check, const struct aof_part *part,
                                              int file, const struct aof_scan *scan) {
     uint64_t offset = scan->cut_offset;
@@ -214,7 +220,7 @@ static enum aof_part_result cut_part_at_time(struct check_aof *check, const stru
                 part->path, limit, offset);
         return AOF_PART_FAILED;
     }
-    if (!cut_file(file, offset)) {
+    if (!cut_file(file, offset) || !mark_cut(part)) {
         fprintf(check->out, "Failed to truncate AOF %s to timestamp %" PRId64 "\n", part->name,
                 limit);
         return AOF_PART_FAILED;

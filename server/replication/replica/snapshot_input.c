@@ -14,6 +14,7 @@
 #include "server/replication/lost_found/lost_found_internal.h"
 #include "server/replication/primary/primary_internal.h"
 #include "server/replication/replica/replica_internal.h"
+#include "server/snapshot/file_claims.h"
 
 enum {
     QUEUE_BYTES_MAX = 8 << 20,   /* Beyond it the link is not read until the loader catches up. */
@@ -101,6 +102,10 @@ static void on_loaded(void *arg) {
 static void start_loader(struct replication *replication) {
     struct primary_link *primary = &replication->primary;
     int mode = replication->options->diskless_load;
+    if (mode != DISKLESS_LOAD_SWAP &&
+        !file_claims_may_write_dump(replication->modules->snapshotter,
+                                    replication->modules->settings.snapshot->file_name))
+        mode = DISKLESS_LOAD_FLUSH;
     struct loader *loader = mem_alloc_zero(sizeof(*loader));
     loader->replication = replication;
     loader->generation = primary->generation;

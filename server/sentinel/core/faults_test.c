@@ -165,10 +165,13 @@ Test(sentinel_faults, a_sentinel_that_has_not_seen_the_restart_compares_the_data
         {LEADS("a", "0", DUNLIN STARTED("9") "restored_data:1\r\n" KEYS("9")),
          FOLLOWS("b", "7000", "down", "90", CUT("5") HISTORY("11") KEYS("100")), false},
         /* The dump has as many keys, but older values. */
-        {LEADS("a", "50", STARTED("100") PARENT("11", "51") KEYS("100")),
+        {LEADS("a", "50", DUNLIN STARTED("100") PARENT("11", "51") KEYS("100")),
          FOLLOWS("b", "7000", "down", "90", CUT("5") HISTORY("11") KEYS("100")), true},
-        /* Only pings and hello messages have followed the dump. */
+        /* Redis would not report that an operator has restored that dump. */
         {LEADS("a", "50", STARTED("100") PARENT("11", "51") KEYS("100")),
+         FOLLOWS("b", "7000", "down", "90", CUT("5") HISTORY("11") KEYS("100")), false},
+        /* Only pings and hello messages have followed the dump. */
+        {LEADS("a", "50", DUNLIN STARTED("100") PARENT("11", "51") KEYS("100")),
          FOLLOWS("b", "7000", "down", "90",
                  CUT("5") HISTORY("11") "repl_last_write_offset:50\r\n" KEYS("100")),
          false},
@@ -176,7 +179,7 @@ Test(sentinel_faults, a_sentinel_that_has_not_seen_the_restart_compares_the_data
         {LEADS("a", "99", STARTED("0") PARENT("11", "100")),
          FOLLOWS("b", "7000", "down", "90", CUT("5") HISTORY("11") KEYS("100")), false},
         /* Both have restarted from their append-only files. */
-        {LEADS("a", "0", STARTED("100") LOGGED("11", "50") KEYS("100")),
+        {LEADS("a", "0", DUNLIN STARTED("100") LOGGED("11", "50") KEYS("100")),
          FOLLOWS("b", "7000", "down", "0", STARTED("100") LOGGED("11", "90") KEYS("100")), true},
         /* The dump is from before the first synchronisation. */
         {LEADS("a", "0", DUNLIN STARTED("90") KEYS("90")),
@@ -205,7 +208,8 @@ Test(sentinel_faults, a_sentinel_that_has_not_seen_the_restart_compares_the_data
 Test(sentinel_faults, the_writes_since_a_restart_are_weighed_against_the_lost_ones) {
 #define REWRITTEN(count)                                                                           \
     LEADS("c", "60",                                                                               \
-          STARTED("100") PARENT("11", "51") KEYS("100") "changes_since_start:" count "\r\n")
+          DUNLIN STARTED("100") PARENT("11", "51") KEYS("100") "changes_since_start:" count        \
+                                                               "\r\n")
     static const char *const primaries[] = {REWRITTEN("499"), REWRITTEN("500"),
                                             LEADS("c", "0", STARTED("0") KEYS("500")),
                                             LEADS("c", "0", STARTED("0") KEYS("501"))};
@@ -218,6 +222,24 @@ Test(sentinel_faults, the_writes_since_a_restart_are_weighed_against_the_lost_on
         restart_primary(&fixture, primaries[i],
                         FOLLOWS("b", "7000", "down", "95", CUT("1") HISTORY("11") KEYS("100")));
         cr_expect_eq(has(fixture_sent(&fixture), "7001 SLAVEOF NO ONE"), i % 2 == 0, "%zu", i);
+        fixture_end(&fixture);
+    }
+}
+
+Test(sentinel_faults, the_files_of_a_primary_that_restarts_as_a_newer_release_are_no_restore) {
+    static const char *const before[] = {
+        LEADS("a", "90", DUNLIN LISTS("0") HISTORY("11") KEYS("100")),
+        LEADS("a", "90", DUNLIN LISTS("0") HISTORY("11") KEYS("100") "restored_data:0\r\n")};
+    for (size_t i = 0; i < ARRAY_COUNT(before); i++) {
+        struct fixture fixture;
+        start(&fixture, ALONE, before[i],
+              FOLLOWS("b", "7000", "up", "90", HISTORY("11") KEYS("100")));
+        restart_primary(&fixture,
+                        LEADS("c", "50",
+                              DUNLIN STARTED("9") PARENT("11", "51")
+                                  KEYS("9") "restored_data:1\r\n"),
+                        FOLLOWS("b", "7000", "down", "95", CUT("1") HISTORY("11") KEYS("100")));
+        cr_expect_eq(has(fixture_sent(&fixture), "7001 SLAVEOF NO ONE"), i == 0, "%zu", i);
         fixture_end(&fixture);
     }
 }

@@ -33,6 +33,7 @@ void note_restart(struct instance *primary, const struct node_info *last) {
     struct restart *restart = &primary->node.restart;
     // After two restarts in a row, the process before both had the data.
     if (!primary->node.has_lost_data && !restart->is_loading) {
+        restart->is_upgrade = last->installation != 0 && !last->tells_restored;
         restart->last_keys = last->key_count;
         restart->last_offset = last->offset;
         restart->last_unsaved_changes = last->unsaved_changes;
@@ -224,12 +225,38 @@ static void log_no_rescue(const struct instance *replica) {
                shard->name, shown_host(replica), replica->address.port);
 }
 
+/* Redis and Valkey do not report a restore, so any keys that they have loaded may be one. After an upgrade,
+ * Dunlin reports one for its own files too. */
+static bool may_be_restored(const struct instance *primary) {
+    const struct node_info *info = &primary->node.info;
+    return (info->is_restored && !primary->node.restart.is_upgrade) ||
+           (info->installation == 0 && info->dump_count > 0 && !is_stranger(primary));
+}
+
+/* An earlier process has served the files that the primary has loaded, and another replica has followed
+ * that one. The later writes of this replica were given up then, as by a restore. */
+static bool is_superseded(const struct instance *replica) {
+    const struct shard *shard = replica->shard;
+    const struct node_history *primary = shard->primary->node.info.histories;
+    const struct node_history *loaded = &primary[HISTORY_PREVIOUS];
+    for (size_t i = 0; loaded->id[0] != 0 && i < shard->replicas.count; i++) {
+        const struct node_info *other = &shard->replicas.items[i]->node.info;
+        const char *id = other->histories[HISTORY_CURRENT].id;
+        const struct node_history *parent = &other->histories[HISTORY_PREVIOUS];
+        if (!other->is_primary && strcmp(parent->id, loaded->id) == 0 &&
+            parent->end == loaded->end && strcmp(id, primary[HISTORY_CURRENT].id) != 0 &&
+            strcmp(replicated_history(&replica->node.info)->id, loaded->id) == 0)
+            return true;
+    }
+    return false;
+}
+
 /* True if the replica is to take over. */
 static bool check_replica(struct instance *replica) {
     struct data_node *primary = &replica->shard->primary->node;
     enum comparison comparison = is_witness(replica) ? compare_histories(replica) : PRIMARY_HAS_ALL;
     bool has_keys = comparison >= SAME_HISTORY && has_missing_keys(replica, comparison);
-    if (!has_keys && comparison != PRIMARY_LACKS_WRITES) return false;
+    if ((!has_keys && comparison != PRIMARY_LACKS_WRITES) || is_superseded(replica)) return false;
     if (!is_worth_its_cost(replica)) {
         if (!primary->restart.has_logged_cost) log_no_rescue(replica);
         primary->restart.has_logged_cost = true;
@@ -260,7 +287,7 @@ void check_lost_data(struct shard *shard) {
     for (size_t i = 0; i < shard->replicas.count; i++) {
         struct instance *replica = shard->replicas.items[i];
         replica->node.can_rescue =
-            !node->info.is_restored && !lacks_quorum && check_replica(replica);
+            !may_be_restored(shard->primary) && !lacks_quorum && check_replica(replica);
         if (replica->node.can_rescue) rescuer = replica;
     }
     if (rescuer != NULL && !node->has_lost_data) log_loss(rescuer);

@@ -110,6 +110,7 @@ static void read_unsaved_changes(struct bytes value, struct node_info *out) {
 
 static void read_restored(struct bytes value, struct node_info *out) {
     out->is_restored = is_yes(value);
+    out->tells_restored = true;
 }
 
 static void read_config_file(struct bytes value, struct node_info *out) {

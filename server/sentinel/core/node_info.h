@@ -66,7 +66,8 @@ struct node_info {
     uint64_t changes;         /* Since its start; only Dunlin reports them. */
     uint64_t unsaved_changes; /* Since its start or its last dump. */
     bool is_restored;         /* A primary with files that an operator has put in place. */
-    bool has_replicated;      /* This process has received data from a primary. */
+    bool tells_restored;
+    bool has_replicated; /* This process has received data from a primary. */
     /* Checksums of two values that a restart does not change; 0: not reported. */
     uint64_t config_file;
     uint64_t installation; /* Only Dunlin reports it. */

@@ -83,6 +83,7 @@ struct restart {
     uint64_t serving_ms;  /* When it did; 0: there was no restart. */
     bool was_unobserved;  /* This sentinel has not known the process before. */
     bool was_found_late;  /* The process had been serving clients for some time by then. */
+    bool is_upgrade;      /* The process before was a Dunlin that kept no record of its files. */
     bool has_logged_cost; /* The log says that a rescue would cost too much. */
     uint64_t start_keys;
     uint64_t first_keys; /* In the INFO of serving_ms, with what clients had written by then. */

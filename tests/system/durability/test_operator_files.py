@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from harness import StartFailed, wait_for
+from harness import StartFailed, built, run, wait_for
 from resp import ReplyError
 
 SAVES = {'save': '3600 1', 'repl-diskless-sync-delay': 0}
@@ -148,6 +148,23 @@ def test_a_whole_directory_that_is_put_back_is_loaded_as_it_was(lab, how):
     assert start(node) == b'bad' and is_restored(node)
 
 
+@pytest.mark.parametrize('options', [SAVES, LOGGED, {**LOGGED, 'save': '""'}], ids=['dump', 'both', 'log'])
+@pytest.mark.parametrize('copy', [shutil.copy, shutil.copy2])
+@pytest.mark.parametrize('steps', ['backup stop', 'stop backup start stop', 'stop backup start kill'])
+def test_a_backup_of_the_directory_that_is_copied_over_it_is_a_restore(lab, options, copy, steps):
+    node = lab.node(options)
+    node.call('SET', 'price', 'good')
+    node.call('SAVE')
+    *steps, last = steps.split()
+    backup = node.folder + '.backup'
+    for step in steps:
+        shutil.copytree(node.folder, backup) if step == 'backup' else getattr(node, step)()
+    node.call('SET', 'price', 'bad')
+    getattr(node, last)()
+    shutil.copytree(backup, node.folder, copy_function=copy, dirs_exist_ok=True)
+    assert start(node) == b'good' and is_restored(node)
+
+
 def test_a_log_that_is_cut_after_a_clean_stop_is_a_restore(lab):
     node = lab.node({**LOGGED, 'save': '""', 'appendfsync': 'always'})
     node.call('SET', 'price', 'good')
@@ -157,6 +174,21 @@ def test_a_log_that_is_cut_after_a_clean_stop_is_a_restore(lab):
     node.stop()
     os.truncate(increment, length)
     assert start(node) == b'good' and is_restored(node)
+
+
+def test_a_log_that_is_cut_at_a_timestamp_after_a_crash_is_a_restore(lab):
+    node = lab.node({**LOGGED, 'aof-timestamp-enabled': 'yes'})
+    node.call('SET', 'price', 'good')
+    moment = node.call('TIME')[0].decode()
+    time.sleep(1.5)
+    node.call('SET', 'price', 'bad')
+    node.kill()
+    run(built('tools/check/dunlin-check-aof'), '--truncate-to-timestamp', moment, 'appendonlydir/appendonly.aof.manifest',
+        cwd=node.folder)
+    assert start(node) == b'good' and is_restored(node)
+    replicate(lab, node)
+    node.kill()
+    assert not is_restored(node.start())
 
 
 def test_a_restore_ends_when_a_replica_has_the_data(lab):
@@ -225,7 +257,8 @@ def test_a_cache_that_started_first_does_not_outdate_the_log_of_its_neighbour(la
     cache = lab.node({'dir': store.folder})
     store.start().call('SET', 'price', 'later')
     cache.call('SET', 'price', 'cached')
-    cache.call('SAVE')
+    with pytest.raises(ReplyError):
+        cache.call('SAVE')
     cache.stop()
     store.kill()
     assert start(store) == b'later'
@@ -239,12 +272,17 @@ def test_a_second_store_refuses_the_files_of_the_first(lab, options, name):
         lab.node({**options, 'dir': store.folder})
 
 
-def test_a_replica_in_the_directory_of_its_primary_synchronizes(lab):
+@pytest.mark.parametrize('save', ['3600 1', '""'])
+def test_a_replica_in_the_directory_of_its_primary_does_not_take_the_dump_over(lab, save):
     primary = lab.node(SAVES)
     make_mistake(primary)
-    replica = lab.node({**SAVES, 'dir': primary.folder, 'replicaof': f'127.0.0.1 {primary.port}'})
+    dump = dump_of(primary).read_bytes()
+    replica = lab.node({'save': save, 'dir': primary.folder, 'replicaof': f'127.0.0.1 {primary.port}'})
     wait_for(lambda: replica.call('GET', 'price') == b'bad', 'the replica has synchronized')
     assert 'is not loaded, because another running server owns it' in replica.log_text()
+    assert (dump_of(primary).read_bytes() == dump) == (save == '""')
+    primary.stop()
+    assert start(primary) == b'bad'
 
 
 # -- what a start cuts --

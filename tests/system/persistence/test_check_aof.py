@@ -84,7 +84,8 @@ def run(tool, folder, words, answer=b''):
         line = re.sub(r'(Expected \\r\\n, got: 00)..', r'\g<1>00', line)
         if line and not line.startswith(('[', '--- RDB', 'If you insist', 'To cut there')):
             lines.append(line)
-    files = {name: open(os.path.join(folder, name), 'rb').read() for name in sorted(os.listdir(folder))}
+    files = {name: open(os.path.join(folder, name), 'rb').read() for name in sorted(os.listdir(folder))
+             if name != 'cut-to-timestamp'}  # Only our tool leaves that marker.
     return (*without_trial_load(done.returncode, lines), files)
 
 

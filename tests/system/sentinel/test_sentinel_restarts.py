@@ -162,6 +162,43 @@ def test_a_restored_primary_wins_in_any_order_of_starts(lab, order):
     assert 'so that sentinels can promote' not in replica.log_text() and '+sdown master' not in sentinel.log_text()
 
 
+def test_a_restored_redis_primary_wins(lab):
+    primary, replica, (sentinel,) = start_watched(lab, {'save': '3600 1'}, binary=REDIS_SERVER)
+    dump = os.path.join(primary.folder, 'dump.rdb')
+    primary.call('SAVE')
+    shutil.copy(dump, dump + '.backup')
+    primary.fill(500, 'unwanted')
+    primary.wait_replicated(replica)
+    for each in sentinel, replica, primary:
+        each.stop()
+    shutil.copy(dump + '.backup', dump)
+    delay_synchronization(primary)
+    start(primary, replica, sentinel)
+    stays(lambda: '+sdown' not in heard(sentinel), 12, 'the primary counts as down')
+
+
+def test_a_replica_that_has_missed_a_restore_does_not_undo_it_after_a_crash(lab):
+    primary, replica, (sentinel,) = start_watched(lab, {'save': '3600 1'})
+    late = lab.node({**AT_ONCE, 'save': '3600 1', 'replicaof': '127.0.0.1 %d' % primary.port})
+    wait_for(lambda: sentinel.info('sentinel')['master0'].endswith('slaves=2,sentinels=1'), 'it knows both replicas')
+    dump = os.path.join(primary.folder, 'dump.rdb')
+    primary.call('SAVE')
+    shutil.copy(dump, dump + '.backup')
+    primary.fill(500, 'unwanted')
+    primary.wait_replicated(replica, late)
+    for each in sentinel, replica, late, primary:
+        each.stop()
+    shutil.copy(dump + '.backup', dump)
+    start(primary, replica)
+    wait_for(lambda: is_linked(replica), 'one replica has the restored data')
+    time.sleep(2)
+    primary.kill()
+    delay_synchronization(primary)
+    start(primary, late, sentinel)
+    assert primary.info('replication')['restored_data'] == '0'
+    stays(lambda: '+sdown master' not in heard(sentinel), 12, 'the primary counts as down')
+
+
 @pytest.mark.parametrize('appendonly', ['no', 'yes'])
 def test_flushall_and_a_clean_restart_cause_no_failover(lab, appendonly):
     primary, replica, (sentinel,) = start_watched(lab, {'appendonly': appendonly, 'save': '3600 1'})
