@@ -27,6 +27,7 @@ struct audit_log {
     _Atomic uint32_t kinds; /* 0 without a file. */
     _Atomic bool is_on;
     char *file;
+    bool must_reopen; /* The option has been set, perhaps to the same path. */
 
     pthread_mutex_t lock; /* For the rest. It also keeps the lines in the order of their times. */
     struct audit_floods floods;

@@ -127,7 +127,8 @@ void audit_log_summarize(struct audit_log *log, uint64_t now_ms) {
 void audit_log_follow_options(struct audit_log *log) {
     ASSERT_WORLD_STOPPED();
     const struct audit_options *options = log->modules->settings.audit;
-    if (strcmp(options->file, log->file) != 0) {
+    if (log->must_reopen || strcmp(options->file, log->file) != 0) {
+        log->must_reopen = false;
         audit_log_summarize(log, UINT64_MAX);
         audit_writer_redirect(log->writer, options->file);
         mem_free(log->file);

@@ -9,6 +9,7 @@
 #include "server/base/check.h"
 #include "server/base/lock_order.h"
 #include "server/base/mem.h"
+#include "server/config/paths.h"
 #include "server/dispatch/dispatch.h"
 #include "server/dispatch/execution/running.h"
 #include "server/dispatch/module.h"
@@ -65,6 +66,7 @@ static bool apply(void *context, struct config_change *change) {
 /* A file is replaced only after the command has been recorded in it: see end_command. */
 static void follow(struct command_modules *modules, const struct config_change *change) {
     struct audit_log *log = modules->audit;
+    if (change != NULL && config_change_has(change, "audit-log-file")) log->must_reopen = true;
     // A node that was away gets the shared options without the line that names their client.
     if (change != NULL && log->is_on && log->kinds != modules->settings.audit->kinds &&
         running_command() == NULL)
@@ -145,6 +147,10 @@ static void index_rules(struct audit_log *log) {
     }
 }
 
+static void prepare(struct command_modules *modules) {
+    config_mark_path(modules->config, "audit-log-file");
+}
+
 static bool create(struct command_modules *modules, struct start_error *error) {
     struct audit_log *log = modules->audit = mem_alloc_zero(sizeof(*log));
     log->modules = modules;
@@ -201,6 +207,7 @@ const struct module audit_module = {
         (const struct module_metrics[]){
             {(const struct metric_group *const[]){&stats_group, NULL}, MODULE_STATE(audit)},
             {.groups = NULL}},
+    .prepare = prepare,
     .create = create,
     .release = release,
     .tick = tick,

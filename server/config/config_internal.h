@@ -43,6 +43,7 @@ struct config_entry {
     struct option *own_row; /* `row`, when it is a changed copy; else NULL. */
     size_t section_index;
     size_t offset;      /* The value in the section's struct. */
+    bool is_path;       /* See config_mark_path. */
     bool is_set;        /* By CONFIG SET. */
     bool is_loaded;     /* A line of a file or the command line has set it. */
     bool is_included;   /* One of them stood in an included file. */

@@ -5,6 +5,7 @@
 #include "server/base/check.h"
 #include "server/base/mem.h"
 #include "server/config/config_internal.h"
+#include "server/config/paths.h"
 
 /* One pair of the command. `kept` holds the value that is not in the member: first the new one,
  * after the swap the old one. */
@@ -232,6 +233,7 @@ static enum status commit(struct config *config, struct staged *staged, size_t c
         if (section < first) first = section;
         if (section > last) last = section;
         staged[i].is_changed =
+            staged[i].entry->is_path ||
             !value_equal(row, config_field(config, staged[i].entry), staged[i].kept);
         swap_value(config, &staged[i]);
     }
@@ -305,6 +307,12 @@ enum status config_check_shared(struct config *config, const struct bytes *pairs
 void config_on_changing(struct config *config, config_apply *fn, void *context) {
     ASSERT(config->guard_count < ARRAY_COUNT(config->guards));
     config->guards[config->guard_count++] = (struct config_guard){fn, context};
+}
+
+void config_mark_path(struct config *config, const char *name) {
+    struct config_entry *entry = config_find(config, bytes_of_text(name));
+    ASSERT(entry != NULL);
+    entry->is_path = true;
 }
 
 const struct option *config_find_row(const struct config *config, struct bytes name) {

@@ -4,6 +4,7 @@
 #include <fcntl.h>
 #include <stdio.h>
 #include <string.h>
+#include <sys/stat.h>
 #include <unistd.h>
 
 #include "server/base/clock.h"
@@ -104,6 +105,13 @@ static bool is_folder(const char *path) {
     return folder >= 0;
 }
 
+bool lifecycle_is_in_directory(const struct lifecycle *lifecycle) {
+    struct stat current;
+    struct stat named;
+    return stat(".", &current) == 0 && stat(lifecycle->options->directory, &named) == 0 &&
+           current.st_dev == named.st_dev && current.st_ino == named.st_ino;
+}
+
 bool lifecycle_change_directory(struct lifecycle *lifecycle, bool is_rollback, char *error,
                                 size_t cap) {
     ASSERT_WORLD_STOPPED();
@@ -113,6 +121,7 @@ bool lifecycle_change_directory(struct lifecycle *lifecycle, bool is_rollback, c
     }
     if (lifecycle->folder_before >= 0) close(lifecycle->folder_before);
     lifecycle->folder_before = open(".", O_PATH | O_DIRECTORY | O_CLOEXEC);
+    if (lifecycle_is_in_directory(lifecycle)) return true;
     if (!is_folder(lifecycle->options->directory)) {
         snprintf(error, cap, "%s", strerror(errno)); // Clients get no more from redis-server.
         return false;

@@ -62,3 +62,6 @@ static inline bool lifecycle_is_replica(const struct lifecycle *lifecycle) {
 
 void lifecycle_catch_signals(const struct lifecycle_options *options);
 bool lifecycle_is_starting(void); /* From then until lifecycle_end_start. */
+
+/* Whether `dir` names the working directory. It does not if that directory has been replaced. */
+bool lifecycle_is_in_directory(const struct lifecycle *lifecycle);

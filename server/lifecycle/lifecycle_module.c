@@ -15,6 +15,7 @@
 #include "server/base/text.h"
 #include "server/base/version.h"
 #include "server/cluster/cluster.h"
+#include "server/config/paths.h"
 #include "server/dispatch/module.h"
 #include "server/dispatch/readiness.h"
 #include "server/lifecycle/crash.h"
@@ -26,6 +27,7 @@
 /* -- before the configuration is read -- */
 
 static void prepare(struct command_modules *modules) {
+    config_mark_path(modules->config, "dir");
     struct lifecycle_options *settings = modules->settings.lifecycle;
     const char *program = modules->argc > 0 ? modules->argv[0] : "";
     settings->family = program_family(program);
@@ -145,11 +147,12 @@ static bool create(struct command_modules *modules, struct start_error *error UN
 static bool apply_directory(struct command_modules *modules, struct config_change *change) {
     char error[512];
     if (!config_change_has(change, "dir")) return true;
+    bool moves = !lifecycle_is_in_directory(modules->lifecycle);
     if (!lifecycle_change_directory(modules->lifecycle, config_change_is_rollback(change), error,
                                     sizeof(error)))
         return config_change_refuse(change, "dir", "%s", error);
     if (!config_change_is_rollback(change)) name_directory(modules);
-    if (modules->aof != NULL && aof_is_on(modules->aof))
+    if (moves && modules->aof != NULL && aof_is_on(modules->aof))
         log_warning("The append-only file goes on in the folder in which it was switched on. To "
                     "move it to the new `dir`, switch appendonly off and on again.");
     return true;

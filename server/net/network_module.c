@@ -5,6 +5,7 @@
 #include "server/base/check.h"
 #include "server/base/log.h"
 #include "server/base/words.h"
+#include "server/config/paths.h"
 #include "server/dispatch/execution/offload.h"
 #include "server/dispatch/module.h"
 #include "server/dispatch/session/tracking.h"
@@ -167,6 +168,15 @@ static void follow(struct command_modules *modules, const struct config_change *
 
 /* -- life -- */
 
+static void prepare(struct command_modules *modules) {
+    static const char *const paths[] = {
+        "tls-cert-file",      "tls-key-file",     "tls-client-cert-file", "tls-client-key-file",
+        "tls-dh-params-file", "tls-ca-cert-file", "tls-ca-cert-dir",
+    };
+    for (size_t i = 0; i < ARRAY_COUNT(paths); i++)
+        config_mark_path(modules->config, paths[i]);
+}
+
 static bool create(struct command_modules *modules, struct start_error *error) {
     struct network_options *settings = modules->settings.network;
     struct descriptor_plan plan;
@@ -225,6 +235,7 @@ const struct module network_module = {
     .options = options,
     .commands = (const struct command *const[]){connection_commands, NULL},
     .metrics = metrics,
+    .prepare = prepare,
     .create = create,
     .stop = stop,
     .destroy = destroy,

@@ -228,10 +228,11 @@ const struct option tls_option_rows[] = {
     {
         .name = "tls-auto-reload-interval",
         .field = OPTION_SECONDS(struct network_options, tls.reload_interval_s),
-        .range = {.initial = 0, .min = 0, .max = INT32_MAX},
+        .range = {.initial = 10, .min = 0, .max = INT32_MAX},
         .live = true,
-        .doc = "Seconds after which the files of certificates and keys are reloaded if one has "
-               "changed; 0: never. Open connections are not affected.",
+        .doc = "Seconds between checks of the files of certificates, keys and CAs, which are "
+               "reloaded if one has changed. 0 disables the checks. Open connections are not "
+               "affected.",
     },
 };
 const uint32_t tls_option_count = ARRAY_COUNT(tls_option_rows);

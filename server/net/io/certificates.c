@@ -29,7 +29,9 @@ struct certificates {
     /* Used only by the thread that ticks. */
     uint64_t loaded_ms;
     uint64_t warned_ms;
-    uint64_t stamp; /* stamp_files before they were loaded. */
+    uint64_t stamp;        /* stamp_files before they were loaded. */
+    uint64_t failed_stamp; /* The same for the last reload by the tick, if it has failed. */
+    bool has_failed;
 };
 
 struct certificates *certificates_create(void) {
@@ -159,6 +161,7 @@ bool certificates_load(struct certificates *certificates, const struct tls_optio
     certificates->loaded_ms = clock_monotonic_ms();
     certificates->warned_ms = 0;
     certificates->stamp = stamp;
+    certificates->has_failed = false;
     // Its event loop needs descriptors, and there may be none left when the first link comes.
     (void)certificates_greeter(certificates);
     return true;
@@ -219,18 +222,25 @@ static void warn_of_ends(struct certificates *certificates) {
     warn_of("certificate of a trusted CA", figures.has_ca, &figures.ca);
 }
 
-/* Called by the tick. Warnings are not repeated while the certificates stay the same. */
-static void reload(struct certificates *certificates, const struct tls_options *options) {
+/* Called by the tick. Warnings are not repeated while the files stay the same. */
+static void reload(struct certificates *certificates, const struct tls_options *options,
+                   uint64_t stamp) {
     char error[512];
     struct certificate_figures before;
     struct certificate_figures now;
     uint64_t warned_ms = certificates->warned_ms;
     certificates_describe(certificates, &before);
-    if (!certificates_load(certificates, options, error, sizeof(error)))
-        log_warning("TLS: certificates are not reloaded, those of before stay: %s", error);
+    if (!certificates_load(certificates, options, error, sizeof(error))) {
+        if (!certificates->has_failed || certificates->failed_stamp != stamp)
+            log_warning("TLS: certificates are not reloaded, those of before stay: %s", error);
+        certificates->has_failed = true;
+        certificates->failed_stamp = stamp;
+        return;
+    }
     certificates_describe(certificates, &now);
     if (strcmp(before.server.serial, now.server.serial) == 0) {
         certificates->warned_ms = warned_ms;
+        log_notice("TLS: a file has changed, and the certificates are reloaded");
     } else {
         log_notice("TLS: the certificate of this server is a new one (serial %s)",
                    now.server.serial);
@@ -244,7 +254,8 @@ void certificates_tick(struct certificates *certificates, const struct tls_optio
     if (interval_ms != 0 && now_ms - certificates->loaded_ms >= interval_ms) {
         certificates->loaded_ms = now_ms;
         // Loading takes long with many CAs, and clients can't resume their sessions after it.
-        if (stamp_files(options) != certificates->stamp) reload(certificates, options);
+        uint64_t stamp = stamp_files(options);
+        if (stamp != certificates->stamp) reload(certificates, options, stamp);
     }
     if (certificates->warned_ms != 0 && now_ms - certificates->warned_ms < (uint64_t)DAY_S * 1000)
         return;

@@ -405,6 +405,19 @@ def test_the_data_folder_changes_at_run_time(lab, tmp_path):
     assert saved.exists()
 
 
+def test_setting_a_path_opens_it_again(lab, tmp_path):
+    folder = tmp_path / 'data'
+    folder.mkdir()
+    node = lab.node({'enable-protected-configs': 'yes', 'dir': folder, 'audit-log-file': 'audit.log'})
+    folder.rename(tmp_path / 'former')
+    folder.mkdir()
+    node.call('CONFIG', 'SET', 'dir', str(folder), 'audit-log-file', 'audit.log')
+    node.call('SAVE')
+    node.call('FLUSHDB')
+    assert (folder / 'dump.rdb').exists()
+    wait_for(lambda: 'flushdb' in (folder / 'audit.log').read_text(), 'the audit log is in the new directory')
+
+
 def include_files(tmp_path):
     """Two files that a pattern names, of which one includes a third."""
     (tmp_path / 'a.conf').write_text('user bob on >secret ~b* +get\nuser ann on nopass ~* +@all\nsave 900 1\nsave 300 10\nmaxmemory 90mb\n')

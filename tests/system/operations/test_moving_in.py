@@ -218,7 +218,8 @@ def test_clients_are_told_the_zone(lab):
 
 
 OWN_DEFAULTS = {'activedefrag': 'yes', 'active-defrag-ignore-bytes': '4194304', 'active-defrag-cycle-min': '10', 'rdbcompression': 'auto',
-                'rdb-version-check': 'relaxed', 'propagation-error-behavior': 'resync', 'replica-ignore-disk-write-errors': 'yes'}
+                'rdb-version-check': 'relaxed', 'propagation-error-behavior': 'resync', 'replica-ignore-disk-write-errors': 'yes',
+                'tls-auto-reload-interval': '10'}
 
 
 def known_names():

@@ -20,7 +20,7 @@ OTHER_DEFAULTS = {
     'syslog-ident',                               # By the program's name.
     # These differ on purpose; test_moving_in.py has their values.
     'activedefrag', 'active-defrag-ignore-bytes', 'active-defrag-cycle-min', 'rdbcompression', 'rdb-version-check',
-    'propagation-error-behavior', 'replica-ignore-disk-write-errors',
+    'propagation-error-behavior', 'replica-ignore-disk-write-errors', 'tls-auto-reload-interval',
 }
 # Limits of our own.
 OTHER_LIMITS = {

@@ -3,6 +3,7 @@ import contextlib
 import functools
 import os
 import random
+import shutil
 import signal
 import socket
 import ssl
@@ -227,7 +228,7 @@ def test_certificates_are_replaced_while_connections_live(lab, tmp_path):
         connection.close()
 
 
-@pytest.mark.parametrize('way', ['hangup', 'interval'])
+@pytest.mark.parametrize('way', ['hangup', 'interval', 'default', 'tls-cert-file', 'tls-key-file'])
 def test_files_that_changed_are_read_anew(lab, tmp_path, way):
     def put(name):
         for kind in ('crt', 'key'):
@@ -235,13 +236,42 @@ def test_files_that_changed_are_read_anew(lab, tmp_path, way):
                 (tmp_path / ('own.' + kind)).write_bytes(source.read())
     put('server')
     node = secure_node(lab, **{'tls-cert-file': tmp_path / 'own.crt', 'tls-key-file': tmp_path / 'own.key',
-                               'tls-auto-reload-interval': 1 if way == 'interval' else 0})
+                               **({} if way == 'default' else {'tls-auto-reload-interval': 1 if way == 'interval' else 0})})
     before = node.info('tls')['tls_server_cert_serial']
     put('expired')
     if way == 'hangup':
         node.process.send_signal(signal.SIGHUP)
-    wait_for(lambda: node.info('tls')['tls_server_cert_serial'] != before, 'the new certificate is in force')
+    elif way.startswith('tls-'):
+        node.call('CONFIG', 'SET', *node.call('CONFIG', 'GET', way))
+    wait_for(lambda: node.info('tls')['tls_server_cert_serial'] != before, 'the new certificate is in force', timeout=30)
     log_has(node, 'has expired')
+
+
+def test_setting_the_same_path_withdraws_a_ca(lab, tmp_path):
+    path = tmp_path / 'trusted.crt'
+    shutil.copy(tls_files.path('ca.crt'), path)
+    node = secure_node(lab, **{'tls-ca-cert-file': path, 'tls-auto-reload-interval': 0})
+    path.write_text('no certificate')
+    with pytest.raises(ReplyError, match='Unable to update TLS'):
+        node.call('CONFIG', 'SET', 'tls-ca-cert-file', str(path))
+    with Encrypted(node.tls_port) as connection:
+        assert connection.call('PING') == b'PONG'
+    shutil.copy(tls_files.path('other-ca.crt'), path)
+    node.call('CONFIG', 'SET', 'tls-ca-cert-file', str(path))
+    with pytest.raises((Closed, OSError)), Encrypted(node.tls_port) as connection:
+        connection.call('PING')
+
+
+def test_a_file_that_cannot_be_reloaded_is_reported_once(lab, tmp_path):
+    path = tmp_path / 'own.crt'
+    shutil.copy(tls_files.path('server.crt'), path)
+    node = secure_node(lab, **{'tls-cert-file': path, 'tls-auto-reload-interval': 1})
+    path.unlink()
+    log_has(node, 'are not reloaded')
+    time.sleep(2.2)  # The server tries again, and nothing shows that.
+    assert node.log_text().count('are not reloaded') == 1
+    shutil.copy(tls_files.path('server.crt'), path)
+    log_has(node, 'the certificates are reloaded')
 
 
 def test_a_certificate_names_its_user(lab):
