@@ -115,6 +115,7 @@ void acl_destroy(struct acl *acl) {
     mem_free(acl->users);
     user_destroy(acl->default_before);
     acl_clear_declared(acl);
+    text_list_clear(&acl->stored.in_file);
     denial_log_deinit(&acl->log);
     acl->options->acl = NULL;
     mem_free(acl);
@@ -379,6 +380,7 @@ static bool refresh_one(void *arg, struct session *session) {
 void acl_refresh_sessions(struct acl *acl) {
     // A copy for a dry run has no modules, and must not change the options.
     if (acl->modules != NULL) requirepass_follow_user(acl);
+    saved_password_follow_user(acl, false);
     each_session(acl, refresh_one, acl);
 }
 
@@ -508,8 +510,8 @@ void acl_track_save(struct acl *acl, struct file_save *save) {
     save->tag = digest_users(acl);
 }
 
-void acl_track_config_rewrite(struct acl *acl, struct file_save *save) {
-    if (!acl_has_file(acl)) acl_track_save(acl, save);
+bool acl_has_unsaved_changes(const struct acl *acl) {
+    return digest_users(acl) != acl->saved_digest;
 }
 
 /* -- metrics -- */
@@ -526,7 +528,7 @@ static void read_sample(void *state, struct metric_samples *out) {
     struct acl_sample *sample = metric_samples_add(out, NULL);
     for (int i = 0; i < DENIAL_REASONS; i++)
         metric_series_add(&sample->denials, reasons[i], (double)atomic_load(&acl->log.totals[i]));
-    sample->has_unsaved_changes = digest_users(acl) != acl->saved_digest;
+    sample->has_unsaved_changes = acl_has_unsaved_changes(acl);
 }
 
 static const struct metric metric_rows[] = {

@@ -32,6 +32,7 @@ struct requirepass {
     struct buffer withdrawn; /* The former `text`, after an ACL change has removed that password. */
     const struct acl *acl;   /* With `withdrawn`: the users, */
     uint64_t saved_digest;   /* and their saved_digest at the time of that change. */
+    bool is_replaced;        /* With `withdrawn`: the ACL file does not depend on it. */
 };
 
 /* Options of this module. `acl` is set by acl_create: the `user` lines of configuration files go
@@ -114,6 +115,9 @@ bool acl_default_has_no_password(const struct acl *acl);
  * succeeded. */
 struct file_save;
 void acl_track_config_rewrite(struct acl *acl, struct file_save *save);
+/* Before CONFIG REWRITE composes its text: makes sure that the next start has the password that is in force.
+ * This may add the ACL file to `save`. False: that is impossible, and `error` says why. */
+bool acl_prepare_config_rewrite(struct acl *acl, struct file_save *save, struct buffer *error);
 
 /* The memory that it takes to write all users as text, or to read them. */
 size_t acl_text_bytes(const struct acl *acl);

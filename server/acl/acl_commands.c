@@ -108,6 +108,12 @@ static void reply_save_failure(struct reply_writer *reply, int error UNUSED) {
 void acl_command_save(struct command_context *context) {
     if (!require_file(context) || !require_room_for_text(context)) return;
     struct acl *acl = context_modules(context)->acl;
+    struct buffer error = {0};
+    if (!saved_password_allows_save(acl, &error)) {
+        reply_failure(context, &error);
+        buffer_deinit(&error);
+        return;
+    }
     struct file_save save = {
         .name = "ACL SAVE", .path = acl->options->file, .reply_failure = reply_save_failure};
     acl_format_file(acl, &save.text);

@@ -4,6 +4,7 @@
 #include <stdlib.h>
 
 #include "server/acl/acl_internal.h"
+#include "server/base/log.h"
 #include "server/base/mem.h"
 #include "server/base/text.h"
 #include "server/base/words.h"
@@ -23,6 +24,8 @@ struct loaded {
     uint32_t count;
     uint32_t cap;
     struct name_set names;
+    const struct acl_user *default_user; /* NULL: it has no line. */
+    bool supersedes_requirepass;
 };
 
 static void loaded_take(struct loaded *loaded, struct acl_user *user) {
@@ -45,17 +48,40 @@ static int compare_users(const void *a, const void *b) {
                          name_of(*(struct acl_user *const *)b));
 }
 
+/* Takes the user that these rules have described. */
+static void loaded_take_line(const struct acl *acl, struct loaded *loaded, struct acl_user *user,
+                             const struct bytes *rules, size_t count) {
+    loaded_take(loaded, user);
+    if (!bytes_equal_text(name_of(user), "default")) return;
+    char hash[PASSWORD_HEX + 1];
+    user_hash_password(buffer_view(&acl->options->password.text), hash);
+    loaded->default_user = user;
+    loaded->supersedes_requirepass = saved_password_is_superseded(user, rules, count, hash);
+}
+
 /* Checks the default user's line against requirepass. `place` names the source of the lines. */
 static bool check_default(const struct acl *acl, const struct loaded *loaded, const char *place,
                           struct buffer *error) {
-    for (uint32_t i = 0; i < loaded->count; i++) {
-        const struct acl_user *user = loaded->users[i];
-        if (bytes_equal_text(name_of(user), "default") && requirepass_conflicts(acl, user)) {
-            requirepass_explain(user, place, error);
-            return false;
-        }
-    }
-    return true;
+    const struct acl_user *user = loaded->default_user;
+    if (user == NULL || loaded->supersedes_requirepass || !requirepass_conflicts(acl, user))
+        return true;
+    requirepass_explain(user, place, error);
+    return false;
+}
+
+/* A protected server becomes open only if the file says so explicitly. */
+static bool check_protection(const struct acl *acl, const struct loaded *loaded,
+                             struct buffer *error) {
+    const struct requirepass *option = &acl->options->password;
+    if (loaded->default_user != NULL || acl_user_is_open(acl->default_user) ||
+        option->text.len > 0 || option->withdrawn.len > 0)
+        return true;
+    buffer_append_format(
+        error,
+        "%s has no line for the user 'default', so loading it would admit clients without a "
+        "password. Add that line, with 'nopass' if this is intended. ",
+        acl->options->file);
+    return false;
 }
 
 /* As ACL DELUSER for users that were not read, and as ACL SETUSER for the others. If `default` was not
@@ -69,6 +95,7 @@ static void replace_users(struct acl *acl, struct loaded *loaded, const struct s
     }
     qsort(loaded->users, loaded->count, sizeof(struct acl_user *), compare_users);
     acl_replace_take(acl, loaded->users, loaded->count, me);
+    saved_password_follow_user(acl, true);
     *loaded = (struct loaded){.names = loaded->names};
 }
 
@@ -154,7 +181,7 @@ static bool take_declared(struct acl *acl, struct buffer *error) {
             wrap_error(words.items[0], &reason, error);
         } else {
             name_set_add(&loaded.names, name_of(user));
-            loaded_take(&loaded, user);
+            loaded_take_line(acl, &loaded, user, words.items + 1, words.count - 1);
         }
     }
     is_fine = is_fine && check_default(acl, &loaded, "the configuration", error);
@@ -166,6 +193,7 @@ static bool take_declared(struct acl *acl, struct buffer *error) {
 }
 
 bool acl_start(struct acl *acl, struct buffer *error) {
+    saved_password_init(acl);
     if (acl_has_file(acl)) {
         if (acl->declared.count > 0) {
             buffer_append_text(error, "Users stand in the configuration and there is an 'aclfile', "
@@ -188,7 +216,7 @@ bool acl_format_line(const struct acl *acl, size_t index, struct buffer *out) {
     }
     if (acl_has_file(acl) || index >= acl->user_count) return false;
     struct buffer text = {0};
-    user_describe(acl->users[index], &text);
+    saved_password_describe(acl, acl->users[index], &text);
     struct bytes rest = bytes_from(buffer_view(&text), sizeof(keyword) - 1);
     for (bool is_first = true; is_first || rest.len > 0; is_first = false) {
         struct bytes word = bytes_cut(&rest, ' ');
@@ -221,8 +249,8 @@ static void load_line(struct acl *acl, struct loaded *loaded, struct bytes line,
     uint32_t count = 0;
     struct bytes *words = acl_cut_line(line, &count);
     struct buffer reason = {0};
-    if (count == 0) {
-        // An empty line.
+    if (count == 0 || words[0].data[0] == '#') {
+        // An empty line or a comment.
     } else if (bytes_equal_text(words[0], "role")) {
         buffer_append_format(error, "%s:%u defines a role, and Dunlin has no ACL roles. ", path,
                              number);
@@ -240,7 +268,7 @@ static void load_line(struct acl *acl, struct loaded *loaded, struct bytes line,
             buffer_append_format(error, "%s:%u: %.*s%s ", path, number, (int)reason.len,
                                  (const char *)reason.data, ends_already ? "" : ".");
         } else {
-            loaded_take(loaded, user);
+            loaded_take_line(acl, loaded, user, words + 2, count - 2);
         }
     }
     buffer_deinit(&reason);
@@ -261,11 +289,33 @@ static void load_lines(struct acl *acl, struct loaded *loaded, struct bytes text
     }
 }
 
+struct acl_user *acl_parse_default(struct acl *acl, struct bytes text, struct bytes *out_line) {
+    struct text_splitter splitter = {.syntax = TEXT_PLAIN};
+    while (text_take_line(&splitter, &text, true, out_line)) {
+        uint32_t count = 0;
+        struct bytes *words = acl_cut_line(*out_line, &count);
+        bool is_default = count >= 2 && bytes_equal_text(words[0], "user") &&
+                          bytes_equal_text(words[1], "default");
+        struct buffer error = {0};
+        struct acl_user *user = is_default ? user_of_line(acl, words + 1, count - 1, &error) : NULL;
+        buffer_deinit(&error);
+        mem_free(words);
+        if (is_default) return user;
+    }
+    *out_line = (struct bytes){0};
+    return acl_create_default(acl);
+}
+
+bool acl_read_file(const struct acl *acl, struct buffer *out, bool *out_is_pending) {
+    struct file_writer *writer = acl->modules == NULL ? NULL : acl->modules->file_writer;
+    *out_is_pending = writer != NULL && file_writer_read_pending(writer, acl->options->file, out);
+    return *out_is_pending || config_file_io.read(acl->options->file, out) == STATUS_OK;
+}
+
 bool acl_load(struct acl *acl, const struct session *me, struct buffer *error) {
     struct buffer text = {0};
-    struct file_writer *writer = acl->modules == NULL ? NULL : acl->modules->file_writer;
-    bool is_pending = writer != NULL && file_writer_read_pending(writer, acl->options->file, &text);
-    if (!is_pending && config_file_io.read(acl->options->file, &text) != STATUS_OK) {
+    bool is_pending = false;
+    if (!acl_read_file(acl, &text, &is_pending)) {
         buffer_append_format(error, "Error loading ACLs, opening file '%s': %s", acl->options->file,
                              strerror(errno));
         buffer_deinit(&text);
@@ -274,10 +324,16 @@ bool acl_load(struct acl *acl, const struct session *me, struct buffer *error) {
     struct loaded loaded = {0};
     size_t error_start = error->len;
     load_lines(acl, &loaded, buffer_view(&text), error);
-    bool is_fine =
-        error->len == error_start && check_default(acl, &loaded, acl->options->file, error);
+    bool is_fine = error->len == error_start &&
+                   check_default(acl, &loaded, acl->options->file, error) &&
+                   check_protection(acl, &loaded, error);
     if (is_fine) {
+        bool was_open = acl_user_is_open(acl->default_user);
         replace_users(acl, &loaded, me);
+        if (!was_open && acl_user_is_open(acl->default_user))
+            log_warning(
+                "ACL LOAD has removed the last password: the user 'default' has 'nopass' in %s",
+                acl->options->file);
         if (!is_pending) acl_note_saved(acl); // The save may still fail.
     } else {
         buffer_append_text(error, "WARNING: ACL errors detected, no change to the previously "
@@ -290,7 +346,7 @@ bool acl_load(struct acl *acl, const struct session *me, struct buffer *error) {
 
 void acl_format_file(const struct acl *acl, struct buffer *out) {
     for (uint32_t i = 0; i < acl->user_count; i++) {
-        user_describe(acl->users[i], out);
+        saved_password_describe(acl, acl->users[i], out);
         buffer_append_u8(out, '\n');
     }
 }

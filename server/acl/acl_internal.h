@@ -41,6 +41,20 @@ struct denial_log {
     _Atomic uint64_t totals[DENIAL_REASONS]; /* For INFO. */
 };
 
+/* The values that `requirepass` may have at the next start (saved_password.c). Each is a hash, or empty for
+ * no password. */
+struct stored_passwords {
+    bool has_argument;
+    char argument[PASSWORD_HEX + 1];    /* On the command line. */
+    char environment[PASSWORD_HEX + 1]; /* It applies if the configuration file has none. */
+    /* In the configuration file. The last one is certain once the latest rewrite has succeeded. */
+    struct text_list in_file;
+    uint64_t rewrite_count;
+    _Atomic uint64_t completed_rewrite; /* The number of the last one that has succeeded. */
+    uint64_t passwords_digest;          /* Of the default user. */
+    bool has_changed;                   /* That digest has changed since the ACL file was loaded. */
+};
+
 struct acl {
     struct acl_options *options;
     struct rule_set rules;
@@ -55,6 +69,7 @@ struct acl {
     struct name_set declared_names;
     struct acl_user *default_before; /* As it was before requirepass was set, to go back to. */
     const struct command_modules *modules; /* NULL until acl_serve. */
+    struct stored_passwords stored;
     struct denial_log log;
     void (*observer)(void *state, const struct acl_event *event); /* NULL: none. */
     void *observer_state;
@@ -62,6 +77,10 @@ struct acl {
 
 /* -- acl.c -- */
 
+/* Whether anybody can log in as this user. */
+static inline bool acl_user_is_open(const struct acl_user *user) {
+    return user->is_on && user->needs_no_password;
+}
 struct acl_user *acl_find(const struct acl *acl, struct bytes name);
 /* The default user's initial state: it may do everything. */
 struct acl_user *acl_create_default(struct acl *acl);
@@ -72,7 +91,8 @@ bool acl_has_room(const struct acl *acl, const struct acl_user *user, const stru
                   const char **out_problem);
 /* Records that a restart would bring back the present users. */
 void acl_note_saved(struct acl *acl);
-/* The same, but only once `save` has succeeded. */
+bool acl_has_unsaved_changes(const struct acl *acl);
+/* Like acl_note_saved, but only once `save` has succeeded. */
 void acl_track_save(struct acl *acl, struct file_save *save);
 /* Puts it among the users; there is none of its name. */
 void acl_add_take(struct acl *acl, struct acl_user *user);
@@ -125,6 +145,29 @@ bool acl_format_line(const struct acl *acl, size_t index, struct buffer *out);
 /* -- acl_options.c -- */
 
 bool acl_has_file(const struct acl *acl);
+
+/* Appends the ACL file, or the version of it that is being written. False: errno says why not. */
+bool acl_read_file(const struct acl *acl, struct buffer *out, bool *out_is_pending);
+/* Returns the default user of an ACL file's text, and its line in `out_line`. The user is NULL if the line is
+ * invalid. Without a line, `out_line` is empty and the user is that of acl_create_default. */
+struct acl_user *acl_parse_default(struct acl *acl, struct bytes text, struct bytes *out_line);
+
+/* -- saved_password.c -- */
+
+/* At the start, before users are loaded. */
+void saved_password_init(struct acl *acl);
+/* After users have changed. `is_loaded`: they have just been read from the files. */
+void saved_password_follow_user(struct acl *acl, bool is_loaded);
+/* Whether these rules of `user` say that they are newer than the password with this hash. */
+bool saved_password_is_superseded(const struct acl_user *user, const struct bytes *rules,
+                                  size_t count, const char *hash);
+/* As user_describe, for the file in which users are saved. */
+void saved_password_describe(const struct acl *acl, const struct acl_user *user,
+                             struct buffer *out);
+/* Whether a rewritten configuration needs a line for the default user to supersede `requirepass`. */
+bool saved_password_needs_line(const struct acl *acl);
+/* False: a server could not start from the result of ACL SAVE, and `error` says why. */
+bool saved_password_allows_save(const struct acl *acl, struct buffer *error);
 
 /* -- requirepass.c -- */
 

@@ -60,7 +60,7 @@ static bool is_user_current(const void *field, const struct bytes *words, size_t
 /* A line for the default user would conflict with a requirepass that is edited later. */
 static bool is_user_implied(const void *field, struct bytes name) {
     struct acl *acl = *(struct acl *const *)field;
-    if (!bytes_equal_text(name, "default")) return false;
+    if (!bytes_equal_text(name, "default") || saved_password_needs_line(acl)) return false;
     struct acl_user *implied = acl_create_default(acl);
     requirepass_apply(acl, implied);
     bool is_same = user_has_same_rules(implied, acl->default_user);
@@ -90,8 +90,9 @@ const struct option acl_option_rows[] = {
         .doc =
             "Password of the default user, as which every new connection starts. If empty, no "
             "password is required, unless a `user` line or the ACL file sets one. The server does "
-            "not start if such a line enables that user without this password. An ACL command "
-            "that removes the password clears this option.",
+            "not start if such a line enables that user without this password, unless a save has "
+            "marked the password as replaced. An ACL command that removes the password clears this "
+            "option.",
     },
     {
         .name = "user",
@@ -111,7 +112,8 @@ const struct option acl_option_rows[] = {
         .name = "aclfile",
         .field = OPTION_STRING(struct acl_options, file),
         .doc =
-            "File with one `user` line for each ACL user. ACL LOAD reloads it, and ACL SAVE "
+            "File with one `user` line for each ACL user; lines that begin with # are comments. "
+            "ACL LOAD reloads it, and ACL SAVE "
             "writes it. If this is set, the configuration must not contain `user` lines. "
             "Without a line for the user default, that user has all permissions and the password "
             "of requirepass.",

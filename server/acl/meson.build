@@ -1,6 +1,6 @@
 acl_lib = static_library(
-  'acl', 'acl.c', 'acl_commands.c', 'acl_file.c', 'acl_log.c', 'acl_module.c', 'acl_options.c', 'acl_rows.c', 'acl_sharing.c', 'requirepass.c', 'selector.c',
-  'text_list.c', 'user.c', 'user_connections.c', 'user_stats.c',
+  'acl', 'acl.c', 'acl_commands.c', 'acl_file.c', 'acl_log.c', 'acl_module.c', 'acl_options.c', 'acl_rows.c', 'acl_sharing.c', 'requirepass.c',
+  'saved_password.c', 'selector.c', 'text_list.c', 'user.c', 'user_connections.c', 'user_stats.c',
   dependencies: [base_dep, dispatch_dep, config_dep, crypto_dep, pubsub_dep])
 acl_dep = declare_dependency(link_with: acl_lib, dependencies: [base_dep, dispatch_dep, config_dep, crypto_dep, pubsub_dep])
 

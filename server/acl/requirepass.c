@@ -3,7 +3,7 @@
  * Invariant: if the option is not empty and the default user is on, that user needs a password and accepts
  * this one. Files that would violate it are refused, because it is unknown which of the two settings is the
  * newer one. A change at run time is known to be newer, so it *withdraws* the option instead. CONFIG GET then
- * shows no password, and CONFIG REWRITE writes a file that starts.
+ * shows no password. A saved line can say that it is newer, too (saved_password.c).
  */
 #include "server/acl/acl_internal.h"
 #include "server/acl/acl_sharing.h"
@@ -50,7 +50,7 @@ void requirepass_follow_user(struct acl *acl) {
         .withdrawn = option->text, .acl = acl, .saved_digest = acl->saved_digest};
     log_warning("The user 'default' does not have the password of 'requirepass', so that option "
                 "is cleared. Update or remove it wherever it is set, for example with CONFIG "
-                "REWRITE after the users are saved: a conflict can stop the next start");
+                "REWRITE");
 }
 
 void requirepass_restore(struct acl *acl) {
@@ -61,8 +61,7 @@ void requirepass_restore(struct acl *acl) {
 }
 
 bool acl_is_open_despite_requirepass(const struct acl *acl) {
-    return acl->options->password.withdrawn.len > 0 && acl->default_user->is_on &&
-           acl->default_user->needs_no_password;
+    return acl->options->password.withdrawn.len > 0 && acl_user_is_open(acl->default_user);
 }
 
 /* -- the option -- */
@@ -76,6 +75,7 @@ static bool parse(void *out, const struct option_input *input, struct buffer *er
         buffer_append_bytes(&option->withdrawn, buffer_view(&current->withdrawn));
         option->acl = current->acl;
         option->saved_digest = current->saved_digest;
+        option->is_replaced = current->is_replaced;
     }
     return true;
 }
@@ -84,11 +84,12 @@ static void format(const void *field, struct buffer *out) {
     buffer_append_bytes(out, buffer_view(&((const struct requirepass *)field)->text));
 }
 
-/* CONFIG REWRITE does not write the ACL file, which may have no line for the default user until the users
+/* A sentinel's rewrite does not update the ACL file, which may have no line for the default user until the users
  * are saved. Without the withdrawn password, a restart would then leave the server open. */
 static bool format_line(const void *field, size_t index, struct buffer *out) {
     const struct requirepass *option = field;
-    bool keeps_withdrawn = option->withdrawn.len > 0 && acl_has_file(option->acl) &&
+    bool keeps_withdrawn = option->withdrawn.len > 0 && !option->is_replaced &&
+                           acl_has_file(option->acl) &&
                            option->acl->saved_digest == option->saved_digest;
     struct bytes password = buffer_view(keeps_withdrawn ? &option->withdrawn : &option->text);
     if (index > 0 || password.len == 0) return false;

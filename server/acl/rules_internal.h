@@ -120,6 +120,8 @@ void user_assign(struct acl_user *user, const struct acl_user *other, const stru
 /* Takes the other's contents, and destroys the rest of it. */
 void user_take(struct acl_user *user, struct acl_user *other);
 
+void user_hash_password(struct bytes password, char out[PASSWORD_HEX + 1]);
+
 bool user_name_is_valid(struct bytes name);
 
 /* Applies rules from left to right. On failure `error` gets the reason, worded as in ACL SETUSER's

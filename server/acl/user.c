@@ -84,7 +84,7 @@ bool user_name_is_valid(struct bytes name) {
 
 /* -- passwords -- */
 
-static void hash_password(struct bytes password, char out[PASSWORD_HEX + 1]) {
+void user_hash_password(struct bytes password, char out[PASSWORD_HEX + 1]) {
     uint8_t digest[SHA256_DIGEST_LENGTH];
     SHA256_CTX
     state; // SHA256() looks the algorithm up each time, which takes longer than the hash.
@@ -115,7 +115,7 @@ static uint64_t tag_of(const char *hash) {
 
 uint64_t user_password_tag(struct bytes password) {
     char hash[PASSWORD_HEX + 1];
-    hash_password(password, hash);
+    user_hash_password(password, hash);
     return tag_of(hash);
 }
 
@@ -128,7 +128,7 @@ bool user_has_password_tag(const struct acl_user *user, uint64_t tag) {
 
 uint64_t user_find_password(const struct acl_user *user, struct bytes password) {
     char hash[PASSWORD_HEX + 1];
-    hash_password(password, hash);
+    user_hash_password(password, hash);
     bool is_found = false;
     for (uint32_t i = 0; i < user->passwords.count; i++)
         is_found |= CRYPTO_memcmp(user->passwords.items[i], hash, PASSWORD_HEX) == 0;
@@ -140,7 +140,7 @@ static const char *apply_password(struct acl_user *user, struct bytes rule) {
     char kind = (char)rule.data[0];
     struct bytes text = bytes_from(rule, 1);
     if (kind == '>' || kind == '<') {
-        hash_password(text, hash);
+        user_hash_password(text, hash);
         text = bytes_of(hash, PASSWORD_HEX);
     } else if (!is_hash(text)) {
         return "The password hash must be exactly 64 characters and contain only lowercase "

@@ -92,13 +92,15 @@ void admin_config_rewrite(struct command_context *context) {
     struct buffer error = {0};
     bool is_pending =
         save.path != NULL && file_writer_read_pending(modules->file_writer, save.path, &pending);
-    if (config_rewrite(modules->config, is_pending ? &pending : NULL, &save.text, &error) ==
-        STATUS_OK) {
+    if ((save.path == NULL || acl_prepare_config_rewrite(modules->acl, &save, &error)) &&
+        config_rewrite(modules->config, is_pending ? &pending : NULL, &save.text, &error) ==
+            STATUS_OK) {
         acl_track_config_rewrite(modules->acl, &save);
         file_save_begin(context, &save);
     } else {
         reply_config_error(context, &error);
     }
+    buffer_deinit(&save.first_text);
     buffer_deinit(&pending);
     buffer_deinit(&error);
 }

@@ -19,6 +19,8 @@ void config_destroy(struct config *config) {
     for (size_t i = 0; i < config->entry_count; i++) {
         value_deinit(config->entries[i].row, config_field(config, &config->entries[i]));
         buffer_deinit(&config->entries[i].given);
+        for (int source = 0; source < CONFIG_SOURCE_COUNT; source++)
+            buffer_deinit(&config->entries[i].secrets[source].value);
         includes_deinit(&config->entries[i]);
         mem_free(config->entries[i].own_row);
     }

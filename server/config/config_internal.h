@@ -4,6 +4,7 @@
 #include <string.h>
 
 #include "server/config/config.h"
+#include "server/config/secrets.h"
 
 #define CONFIG_UNSET "unset" /* See `takes_unset` in struct option. */
 
@@ -53,6 +54,10 @@ struct config_entry {
     struct included_item *items; /* Sorted by name. */
     size_t item_count;
     struct buffer value_of_files; /* Of an included option, without overrides and arguments. */
+    struct given_secret {         /* See config_secret_from. */
+        bool is_given;
+        struct buffer value;
+    } secrets[CONFIG_SOURCE_COUNT];
     /* All lines that set it, for a row that can't write them itself. */
     struct buffer given;
     void (*adjust)(void *context, void *field); /* See config_derive_default; may be NULL. */

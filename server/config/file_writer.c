@@ -5,6 +5,7 @@
 
 #include "server/base/background.h"
 #include "server/base/lock_order.h"
+#include "server/base/log.h"
 #include "server/base/mem.h"
 #include "server/config/config_internal.h"
 
@@ -16,12 +17,14 @@ struct version {
     struct file_write *writes; /* In the order of their arrival. */
     struct file_write **writes_end;
     bool has_begun;
+    bool needs_previous; /* It is written only if the version before it in the queue was. */
 };
 
 struct file_writer {
     struct background *thread; /* Has one job for each version. */
     pthread_mutex_t lock;
     struct version *versions; /* The oldest is first. */
+    int last_error; /* Of the latest version that has ended. Only the writer's thread uses it. */
 };
 
 struct file_writer *file_writer_create(const char *cpus) {
@@ -45,8 +48,13 @@ static void write_oldest(void *arg) {
     version->has_begun = true;
     pthread_mutex_unlock(&writer->lock);
 
-    enum status status = config_file_io.replace(version->path, buffer_view(&version->text));
-    int error = status == STATUS_OK ? 0 : errno;
+    int error = version->needs_previous ? writer->last_error : 0;
+    if (error == 0 &&
+        config_file_io.replace(version->path, buffer_view(&version->text)) != STATUS_OK)
+        error = errno;
+    writer->last_error = error;
+    if (error != 0 && version->writes == NULL)
+        log_warning("Could not write '%s': %s", version->path, strerror(error));
 
     // A client that has its reply may edit the file, so readers must be sent to the file before that.
     pthread_mutex_lock(&writer->lock);
@@ -85,19 +93,47 @@ static struct version *add_version(struct file_writer *writer, const char *path)
     return version;
 }
 
+/* The lock is held. `write` may be NULL. */
+static void fill_version(struct version *version, struct buffer *text, struct file_write *write) {
+    buffer_deinit(&version->text);
+    version->text = *text;
+    *text = (struct buffer){0};
+    if (write == NULL) return;
+    write->next = NULL;
+    *version->writes_end = write;
+    version->writes_end = &write->next;
+}
+
 void file_writer_replace_take(struct file_writer *writer, const char *path, struct buffer *text,
                               struct file_write *write) {
     char *absolute = config_absolute_path(path);
     pthread_mutex_lock(&writer->lock);
     struct version *version = find_newest(writer, absolute);
     if (version == NULL || version->has_begun) version = add_version(writer, absolute);
-    buffer_deinit(&version->text);
-    version->text = *text;
-    *text = (struct buffer){0};
-    write->next = NULL;
-    *version->writes_end = write;
-    version->writes_end = &write->next;
+    fill_version(version, text, write);
     pthread_mutex_unlock(&writer->lock);
+    mem_free(absolute);
+}
+
+void file_writer_replace_both_take(struct file_writer *writer, const char *first_path,
+                                   struct buffer *first_text, const char *path, struct buffer *text,
+                                   struct file_write *write) {
+    char *first_absolute = config_absolute_path(first_path);
+    char *absolute = config_absolute_path(path);
+    pthread_mutex_lock(&writer->lock);
+    struct version *first = find_newest(writer, first_absolute);
+    struct version *second = find_newest(writer, absolute);
+    bool has_waiting_pair = first != NULL && !first->has_begun && second != NULL &&
+                            first->next == second && second->needs_previous;
+    if (!has_waiting_pair) {
+        first = add_version(writer, first_absolute);
+        second = add_version(writer, absolute);
+        second->needs_previous = true;
+    }
+    fill_version(first, first_text, NULL);
+    fill_version(second, text, write);
+    pthread_mutex_unlock(&writer->lock);
+    mem_free(first_absolute);
     mem_free(absolute);
 }
 

@@ -2,7 +2,7 @@
  *
  * The versions of one file reach the disk in the order in which they were queued. A version that has not
  * begun when a newer one arrives is dropped, and its requests get the result of the newer one. So a disk
- * that hangs keeps at most two versions of each file in memory.
+ * that hangs keeps at most three versions of each file in memory.
  *
  * Relative paths are resolved when a function is called. Any thread may call the functions.
  */
@@ -36,6 +36,12 @@ void file_writer_destroy(struct file_writer *writer);
 /* Queues the new contents of a file, which are written as by config_io.replace. Leaves `text` empty. */
 void file_writer_replace_take(struct file_writer *writer, const char *path, struct buffer *text,
                               struct file_write *write);
+
+/* The same for two files. The second is written only after the first is durable, and `write` gets the
+ * error of either. */
+void file_writer_replace_both_take(struct file_writer *writer, const char *first_path,
+                                   struct buffer *first_text, const char *path, struct buffer *text,
+                                   struct file_write *write);
 
 /* If a write of the file is queued or running, appends the newest contents to `out` and returns true.
  * A reader must ask this first, because the file is outdated or incomplete meanwhile. */

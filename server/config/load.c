@@ -85,6 +85,21 @@ static void keep_line(struct config_entry *entry, const struct bytes *words, siz
     buffer_append_u8(&entry->given, '\n');
 }
 
+static void note_secret(const struct config *config, struct config_entry *entry,
+                        enum config_source source) {
+    if (!entry->row->secret || entry->row->file_only) return;
+    struct given_secret *secret = &entry->secrets[source];
+    secret->is_given = true;
+    buffer_clear(&secret->value);
+    value_format(entry->row, config_field(config, entry), &secret->value);
+}
+
+const struct buffer *config_secret_from(const struct config *config, const char *name,
+                                        enum config_source source) {
+    const struct config_entry *entry = config_find(config, bytes_of_text(name));
+    return entry != NULL && entry->secrets[source].is_given ? &entry->secrets[source].value : NULL;
+}
+
 /* Parses one value and replaces the member by it. */
 static enum status load_value(struct config *config, struct config_entry *entry,
                               const struct bytes *words, size_t word_count, unsigned depth,
@@ -116,6 +131,8 @@ static enum status load_value(struct config *config, struct config_entry *entry,
             value_deinit(row, field);
             memcpy(field, fresh, row->field.size);
         }
+        if (error->place == CONFIG_PLACE_ARGUMENTS)
+            note_secret(config, entry, CONFIG_SOURCE_ARGUMENTS);
         if (depth > 0) {
             includes_note_line(entry, words, word_count);
             includes_note_value(config, entry);
@@ -414,8 +431,11 @@ static enum status load_defaults(struct config *config, struct config_error *out
     if (text == NULL) return STATUS_OK;
     struct origin origin = {CONFIG_PLACE_INCLUDE, "$DUNLIN_DEFAULTS", 0, 0};
     enum status status = load_lines(config, bytes_of_text(text), origin, out_error);
-    for (size_t i = 0; i < config->entry_count; i++)
-        config->entries[i].is_from_environment = config->entries[i].is_loaded;
+    for (size_t i = 0; i < config->entry_count; i++) {
+        struct config_entry *entry = &config->entries[i];
+        entry->is_from_environment = entry->is_loaded;
+        if (entry->is_loaded) note_secret(config, entry, CONFIG_SOURCE_ENVIRONMENT);
+    }
     return status;
 }
 

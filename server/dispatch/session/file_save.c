@@ -177,7 +177,12 @@ void file_save_begin(struct command_context *context, struct file_save *describe
         described->start(described->start_arg, &save->write);
         return;
     }
-    file_writer_replace_take(writer, save->path, &described->text, &save->write);
+    if (described->first_path != NULL) {
+        file_writer_replace_both_take(writer, described->first_path, &described->first_text,
+                                      save->path, &described->text, &save->write);
+    } else {
+        file_writer_replace_take(writer, save->path, &described->text, &save->write);
+    }
     if (can_block) return;
     file_writer_wait(writer);
     reply_result(save, context->reply);

@@ -19,6 +19,8 @@ struct file_save {
     const char *name; /* Of the command, for the log. A literal. */
     const char *path;
     struct buffer text;
+    const char *first_path; /* A file that must be replaced before that one; NULL: none. */
+    struct buffer first_text;
     void (*reply_failure)(struct reply_writer *reply, int error); /* `error` is an errno. */
     _Atomic uint64_t *saved_tag;                                  /* As in struct file_write. */
     uint64_t tag;

@@ -1,5 +1,6 @@
 """A password that the operator has set is in force, or the server refuses to start and names the conflict."""
 import hashlib
+import os
 
 import pytest
 
@@ -78,6 +79,98 @@ def test_a_saved_change_of_the_password_survives_a_restart(lab, with_line, chang
     assert accepted(node.restart()) == ['new']
 
 
+SET_USER, SET_OPTION = ('ACL', 'SETUSER', 'default', 'resetpass', '>new'), ('CONFIG', 'SET', 'requirepass', 'new')
+SAVE, REWRITE = ('ACL', 'SAVE'), ('CONFIG', 'REWRITE')
+
+
+def start_again(node, *arguments):
+    """Starts from the saved files, with these further arguments."""
+    node.stop()
+    node.spawn(node.conf_path, *arguments)
+    node.wait_ready()
+    return node
+
+
+def with_old_password(lab, monkeypatch, source, options):
+    """Returns a node whose requirepass is `old`, and the arguments of its start."""
+    node = lab.node({**options, **({'requirepass': 'old'} if source == 'file' else {})})
+    if source == 'environment':
+        monkeypatch.setenv('DUNLIN_DEFAULTS', 'requirepass old')
+    arguments = ['--requirepass', 'old'] * (source == 'arguments')
+    return start_again(node, *arguments), arguments
+
+
+@pytest.mark.parametrize('source', ['file', 'arguments', 'environment'])
+@pytest.mark.parametrize('change', [SET_USER, SET_OPTION], ids=['user', 'option'])
+@pytest.mark.parametrize('line, saves', [
+    (None, [REWRITE]), ('app on', [SAVE]), ('app on', [REWRITE]), (OLD, [SAVE]), (OLD, [REWRITE]), (OLD, [SAVE, REWRITE])],
+    ids=['no ACL file', 'save', 'rewrite', 'line and save', 'line and rewrite', 'line and both'])
+def test_every_save_starts_with_the_password_in_force(lab, tmp_path, monkeypatch, source, change, line, saves):
+    (tmp_path / 'users').write_text(f'user {line}\n')
+    node, arguments = with_old_password(lab, monkeypatch, source, {'aclfile': tmp_path / 'users'} if line else {})
+    assert run_as(node, 'old', change, *saves) == b'OK'
+    assert accepted(start_again(node, *arguments)) == ['new']
+    assert run_as(node, 'new', ('ACL', 'SETUSER', 'other'), *saves) == b'OK'
+    assert accepted(start_again(node, *arguments)) == ['new']
+    assert run_as(node, 'new', ('CONFIG', 'SET', 'requirepass', 'old'), *saves) == b'OK'
+    assert accepted(start_again(node, *arguments)) == ['old']
+
+
+def test_a_rewrite_changes_only_the_password_in_the_acl_file(lab, tmp_path):
+    path = tmp_path / 'users'
+    path.write_text('# The shop\nuser default on >old ~* &* +@all -flushall\n  #user gone on\nuser app on')
+    node = lab.node({'requirepass': 'old', 'aclfile': path})
+    run_as(node, 'old', SET_OPTION, ('ACL', 'SETUSER', 'unsaved'), ('ACL', 'SETUSER', 'default', '-keys'), REWRITE)
+    first, default, *rest = path.read_text().splitlines()
+    assert [first, *rest] == ['# The shop', '  #user gone on', 'user app on'] and default.endswith('+@all -flushall')
+    assert run_as(node, 'new', ('ACL', 'LOAD'), ('ACL', 'USERS')) == [b'app', b'default']
+    edited = f'user default on >any{RIGHTS}\n'
+    path.write_text(edited)
+    run_as(node, 'new', ('ACL', 'SETUSER', 'unsaved'), REWRITE)
+    assert path.read_text() == edited, 'the edit awaits ACL LOAD'
+
+
+def test_a_rewrite_that_cannot_update_the_acl_file_changes_nothing(lab, tmp_path):
+    (tmp_path / 'users').write_text(f'user {OLD}\n')
+    with open(tmp_path / 'users') as users:
+        # Its directory takes no temporary file, not even from root.
+        node = lab.node({'requirepass': 'old', 'aclfile': f'/proc/{os.getpid()}/fd/{users.fileno()}'})
+        os.unlink(tmp_path / 'users')
+        with node.connect() as client:
+            client.call_all([('AUTH', 'old'), SET_OPTION])
+            for _ in range(2):
+                assert 'Rewriting config file' in error_of(client, *REWRITE)
+        assert accepted(node.restart()) == ['old']
+
+
+@pytest.mark.parametrize('source', ['file', 'arguments', 'environment'])
+def test_an_open_user_is_not_saved_beside_requirepass(lab, tmp_path, monkeypatch, source):
+    (tmp_path / 'users').write_text(f'user {OLD}\n')
+    node, arguments = with_old_password(lab, monkeypatch, source, {'aclfile': tmp_path / 'users'})
+    run_as(node, 'old', ('ACL', 'SETUSER', 'default', 'nopass'))
+    with node.connect() as client:
+        assert "the next start would get 'requirepass'" in error_of(client, *SAVE)
+        if source == 'file':
+            assert client.call_all([REWRITE, SAVE]) == [b'OK', b'OK']
+        else:
+            assert 'the command line or the environment' in error_of(client, *REWRITE)
+    assert accepted(start_again(node, *arguments)) == (['old', 'new', 'any'] if source == 'file' else ['old'])
+
+
+@pytest.mark.parametrize('rule', ['>new', 'off'])
+def test_a_load_opens_the_server_only_if_the_file_says_so(lab, tmp_path, rule):
+    path = tmp_path / 'users'
+    path.write_text('user app on\n')
+    node = lab.node({'aclfile': path})
+    with node.connect() as client:
+        client.call('ACL', 'SETUSER', 'default', rule)
+        assert "has no line for the user 'default'" in error_of(client, 'ACL', 'LOAD')
+        assert 'any' not in accepted(node)
+        path.write_text(f'user {OPEN}\n')
+        assert client.call('ACL', 'LOAD') == b'OK'
+    assert 'any' in accepted(node) and 'ACL LOAD has removed the last password' in node.log_text()
+
+
 def test_a_withdrawn_password_is_not_shown_and_can_be_set_again(lab, with_line):
     node = lab.node({'requirepass': 'old', **with_line('app on')})
     assert run_as(node, 'old', ('ACL', 'SETUSER', 'default', 'resetpass', '>new'), ('CONFIG', 'GET', 'requirepass'))[1] == b''
@@ -94,10 +187,9 @@ def test_an_acl_file_never_takes_the_password_away(lab, tmp_path):
     withdraw = ('ACL', 'SETUSER', 'default', 'resetpass', '>new')
     run_as(node, 'old', withdraw, ('ACL', 'LOAD'))
     assert accepted(node) == ['old']
-    run_as(node, 'old', withdraw, ('CONFIG', 'REWRITE'))
-    assert accepted(node.restart()) == ['old']
     run_as(node, 'old', ('CONFIG', 'SET', 'requirepass', 'new'), ('CONFIG', 'REWRITE'))
     assert accepted(node.restart()) == ['new']
+    assert path.read_text() == 'user app on\n'
     for line in OPEN, OLD:
         path.write_text(f'user {line}\n')
         with node.connect() as client:
