@@ -186,7 +186,8 @@ static bool is_due(const struct snapshotter *snapshotter) {
 }
 
 /* Checks again: another thread may have saved meanwhile. */
-static void begin_if_due(struct snapshotter *snapshotter) {
+static void begin_if_due(void *arg) {
+    struct snapshotter *snapshotter = arg;
     if (!is_due(snapshotter)) return;
     const struct save_point *point = reached_point(snapshotter);
     if (point != NULL)
@@ -196,20 +197,10 @@ static void begin_if_due(struct snapshotter *snapshotter) {
         dump_file_note_no_thread(snapshotter, false);
 }
 
-static void begin_due_save(void *arg) {
-    struct snapshotter *snapshotter = arg;
-    WITH_WORLD_STOPPED (snapshotter->options.modules->dispatcher, NULL)
-        begin_if_due(snapshotter);
-}
-
 void snapshot_tick(struct snapshotter *snapshotter) {
-    if (!is_due(snapshotter)) return;
-    // The node's loop must not wait, so a thread of its own asks for the exclusive section.
-    if (thread_group_start(&snapshotter->threads, "snapshot", begin_due_save, snapshotter)) return;
-    // Without a thread it has to wait after all, or the failed save would go unnoticed.
-    WITH_WORLD_STOPPED (snapshotter->options.modules->dispatcher,
-                        snapshotter->options.modules->node_worker)
-        begin_if_due(snapshotter);
+    if (is_due(snapshotter))
+        control_submit_world(snapshotter->options.modules->node_worker, "due_save", begin_if_due,
+                             snapshotter);
 }
 
 /* -- commands -- */

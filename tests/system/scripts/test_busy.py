@@ -1,6 +1,8 @@
 """While a script runs for long, other clients get BUSY and can end it."""
 import contextlib
+import os
 import threading
+import time
 
 import pytest
 
@@ -208,3 +210,16 @@ def test_under_load(lab):
     for thread in threads:
         thread.join(90)
     assert not wrong
+
+
+def test_a_due_save_waits_for_a_script_without_threads(lab):
+    node = lab.node({**OPTIONS, 'save': '2 1'}, workers=2)
+    admin = node.connect()
+    admin.call_all([('SAVE',), ('SET', 'changed', 1)])
+    with running(node, 'EVAL', SPIN, 1, 'k'):
+        before = len(os.listdir(f'/proc/{node.process.pid}/task'))
+        time.sleep(4)  # The save falls due, and INFO can't tell during a script.
+        after = len(os.listdir(f'/proc/{node.process.pid}/task'))
+        node.call('SCRIPT', 'KILL')
+    assert after <= before
+    wait_for(lambda: node.info('persistence')['rdb_changes_since_last_save'] == '0', 'the data is saved')
