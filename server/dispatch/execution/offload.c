@@ -74,7 +74,7 @@ static enum offload_result result_of(const struct offload *offload, enum outcome
 
 static enum offload_result attempt(struct dispatch_worker *worker, struct offload *offload) {
     if (!offload_update_proxy(offload)) return OFFLOAD_NOT_RUN;
-    if (suspension_has_urgent_waiter(worker->dispatcher)) return OFFLOAD_SUSPENDED;
+    if (suspension_yields_to_urgent(worker->dispatcher, offload->proxy)) return OFFLOAD_SUSPENDED;
     // A walk would reach that slot only after part of its work.
     if (offload->has_given_way &&
         suspension_awaits_slot(worker->dispatcher, (uint16_t)offload->awaited_slot))

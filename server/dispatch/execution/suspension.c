@@ -11,7 +11,7 @@
 enum {
     URGENT_COUNT = 2,
     /* Nothing keeps new scripts on workers from overtaking a request. So after so many different long
-     * commands it keeps its place in the lock's queue, and its worker waits with it. */
+     * commands it keeps its place in the lock's queue, and its thread waits with it. */
     SUSPENSIONS_MAX = 4,
     RETRIES_WAIT_MAX_US = 100000,
     RETRIES_POLL_NS = 20000,
@@ -70,16 +70,24 @@ static void insist_if_urgent(struct dispatcher *dispatcher, const struct deferra
     if (deferral->count >= URGENT_COUNT) atomic_store(&dispatcher->scripts.has_urgent_waiter, true);
 }
 
-/* False: the request has been suspended often enough. */
+/* False: the request has been suspended often enough, and only scripts on workers are in its way.
+ * `own_count` is 1 if the request itself counts as a running offloaded one. */
+static bool count_suspension(const struct dispatcher *dispatcher, struct deferral *own,
+                             uint64_t began_us, uint32_t own_count) {
+    if (own->blocker == (uint32_t)began_us) return true;
+    if (own->count == SUSPENSIONS_MAX && dispatcher->offloading.running_count <= own_count)
+        return false;
+    own->blocker = (uint32_t)began_us;
+    if (own->count < SUSPENSIONS_MAX) own->count++;
+    return true;
+}
+
+/* False: the request must wait in place. */
 static bool suspend(struct dispatch_worker *worker, struct session *session, uint64_t began_us) {
     struct dispatcher *dispatcher = worker->dispatcher;
     struct deferral *own = session_deferral(session);
-    if (own->blocker != (uint32_t)began_us) {
-        if (own->count == SUSPENSIONS_MAX && dispatcher->offloading.running_count == 0)
-            return false;
-        own->blocker = (uint32_t)began_us;
-        if (own->count < SUSPENSIONS_MAX) own->count++;
-    }
+    bool is_starting = worker->offload != NULL && worker->offload->began_us == 0;
+    if (!count_suspension(dispatcher, own, began_us, is_starting)) return false;
     if (worker->offload != NULL) {
         worker->offload->result = OFFLOAD_SUSPENDED;
     } else {
@@ -218,7 +226,8 @@ uint64_t suspension_await_retries(struct dispatcher *dispatcher) {
 }
 
 /* The flag may be left over from a request that was woken while it set the flag. */
-bool suspension_has_urgent_waiter(struct dispatcher *dispatcher) {
-    return atomic_load(&dispatcher->scripts.has_urgent_waiter) &&
-           suspension_await(dispatcher, NULL) != 0;
+bool suspension_yields_to_urgent(struct dispatcher *dispatcher, struct session *proxy) {
+    if (!atomic_load(&dispatcher->scripts.has_urgent_waiter)) return false;
+    uint64_t began_us = suspension_await(dispatcher, NULL);
+    return began_us != 0 && count_suspension(dispatcher, session_deferral(proxy), began_us, 0);
 }

@@ -5,12 +5,14 @@
  * and tried again after a *wake-up*, which follows the end of each long command that somebody has met. If
  * that is a script over its time, the request gets BUSY instead.
  *
- * Two rules keep a stream of long commands from starving a suspended request:
+ * Three rules keep a stream of long commands from starving a suspended request:
  *
  * 1. After a wake-up, no offloaded request begins until the workers have retried their clients and their
  *    control jobs.
  * 2. A request that two long commands have suspended is *urgent*. No offloaded request begins until the
  *    next wake-up.
+ * 3. Nothing holds back scripts on workers. So a request that four of them have suspended waits in the lock's
+ *    queue. If it is an offloaded one, rule 2 no longer delays it.
  */
 #pragma once
 
@@ -98,5 +100,5 @@ void suspension_await_exposed_script(struct dispatch_worker *worker);
 /* Rule 1. The caller holds no turn. Returns the number of wake-ups so far. */
 uint64_t suspension_await_retries(struct dispatcher *dispatcher);
 
-/* Rule 2. True: the request must be suspended. */
-bool suspension_has_urgent_waiter(struct dispatcher *dispatcher);
+/* Rules 2 and 3. True: the offloaded request must be suspended. */
+bool suspension_yields_to_urgent(struct dispatcher *dispatcher, struct session *proxy);

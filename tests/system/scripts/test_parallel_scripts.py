@@ -455,3 +455,32 @@ def test_a_key_does_not_expire_before_a_running_script_reaches_it(lab):
     deadline = seconds * 1000 + micros // 1000 + 100
     node.call('SET', 'k', 'v', 'PXAT', deadline)
     assert node.call('EVAL', script, 0, 'k', deadline) in (b'v', b'began too late')
+
+
+def test_new_scripts_do_not_starve_an_offloaded_one(lab):
+    """A script with a new text runs on its worker, and a known slow one is offloaded. All need the serial lock."""
+    node = lab.node(SEED, workers=8)
+    text = "redis.call('GET', 'key' .. %d) local began = os.clock() while os.clock() < began + 0.004 do end return %d"
+    answered, is_over = [], threading.Event()
+
+    def send_new_scripts(connection, number):
+        while not is_over.is_set() and len(answered) < 600:
+            answered.append(connection.call('EVAL', text % (number, len(answered)), 0))
+
+    repeating = node.connect()
+    threads = [threading.Thread(target=send_new_scripts, args=(node.connect(), number)) for number in (1, 2, 3)]
+    for _ in range(3):
+        repeating.call('EVAL', text % (0, 0), 0)
+    for thread in threads:
+        thread.start()
+    try:
+        wait_for(lambda: len(answered) > 5, 'the new scripts run', every=0.002)
+        for _ in range(3):
+            before = len(answered)
+            repeating.call('EVAL', text % (0, 0), 0)
+            assert len(answered) - before < 150
+    finally:
+        is_over.set()
+        for thread in threads:
+            thread.join(60)
+    assert int(node.info('stats')['offloaded_requests']) >= 3
