@@ -69,8 +69,17 @@ void client_kill_and_drop_output(struct client *client) {
     }
 }
 
+/* The list may have been dropped already, when the worker ends. */
+static void cancel_departure(struct client *client) {
+    struct client **link = &client->worker->departing;
+    while (*link != NULL && *link != client)
+        link = &(*link)->next_departing;
+    if (*link != NULL) *link = client->next_departing;
+}
+
 static void client_free(struct client *client) {
     struct worker *worker = client->worker;
+    if (UNLIKELY(client->is_departing)) cancel_departure(client);
     client_leave_bucket(client);
     if (client->session.forwarding_state != NULL)
         worker->network->forwarding->closed(&client->session);

@@ -116,6 +116,8 @@ static void run_departures(struct worker *worker) {
         } else if (try_departure(client)) {
             *link = next;
         } else {
+            // Further writes would keep its replies held for ever.
+            if (client->is_held) consolidation_recall(client);
             link = &client->next_departing;
         }
     }

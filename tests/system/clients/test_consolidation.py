@@ -1,5 +1,6 @@
 """Under a light load, clients visit the first worker. They behave as if they had stayed at their home worker."""
 import subprocess
+import time
 
 import pytest
 
@@ -152,6 +153,28 @@ def test_a_returning_visitor_need_not_read_or_stay(crowd):
     wait_for(lambda: crowd.observer.call('GET', 'done') == b'2', 'both scripts have run')
     assert all(deaf.read() == value for _ in range(2000))
     assert deaf.read() in (1, 2)
+
+
+def test_visitors_whose_replies_are_held_go_home(lab, crowd):
+    replica = lab.node()
+    replica.follow(crowd.node)
+    crowd.consolidate()
+    crowd.observer.call('CONFIG', 'SET', 'min-replicas-to-ack', 1)
+    moves = crowd.stat('rebalanced_clients')
+    replica.pause()
+    for connection in crowd.others:
+        connection.send('INCR', 'first')
+    crowd.first.send('EVAL', 'return 1', 0)
+    assert crowd.first.read() == 1
+    # If these ran on the first worker, their replies would keep the clients there, and so on.
+    before = crowd.stat('total_commands_processed')
+    for connection in crowd.others:
+        connection.send('INCR', 'second')
+    time.sleep(0.05)
+    assert crowd.stat('total_commands_processed') - before < len(crowd.others)
+    replica.resume()
+    assert all(isinstance(connection.read(), int) for connection in crowd.others for _ in range(2))
+    assert crowd.stat('rebalanced_clients') >= moves + len(crowd.others)
 
 
 def test_the_server_stops_while_it_has_visitors(crowd):
