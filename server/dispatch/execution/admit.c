@@ -150,6 +150,9 @@ enum outcome admit_check_users(const struct dispatcher *dispatcher, struct sessi
 static enum outcome check_access(const struct command_context *context) {
     const struct dispatcher *dispatcher = context->worker->dispatcher;
     struct session *session = context->session;
+    // The client may have been killed while the command waited for its locks. It is closed, not retried.
+    if (UNLIKELY(session->close_now) && session->kind == SESSION_NORMAL)
+        return outcome_defer(session, WAIT_WORLD);
     enum outcome outcome = admit_check_users(dispatcher, session, context->command);
     if (UNLIKELY(outcome != OUTCOME_RUN)) return outcome;
     // Its user may have been deleted while the command waited for its locks.

@@ -21,7 +21,7 @@ enum { REQUEST_HEAD_BYTES = 4096 };
 #define NO_BUFFER ((struct buffer){.account = LEDGER_CLIENTS})
 
 static inline bool client_may_run(const struct client *client) {
-    return !client->is_dying && !client->session.close_after_reply &&
+    return !client->is_dying && !client->session.close_now && !client->session.close_after_reply &&
            client->session.block == SESSION_NOT_BLOCKED && client->wait == WAIT_NONE &&
            LIKELY(client->session.long_reply == NULL && client->residence != RESIDENCE_RECALLED);
 }

@@ -197,3 +197,17 @@ def test_an_import_keeps_what_has_expired_until_it_is_over(lab, workers):
         wait_for(lambda: node.call('DBSIZE') == 1, 'the list has expired')
         assert source.call('GET', 'k') == b'vw'
         assert refused(source, 'CLIENT', 'IMPORT-SOURCE', 'ON') == 'ERR Server is not in import mode'
+
+
+def test_no_command_runs_after_the_reply_to_client_kill(lab):
+    node = lab.node(workers=4)
+    admin = node.connect()
+    for _ in range(40):
+        with node.connect() as victim:
+            victim_id = victim.call('CLIENT', 'ID')
+            victim.send_raw(b'*2\r\n$4\r\nINCR\r\n$1\r\nn\r\n' * 3000)
+            victim.read()
+            admin.call('MULTI')
+            *_, (killed, count) = admin.call_all([('CLIENT', 'KILL', 'ID', victim_id), ('GET', 'n'), ('EXEC',)])
+            wait_for(lambda gone=victim_id: not admin.call('CLIENT', 'LIST', 'ID', gone), 'the client is gone', every=0.001)
+            assert (killed, count) == (1, admin.call('GET', 'n'))
