@@ -13,6 +13,8 @@ struct catalog_hooks {
     bool (*has_indexes)(const struct catalog *catalog);
     /* A loaded data set replaces the served one. Leaves `loaded` empty. */
     void (*adopt_take)(struct catalog *catalog, struct definitions *loaded);
+    /* A script that has flushed is undone. `before` is the table from before that, and is left empty. */
+    void (*restore_take)(struct catalog *catalog, struct definitions *before);
     /* The command has emptied a database, or with CATALOG_ALL_DATABASES all of them. */
     void (*flushed)(struct command_context *context, uint32_t db);
     /* The same has happened at the source of this standby. */

@@ -25,7 +25,7 @@ script_lib = static_library(
   'debugger.c', 'debugger_session.c', 'digest_map.c', 'engine.c', 'function_commands.c',
   'interpreter.c', 'json.c', 'json_decode.c', 'key_analysis.c', 'libraries.c',
   'library.c', 'library_interpreter.c', 'library_sharing.c', 'lua_strings.c', 'lua_tables.c', 'memory.c', 'messagepack.c', 'old_value.c', 'packing.c', 'patterns.c', 'redis_library.c', 'sandbox.c', 'script_commands.c', 'script_module.c', 'source_text.c', 'undo.c', 'values.c',
-  dependencies: [dispatch_dep, generic_dep, image_dep, rdb_dep, lua_dep, crypto_dep, m_dep, xxhash_dep.partial_dependency(includes: true, compile_args: true)])
+  dependencies: [dispatch_dep, generic_dep, image_dep, index_dep, rdb_dep, lua_dep, crypto_dep, m_dep, xxhash_dep.partial_dependency(includes: true, compile_args: true)])
 script_dep = declare_dependency(
   link_with: script_lib, dependencies: [dispatch_dep, lua_dep])
 

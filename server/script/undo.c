@@ -11,11 +11,13 @@
 #include "server/base/number.h"
 #include "server/base/pressure/pressure.h"
 #include "server/command/entry.h"
+#include "server/dispatch/catalog_hooks.h"
 #include "server/dispatch/dispatch.h"
 #include "server/dispatch/execution/command_room.h"
 #include "server/dispatch/execution/linked_keys.h"
 #include "server/dispatch/execution/scripted.h"
 #include "server/dispatch/session/exec_undo.h"
+#include "server/index/schema/definitions.h"
 #include "server/resp/request.h"
 #include "server/waiting/slot_index.h"
 
@@ -57,6 +59,9 @@ void script_undo_end(struct script_undo *undo) {
         ledger_free(LEDGER_SCRIPTS, saved);
     }
     old_values_deinit(&undo->values);
+    if (undo->indexes != NULL) definitions_deinit(undo->indexes);
+    mem_free(undo->indexes);
+    undo->indexes = NULL;
     journal_unit_deinit(&undo->lasting);
     held_messages_end(&undo->messages, false);
     undo->outer = NULL;
@@ -227,7 +232,15 @@ static void save_linked_key(void *arg, const struct key *key) {
     save(walk->undo, walk->context, key, context_peek(walk->context, key));
 }
 
+static void save_indexes(struct script_undo *undo, const struct command_modules *modules) {
+    const struct catalog_hooks *hooks = modules->catalog_hooks;
+    if (undo->indexes != NULL || hooks == NULL || !hooks->has_indexes(modules->catalog)) return;
+    undo->indexes = mem_alloc(sizeof(*undo->indexes));
+    *undo->indexes = definitions_copy(hooks->view(modules->catalog));
+}
+
 static void save_before_flush(struct script_undo *undo, struct command_context *context) {
+    save_indexes(undo, context_modules(context));
     DATABASES_EACH (context->databases, db) {
         if (db != context->session->db && context->command->databases != DATABASES_ALL) continue;
         context->keyspace = databases_whole(context->databases, db);
@@ -335,6 +348,9 @@ void script_undo_apply(struct script_undo *undo) {
     for (struct saved_key *saved = undo->keys; saved != NULL; saved = saved->next) {
         if (saved->change != KEY_UNCHANGED) put_back(undo, saved);
     }
+    const struct command_modules *modules = context_modules(outer);
+    if (undo->indexes != NULL)
+        modules->catalog_hooks->restore_take(modules->catalog, undo->indexes);
     outer->keyspace = own;
 }
 

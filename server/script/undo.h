@@ -11,6 +11,7 @@
 #include "server/journal/journal.h"
 #include "server/script/old_value.h"
 
+struct definitions;
 struct dispatcher;
 
 /* An all-zero struct undoes nothing. */
@@ -19,6 +20,7 @@ struct script_undo {
     struct saved_key *keys;
     struct slot_index *index; /* Of `keys`. */
     struct old_values values;
+    struct definitions *indexes; /* The search indexes before the first flush; NULL: none. */
     struct held_messages messages;
     uint64_t message_bytes_max; /* 0: no limit. */
     size_t key_bytes;

@@ -202,6 +202,13 @@ static void adopt_take(struct catalog *catalog, struct definitions *loaded) {
     install_take(catalog, loaded, true, "a loaded snapshot");
 }
 
+/* In a cluster, a script's flush drops no index. */
+static void restore_take(struct catalog *catalog, struct definitions *before) {
+    if (definitions_summarize(before).digest == catalog->summary.digest)
+        return definitions_deinit(before);
+    install_take(catalog, before, true, "a script that was undone");
+}
+
 static const struct definitions *view(const struct catalog *catalog) {
     static const struct definitions none;
     return catalog_is_cache(catalog) ? &none : &catalog->table;
@@ -219,6 +226,7 @@ const struct catalog_hooks catalog_hooks = {
     .view = view,
     .has_indexes = has_indexes,
     .adopt_take = adopt_take,
+    .restore_take = restore_take,
     .flushed = flushed,
     .source_flushed = source_flushed,
     .reset = reset,

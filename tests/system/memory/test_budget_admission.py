@@ -5,6 +5,7 @@ import pytest
 from test_budgets import MB, REFUSAL, VALUE, assert_exact, budgets, existing, leave_room, run_away, start, write
 
 from forwarding import error_of, pipeline
+from harness import wait_for
 from resp import ReplyError
 
 LIMIT = 128 << 10
@@ -64,6 +65,16 @@ def test_a_refusal_does_not_concern_other_runs_of_the_script(full):
     replies = pipeline(full.connect(), [('EVAL', script, 0, 'b', key) for key in ('a:jobs', 'b:jobs') * 3])
     assert all(map(is_refusal, replies[::2])) and replies[1::2] == [1, 2, 3]
     assert full.call('GET', 'b:id') == b'3'
+
+
+@pytest.mark.parametrize('flush', ['FLUSHDB', 'FLUSHALL'])
+def test_a_script_that_is_undone_after_a_flush_gets_its_indexes_back(full, flush):
+    full.call('FT.CREATE', 'shop', 'PREFIX', 1, 'b:', 'SKIPINITIALSCAN', 'SCHEMA', 'name', 'TAG')
+    full.call('HSET', 'b:1', 'name', 'tea')
+    script = f'redis.call("{flush}") for i = 1, 400 do redis.call("RPUSH", KEYS[1], ARGV[1]) end'
+    assert is_refusal(pipeline(full.connect(), [('EVAL', script, 1, 'a:other', VALUE)])[0])
+    assert full.call('FT._LIST') == [b'shop']
+    wait_for(lambda: full.call('FT.SEARCH', 'shop', '@name:{tea}', 'NOCONTENT') == [1, b'b:1'], 'the key is indexed')
 
 
 def test_a_script_that_cannot_be_undone_is_finished(full):
