@@ -87,19 +87,27 @@ struct rdb_variant rdb_variant_choose(unsigned features, enum rdb_dialect prefer
     return (struct rdb_variant){dialect, true};
 }
 
-/* 100 * major + minor of the version at the start of the text; 0: there is none. */
+enum { VERSION_PART_MAX = 100 };
+#define VERSION(major, minor, patch)                                                               \
+    (((major)*VERSION_PART_MAX + (minor)) * VERSION_PART_MAX + (patch))
+
+/* The VERSION at the start of the text; 0: there is none. */
 static unsigned parse_release(struct bytes text) {
-    enum { PART_MAX = 100 };
-    unsigned release = 0;
-    for (unsigned i = 0; i < 2; i++) {
-        const uint8_t *dot = text.len == 0 ? NULL : memchr(text.data, '.', text.len);
-        size_t len = dot == NULL ? 0 : (size_t)(dot - text.data);
+    unsigned version = 0;
+    for (unsigned i = 0; i < 3; i++) {
+        size_t len = 0;
+        while (len < text.len && text.data[len] >= '0' && text.data[len] <= '9')
+            len++;
         uint64_t part = 0;
-        if (!number_parse_u64(bytes_of(text.data, len), &part) || part >= PART_MAX) return 0;
-        release = release * PART_MAX + (unsigned)part;
-        text = bytes_from(text, len + 1);
+        if (!number_parse_u64(bytes_of(text.data, len), &part)) return 0;
+        if (i < 2 && (part >= VERSION_PART_MAX || len == text.len || text.data[len] != '.'))
+            return 0;
+        // Release candidates have patch levels such as 240.
+        version = version * VERSION_PART_MAX +
+                  (unsigned)(part < VERSION_PART_MAX ? part : VERSION_PART_MAX - 1);
+        if (i < 2) text = bytes_from(text, len + 1);
     }
-    return release;
+    return version;
 }
 
 /* `field` begins with a line break, and ends with a colon. Empty: the text has no such field. */
@@ -109,17 +117,20 @@ static struct bytes text_after(struct bytes info, const char *field) {
 }
 
 enum rdb_backlen rdb_backlen_of_valkey(struct bytes version) {
-    return parse_release(version) >= 901 ? RDB_BACKLEN_NARROW : RDB_BACKLEN_WIDE;
+    unsigned number = parse_release(version);
+    bool is_narrow = number >= VERSION(9, 1, 0) && number <= VERSION(9, 1, 2);
+    return is_narrow ? RDB_BACKLEN_NARROW : RDB_BACKLEN_WIDE;
 }
 
 enum rdb_backlen rdb_backlen_of_info(struct bytes info) {
     if (text_after(info, "\ndunlin_version:").len > 0) return RDB_BACKLEN_WIDE;
     struct bytes of_valkey = text_after(info, "\nvalkey_version:");
     if (of_valkey.len > 0) return rdb_backlen_of_valkey(of_valkey);
-    unsigned release = parse_release(text_after(info, "\nredis_version:"));
-    if (release == 0) return RDB_BACKLEN_UNKNOWN;
-    // Redis has returned to the wide form after 8.10.
-    return release >= 808 && release <= 810 ? RDB_BACKLEN_NARROW : RDB_BACKLEN_WIDE;
+    unsigned number = parse_release(text_after(info, "\nredis_version:"));
+    if (number == 0) return RDB_BACKLEN_UNKNOWN;
+    bool is_narrow = (number >= VERSION(8, 8, 0) && number <= VERSION(8, 8, 4)) ||
+                     (number >= VERSION(8, 10, 0) && number <= VERSION(8, 10, 3));
+    return is_narrow ? RDB_BACKLEN_NARROW : RDB_BACKLEN_WIDE;
 }
 
 bool rdb_dialect_of_header(const uint8_t *header, enum rdb_dialect *out, unsigned *out_version) {

@@ -177,11 +177,12 @@ def file_options(peer):
     """What the manual tells an operator to set for this reader of files and payloads."""
     info = peer.info('server')
     if 'dunlin_version' in info:
-        return {'rdb-stream-backlen': 'wide'}
+        return {}
     is_valkey = 'valkey_version' in info
-    release = tuple(int(part) for part in info['valkey_version' if is_valkey else 'redis_version'].split('.')[:2])
-    is_narrow = release >= (9, 1) if is_valkey else (8, 8) <= release <= (8, 10)
-    return {**({} if is_valkey else {'rdb-dialect': 'redis'}), **({} if is_narrow else {'rdb-stream-backlen': 'wide'})}
+    release = tuple(int(part) for part in info['valkey_version' if is_valkey else 'redis_version'].split('.')[:3])
+    ranges = [((9, 1, 0), (9, 1, 2))] if is_valkey else [((8, 8, 0), (8, 8, 4)), ((8, 10, 0), (8, 10, 3))]
+    is_narrow = any(first <= release <= last for first, last in ranges)
+    return {**({} if is_valkey else {'rdb-dialect': 'redis'}), **({'rdb-stream-backlen': 'narrow'} if is_narrow else {})}
 
 
 def exchange(lab, binary, limits, make_commands):

@@ -804,12 +804,12 @@ const struct option generic_option_rows[] = {
         .name = "rdb-stream-backlen",
         .field = OPTION_ENUM(struct data_type_options, rdb_stream_backlen),
         .choices = backlen_choices,
-        .range = {.initial = RDB_BACKLEN_NARROW},
+        .range = {.initial = RDB_BACKLEN_WIDE},
         .live = true,
-        .doc =
-            "Format of a stream in RDB files and DUMP payloads if one of its field names or "
-            "values has exactly 16378, 2097146 or 268435450 bytes. Valkey 9.1 and Redis 8.8 read "
-            "narrow. Their earlier releases and Dunlin 0.8 read wide. This release reads both.",
+        .doc = "Format of a stream in RDB files and DUMP payloads if one of its field names or "
+               "values has exactly 16378, 2097146 or 268435450 bytes. Valkey 9.1.0 to 9.1.2, Redis "
+               "8.8.0 to 8.8.4 and Redis 8.10.0 to 8.10.3 need "
+               "narrow. All their other releases read wide. Dunlin reads both.",
     },
     LAZY_FREE("lazyfree-lazy-expire", lazy_expire,
               "Free the values of expired keys in the background."),

@@ -121,9 +121,10 @@ def test_each_replica_gets_the_width_that_it_reads(lab, diskless):
     node.call('XADD', 'stream', '1-1', 'f', VALUE, 'g', 'last')
     redis = 'capa', 'rdb-channel-repl'
     for words, header, form in (((), b'0010', 'wide'), (('version', '9.0.3'), b'0010', 'wide'),
-                                (('version', '9.1.0'), b'0010', 'narrow'), (('version', '10.0.0'), b'0010', 'narrow'),
+                                (('version', '9.1.0'), b'0010', 'narrow'), (('version', '9.1.2'), b'0010', 'narrow'),
+                                (('version', '9.1.3'), b'0010', 'wide'), (('version', '10.0.0'), b'0010', 'wide'),
                                 (('capa', 'indexes', *redis, 'version', '9.1.0'), b'0010', 'wide'),
-                                (('rdb-only', 1), b'0010', 'narrow'),
+                                (('rdb-only', 1), b'0010', 'wide'),
                                 (redis, b'0014', 'narrow'), (redis, b'0010', 'wide')):  # Redis 8.0 refuses 14, and asks again.
         snapshot = snapshot_for(node, 'listening-port', 7, *words)
         assert (form_of(snapshot), b'REDIS' + header in snapshot) == (form, True), words
@@ -133,6 +134,9 @@ def test_files_follow_the_options_while_a_stream_has_such_an_entry(lab):
     node = lab.node({**PLAIN, 'appendonly': 'yes'})
     node.call('XADD', 'stream', '1-1', 'f', 'first')
     node.call('XADD', 'stream', '2-1', VALUE, 'v')
+    assert (saved(node)[:9], form_of(saved(node))) == (b'REDIS0010', 'wide')
+    assert NARROW not in node.call('DUMP', 'stream')  # A wide payload is compressed.
+    node.call('CONFIG', 'SET', 'rdb-stream-backlen', 'narrow')
     assert (saved(node)[:9], form_of(saved(node)), form_of(node.call('DUMP', 'stream'))) == (b'REDIS0010', 'narrow', 'narrow')
     node.call('BGREWRITEAOF')
     wait_for(lambda: any(NARROW in path.read_bytes() for path in pathlib.Path(node.folder).glob('*/*.base.rdb')), 'a new base')
@@ -179,7 +183,9 @@ def answer_migrate(listener, info, heard):
 @pytest.mark.parametrize('versions, is_narrow', [
     ('redis_version:7.2.4 valkey_version:9.1.2', True), ('redis_version:7.2.4 valkey_version:9.0.3', False),
     ('redis_version:8.8.0', True), ('redis_version:8.6.2', False), ('redis_version:8.12.0', False),
-    ('redis_version:8.8.0 dunlin_version:0.8.0', False), ('', True)])
+    ('redis_version:8.8.0 dunlin_version:0.8.0', False), ('', False),
+    ('redis_version:7.2.4 valkey_version:9.1.3', False), ('redis_version:8.8.4', True), ('redis_version:8.8.5', False),
+    ('redis_version:8.10.3', True), ('redis_version:8.10.4', False)])
 def test_migrate_asks_the_target_for_its_version(lab, versions, is_narrow):
     node, heard = lab.node(), []
     node.call('XADD', 'stream', '1-1', 'f', VALUE)
@@ -215,4 +221,5 @@ def test_such_a_stream_moves_with_its_slot(lab):
     wait_for(lambda: target.call('CLUSTER', 'COUNTKEYSINSLOT', slot) == 1 and cluster.owner_of(slot) is target, 'the slot moves')
     cluster.wait_applied()
     assert target.call('XRANGE', 'stream', '-', '+') == [[b'1-1', [b'f', VALUE]]]
+    target.call('CONFIG', 'SET', 'rdb-stream-backlen', 'narrow')
     assert form_of(target.call('DUMP', 'stream')) == 'narrow'

@@ -31,7 +31,7 @@ static const char UNKNOWN_OPTIONS[] =
     "double-format=shortest io-uring=auto loading-wait=500 login-timeout=0 maxclients-reserved=0 "
     "maxmemory-scripts=0 memory-budgets= metrics-bind= metrics-key-patterns=0 metrics-port=0 "
     "min-replicas-to-ack=0 min-replicas-to-ack-timeout=10000 offload-threshold=1000 "
-    "priority-subnets= rdb-dialect=valkey rdb-stream-backlen=narrow redis-version=7.2.4 "
+    "priority-subnets= rdb-dialect=valkey rdb-stream-backlen=wide redis-version=7.2.4 "
     "redis-replicas-have-modules=no repl-compression=no repl-throttling-enabled=yes "
     "script-single-slot=no skip-module-data=no tls-expected-peer-name= tls-handshake-timeout=10 "
     "tls-ktls=no tls-transition=no user-maxclients= active-replica aof-load-corrupt-* array-* "
@@ -74,7 +74,9 @@ static const struct {
     {"cluster-forwarding-port",
      "Valkey does not forward. Use cluster clients, or move to one server"},
     {"memory-budgets", "Valkey has no budgets, so maxmemory-policy applies to all keys"},
-    {"rdb-dialect rdb-stream-backlen",
+    {"rdb-stream-backlen", "only Valkey 9.1.0 to 9.1.2 needs this. For another release, reset the "
+                           "option and write the files again"},
+    {"rdb-dialect",
      "Valkey 9.1 may be unable to load the files. Reset the option, and write them again"},
 };
 
