@@ -11,7 +11,7 @@
 
 #include "server/base/disk_fault.h"
 
-enum { FILE_MODE = 0644, PRIVATE_MODE = 0600 };
+enum { FILE_MODE = 0640, PRIVATE_MODE = 0600 };
 
 /* The fault that was ordered for an operation (disk_fault.h). The name may be NULL: then the file's
  * own name counts. */

@@ -16,7 +16,7 @@
 #include "server/base/compiler.h"
 #include "server/base/status.h"
 
-/* Opens a file in `folder` (AT_FDCWD: the working folder), closed on exec, created with mode 0644.
+/* Opens a file in `folder` (AT_FDCWD: the working folder), closed on exec, created with mode 0640.
  * `flags` are those of open(2). -1 on failure. */
 MUST_USE int disk_open(int folder, const char *name, int flags);
 /* The same with mode 0600, which an existing file gets too. */

@@ -5,6 +5,7 @@
 #include <stdlib.h>
 
 #include "server/base/crc.h"
+#include "server/base/disk.h"
 #include "server/base/words.h"
 #include "tools/cluster/executor/output/event.h"
 
@@ -19,7 +20,8 @@ bool skipped_keys_open(struct skipped_keys *keys) {
     if (path == NULL) return true;
     buffer_append(&keys->path, path, strlen(path) + 1);
     if (strcmp(path, "-") == 0) return true;
-    keys->file = fopen(path, "we");
+    int file = disk_open(AT_FDCWD, path, O_WRONLY | O_CREAT | O_TRUNC);
+    keys->file = file < 0 ? NULL : fdopen(file, "w");
     if (keys->file == NULL)
         report_error(&keys->executor->report, "[ERR] Can't write %s: %s. Nothing was changed.\n",
                      path, strerror(errno));

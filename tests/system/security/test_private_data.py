@@ -1,0 +1,19 @@
+"""Other users of the machine can't read the data, and no output shows a password."""
+import os
+import pathlib
+
+from harness import DUNLIN_CLI, run, wait_for
+
+
+def test_other_users_cannot_read_files_with_data(lab, tmp_path):
+    before = os.umask(0)
+    try:
+        node = lab.node({'appendonly': 'yes'})
+        node.connect().call_all([('SET', 'k', 'v'), ('SAVE',)])
+        run(DUNLIN_CLI, '-p', node.port, '--rdb', tmp_path / 'copy.rdb')
+    finally:
+        os.umask(before)
+    folder = pathlib.Path(node.folder)
+    wait_for(lambda: list(folder.glob('appendonlydir/*.base.rdb')), 'the base is written')
+    paths = [folder / 'dump.rdb', tmp_path / 'copy.rdb', *folder.glob('appendonlydir/appendonly.aof.*')]
+    assert [path for path in paths if path.stat().st_mode & 0o007] == []
