@@ -47,7 +47,7 @@ static size_t escape(char c, enum log_format format, char *out) {
     static const char marks[] = "\"\\bfnrt";
     if (format == LOG_FORMAT_LEGACY) {
         out[0] = c;
-        return c == '\n' || c == '\t' ? 1 : 0;
+        return c == '\t' ? 1 : 0;
     }
     if (format == LOG_FORMAT_LOGFMT) {
         // Words and a quoted message are all that readers of this form agree on.

@@ -39,6 +39,12 @@ Test(log_line, has_three_forms, .init = use_utc) {
                      "\"level\":\"notice\",\"message\":\"a\\\"b\\\\c\\td\\ne\\u0001 f\"}");
 }
 
+Test(log_line, cannot_be_forged_by_a_message, .init = use_utc) {
+    char out[LOG_LINE_BYTES];
+    cr_expect_str_eq(format("a\n1:M b\r\tc", LOG_FORMAT_LEGACY, LOG_TIME_MILLISECONDS, out),
+                     "77:M 1797538358065 * a\\x0a1:M b\\x0d\tc");
+}
+
 Test(log_line, escapes_a_change_of_direction, .init = use_utc) {
     char out[LOG_LINE_BYTES];
     cr_expect_str_eq(format("x\xe2\x80\xaez\xe2\x80\xac", LOG_FORMAT_LEGACY, LOG_TIME_ISO8601, out),

@@ -17,3 +17,10 @@ def test_other_users_cannot_read_files_with_data(lab, tmp_path):
     wait_for(lambda: list(folder.glob('appendonlydir/*.base.rdb')), 'the base is written')
     paths = [folder / 'dump.rdb', tmp_path / 'copy.rdb', *folder.glob('appendonlydir/appendonly.aof.*')]
     assert [path for path in paths if path.stat().st_mode & 0o007] == []
+
+
+def test_a_script_cannot_forge_a_line_of_the_log(lab):
+    node = lab.node()
+    node.call('EVAL', 'redis.log(redis.LOG_WARNING, ARGV[1])', 0, 'first\n1:M 01 Jan 2027 00:00:00.000 # second')
+    wait_for(lambda: 'second' in node.log_text(), 'the message is logged')
+    assert 'first\\x0a1:M' in node.log_text()
