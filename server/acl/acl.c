@@ -245,17 +245,20 @@ enum login_result acl_authenticate(struct acl *acl, struct command_context *cont
     enum access_place place = context->in_transaction ? ACCESS_IN_MULTI : ACCESS_AT_TOP;
     bool is_counted = problem == NULL && adds_connection(session, found);
     if (is_counted && !user_connections_reserve(acl, found)) return LOGIN_AT_LIMIT;
-    acl_report(
-        acl, (struct acl_event){.type = problem == NULL ? ACL_EVENT_LOGIN : ACL_EVENT_FAILED_LOGIN,
-                                .session = session,
-                                .user = user,
-                                .password = password,
-                                .is_user_unknown = found == NULL,
-                                .row = context->command,
-                                .reason = problem,
-                                .place = place});
+    const struct acl_event event = {.type =
+                                        problem == NULL ? ACL_EVENT_LOGIN : ACL_EVENT_FAILED_LOGIN,
+                                    .session = session,
+                                    .user = user,
+                                    .password = password,
+                                    .is_user_unknown = found == NULL,
+                                    .row = context->command,
+                                    .reason = problem,
+                                    .place = place};
+    acl_report(acl, event);
     if (problem != NULL) {
-        denial_log_add(acl, session, DENIAL_AUTH, place, context->argv[0], user);
+        bool is_secret = acl->options->log_max > 0 && acl_event_may_name_password(acl, &event);
+        denial_log_add(acl, session, DENIAL_AUTH, place, context->argv[0],
+                       is_secret ? BYTES_LITERAL("(unknown)") : user);
         return LOGIN_DENIED;
     }
     login(acl, session, found);

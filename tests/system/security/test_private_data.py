@@ -2,6 +2,7 @@
 import os
 import pathlib
 
+from forwarding import pipeline
 from harness import DUNLIN_CLI, run, wait_for
 
 
@@ -24,3 +25,10 @@ def test_a_script_cannot_forge_a_line_of_the_log(lab):
     node.call('EVAL', 'redis.log(redis.LOG_WARNING, ARGV[1])', 0, 'first\n1:M 01 Jan 2027 00:00:00.000 # second')
     wait_for(lambda: 'second' in node.log_text(), 'the message is logged')
     assert 'first\\x0a1:M' in node.log_text()
+
+
+def test_the_acl_log_shows_no_password_that_was_sent_as_a_name(lab):
+    node = lab.node()
+    node.call('ACL', 'SETUSER', 'app', 'on', '>Hidden')
+    pipeline(node.connect(), [('AUTH', 'Hidden', 'other'), ('HELLO', 2, 'AUTH', 'Hidden too', 'app'), ('AUTH', 'ap', 'Hidden')])
+    assert [entry[9] for entry in node.call('ACL', 'LOG')] == [b'ap', b'(unknown)', b'(unknown)']
