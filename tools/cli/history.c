@@ -11,6 +11,7 @@
 #include "server/base/number.h"
 #include "server/base/text.h"
 #include "tools/client/input.h"
+#include "tools/client/secrets.h"
 
 struct history {
     char *path; /* Owned; NULL: no file. */
@@ -107,80 +108,17 @@ static bool is_any(const struct word_list *words, size_t at, const char *const *
     return false;
 }
 
-/* Names of parameters that hold passwords, or users that go with them. */
-static bool is_secret_parameter(const struct word_list *words, size_t at) {
-    static const char *const names[] = {"cluster-previous-secret",
-                                        "cluster-secret",
-                                        "masterauth",
-                                        "masteruser",
-                                        "primaryauth",
-                                        "primaryuser",
-                                        "requirepass",
-                                        "tls-key-file-pass",
-                                        "tls-client-key-file-pass",
-                                        NULL};
-    if (at >= words->count) return false;
-    struct bytes name = words->items[at];
-    bool ends_in_pass =
-        name.len >= 4 && bytes_equal_text_nocase(bytes_from(name, name.len - 4), "pass");
-    return ends_in_pass || is_any(words, at, names);
-}
-
-static bool is_secret_config(const struct word_list *words, size_t at) {
-    for (size_t i = at; i < words->count; i += 2) {
-        if (is_secret_parameter(words, i)) return true;
-    }
-    return false;
-}
-
-static bool has_auth(const struct word_list *words, size_t from, bool stops_at_keys) {
-    for (size_t i = from; i < words->count; i++) {
-        if (stops_at_keys && is_word(words, i, "keys")) return false;
-        if (is_word(words, i, "auth") || (stops_at_keys && is_word(words, i, "auth2"))) return true;
-    }
-    return false;
-}
-
-static bool is_secret_sentinel(const struct word_list *words, size_t at) {
-    static const char *const global[] = {"sentinel-pass", "sentinel-user", NULL};
-    static const char *const named[] = {"auth-pass", "auth-user", NULL};
-    if (is_word(words, at, "config") && is_word(words, at + 1, "set")) {
-        for (size_t i = at + 2; i < words->count; i += 2) {
-            if (is_any(words, i, global)) return true;
-        }
-    }
-    if (is_word(words, at, "set")) {
-        for (size_t i = at + 2; i < words->count; i += 2) {
-            if (is_any(words, i, named)) return true;
-        }
-    }
-    return false;
-}
-
 bool history_is_secret(struct bytes line) {
     static const char *const acl[] = {"setuser", "deluser", "getuser", NULL};
     struct word_list words = {0};
     int64_t repeats;
-    bool is_secret = false;
     /* A line with wrong quotes never ran, and may be a secret mistyped. */
     if (!word_list_append_line(&words, line)) return true;
     size_t at = words.count > 0 && number_parse_i64(words.items[0], &repeats) ? 1 : 0;
-    if (is_word(&words, at, "cluster") && is_word(&words, at + 1, "config")) at++;
-    if (is_word(&words, at, "auth")) {
-        is_secret = true;
-    } else if (is_word(&words, at, "acl")) {
-        is_secret = is_any(&words, at + 1, acl);
-    } else if (is_word(&words, at, "config") && is_word(&words, at + 1, "set")) {
-        is_secret = is_secret_config(&words, at + 2);
-    } else if (is_word(&words, at, "hello")) {
-        is_secret = has_auth(&words, at + 2, false);
-    } else if (is_word(&words, at, "migrate")) {
-        is_secret = has_auth(&words, at + 6, true);
-    } else if (is_word(&words, at, "cluster") && is_word(&words, at + 1, "migrateslots")) {
-        is_secret = has_auth(&words, at + 2, true);
-    } else if (is_word(&words, at, "sentinel")) {
-        is_secret = is_secret_sentinel(&words, at + 1);
-    }
+    size_t count = words.count - at;
+    bool is_secret = (count > 0 && secrets_find_first(words.items + at, count) < count) ||
+                     is_word(&words, at, "auth") ||
+                     (is_word(&words, at, "acl") && is_any(&words, at + 1, acl));
     word_list_deinit(&words);
     return is_secret;
 }

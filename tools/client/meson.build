@@ -15,6 +15,7 @@ client_lib = static_library(
   'profile.c',
   'rdb_transfer.c',
   'screen.c',
+  'secrets.c',
   'tls_options.c',
   'uri.c',
   'word_list.c',

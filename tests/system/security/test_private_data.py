@@ -32,3 +32,11 @@ def test_the_acl_log_shows_no_password_that_was_sent_as_a_name(lab):
     node.call('ACL', 'SETUSER', 'app', 'on', '>Hidden')
     pipeline(node.connect(), [('AUTH', 'Hidden', 'other'), ('HELLO', 2, 'AUTH', 'Hidden too', 'app'), ('AUTH', 'ap', 'Hidden')])
     assert [entry[9] for entry in node.call('ACL', 'LOG')] == [b'ap', b'(unknown)', b'(unknown)']
+
+
+def test_call_does_not_echo_a_password(lab):
+    node = lab.cluster_node()
+    for line in 'CONFIG SET hz 10 masterauth Hidden', 'ACL SETUSER app on >Hidden', 'AUTH app Hidden', 'HELLO 2 AUTH app Hidden':
+        done = run(DUNLIN_CLI, '--cluster', 'call', node.address, *line.split())
+        assert '(redacted)' in done.stdout and 'Hidden' not in done.stdout + done.stderr
+    assert node.call('CONFIG', 'GET', 'masterauth')[1] == b'Hidden'

@@ -4,6 +4,7 @@
 
 #include "server/base/utf8.h"
 #include "tools/client/format.h"
+#include "tools/client/secrets.h"
 #include "tools/cluster/executor/executor.h"
 #include "tools/cluster/executor/nodes/connection.h"
 #include "tools/cluster/executor/nodes/entry.h"
@@ -24,10 +25,12 @@ static bool is_called(const struct executor *executor, const struct cluster_node
 
 static void show_command(struct executor *executor, size_t argc, const struct bytes *argv) {
     struct buffer command = {0};
-    for (size_t i = 0; i < argc; i++) {
+    size_t shown_count = secrets_find_first(argv, argc);
+    for (size_t i = 0; i < shown_count; i++) {
         if (i > 0) buffer_append_u8(&command, ' ');
         buffer_append_bytes(&command, argv[i]);
     }
+    if (shown_count < argc) buffer_append_text(&command, " (redacted)");
     report_info(&executor->report, ">>> Calling %.*s\n", BYTES_PRINTED(buffer_view(&command)));
     buffer_deinit(&command);
 }

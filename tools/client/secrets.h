@@ -1,0 +1,7 @@
+/* Recognises commands that contain a password, so that it is neither printed nor saved. */
+#pragma once
+
+#include "server/base/bytes.h"
+
+/* The index of the first argument that must not be shown, or `count` if all may be. */
+size_t secrets_find_first(const struct bytes *argv, size_t count);
