@@ -438,6 +438,13 @@ static struct bytes option_name(struct bytes word) {
     return equals != NULL ? bytes_of(word.data, (size_t)(equals - word.data)) : word;
 }
 
+static bool is_given(const struct cli_options *options, struct bytes name) {
+    for (size_t i = 0; i < options->given.count; i++) {
+        if (bytes_equal(options->given.items[i], name)) return true;
+    }
+    return false;
+}
+
 /* Reads the option at argv[at]. Returns how many words it took; 0 when it is none or is wrong. */
 static int read_option(struct parser *parser, int argc, char **argv, int at) {
     struct bytes name = option_name(bytes_of_text(argv[at]));
@@ -451,12 +458,17 @@ static int read_option(struct parser *parser, int argc, char **argv, int at) {
         fail(parser, "Unrecognized option or bad number of args for: '%s'", argv[at]);
         return 0;
     }
+    if (option_is_listed("--cluster-from --cluster-to", name) && is_given(parser->options, name)) {
+        fail(parser, "%.*s is given twice, and only one would be obeyed.", BYTES_PRINTED(name));
+        return 0;
+    }
     word_list_append(&parser->options->given, name);
     char *value = has_equals ? argv[at] + name.len + 1 : has_value ? argv[at + 1] : NULL;
     int taken = !has_equals && has_value ? 2 : 1;
     if (row != NULL) {
         if (!apply(parser, row, value)) return 0;
-        if (row->read == read_password || row->read == read_uri) hide_argument(value);
+        if (value != NULL && (row->read == read_password || row->read == read_uri))
+            hide_argument(value);
         return taken;
     }
     if (!apply_cluster_option(parser, option, name, value)) return 0;
@@ -514,7 +526,8 @@ bool cli_options_nearest(const char *word, char nearest[CLI_OPTION_NAME_MAX]) {
 
 /* Scripts for redis-cli append these to the command of `call`. */
 #define OPTIONS_AFTER_COMMAND                                                                      \
-    "-a --pass --user --pass-file --askpass --no-auth-warning --verbose --raw --json -c "          \
+    "-a --pass --user --pass-file --askpass --no-auth-warning --verbose --raw --no-raw --json -c " \
+    "-e "                                                                                          \
     "--tls " OPTIONS_OF_TLS
 
 /* In cluster mode options may be anywhere. But the command of `call` may have arguments such as -1 or

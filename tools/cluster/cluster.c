@@ -36,8 +36,10 @@ static bool has_arity(const struct verb_arguments *arguments, size_t count,
                       const struct bytes *words) {
     struct address address;
     // An address may take two words, and these verbs need more than it.
-    if (arguments->min == 2 && arguments->max == ARGUMENTS_MANY && count == 2 &&
-        address_parse_words(count, words, &address) == 2)
+    size_t address_count = count < 2 ? 0 : address_parse_words(count, words, &address);
+    if (arguments->min == 2 && arguments->max > 2 && count == 2 && address_count == 2) return false;
+    // The third word of these verbs is only for such an address.
+    if (arguments->min == 2 && arguments->max == 3 && count == 3 && address_count == 1)
         return false;
     return count >= arguments->min && count <= arguments->max;
 }

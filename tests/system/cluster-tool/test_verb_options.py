@@ -90,6 +90,17 @@ def test_call_takes_options_after_its_command(lab, cli):
     assert run(cli, '--cluster', 'call', node.address, 'ACL', 'WHOAMI', *options).stdout.endswith(': other\n')
     for words in ['ECHO', '-2'], ['--', 'ECHO', '-a']:
         assert run(cli, '--cluster', 'call', node.address, *words).stdout.endswith(f': {words[-1]}\n')
+    assert run(cli, '--cluster', 'call', node.address, 'PING', '-e').stdout.endswith(': PONG\n')
+    assert run(cli, '--cluster', 'call', node.address, 'GET', '-e', '--cluster-only-masters', check=False).returncode == 1
+
+
+def test_an_argument_that_would_be_ignored_is_refused(lab, cli):
+    port = lab.ports.take()
+    for line in f'del-node 127.0.0.1:{port} one two', f'del-node 127.0.0.1 {port} one two', f'del-node 127.0.0.1 {port}':
+        assert 'Wrong number of arguments' in check_line(line, cli)
+    for option in '--cluster-from', '--cluster-to':
+        assert 'given twice' in check_line(f'reshard 127.0.0.1:{port} {option} one {option} two', cli)
+    assert 'Invalid arguments' in check_line(f'add-node 127.0.0.1:{port} 127.0.0.1:{port} replica', cli)
 
 
 def test_the_documented_command_lines_use_options_of_their_verbs():

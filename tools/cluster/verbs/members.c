@@ -36,8 +36,11 @@ static bool read_addition(struct executor *executor, size_t count, const struct 
     bool has_two_words =
         count > 2 && memchr(words[count - 1].data, ':', words[count - 1].len) == NULL;
     size_t new_count = count - (has_two_words ? 2 : 1);
-    if (executor_entry_address(executor, count - new_count, words + new_count, &addition->entry) ==
-        0) {
+    size_t taken =
+        executor_entry_address(executor, count - new_count, words + new_count, &addition->entry);
+    if (taken == 0) return false;
+    if (new_count + taken < count) {
+        executor_tell_invalid_address(executor->context);
         return false;
     }
     addition->new_nodes = mem_alloc_zero(new_count * sizeof(*addition->new_nodes));
@@ -420,7 +423,7 @@ static int executor_del_node(struct executor *executor, size_t count, const stru
 const struct verb verb_del_node = {
     .name = "del-node",
     .run = executor_del_node,
-    .arguments = ARGUMENTS("host:port node_id", 2, ARGUMENTS_MANY),
+    .arguments = ARGUMENTS("host:port node_id", 2, 3),
     .changes = VERB_CHANGES_TOPOLOGY,
     .contract = &contract_del_node,
     .has_plan = true,
