@@ -135,9 +135,11 @@ Test(stat, puts_figures_into_columns) {
 /* The same, however it is cut into pieces. */
 Test(pipe, turns_lines_into_commands_until_the_protocol_begins) {
     static const char input[] =
-        "SET a 'b c'\r\n\n  \nbad \"line\nPING\n*1\r\n$4\r\nPING\r\nGET a\r\n";
+        "SET a 'b c'\r\n\n  \nbad \"line\n#TS:1\r\nPING\n*1\r\n$4\r\nPING\r\n#ZEROS:0\r\nGET a\r\n"
+        "*2\r\n$4\r\nECHO\r\n$6\r\n#a\r\n#b\r\n#DURABLE:1:2\r\n*1\r\n$";
     static const char output[] = "*3\r\n$3\r\nSET\r\n$1\r\na\r\n$3\r\nb c\r\n*1\r\n$4\r\nPING\r\n"
-                                 "*1\r\n$4\r\nPING\r\nGET a\r\n";
+                                 "*1\r\n$4\r\nPING\r\nGET a\r\n"
+                                 "*2\r\n$4\r\nECHO\r\n$6\r\n#a\r\n#b\r\n*1\r\n$";
     for (size_t piece = 1; piece < sizeof(input); piece++) {
         struct pipe_input pipe = {0};
         struct buffer out = {0};

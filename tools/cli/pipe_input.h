@@ -1,7 +1,8 @@
 /* What --pipe reads, as the server shall get it: commands in the protocol's form pass as they are,
  * plain lines ("SET key 'a value'") are turned into that form.
  *
- * The first command that begins with '*' ends the lines: from there on nothing is changed.
+ * The first command that begins with '*' ends the lines: from there on no command is changed. A line that begins
+ * with '#' between commands is dropped, because it is an annotation of an append-only file.
  */
 #pragma once
 
@@ -12,10 +13,19 @@
 #include "server/base/bytes.h"
 #include "server/base/compiler.h"
 #include "server/base/text.h"
+#include "server/resp/request.h"
 
 /* An all-zero struct is ready. */
 struct pipe_input {
     bool is_protocol;
+    enum pipe_place { /* With `is_protocol`. */
+                      PIPE_BETWEEN_COMMANDS,
+                      PIPE_IN_REQUEST,
+                      PIPE_IN_INLINE_COMMAND,
+                      PIPE_IN_ANNOTATION,
+                      PIPE_AFTER_ERROR, /* The server will refuse the input, so the rest passes as it is. */
+    } place;
+    struct request_skip request;
     bool is_refused;       /* Another encoding, or a line over the limit: the rest is not read. */
     struct buffer pending; /* The start of a line. */
     struct text_splitter splitter;

@@ -2,6 +2,7 @@
 import contextlib
 import itertools
 import os
+import pathlib
 import re
 import signal
 import socket
@@ -460,3 +461,15 @@ def test_no_mode_ignores_an_option_silently(lab, tmp_path, name):
         done = attempt(line)
         assert done.returncode == 0 and output in done.stdout and f'option {line.split()[0]} is ignored' in done.stderr, line
     assert "the arguments from 'other*' on are ignored" in attempt('--scan other*').stderr
+
+
+def test_pipe_replays_an_append_only_file(lab):
+    source, target = lab.node({'appendonly': 'yes', 'appendfsync': 'always', 'aof-timestamp-enabled': 'yes'}), lab.node()
+    values = {'short': b'1', 'long': b'x' * 200000, 'tricky': b'a\r\n#DURABLE:1:2\r\nb'}
+    for key, value in values.items():
+        source.call('SET', key, value)
+    source.stop()
+    (path,) = pathlib.Path(source.folder).glob('appendonlydir/*.incr.aof')
+    done = subprocess.run([DUNLIN_CLI, '-p', str(target.port), '--pipe'], input=path.read_bytes(), capture_output=True, timeout=60)
+    assert done.returncode == 0, done.stderr
+    assert target.call('MGET', *values) == list(values.values())
