@@ -60,8 +60,8 @@ TOOLS_STAND_ON = ('server/base', 'server/resp', 'server/tls', 'server/link_codec
 # The floors among the tools themselves.
 TOOL_FLOORS = {
     'tools/client': 0, 'tools/payload': 0,
-    'tools/cluster/plan': 1, 'tools/scan': 1, 'tools/benchmark': 1, 'tools/usage': 1,
-    'tools/cluster/executor': 2, 'tools/check': 2,
+    'tools/cluster/plan': 1, 'tools/scan': 1, 'tools/usage': 1,
+    'tools/cluster/executor': 2, 'tools/check': 2, 'tools/benchmark': 2,
     'tools/cluster/source': 3,
     'tools/cluster/archive': 4, 'tools/cluster/compare': 4, 'tools/cluster/standby': 4,
     'tools/cluster/restore': 5,

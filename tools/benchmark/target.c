@@ -7,11 +7,11 @@
 #include "server/resp/reply_reader.h"
 #include "server/resp/request.h"
 #include "tools/client/client.h"
+#include "tools/cluster/plan/node_model.h"
 
 #define CONNECT_TIMEOUT_MS 10000u
 #define REPLY_TIMEOUT_MS 10000u
 #define RELOAD_TIMEOUT_MS 1000u
-#define NODES_MAX 16384u
 
 static void add_setup(struct target *target, const char *const *words, uint32_t count) {
     struct bytes argv[5];
@@ -121,189 +121,120 @@ static void add_node(struct target *target, struct client *client, struct bytes 
 
 /* --- Cluster --- */
 
-static struct bytes take_word(struct bytes *line) {
-    const uint8_t *blank = memchr(line->data, ' ', line->len);
-    size_t len = blank == NULL ? line->len : (size_t)(blank - line->data);
-    struct bytes word = bytes_of(line->data, len);
-    *line = bytes_from(*line, blank == NULL ? len : len + 1);
-    return word;
+/* The node has an address, and nobody thinks that it has failed. */
+static bool is_usable(const struct cluster_node *node) {
+    return node->port > 0 && !node->is_failed && !node->is_suspected && !node->has_no_address;
 }
 
-/* Reads "0-5460", "7"; slots that are on their way ("[93-<-...") count when they are here. */
-static bool add_slots(struct slot_owner *owner, struct bytes range) {
-    const uint8_t *dash = memchr(range.data, '-', range.len);
-    size_t len = dash == NULL ? range.len : (size_t)(dash - range.data);
-    uint64_t first;
-    if (!number_parse_u64(bytes_of(range.data, len), &first)) return false;
-    uint64_t last = first;
-    if (dash != NULL && !number_parse_u64(bytes_from(range, len + 1), &last)) return false;
-    if (last >= SLOT_TAGS_COUNT) return false;
-    for (uint64_t slot = first; slot <= last; slot++) {
-        if (!slot_owner_has(owner, slot)) slot_owner_add(owner, (uint16_t)slot);
-    }
-    return true;
-}
-
-/* A line of CLUSTER NODES: id, ip:port@bus[,name], flags, primary, ping, pong, epoch, link, slots.
- * Views of the line. */
-struct node_line {
-    struct bytes id;
-    /* Empty: that of the node that was asked, which knows no address of its own. */
-    struct bytes host;
-    uint64_t port;
-    bool is_usable;          /* It has an address and has not failed. */
-    struct bytes primary_id; /* Of a replica; else "-". */
-    struct bytes slots;
-};
-
-static struct node_line parse_line(struct bytes line) {
-    struct bytes words[8];
-    for (size_t i = 0; i < ARRAY_COUNT(words); i++)
-        words[i] = take_word(&line);
-    struct node_line node = {.id = words[0], .primary_id = words[3], .slots = line};
-    struct bytes address = words[1];
-    const uint8_t *at = memchr(address.data, '@', address.len);
-    if (at != NULL) address.len = (size_t)(at - address.data);
-    const uint8_t *colon = memrchr(address.data, ':', address.len);
-    if (colon == NULL) return node;
-    node.host = bytes_of(address.data, (size_t)(colon - address.data));
-    node.is_usable = number_parse_u64(bytes_from(address, node.host.len + 1), &node.port) &&
-                     node.port > 0 && node.port <= 65535 &&
-                     memmem(words[2].data, words[2].len, "fail", 4) == NULL &&
-                     memmem(words[2].data, words[2].len, "noaddr", 6) == NULL;
-    return node;
-}
-
-static void read_ranges(struct bytes text, struct slot_owner *out) {
-    while (text.len > 0) {
-        struct bytes range = take_word(&text);
-        if (range.len > 0 && range.data[0] != '[') (void)add_slots(out, range);
+/* `node` may be NULL. */
+static void add_slots(const struct cluster_node *node, struct slot_owner *owner) {
+    for (unsigned slot = 0; node != NULL && slot < CLUSTER_SLOTS; slot++) {
+        if (slot_set_has(&node->slots, slot) && !slot_owner_has(owner, slot))
+            slot_owner_add(owner, (uint16_t)slot);
     }
 }
 
-static bool take_line(struct bytes *rest, struct bytes *out) {
-    if (rest->len == 0) return false;
-    const uint8_t *end = memchr(rest->data, '\n', rest->len);
-    size_t len = end == NULL ? rest->len : (size_t)(end - rest->data);
-    *out = bytes_of(rest->data, len);
-    *rest = bytes_from(*rest, end == NULL ? len : len + 1);
-    return true;
+/* False: `error` says why the node has given no list. */
+static bool read_nodes(struct client *client, struct node_list *out, struct buffer *error) {
+    struct reply *reply = NULL;
+    if (client_call_text(client, "CLUSTER NODES", &reply) != STATUS_OK) {
+        buffer_append_format(error, "Could not fetch the nodes of the cluster: %s",
+                             client_error(client));
+        return false;
+    }
+    bool is_good = reply->kind != REPLY_ERROR && node_list_parse(reply->text, out) == STATUS_OK;
+    if (reply->kind == REPLY_ERROR) {
+        buffer_append_format(error, "Error from server: %.*s", BYTES_PRINTED(reply->text));
+    } else if (!is_good) {
+        buffer_append_text(error, "Could not parse the reply to CLUSTER NODES");
+    }
+    reply_destroy(reply);
+    return is_good;
 }
 
 /* Connects to a node and adds it. */
 static bool add_cluster_node(const struct benchmark_options *options, struct target *target,
-                             const struct node_line *line, struct buffer *error) {
-    char *host = line->host.len == 0 ? bytes_copy_text(bytes_of_text(options->host))
-                                     : bytes_copy_text(line->host);
+                             const struct cluster_node *node, struct buffer *error) {
+    // The node that was asked may know no address of its own.
+    const char *host = node->host[0] == '\0' ? options->host : node->host;
     struct client_target where = {.host = host,
-                                  .port = (uint16_t)line->port,
+                                  .port = (uint16_t)node->port,
                                   .tls = tls_options_client(&options->tls),
                                   .connect_timeout_ms = CONNECT_TIMEOUT_MS,
                                   .io_timeout_ms = REPLY_TIMEOUT_MS};
     struct buffer name = {0};
-    buffer_append_format(&name, "%s:%u%c", host, (unsigned)line->port, 0);
+    buffer_append_format(&name, "%s:%u%c", host, (unsigned)node->port, 0);
     name.len--;
     struct client *client = client_create();
     bool is_good = connect_client(client, &where, (const char *)name.data, options, target, error);
     if (is_good) {
-        add_node(target, client, buffer_view(&name), line->id,
+        add_node(target, client, buffer_view(&name), bytes_of_text(node->id),
                  mem_alloc_zero(sizeof(struct slot_owner)));
     }
     client_destroy(client);
     buffer_deinit(&name);
-    mem_free(host);
     return is_good;
 }
 
-/* The line of the node `id`; an empty id if there is none. */
-static struct node_line find_line(struct bytes text, struct bytes id) {
-    struct bytes line;
-    while (take_line(&text, &line)) {
-        struct node_line node = parse_line(line);
-        if (bytes_equal(node.id, id)) return node;
-    }
-    return (struct node_line){0};
-}
-
-static bool has_replica(const struct target *target, struct bytes text, struct bytes id) {
+static bool has_replica(const struct target *target, const struct node_list *nodes,
+                        const char *id) {
     for (uint32_t i = 0; i < target->node_count; i++) {
-        struct node_line node = find_line(text, bytes_of_text(target->ids[i]));
-        if (node.is_usable && bytes_equal(node.primary_id, id)) return true;
+        const struct cluster_node *node = node_list_find(nodes, target->ids[i]);
+        if (node != NULL && is_usable(node) && strcmp(node->primary_id, id) == 0) return true;
     }
     return false;
 }
 
-/* Says which slots each node is asked for, by what CLUSTER NODES says. --rfr: replicas are asked
- * for those of their primary, besides it or instead of it. */
+/* Says which slots each node is asked for. --rfr: replicas are asked for those of their primary, besides it
+ * or instead of it. */
 static void share_slots(const struct benchmark_options *options, const struct target *target,
-                        struct bytes text, struct slot_owner *const *owners) {
+                        const struct node_list *nodes, struct slot_owner *const *owners) {
     for (uint32_t i = 0; i < target->node_count; i++) {
-        struct node_line node = find_line(text, bytes_of_text(target->ids[i]));
-        if (node.slots.len > 0) {
+        const struct cluster_node *node = node_list_find(nodes, target->ids[i]);
+        if (node == NULL) continue;
+        if (!slot_set_is_empty(&node->slots)) {
             bool is_spared =
-                options->reading == READ_FROM_REPLICAS && has_replica(target, text, node.id);
-            if (!is_spared) read_ranges(node.slots, owners[i]);
-        } else if (options->reading != READ_FROM_PRIMARIES && node.is_usable) {
-            read_ranges(find_line(text, node.primary_id).slots, owners[i]);
+                options->reading == READ_FROM_REPLICAS && has_replica(target, nodes, node->id);
+            if (!is_spared) add_slots(node, owners[i]);
+        } else if (options->reading != READ_FROM_PRIMARIES && is_usable(node)) {
+            add_slots(node_list_find(nodes, node->primary_id), owners[i]);
         }
     }
 }
 
 static void share_first_slots(const struct benchmark_options *options, const struct target *target,
-                              struct bytes text) {
+                              const struct node_list *nodes) {
     struct slot_owner **owners = mem_alloc(target->node_count * sizeof(*owners));
     for (uint32_t i = 0; i < target->node_count; i++)
         owners[i] = target->nodes[i].slots;
-    share_slots(options, target, text, owners);
+    share_slots(options, target, nodes, owners);
     mem_free(owners);
 }
 
 static bool find_cluster(const struct benchmark_options *options, struct target *target,
                          struct client *entry, struct buffer *error) {
-    struct reply *reply = NULL;
-    if (client_call_text(entry, "CLUSTER NODES", &reply) != STATUS_OK) {
-        buffer_append_format(error, "Could not fetch the nodes of the cluster: %s",
-                             client_error(entry));
-        return false;
-    }
-    bool is_good = reply->kind != REPLY_ERROR;
-    if (!is_good)
-        buffer_append_format(error, "Error from server: %.*s", BYTES_PRINTED(reply->text));
-    struct bytes rest = reply->text;
-    struct bytes text;
-    while (is_good && take_line(&rest, &text) && target->node_count < NODES_MAX) {
-        struct node_line line = parse_line(text);
-        if (line.slots.len > 0 && line.is_usable) {
-            is_good = add_cluster_node(options, target, &line, error);
-        }
+    struct node_list nodes = {0};
+    if (!read_nodes(entry, &nodes, error)) return false;
+    bool is_good = true;
+    for (size_t i = 0; is_good && i < nodes.count; i++) {
+        if (!slot_set_is_empty(&nodes.items[i]->slots) && is_usable(nodes.items[i]))
+            is_good = add_cluster_node(options, target, nodes.items[i], error);
     }
     target->primary_count = target->node_count;
-    rest = reply->text;
-    while (is_good && take_line(&rest, &text) && target->node_count < NODES_MAX) {
-        struct node_line line = parse_line(text);
-        if (line.slots.len > 0 || !line.is_usable) continue;
+    for (size_t i = 0; is_good && i < nodes.count; i++) {
+        if (!slot_set_is_empty(&nodes.items[i]->slots) || !is_usable(nodes.items[i])) continue;
         struct buffer unreachable = {0}; // The load goes on without it.
-        (void)add_cluster_node(options, target, &line, &unreachable);
+        (void)add_cluster_node(options, target, nodes.items[i], &unreachable);
         buffer_deinit(&unreachable);
     }
-    if (is_good) share_first_slots(options, target, reply->text);
-    reply_destroy(reply);
+    if (is_good) share_first_slots(options, target, &nodes);
+    node_list_deinit(&nodes);
     if (is_good && target->primary_count == 0) {
         buffer_append_format(error, "The cluster has no %s with slots", options->profile->primary);
         return false;
     }
     target->tags = mem_alloc(sizeof(*target->tags));
     slot_tags_init(target->tags);
-    return is_good;
-}
-
-static bool ask_for_slots(const struct benchmark_options *options, const struct target *target,
-                          struct client *client, struct slot_owner *const *owners) {
-    struct reply *reply = NULL;
-    if (client_call_text(client, "CLUSTER NODES", &reply) != STATUS_OK) return false;
-    bool is_good = reply->kind != REPLY_ERROR;
-    if (is_good) share_slots(options, target, reply->text, owners);
-    reply_destroy(reply);
     return is_good;
 }
 
@@ -334,8 +265,11 @@ bool target_read_slots(const struct benchmark_options *options, const struct tar
     struct client *client = client_create();
     for (uint32_t i = 0; i < target->node_count && !is_good; i++) {
         struct buffer error = {0}; // The next one may know.
+        struct node_list nodes = {0};
         is_good = connect_node(options, target, i, RELOAD_TIMEOUT_MS, client, &error) &&
-                  ask_for_slots(options, target, client, owners);
+                  read_nodes(client, &nodes, &error);
+        if (is_good) share_slots(options, target, &nodes, owners);
+        node_list_deinit(&nodes);
         buffer_deinit(&error);
     }
     client_destroy(client);

@@ -350,6 +350,14 @@ def test_a_cluster_gets_keys_on_every_node(lab):
     assert redirected.returncode == 1 and 'MOVED' in redirected.stderr and 'add --cluster' in redirected.stderr
 
 
+def test_a_primary_with_the_flag_nofailover_gets_its_share(lab):
+    first, *_, last = lab.cluster(3, 0).nodes
+    last.call('CONFIG', 'SET', 'cluster-replica-no-failover', 'yes')
+    wait_for(lambda: b'nofailover' in first.call('CLUSTER', 'NODES'), 'the flag is announced')
+    bench(first, '--cluster', '-q', '-n', 600, '-r', 1000, '-t', 'set')
+    assert last.call('DBSIZE') > 0
+
+
 @pytest.mark.skipif(is_stand_in(), reason='a cluster of Dunlin')
 def test_load_follows_a_slot_that_moves(lab):
     source, target, other = lab.cluster(3, 0).nodes
