@@ -78,6 +78,7 @@ TOOL_EXTRA = {
     ('tools/check', 'server/index'): 'the checker decodes the definitions of search indexes',
     ('tools/payload', 'server/index'): 'dump files have the definitions of search indexes',
     ('tools/cluster', 'server/index'): 'restores and followers copy the definitions of search indexes',
+    ('tools/cluster', 'server/config'): 'configuration files are read with the parser of the server',
     ('tools/cluster', 'server/keyspace'): 'plans read memory-budgets with the parser of the server',
     ('tools/payload', 'server/types'): 'it decodes time series to compare them, and loads values to measure their memory',
     ('tools/payload', 'server/config'): 'values are measured under the options that choose their encodings',

@@ -4,6 +4,7 @@
 #include <string.h>
 
 #include "server/config/config.h"
+#include "server/config/observer.h"
 #include "server/config/secrets.h"
 
 #define CONFIG_UNSET "unset" /* See `takes_unset` in struct option. */
@@ -88,6 +89,8 @@ struct config {
     struct buffer warnings;                                             /* See config_warnings. */
     void (*changed)(void *context, const struct config_change *change); /* See config_on_changed. */
     void *changed_context;
+    config_line_visit *observer; /* See config_observe_lines. */
+    void *observer_context;
     struct config_guard { /* See config_on_changing. */
         config_apply *fn;
         void *context;

@@ -150,8 +150,10 @@ void includes_read_checksum(struct config *config, struct bytes text) {
     struct config_entry *entry = NULL;
     uint64_t checksum = 0;
     if (words_split(&words, text, CONFIG_LINE_WORDS_MAX) == STATUS_OK && words.count >= 2 &&
-        number_parse_u64(words.items[words.count - 1], &checksum))
+        number_parse_u64(words.items[words.count - 1], &checksum)) {
         entry = config_find(config, words.items[0]);
+        config->has_checksums |= config->observer != NULL; // The server may know the option.
+    }
     if (entry != NULL) {
         find_item(entry, words.items + 1, words.count - 2, true)->rewritten_checksum =
             (uint32_t)checksum;

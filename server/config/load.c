@@ -106,9 +106,6 @@ static enum status load_value(struct config *config, struct config_entry *entry,
                               struct config_error *error) {
     const struct option *row = entry->row;
     bool is_override = depth == 0 && config->part == PART_OVERRIDES;
-    if (is_override && error->place != CONFIG_PLACE_ARGUMENTS &&
-        includes_supersede(config, entry, words, word_count))
-        return STATUS_OK;
     void *field = config_field(config, entry);
     void *fresh = row->file_only ? field : mem_alloc_zero(row->field.size);
     struct option_input input = {
@@ -229,14 +226,28 @@ static enum status load_module_arguments(struct config *config, const struct byt
     return status;
 }
 
+void config_observe_lines(struct config *config, config_line_visit *visit, void *context) {
+    config->observer = visit;
+    config->observer_context = context;
+}
+
 /* Carries out one line that is already cut into words; `error` has its place filled in. */
 static enum status load_words(struct config *config, const struct bytes *words, size_t word_count,
                               unsigned depth, struct config_error *error) {
-    if (bytes_equal_text_nocase(words[0], "include")) {
+    if (bytes_equal_text_nocase(words[0], "include") &&
+        (config->io != NULL || config->observer == NULL))
         return load_include(config, words + 1, word_count - 1, depth, error);
-    }
     struct config_entry *entry = config_find(config, words[0]);
-    if (entry == NULL) return fail_with(error, "Bad directive or wrong number of arguments");
+    if (entry == NULL && config->observer == NULL)
+        return fail_with(error, "Bad directive or wrong number of arguments");
+    bool is_override =
+        depth == 0 && config->part == PART_OVERRIDES && error->place != CONFIG_PLACE_ARGUMENTS;
+    if (entry != NULL && is_override &&
+        includes_supersede(config, entry, words + 1, word_count - 1))
+        return STATUS_OK;
+    if (config->observer != NULL && (entry == NULL || !entry->row->file_only))
+        config->observer(config->observer_context, words, word_count);
+    if (entry == NULL) return STATUS_OK;
     enum status status = load_value(config, entry, words + 1, word_count - 1, depth, error);
     if (status != STATUS_OK || entry->row->ops != &loadmodule_ops) return status;
     return load_module_arguments(config, words + 1, word_count - 1, error);

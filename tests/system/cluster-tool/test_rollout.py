@@ -146,6 +146,33 @@ def test_passwords_users_and_the_secret_follow_a_file(lab, options):
         assert [option(node, name) for name in ('masterauth', 'cluster-secret', 'cluster-previous-secret')] == ['t w o', NEW, '']
 
 
+def test_set_access_reads_a_file_as_the_server_does(lab, tmp_path):
+    passwords, user = 'requirepass word\nmasterauth word\n', 'user app on >pw +@all\n'
+    (tmp_path / 'users').write_text(user)
+    (tmp_path / 'former').write_text(passwords + user)
+    node = lab.cluster_node()
+
+    def set_access(text):
+        (tmp_path / 'wanted').write_bytes(text.encode())
+        return run(DUNLIN_CLI, '--cluster', 'set-access', node.address, '--cluster-config', tmp_path / 'wanted',
+                   '--cluster-former-config', tmp_path / 'former', check=False)
+
+    for text in (passwords + user, '\ufeff' + user + passwords, (passwords + user).replace('\n', '\r'),
+                 f'{passwords}dir {tmp_path}\ninclude use*\nhz 10\nrename-command KEYS ""\n'):
+        done = set_access(text)
+        assert done.returncode == 0 and accepts(node, 'app', 'pw'), done.stdout
+    for text, reason in (('usr app on >pw\n', "option 'usr'"), ('include /no/such/file\n', "Can't read"), (user * 2, 'twice'),
+                         ('user app on ">pw\n', 'Unbalanced quotes')):
+        done = set_access(passwords + text)
+        assert done.returncode == 1 and reason in done.stdout and '>pw' not in done.stdout and accepts(node, 'app', 'pw')
+    # The overrides of CONFIG REWRITE replace an included user.
+    writer = lab.node({'requirepass': 'word', 'masterauth': 'word', 'include': tmp_path / 'users'})
+    writer.connect().call_all([('AUTH', 'word'), ('ACL', 'DELUSER', 'app'), ('ACL', 'SETUSER', 'next', 'on', '>pw'),
+                               ('CONFIG', 'REWRITE')])
+    done = set_access(pathlib.Path(writer.conf_path).read_text())
+    assert done.returncode == 0 and accepts(node, 'next', 'pw') and not accepts(node, 'app', 'pw'), done.stdout
+
+
 def test_no_node_gets_a_secret_that_a_redis_member_cannot_have(lab):
     dunlin, redis = lab.cluster_node(), lab.cluster_node(binary=REDIS_SERVER)
     path = pathlib.Path(lab.folder, 'wanted')

@@ -27,6 +27,6 @@ cluster_executor_lib = static_library(
   'backup/backup_folder.c', 'backup/backup_set.c', 'backup/node_login.c', 'backup/shared_backup.c',
   'backup/shared_restore.c', 'backup/write_pause.c',
   c_args: cold_args,
-  dependencies: [base_dep, client_dep, cluster_plan_dep, crypto_dep, payload_dep, resp_dep, usage_view_dep])
+  dependencies: [base_dep, client_dep, cluster_plan_dep, config_dep, crypto_dep, payload_dep, resp_dep, usage_view_dep])
 cluster_executor_dep = declare_dependency(
   link_with: cluster_executor_lib, dependencies: [base_dep, client_dep, cluster_plan_dep, payload_dep, resp_dep, usage_view_dep])

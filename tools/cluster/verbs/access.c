@@ -304,7 +304,7 @@ static bool will_accept(const struct access *access, size_t i) {
     return accepts;
 }
 
-/* If neither file has masteruser, the node may have it from an included file. It stays then, as long as
+/* If neither file has masteruser, the node may have it from elsewhere. It stays then, as long as
  * it works. */
 static bool choose_login(const struct access *access, size_t i) {
     const struct bytes *user = find_option(&access->wanted, "masteruser", "primaryuser");
@@ -442,6 +442,37 @@ static bool on_all(const struct access *access,
     return is_done;
 }
 
+/* One node is enough, since the file may be for a newer release. False also if no node answers. */
+static bool is_option_known(const struct access *access, struct bytes name) {
+    const struct bytes argv[] = {BYTES_LITERAL("CONFIG"), BYTES_LITERAL("GET"), name};
+    bool is_known = false;
+    for (size_t i = 0; i < access->addresses.count && !is_known; i++) {
+        if (access->clients[i] == NULL) continue;
+        struct reply *reply = executor_ask_with(access->clients[i], ARRAY_COUNT(argv), argv);
+        is_known = !query_has_failed(reply) && reply->count > 0 &&
+                   bytes_equal_nocase(reply->items[0].text, name);
+        reply_destroy(reply);
+    }
+    return is_known;
+}
+
+/* The user of a misspelt line would otherwise count as removed. */
+static bool expect_known_options(const struct access *access) {
+    bool has_client = false;
+    for (size_t i = 0; i < access->addresses.count; i++)
+        has_client |= access->clients[i] != NULL;
+    for (size_t k = 0; has_client && k < access->wanted.count; k++) {
+        const struct words *line = &access->wanted.items[k];
+        if (config_line_is_directive(line) || is_option_known(access, line->items[0])) continue;
+        report_error(&access->executor->report,
+                     "[ERR] No node knows the option '%.*s', so none would start from the file. "
+                     "Nothing was changed.\n",
+                     BYTES_PRINTED(line->items[0]));
+        return false;
+    }
+    return true;
+}
+
 static bool apply(struct access *access) {
     size_t count = access->addresses.count;
     access->clients = mem_alloc_zero(count * sizeof(struct client *));
@@ -452,13 +483,13 @@ static bool apply(struct access *access) {
         access->has_all &= access->clients[i] != NULL;
     }
     bool is_done = on_all(access, read_login) && on_all(access, expect_no_newer) &&
-                   on_all(access, expect_secret_option) && on_all(access, choose_login) &&
-                   on_all(access, expect_permissions) && on_all(access, add_secret) &&
-                   on_all(access, add_login) && on_all(access, expect_new_login) &&
-                   on_all(access, add_password) && on_all(access, use_login) &&
-                   on_all(access, set_users) && on_all(access, drop_old_password) &&
-                   on_all(access, delete_users) && on_all(access, drop_old_secret) &&
-                   on_all(access, verify) && access->has_all;
+                   on_all(access, expect_secret_option) && expect_known_options(access) &&
+                   on_all(access, choose_login) && on_all(access, expect_permissions) &&
+                   on_all(access, add_secret) && on_all(access, add_login) &&
+                   on_all(access, expect_new_login) && on_all(access, add_password) &&
+                   on_all(access, use_login) && on_all(access, set_users) &&
+                   on_all(access, drop_old_password) && on_all(access, delete_users) &&
+                   on_all(access, drop_old_secret) && on_all(access, verify) && access->has_all;
     if (is_done) report_ok(&access->executor->report, "[OK] Set on %zu nodes.\n", count);
     if (!access->has_all && !interrupt_is_requested())
         report_error(&access->executor->report, "[ERR] Some nodes were left out. Remedy: run the "
@@ -472,6 +503,19 @@ static bool apply(struct access *access) {
     mem_free(access->logins);
     mem_free(access->clients);
     return is_done;
+}
+
+static bool expect_unique_users(const struct config_lines *lines, struct report *report) {
+    for (size_t i = 0; i < lines->count; i++) {
+        const struct words *line = &lines->items[i];
+        if (!config_line_is(line, "user") || find_user(lines, line->items[1]) == line) continue;
+        report_error(
+            report,
+            "[ERR] The user '%.*s' is defined twice, so no node would start from the file.\n",
+            BYTES_PRINTED(line->items[1]));
+        return false;
+    }
+    return true;
 }
 
 static bool read_files(struct access *access) {
@@ -488,6 +532,7 @@ static bool read_files(struct access *access) {
                              "masterauth, and without aclfile.\n");
         return false;
     }
+    if (!expect_unique_users(&access->wanted, report)) return false;
     buffer_append_u8(&access->password_rule, '>');
     buffer_append_bytes(&access->password_rule, password);
     return options->rollout.former_path == NULL ||

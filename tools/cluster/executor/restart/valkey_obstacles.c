@@ -163,7 +163,7 @@ static void check_files(struct findings *findings, struct report *report, struct
         const char *path = paths.gl_pathv[n];
         struct config_lines lines = {0};
         if (path[0] != '/' || depth == INCLUDE_DEPTH_MAX || access(path, R_OK) != 0 ||
-            !config_lines_read(&lines, bytes_of_text(path), report))
+            !config_lines_read_alone(&lines, bytes_of_text(path), report))
             add(findings, "Not checked: %s, which can't be read on this machine", path);
         for (const struct words *line = lines.items; line != lines.items + lines.count; line++) {
             if (config_line_is(line, "include"))
