@@ -11,6 +11,7 @@
 #include "server/dispatch/execution/effects_internal.h"
 #include "server/dispatch/execution/guard_internal.h"
 #include "server/dispatch/execution/scripted.h"
+#include "server/dispatch/metadata_change.h"
 #include "server/dispatch/stats/counted_uses.h"
 #include "server/dispatch/stats/key_growth.h"
 #include "server/dispatch/stats/unseen_reads.h"
@@ -318,6 +319,12 @@ void context_changed(struct command_context *context, const struct key *key, uns
         return measure_and_announce(context, key, event_class, event);
     if (UNLIKELY(dispatch_has_listeners(context->worker->dispatcher, key, event_class)))
         announce_change(context, key, event_class, event);
+}
+
+void context_metadata_changed(struct command_context *context, const struct key *key) {
+    context->changes++;
+    if (UNLIKELY(dispatch_has_listeners(context->worker->dispatcher, key, 0)))
+        dispatch_touch_and_wake(context, key, 0, false);
 }
 
 void context_event(struct command_context *context, const struct key *key, unsigned event_class,

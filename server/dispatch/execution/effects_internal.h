@@ -17,10 +17,11 @@ static inline bool dispatch_is_copy(const struct command_context *context, const
     return event_class != EVENT_EXPIRED && (is_restore || context->session->hold != NULL);
 }
 
-/* A key changes, appears or goes: sessions that watch it and clients that wait for it learn of it.
- * The slot is locked. */
-static inline void dispatch_touch(const struct command_context *context, const struct key *key,
-                                  unsigned event_class) {
+/* A key changes, appears or goes: sessions that watch or track it learn of it, and with `wakes` the
+ * clients that wait for it. The slot is locked. */
+static inline void dispatch_touch_and_wake(const struct command_context *context,
+                                           const struct key *key, unsigned event_class,
+                                           bool wakes) {
     struct dispatch_worker *worker = context->worker;
     const struct keyspace *keyspace = context->keyspace;
     struct slot *slot = databases_slot(worker->dispatcher->databases, key->slot);
@@ -32,12 +33,18 @@ static inline void dispatch_touch(const struct command_context *context, const s
     // After the watches: a watch that is being passed on then sees the change in one of the two.
     if (UNLIKELY(recent_changes_are_wanted(&worker->dispatcher->recent_changes)) && !is_move)
         recent_changes_add(&worker->dispatcher->recent_changes, keyspace_database(keyspace), key);
-    if (UNLIKELY(slot_listeners(slot).waiters != NULL)) blocking_note(worker, slot, keyspace, key);
+    if (UNLIKELY(slot_listeners(slot).waiters != NULL) && wakes)
+        blocking_note(worker, slot, keyspace, key);
     if (UNLIKELY(slot_listeners(slot).tracked != NULL ||
                  atomic_load_explicit(&worker->dispatcher->tracking.prefixes.count,
                                       memory_order_relaxed) > 0))
         tracking_touch(worker, slot, keyspace_database(keyspace), key,
                        event_class == EVENT_EXPIRED);
+}
+
+static inline void dispatch_touch(const struct command_context *context, const struct key *key,
+                                  unsigned event_class) {
+    dispatch_touch_and_wake(context, key, event_class, true);
 }
 
 /* Publishes a keyspace event if its class is enabled. The slot is locked. */

@@ -112,6 +112,8 @@ void generic_swapdb(struct command_context *context) {
     }
     if (a != b) {
         watches_touch_databases(context->databases, (unsigned)a, (unsigned)b);
+        recent_changes_forget(transaction_recent_changes(context_modules(context)->dispatcher));
+        tracking_flush(context_modules(context)->dispatcher);
         databases_swap(context->databases, (unsigned)a, (unsigned)b);
         blocking_note_all(context->worker);
         context->keyspace = databases_whole(context->databases, context->session->db);

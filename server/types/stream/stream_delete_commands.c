@@ -49,7 +49,7 @@ static bool acknowledge(const struct deletion *deletion, struct stream_group *gr
     const struct bytes argv[] = {BYTES_LITERAL("XACK"), deletion->key.name, group->name,
                                  bytes_of(text, stream_id_text(id, text))};
     context_propagate(deletion->context, argv, ARRAY_COUNT(argv));
-    deletion->context->changes++;
+    context_metadata_changed(deletion->context, &deletion->key);
     return true;
 }
 

@@ -32,7 +32,7 @@ struct stream_consumer *stream_use_consumer(struct command_context *context, con
     struct stream_consumer *consumer = stream_find_consumer(group, name);
     if (consumer == NULL) {
         consumer = stream_add_consumer(group, name, context->now_ms);
-        context->changes++;
+        context_metadata_changed(context, key);
         context_event(context, key, EVENT_STREAM, "xgroup-createconsumer");
         propagate_new_consumer(context, key, group->name, name);
     }
@@ -99,10 +99,9 @@ bool stream_may_force_pending(const struct command_context *context, const struc
 
 /* -- XGROUP -- */
 
-/* Like Redis, does not tell the watchers of a stream about its groups. */
 static void group_changed(struct command_context *context, const struct key *key,
                           const char *event) {
-    context->changes++;
+    context_metadata_changed(context, key);
     context_event(context, key, EVENT_STREAM, event);
 }
 
@@ -287,7 +286,10 @@ void stream_xack(struct command_context *context) {
         acknowledged++;
     }
     stream_note_features(context, stream);
-    context->changes += (uint64_t)acknowledged;
+    if (acknowledged > 0) {
+        context_metadata_changed(context, &key);
+        context->changes += (uint64_t)acknowledged - 1;
+    }
     reply_integer(context->reply, acknowledged);
 }
 
@@ -445,7 +447,7 @@ static void propagate_claim(struct command_context *context, struct claim *claim
                             const struct stream_pending *pending) {
     stream_propagate_claim(context, &claim->key, claim->group, pending);
     claim->was_propagated = true;
-    context->changes++;
+    context_metadata_changed(context, &claim->key);
 }
 
 /* The entry is pending, but was deleted from the stream: it is not delivered again. */
@@ -578,7 +580,7 @@ void stream_xclaim(struct command_context *context) {
     stream_note_features(context, claim.stream);
     if (has_new_last && !claim.was_propagated) {
         stream_propagate_group(context, &claim.key, claim.group);
-        context->changes++;
+        context_metadata_changed(context, &claim.key);
     }
 }
 

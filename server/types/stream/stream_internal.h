@@ -2,6 +2,7 @@
 #pragma once
 
 #include "server/dispatch/context.h"
+#include "server/dispatch/metadata_change.h"
 #include "server/dispatch/session/blocking.h"
 #include "server/image/image.h"
 #include "server/keyspace/recoder.h"

@@ -38,7 +38,7 @@ static void count_duplicate(struct command_context *context, const struct key *k
                                  bytes_of(count, number_format_u64(duplicates, count))};
     guarded_effect_propagate_own(context, key->name, argv, ARRAY_COUNT(argv));
     stream_note_features(context, stream);
-    context->changes++;
+    context_metadata_changed(context, key);
 }
 
 bool stream_reply_if_duplicate(struct command_context *context, const struct key *key,
@@ -111,7 +111,7 @@ void stream_xidmprecord(struct command_context *context) {
     if (!is_same) {
         stream_sweep_producers(stream, context->now_ms);
         stream_record_message(context, &key, stream, producer, name, id);
-        context->changes++;
+        context_metadata_changed(context, &key);
     }
     reply_ok(context->reply);
 }
@@ -169,7 +169,7 @@ static bool set_counter(struct command_context *context, const struct key *key,
         return false;
     }
     guarded_effect_propagate_own(context, key->name, context->argv, context->argc);
-    context->changes++;
+    context_metadata_changed(context, key);
     return true;
 }
 

@@ -375,8 +375,7 @@ static bool read_for_group(struct command_context *context, struct read_request 
         if (!can_claim && stream_id_compare(last, group->last) == 0)
             return true; // The reply lacks memory.
     }
-    // Counts as a change, but not one for clients that watch or wait for the key.
-    context->changes++;
+    context_metadata_changed(context, &key);
     return true;
 }
 

@@ -329,3 +329,32 @@ def test_closed_connections_are_forgotten_while_another_one_tracks(lab):
         wait_for(lambda: (stats(node)['total_keys'], stats(node)['total_items']) == (1, 1), 'only the open one is left')
         node.call('SET', 'hot', 1)
         assert heard(lasting) == [INVALIDATE, [b'hot']]
+
+
+def test_swapdb_invalidates_everything(lab):
+    node = lab.node()
+    reader = tracker(node)
+    reader.call('GET', 'price')
+    node.call('SWAPDB', 0, 0)
+    assert nothing_comes(reader)
+    node.call('SWAPDB', 0, 1)
+    assert heard(reader) == [INVALIDATE, None]
+
+
+def test_a_change_of_a_consumer_group_is_a_change_of_its_stream(lab):
+    node = lab.node()
+    reader, watcher = tracker(node), node.connect()
+    for number in 1, 2:
+        node.call('XADD', 's', number, 'f', 'v')
+    for line in ('XGROUP CREATE s g 0', 'XGROUP CREATECONSUMER s g a', 'XREADGROUP GROUP g a STREAMS s >', 'XCLAIM s g a 0 1',
+                 'XAUTOCLAIM s g a 0 0', 'XACK s g 1', 'XREADGROUP GROUP g b STREAMS s >', 'XGROUP DELCONSUMER s g a',
+                 'XGROUP SETID s g $'):
+        reader.call('XINFO', 'STREAM', 's')
+        watcher.call('WATCH', 's')
+        node.call(*line.split())
+        assert heard(reader) == [INVALIDATE, [b's']], line
+        assert watcher.call_all([('MULTI',), ('EXEC',)])[-1] is None, line
+    watcher.call('WATCH', 's')
+    node.call('XACK', 's', 'g', 1)
+    node.call('XREADGROUP', 'GROUP', 'g', 'b', 'STREAMS', 's', '>')
+    assert watcher.call_all([('MULTI',), ('EXEC',)])[-1] == []
