@@ -16,7 +16,6 @@
 #include "server/base/page_cache.h"
 #include "server/base/storage_invariant.h"
 #include "server/base/test_hooks.h"
-#include "server/base/thread.h"
 #include "server/dispatch/control/control.h"
 #include "server/journal/annotation.h"
 
@@ -349,25 +348,38 @@ bool aof_prepare_end(struct aof *aof, bool is_forced) {
 
 /* -- rewrites that are due -- */
 
-static bool has_grown(const struct aof *aof) {
+/* The growth in percent, if it calls for a rewrite; else 0. */
+static uint64_t due_growth(const struct aof *aof) {
     const struct aof_options *options = aof->options;
     uint64_t base = atomic_load(&aof->base_bytes);
     uint64_t current = atomic_load(&aof->current_bytes);
-    if (options->rewrite_percentage == 0 || current <= options->rewrite_min_bytes) return false;
+    if (aof_state_of(aof) != AOF_ON || options->rewrite_percentage == 0 ||
+        current <= options->rewrite_min_bytes)
+        return 0;
     if (base == 0) base = 1;
-    if (current < base) return false;
+    if (current < base) return 0;
     uint64_t growth = (uint64_t)((double)(current - base) * 100.0 / (double)base);
-    if (growth < options->rewrite_percentage) return false;
-    log_notice("Starting automatic rewriting of AOF on %llu%% growth", (unsigned long long)growth);
-    return true;
+    return growth < options->rewrite_percentage ? 0 : growth;
 }
 
+static bool is_rewrite_needed(const struct aof *aof) {
+    return atomic_load(&aof->rewrites.is_scheduled) || aof_has_failed(aof, AOF_FAILED_SYNC);
+}
+
+static bool is_rewrite_due(const struct aof *aof) {
+    return !atomic_load(&aof->rewrites.is_running) &&
+           (is_rewrite_needed(aof) || due_growth(aof) > 0);
+}
+
+/* Checks again: the job may have waited for a long command. */
 static void begin_due_rewrite(void *arg) {
     struct aof *aof = arg;
-    WITH_WORLD_STOPPED (aof->modules->dispatcher, NULL) {
-        if (aof_has_failed(aof, AOF_FAILED_SYNC)) abandon_files(aof);
-        aof_rewrite_start(aof);
-    }
+    if (!is_rewrite_due(aof)) return;
+    if (!is_rewrite_needed(aof))
+        log_notice("Starting automatic rewriting of AOF on %llu%% growth",
+                   (unsigned long long)due_growth(aof));
+    if (aof_has_failed(aof, AOF_FAILED_SYNC)) abandon_files(aof);
+    aof_rewrite_start(aof);
 }
 
 void aof_tick(struct aof *aof, uint64_t monotonic_ms) {
@@ -375,16 +387,7 @@ void aof_tick(struct aof *aof, uint64_t monotonic_ms) {
     if (aof_state_of(aof) == AOF_AWAITING_BASE && !atomic_load(&aof->gate.is_base_overdue) &&
         monotonic_ms > atomic_load(&aof->rewrites.progress_ms) + BASE_STALL_MS)
         aof_note_overdue_base(aof);
-    if (atomic_load(&aof->rewrites.is_running) ||
-        monotonic_ms < atomic_load(&aof->rewrites.not_before_ms))
-        return;
-    bool is_due = atomic_load(&aof->rewrites.is_scheduled) ||
-                  aof_has_failed(aof, AOF_FAILED_SYNC) ||
-                  (aof_state_of(aof) == AOF_ON && has_grown(aof));
-    if (!is_due) return;
+    if (monotonic_ms < atomic_load(&aof->rewrites.not_before_ms) || !is_rewrite_due(aof)) return;
     atomic_store(&aof->rewrites.not_before_ms, monotonic_ms + RETRY_MS);
-    // The node's loop must not wait, so a thread of its own asks for the exclusive section.
-    if (thread_group_start(&aof->rewrites.threads, "aof-rewrite", begin_due_rewrite, aof)) return;
-    thread_log_failure("aof-rewrite", errno);
-    atomic_store(&aof->rewrites.last_failed, true);
+    control_submit_world(aof->modules->node_worker, "due_rewrite", begin_due_rewrite, aof);
 }

@@ -228,7 +228,7 @@ struct aof_thread {
 struct aof_rewrites {
     struct aof_rewrite *running; /* Or NULL. */
     unsigned base_needs;         /* enum aof_base_need */
-    struct thread_group threads; /* Threads of rewrites, and those that start one. */
+    struct thread_group threads; /* Threads of rewrites. */
     _Atomic bool is_running;     /* running != NULL, for other threads. */
     _Atomic bool is_scheduled;   /* Another one is due, also while one runs. */
     _Atomic bool last_failed;

@@ -118,7 +118,7 @@ struct snapshotter {
     bool turn_is_used[PASS_MAX];
     _Atomic uint32_t pass_count;
     _Atomic uint64_t size_for_buffer; /* From sizing_server_bytes. */
-    struct thread_group threads;      /* Threads of passes. */
+    struct thread_group threads;      /* Threads of passes, and that of origin_record.c. */
     bool is_stopped;                  /* Changes while everything is parked. */
     /* The running passes, by the index of their turn; changes while everything is parked. */
     struct snapshot_pass *passes[PASS_MAX];
