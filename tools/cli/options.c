@@ -466,9 +466,9 @@ static int read_option(struct parser *parser, int argc, char **argv, int at) {
     char *value = has_equals ? argv[at] + name.len + 1 : has_value ? argv[at + 1] : NULL;
     int taken = !has_equals && has_value ? 2 : 1;
     if (row != NULL) {
+        if (value == NULL) value = argv[at] + name.len; // An empty text.
         if (!apply(parser, row, value)) return 0;
-        if (value != NULL && (row->read == read_password || row->read == read_uri))
-            hide_argument(value);
+        if (row->read == read_password || row->read == read_uri) hide_argument(value);
         return taken;
     }
     if (!apply_cluster_option(parser, option, name, value)) return 0;

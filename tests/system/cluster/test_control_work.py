@@ -66,7 +66,7 @@ def test_a_save_point_is_shown_while_it_waits_and_is_woken(slow, lab):
     with slow.read(node, HELD):
         for _ in range(100):
             node.call('INCR', FREE)
-        await_job(node, 'begin_due_save', 'long_command')
+        await_job(node, 'due_save', 'long_command')
     wait_for(lambda: node.info('persistence')['rdb_changes_since_last_save'] == '0', 'the data is saved')
 
 

@@ -210,7 +210,7 @@ def test_copy_back_refuses_before_it_changes_anything(lab):
             assert halted_slots(pair) > 16000 and source.call('DBSIZE') == 0
 
         expect_refusal(copy_back(pair), 'library l with other code')
-        expect_refusal(copy_back(pair, '--cluster-from', owner.address), 'the standby itself')
+        expect_refusal(pair.run('copy-back', '--cluster-from', owner.address, check=False), 'the standby itself')
         owner.call('CLUSTER', 'SETSLOT', 7, 'MIGRATING', other.id)
         expect_refusal(copy_back(pair, '--cluster-restore-on-conflict', 'replace'), 'open or moving')
         expect_refusal(pair.run('accept-loss', check=False), '(open-slot)')

@@ -97,7 +97,7 @@ def test_a_group_is_found_while_its_given_sentinel_is_down_and_halts_the_link_wh
         wait_for(lambda: 'has all slots' in pair.log.read_text(), 'the first copy has ended')
         pair.kill()
         group.sentinels[0].kill()
-        follower = pair.follow('--cluster-from', seed)
+        follower = pair.start(pair.words('follow', '--cluster-from', seed))
         group.primaries()[0].call('INCR', 'n')
         pair.assert_equal()
         for node in group.nodes:
@@ -236,7 +236,7 @@ def test_of_two_followers_that_start_together_with_different_sources_one_is_refu
     with Pair(lab, sources[0], make_cluster(lab, 2, 0, PATIENT), delay=0.01) as pair:
         for number, source in enumerate(sources):
             source.nodes[0].fill(20, number, first=100 * number)
-        followers = [pair.follow('--cluster-from', source.nodes[0].address) for source in sources]
+        followers = [pair.start(pair.words('follow', '--cluster-from', source.nodes[0].address)) for source in sources]
         wait_for(lambda: any(follower.poll() == 1 for follower in followers), 'one is refused', 60)
         pair.source, = (source for source, follower in zip(sources, followers) if follower.poll() is None)
         pair.assert_equal()
