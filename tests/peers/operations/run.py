@@ -89,7 +89,8 @@ def new_cluster_judge(options, layout, folder):
     if options.against_itself:
         twin = cluster('twin', '127.0.2', options.valkey, hands_over, harness.REDIS_CLI, DUNLIN_TIMEOUT_S)
         return Judge(valkey, twin, 'no', False)
-    own_options = dunlin_options(options)
+    # The limit makes a node without persistence keep last copies too, which the judge relies on.
+    own_options = {'lost-found-limit': '1gb', **dunlin_options(options)}
     tool = harness.DUNLIN_CLI if layout.tool == 'dunlin-cli' else harness.REDIS_CLI
     dunlin = cluster('dunlin', '127.0.2', harness.DUNLIN_SERVER, own_options, tool, DUNLIN_TIMEOUT_S)
     return Judge(valkey, dunlin, own_options.get('cluster-metadata-log', 'auto'), True)
